@@ -65,7 +65,7 @@ class Cluster:
         self._data = 0
         self.reads_answered = 0
         self.changes: dict[str, int] = {}
-        self.timing = Timing(heartbeat_ms=30, election_ms=150)
+        self.timing = Timing(heartbeat_ms=30, election_ms=150, defer_ms=10.0)
         first = Configuration("simulated", tuple(Member(f"m{i}", f"m{i}:1") for i in range(members)))
         self.nodes = {m.id: Node(m.id, Disk(), first) for m in first.members}
         for node in list(self.nodes.values()):

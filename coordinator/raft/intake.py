@@ -103,7 +103,7 @@ class Intake:
                 self._proposals.refuse(proposal, full)
             return
         self._taken = taken
-        self._step(Propose(len(taken)))
+        self._step(Propose(len(taken), forwarded=any(proposal.batch is not None for proposal in taken)))
         if self._taken:  # the core takes none now
             self._proposals.again(self._taken)
             self._taken = []

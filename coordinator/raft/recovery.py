@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from typing import Final
 
 import structlog
 
@@ -27,6 +28,8 @@ from cloudless.errors import Corrupt, FailedPrecondition
 
 log = structlog.get_logger(__name__)
 
+DEFER_MS: Final = 10.0  # see `core.sending`; longer saved no more
+
 
 def recover(parts: EngineParts, storage: Storage, internal: Sequence[LogEntry], options: RaftOptions) -> State:
     """`internal`: the engine's own entries in the log. A cluster begins here, durably, where there is none yet and the
@@ -43,7 +46,9 @@ def recover(parts: EngineParts, storage: Storage, internal: Sequence[LogEntry], 
         configurations=configurations,
         snapshot_index=start.index if start else 0,
         snapshot_term=start.term if start else 0,
-        timing=Timing(heartbeat_ms=parts.config.raft.heartbeat_ms, election_ms=parts.config.raft.election_ms),
+        timing=Timing(
+            heartbeat_ms=parts.config.raft.heartbeat_ms, election_ms=parts.config.raft.election_ms, defer_ms=DEFER_MS
+        ),
         now_ms=parts.clock.monotonic_ms(),
         jitter=parts.random_bits(32) / 2**32,
     )

@@ -7,7 +7,7 @@ from cloudless.coordinator.raft.core.effects import ChangeAnswered
 from cloudless.coordinator.raft.core.messages import TimeoutNow
 from cloudless.coordinator.raft.core.reads import begin_round
 from cloudless.coordinator.raft.core.roles import follow
-from cloudless.coordinator.raft.core.sending import broadcast, tell_commit
+from cloudless.coordinator.raft.core.sending import broadcast, defer_spare, tell_commit
 
 
 def advance_leader(step: Step) -> None:
@@ -41,6 +41,8 @@ def advance_leader(step: Step) -> None:
     if before < step.term_start and step.reads.waiting and not step.reads.round:
         begin_round(step)
     tell_commit(step)
+    if not step.deferred:
+        defer_spare(step)
 
 
 def advance_follower(step: Step) -> None:

@@ -59,6 +59,8 @@ class Draft:
     round: int
     heartbeat_due_ms: float
     term_start: int
+    deferred: tuple[str, ...]
+    resume_ms: float
     reads: Reads
     changes: tuple[PendingChange, ...]
     hand_over: HandOver | None

@@ -9,7 +9,7 @@ from cloudless.coordinator.raft.core.draft import Step
 from cloudless.coordinator.raft.core.messages import RequestVote, TimeoutNow, VoteResponse
 from cloudless.coordinator.raft.core.model import NO_OP, Progress, Role
 from cloudless.coordinator.raft.core.roles import end_hand_over, follow
-from cloudless.coordinator.raft.core.sending import broadcast, replicate_to_all
+from cloudless.coordinator.raft.core.sending import broadcast, replicate_to_all, resume
 from cloudless.coordinator.raft.core.timing import heartbeat_ms, restart_election_timer
 from cloudless.coordinator.wal.record import LogEntry
 
@@ -20,6 +20,8 @@ def tick(step: Step) -> None:
     if step.role is Role.LEADER:
         if step.now_ms >= step.heartbeat_due_ms:
             _lead_on(step)
+        elif step.deferred and step.now_ms >= step.resume_ms:
+            resume(step)
     elif step.now_ms >= step.election_due_ms:
         _leader_lost(step)
     reads.expire(step)

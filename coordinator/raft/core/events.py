@@ -26,9 +26,11 @@ class Received:
 @quick_frozen
 class Propose:
     """The shell has `count` entries to append; only while `state.role` is LEADER and no transfer is under way (the core
-    then answers with one Persist that says from which index on; else with nothing)."""
+    then answers with one Persist that says from which index on; else with nothing). `forwarded`: callers of another
+    member wait for some of them, and are answered when that member has them."""
 
     count: int
+    forwarded: bool = False
 
 
 @quick_frozen

@@ -7,6 +7,7 @@ from cloudless.coordinator.raft.core.effects import ChangeAnswered
 from cloudless.coordinator.raft.core.events import Transfer
 from cloudless.coordinator.raft.core.messages import TimeoutNow
 from cloudless.coordinator.raft.core.model import HandOver, Role
+from cloudless.coordinator.raft.core.sending import resume
 
 
 def transfer(step: Step, event: Transfer) -> None:
@@ -21,6 +22,7 @@ def transfer(step: Step, event: Transfer) -> None:
         step.effects.append(ChangeAnswered(event.id, "TransferFailed"))
         return
     step.hand_over = HandOver(event.id, target, not event.member, step.now_ms + step.election_ms)
+    resume(step)
     caught_up(step)
 
 

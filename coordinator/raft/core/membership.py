@@ -17,7 +17,7 @@ from cloudless.coordinator.raft.core.model import (
     Role,
     encode_configuration,
 )
-from cloudless.coordinator.raft.core.sending import replicate_to_all
+from cloudless.coordinator.raft.core.sending import resume
 from cloudless.coordinator.wal.record import LogEntry
 
 # How far behind the log's end a learner may be to become a voter (§4.2.1): about what is under way under load.
@@ -147,4 +147,4 @@ def _change(step: Step, change: int, members: tuple[Member, ...], removed: tuple
         if member.id != step.id and member.id not in known:
             known[member.id] = Progress(next_index=index, contact_ms=step.now_ms)
     step.replace_progress({peer: known[peer] for peer in sorted(known)})
-    replicate_to_all(step)
+    resume(step)

@@ -145,11 +145,13 @@ class LogShape:
 @dataclass(frozen=True, slots=True)
 class Timing:
     """Milliseconds. An election timeout is drawn evenly from `election_ms` to twice that; `election_ms` is stretched to
-    what the measured round trips and syncs need, up to `stretch_max` times."""
+    what the measured round trips and syncs need, up to `stretch_max` times. `defer_ms`: how long new entries wait for
+    peers that the last commit did not need (see `sending`); 0: they never do."""
 
     heartbeat_ms: int = 50
     election_ms: int = 250
     stretch_max: float = 20.0
+    defer_ms: float = 0.0
 
 
 class Mode(enum.Enum):
@@ -333,11 +335,13 @@ class State:
     # A candidate.
     votes: tuple[str, ...] = ()
     # A leader. `progress`: by member, in the order of their ids; also a removed one until its removal is committed.
-    # `term_start`: the index of its term's first entry.
+    # `term_start`: the index of its term's first entry. `deferred`: peers that get no entries before `resume_ms`.
     progress: Mapping[str, Progress] = field(default_factory=dict)
     round: int = 0
     heartbeat_due_ms: float = 0.0
     term_start: int = 0
+    deferred: tuple[str, ...] = ()
+    resume_ms: float = 0.0
     reads: Reads = NO_READS
     changes: tuple[PendingChange, ...] = ()
     hand_over: HandOver | None = None  # also of a former leader, until another leads

@@ -8,14 +8,17 @@ from cloudless.coordinator.raft.core.events import Propose, Unreachable
 from cloudless.coordinator.raft.core.messages import AppendResponse
 from cloudless.coordinator.raft.core.model import Mode, Progress, Role
 from cloudless.coordinator.raft.core.roles import follow
-from cloudless.coordinator.raft.core.sending import heartbeat, probe, replicate, replicate_to_all
+from cloudless.coordinator.raft.core.sending import heartbeat, probe, replicate, replicate_to_all, resume
 
 
 def propose(step: Step, event: Propose) -> None:
     """The entries leave for the peers before they are on the leader's own disk (§10.2.1)."""
     if step.role is Role.LEADER and step.hand_over is None and event.count > 0:
         step.append_proposals(event.count)
-        replicate_to_all(step)
+        if event.forwarded:
+            resume(step)
+        else:
+            replicate_to_all(step)
 
 
 def append_response(step: Step, sender: str, message: AppendResponse) -> None:
@@ -41,6 +44,8 @@ def unreachable(step: Step, event: Unreachable) -> None:
     progress = step.progress.get(event.member)
     if step.role is Role.LEADER and progress is not None:
         next_index = progress.match_index + 1 if progress.round else min(progress.next_index, step.log.last_index + 1)
+        if step.deferred:  # they may be needed now
+            resume(step)
         step.put(event.member, probe(step, progress, next_index))
 
 

@@ -70,4 +70,5 @@ def _abandon(step: Step) -> None:
     step.changes = ()
     step.replace_progress({})
     step.term_start = 0
+    step.deferred = ()
     step.round = 0

@@ -3,6 +3,11 @@
 Batches are pipelined: `next_index` runs ahead of the answers, up to `BATCHES_IN_FLIGHT` of them. A heartbeat's
 `previous_index` is that of the last entry sent, so that a peer which lost a batch refuses the first heartbeat behind
 it; the leader then goes back to where the peer says that its log ends, within one heartbeat and one round trip.
+
+A commit waits for a majority, not for all. Peers that the last one did not need are deferred: what is proposed in the
+next `Timing.defer_ms` they get as one batch, for one sync and one answer (a "thrifty" leader: Moraru, Andersen and
+Kaminsky, SOSP 2013, §6.2). To the protocol that is a message which took longer. Where one of the majority stalls, a
+write waits for the rest of that time, once: then all are sent to, and the quickest are the majority.
 """
 
 from __future__ import annotations
@@ -24,7 +29,7 @@ def replicate(step: Step, peer: str, progress: Progress) -> bool:
     was told the commit index by this."""
     log = step.log
     previous = progress.next_index - 1
-    if progress.mode is Mode.SNAPSHOT:
+    if progress.mode is Mode.SNAPSHOT or peer in step.deferred:
         step.put(peer, progress)
         return False
     if previous < log.base_index:
@@ -61,8 +66,27 @@ def replicate(step: Step, peer: str, progress: Progress) -> bool:
 
 def replicate_to_all(step: Step) -> None:
     for peer, progress in step.progress.items():
-        if progress.next_index <= step.log.last_index:
+        if progress.next_index <= step.log.last_index and peer not in step.deferred:
             replicate(step, peer, progress)
+
+
+def defer_spare(step: Step) -> None:
+    """Behind a commit: defers the peers that it did without. Never one that has to catch up."""
+    if step.timing.defer_ms and step.hand_over is None:
+        step.resume_ms = step.now_ms + step.timing.defer_ms
+        step.deferred = tuple(
+            peer
+            for peer, progress in step.progress.items()
+            if progress.match_index < step.commit_index
+            and progress.next_index > step.log.last_index
+            and progress.mode is Mode.REPLICATE
+        )
+
+
+def resume(step: Step) -> None:
+    """Nobody is deferred any more, and all get what they lack."""
+    step.deferred = ()
+    replicate_to_all(step)
 
 
 def probe(step: Step, progress: Progress, next_index: int) -> Progress:
@@ -94,7 +118,9 @@ def heartbeat(step: Step, peer: str, progress: Progress) -> None:
 
 
 def broadcast(step: Step) -> None:
-    """Begins a round: a heartbeat to every peer."""
+    """Begins a round: a heartbeat to every peer. A read at any of them may wait for what is committed by now."""
+    if step.deferred:
+        resume(step)
     step.round += 1
     step.heartbeat_due_ms = step.now_ms + heartbeat_ms(step.timing)
     for peer, progress in step.progress.items():
@@ -105,7 +131,8 @@ def tell_commit(step: Step) -> None:
     """Tells those who wait for nothing else; whoever has a batch under way learns it after answering that."""
     commit = step.commit_index
     for peer, progress in step.progress.items():
-        if progress.sent_commit < commit and progress.mode is Mode.REPLICATE and not progress.in_flight:
+        news = progress.sent_commit < commit and progress.sent_commit < progress.next_index - 1  # of entries it has
+        if news and progress.mode is Mode.REPLICATE and not progress.in_flight:
             heartbeat(step, peer, progress)
 
 

@@ -41,6 +41,8 @@ def restart_election_timer(step: Step) -> None:
 def schedule(step: Step) -> None:
     """Says when the next Tick matters."""
     due = step.heartbeat_due_ms if step.role is Role.LEADER else step.election_due_ms
+    if step.deferred and step.resume_ms < due:
+        due = step.resume_ms
     if step.forwarded:
         due = min(due, step.forwarded[0].deadline_ms)
     if step.hand_over is not None:
