@@ -10,7 +10,7 @@ in flight, in a loop. `server ms` is the server's CPU time for each write. `thre
 three coordinators on loopback; `at all three`: the callers are spread over them, and two of three writes are passed on
 to the leader. `server ms` is the leader's in all of them. `leader apart`: it has a core of its own, and the others have
 the rest, as they would on machines of their own; left to itself, a system that saves power has all of them wait for one
-core now and then.
+core now and then. `etcd Put`: three members of etcd on the same disk, without TLS: how fast this machine is.
 
     .venv/bin/python test/bench/bench_grpc_writes.py [--seconds 3]
 """
@@ -52,6 +52,8 @@ from cloudless.identity import credentials as stored
 from cloudless.identity.channel import SERVER_OPTIONS, ServerCertificate, server_credentials
 from cloudless.identity.credentials import Credentials
 from cloudless.identity.spiffe import COORDINATOR, USER
+from cloudless.testing.etcd import running_etcd
+from cloudless.testing.etcd_load import etcd_commits, etcd_leader
 from cloudless.testing.grpc_load import UnaryLoad, latencies_of
 from cloudless.testing.identity import Fabric
 
@@ -61,7 +63,10 @@ NAMES = 200
 FRAME_BYTES = 400
 WRITES_PER_S = 5000  # at 64 in flight
 SERIAL_P50_MS = 1.5  # with three members
+ETCD = "etcd Put, three members"
 OUT = Path(__file__).parents[2] / "build" / "bench" / "grpc_writes.json"
+
+ROUNDS = itertools.count()  # over all measurements: a write that changes nothing is cheaper
 
 Write = Callable[[int], Awaitable[object]]
 Request = Callable[[int], bytes]
@@ -111,7 +116,7 @@ def raw(directory: Path, in_flight: int, seconds: float) -> Row:
 
 def fill(message: Any, number: int) -> Any:
     message.metadata.name = f"w{number % NAMES}"
-    message.metadata.labels["round"] = str(number)
+    message.metadata.labels["round"] = str(next(ROUNDS))
     message.spec.containers.add(name="main", image="docker.io/library/web:1")
     return message
 
@@ -155,8 +160,14 @@ async def load(
             client.close()
 
 
+# Made beforehand, as etcd's are in `bench_raft`: the client shares the processors with what it measures.
+UPDATES = itertools.cycle(
+    [fill(control_pb2.UpdateWorkloadRequest(), number).SerializeToString() for number in range(NAMES * 100)]
+)
+
+
 def update(number: int) -> bytes:
-    return fill(control_pb2.UpdateWorkloadRequest(), number).SerializeToString()
+    return next(UPDATES)
 
 
 def update_spec(number: int) -> bytes:
@@ -246,6 +257,14 @@ def three_members(directory: Path, seconds: float) -> list[Row]:
         fabric.stop_together([fabric.coordinator_process(name) for name in fabric.coordinators()])
 
 
+def etcd_beside(directory: Path, seconds: float) -> list[Row]:
+    directory.mkdir()
+    with running_etcd(directory, members=3) as members:
+        leader = etcd_leader([member.endpoint for member in members])
+        measured = {n: etcd_commits(directory, n, max(seconds, 1), leader) for n in IN_FLIGHT}
+    return [{"name": ETCD, "in_flight": n, "writes_per_s": row.pop("per_s"), **row} for n, row in measured.items()]
+
+
 async def grpc_alone(address: str, credentials: Credentials, pid: int, seconds: float) -> list[Row]:
     return [
         {
@@ -325,6 +344,7 @@ def measure(directory: Path, seconds: float) -> list[Row]:
         process.send_signal(signal.SIGTERM)
         process.wait(20)
     through += three_members(directory / "three", seconds)
+    through += etcd_beside(directory / "etcd", seconds)
     for row in through:
         show(row, stores.get(row["in_flight"]), alone.get(row["in_flight"]))
     judge(through)
@@ -342,6 +362,10 @@ def judge(rows: list[Row]) -> None:
         if row := by_name.get((name, 1)):
             met = row["p50_ms"] < SERIAL_P50_MS
             print(f"{name}: p50 under {SERIAL_P50_MS} ms, one by one: {'met' if met else 'NOT met'}")
+    three = f"{first}, three members"
+    many = by_name[three, 64]["writes_per_s"] / by_name[ETCD, 64]["writes_per_s"]
+    one = by_name[three, 1]["p50_ms"] / by_name[ETCD, 1]["p50_ms"]
+    print(f"{three}: {many:.2f} x etcd's writes at 64 in flight, {one:.2f} x its p50 one by one")
 
 
 def main() -> None:

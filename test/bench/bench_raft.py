@@ -13,7 +13,6 @@ from __future__ import annotations
 import argparse
 import json
 import shutil
-import struct
 import subprocess
 import sys
 import tempfile
@@ -22,9 +21,9 @@ from pathlib import Path
 from typing import Any
 
 from cloudless.clock import SystemClock
-from cloudless.coordinator.etcd.api import rpc_pb2
 from cloudless.identity.ca import CertificateAuthority
 from cloudless.testing.etcd import free_ports, running_etcd
+from cloudless.testing.etcd_load import etcd_commits, etcd_leader
 
 IN_FLIGHT = (1, 64, 512)
 SNAPSHOT_OBJECTS = 150
@@ -124,33 +123,8 @@ class Cluster:
             member.kill()
 
 
-def etcd_commits(directory: Path, in_flight: int, seconds: float, leader: str) -> dict[str, float]:
-    """Puts of 200 bytes through gRPC."""
-    message = rpc_pb2.PutRequest(key=b"k" * 16, value=b"v" * 184).SerializeToString()
-    body, log = directory / "put.bin", directory / f"h2load-{in_flight}.log"
-    body.write_bytes(b"\0" + struct.pack(">I", len(message)) + message)
-    clients = max(1, in_flight // 64)
-    argv = ["h2load", "-D", str(int(seconds)), "-c", str(clients), "-m", str(in_flight // clients), "-t", "1"]
-    argv += ["-d", str(body), "-H", "content-type: application/grpc", "-H", "te: trailers", "--log-file", str(log)]
-    subprocess.run([*argv, f"http://{leader}/etcdserverpb.KV/Put"], check=True, capture_output=True)
-    rows = [line.split("\t") for line in log.read_text().splitlines()]
-    latencies = sorted(int(took) / 1000 for _, status, took in rows if status == "200")
-    return {
-        "per_s": round(len(latencies) / int(seconds)),
-        "p50_ms": round(latencies[len(latencies) // 2], 3),
-        "p99_ms": round(latencies[int(len(latencies) * 0.99)], 3),
-        "max_ms": round(latencies[-1], 3),
-    }
-
-
 def verdict(met: bool) -> str:
     return "met" if met else "NOT met"
-
-
-def etcd_leader(endpoints: list[str]) -> str:
-    argv = ["etcdctl", f"--endpoints={','.join(endpoints)}", "endpoint", "status", "-w", "json"]
-    rows = json.loads(subprocess.check_output(argv, env={"ETCDCTL_API": "3", "PATH": "/usr/bin:/bin"}))
-    return str(next(r["Endpoint"] for r in rows if r["Status"]["header"]["member_id"] == r["Status"]["leader"]))
 
 
 def commits(directory: Path, seconds: float) -> list[dict[str, Any]]:
