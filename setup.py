@@ -1,8 +1,8 @@
 """What pyproject.toml cannot say yet: parts in C are built where there is a compiler, and left out where there is none.
 
-The mesh's fast path is a plain library, found at run time: docs/adr/0028-fast-path.md. The coordinator's HTTP/2 and the
-converter of messages are extensions, and need Python's headers, too: docs/adr/0038-http2-server.md and
-docs/adr/0039-wire-codec.md."""
+The mesh's fast path and the thread that syncs the log are plain libraries, found at run time:
+docs/adr/0028-fast-path.md and docs/adr/0042-thrifty-leader.md. The coordinator's HTTP/2 and the converter of messages
+are extensions, and need Python's headers, too: docs/adr/0038-http2-server.md and docs/adr/0039-wire-codec.md."""
 
 from setuptools import Extension, setup
 
@@ -14,6 +14,12 @@ setup(
             depends=["cloudless/agent/overlay/segments.h"],
             libraries=["dl"],
             extra_compile_args=["-std=gnu11", "-O3", "-Wall", "-Wextra", "-fvisibility=hidden"],
+            optional=True,
+        ),
+        Extension(
+            "cloudless.coordinator.wal._syncer",
+            ["cloudless/coordinator/wal/syncer.c"],
+            extra_compile_args=["-std=gnu11", "-O2", "-Wall", "-Wextra", "-fvisibility=hidden"],
             optional=True,
         ),
         Extension(

@@ -101,7 +101,8 @@ class StateHost(Protocol):
 @dataclass(frozen=True, slots=True)
 class EngineParts:
     """What an engine is made of. `directory` is the store's own and locked; `seconds` is a monotonic timer;
-    `on_failure` has to be called once when the engine can never commit again."""
+    `on_failure` has to be called once when the engine can never commit again. `real_io`: neither `filesystem` nor
+    `run_blocking` stands in for the system's, so that an engine may go past them (`wal.syncer`)."""
 
     directory: Path
     member: str
@@ -112,6 +113,7 @@ class EngineParts:
     seconds: Callable[[], float]
     random_bits: Callable[[int], int]
     on_failure: Callable[[CloudlessError], None]
+    real_io: bool = False
 
 
 class Engine(Protocol):

@@ -234,7 +234,7 @@ class Replica:
         """This one was seen in etcd."""
         if head.revision > self.head.revision:
             self.head = head
-            COMMIT_INDEX.set(head.index)
+            COMMIT_INDEX.value = head.index
 
     def accept(self, entries: Sequence[LogEntry]) -> None:
         """Entries that are in etcd; those that are known already are passed over."""

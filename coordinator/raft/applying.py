@@ -71,7 +71,7 @@ class Applying:
     def committed(self, index: int) -> None:
         """Entries up to this one may be applied, in the next `run`."""
         self._commit_index = index
-        COMMIT_INDEX.set(index)
+        COMMIT_INDEX.value = index
 
     @property
     def done(self) -> bool:

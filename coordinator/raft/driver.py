@@ -41,6 +41,7 @@ from cloudless.coordinator.raft.timer import Timer
 from cloudless.coordinator.raft.writer import Writer
 from cloudless.coordinator.wal.single import LEADER_CHANGES, STATE, TERM
 from cloudless.coordinator.wal.storage import Storage
+from cloudless.coordinator.wal.syncer import Syncer
 from cloudless.errors import CloudlessError, DiskFull, Internal
 
 log = structlog.get_logger(__name__)
@@ -93,7 +94,8 @@ class Driver:
             on_durable=self._on_durable,
             on_full=self._on_full,
             on_room=self.wake,
-            on_error=self._on_error,
+            on_error=self._on_bug,
+            syncer=Syncer.open() if parts.real_io else None,
         )
         self.replication = Replication(
             storage.wal,
@@ -188,7 +190,8 @@ class Driver:
         self.duties.stop()
 
     async def join(self) -> None:
-        """Waits for what still runs outside the event loop."""
+        """Behind `stop`: waits for what still runs outside the event loop."""
+        await self.writer.close()
         while self._tasks:
             await asyncio.wait(tuple(self._tasks))
 
@@ -429,9 +432,6 @@ class Driver:
         unknown = outcome_unknown(f"the disk is full: {error.message}")
         self.proposals.refuse_appended(unknown, behind=self._storage.wal.last_index)
         self.wake()
-
-    def _on_error(self, error: Exception) -> None:
-        self._on_bug(error)
 
     def _on_applied(self, entry_term: int) -> None:
         """The first entry of a term, applied: the state is current, if this member leads in it."""

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable, Coroutine, Sequence
+from contextlib import closing
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -19,6 +20,7 @@ from cloudless.coordinator.engine import RunBlocking
 from cloudless.coordinator.wal.log import Log
 from cloudless.coordinator.wal.pace import Pace
 from cloudless.coordinator.wal.record import HEADER_BYTES, HardState, LogEntry
+from cloudless.coordinator.wal.syncer import Syncer
 from cloudless.errors import DiskFull
 
 log = structlog.get_logger(__name__)
@@ -29,6 +31,7 @@ GROUP_BYTES_MAX: Final = 8 * 2**20
 # Bounds of what is written on the event loop (see `wal.pace`). Messages of other members wait meanwhile, so they are
 # about what building it costs.
 INLINE_SYNC_S: Final = 0.001
+INLINE_APPEND_S: Final = 0.005  # of a sync: on a slower disk even a write to its cache may have to wait
 INLINE_ENTRIES_MAX: Final = 128
 INLINE_BYTES_MAX: Final = 64 * 2**10
 
@@ -53,7 +56,8 @@ class _Write:
 class Writer:
     """`on_durable(number, last_index, last_term)`: everything up to this Persist is on the disk; the log ends there.
     `on_full` is called when a group does not fit, again with each attempt, `on_room` when it did at last. `on_error`:
-    the disk failed, or a bug; nothing is written any more. All are called on the event loop."""
+    the disk failed, or a bug; nothing is written any more. All are called on the event loop. `syncer` is the writer's
+    from now on; without one, syncs beside the loop go through `run_blocking`."""
 
     def __init__(
         self,
@@ -65,7 +69,9 @@ class Writer:
         on_full: Callable[[DiskFull], None],
         on_room: Callable[[], None],
         on_error: Callable[[Exception], None],
+        syncer: Syncer | None = None,
     ) -> None:
+        self._syncer = syncer
         self._wal = wal
         self._run_blocking = run_blocking
         self._spawn = spawn
@@ -84,6 +90,7 @@ class Writer:
         self._retry_s = RETRY_S
         self._retry: asyncio.TimerHandle | None = None
         self._pace = Pace(INLINE_SYNC_S)
+        self._append_pace = Pace(INLINE_APPEND_S)
         self._stopped = False
 
     @property
@@ -151,19 +158,16 @@ class Writer:
         """Begins with what was put, unless a group is under way: its end goes on by itself. `on_durable` may be called
         before this returns, unless it is to be synced `aside`, in a thread, however quick the disk is."""
         while self._queue and not self._busy and self._retry is None and not self._stopped:
-            group = self._group = self._next_group()
-            count = sum(len(write.entries) for write in group)
-            size = sum(write.size_bytes for write in group)
-            small = count <= INLINE_ENTRIES_MAX and size <= INLINE_BYTES_MAX and group[0].work is None
+            small = self._take_group()
             self._busy = True
             self._began_s = self._loop.time()
-            if not small or not self._pace.quick:
+            if not small or not self._append_pace.quick:
                 self._spawn(self._outside(self._write))
                 return
             try:
                 self._append()
-                if aside:  # the sync alone: two threads that both need the interpreter keep each other waiting
-                    self._spawn(self._outside(self._wal.sync))
+                if aside or not self._pace.quick:
+                    self._sync_aside()
                     return
                 self._wal.sync()
             except Exception as error:
@@ -177,20 +181,44 @@ class Writer:
         if self._retry is not None:
             self._retry.cancel()
 
+    async def close(self) -> None:
+        """Behind `stop`: waits for the syncer, and ends it. What was spawned is its owner's to wait for."""
+        syncer, self._syncer = self._syncer, None
+        if syncer is not None:
+            with closing(syncer):
+                await syncer.join()
+
     # Inside
 
-    def _next_group(self) -> list[_Write]:
-        group = [self._queue.popleft()]
+    def _take_group(self) -> bool:
+        """Makes the first that wait the group under way. Returns whether it is small enough for the event loop."""
+        group = self._group = [self._queue.popleft()]
         count, size = len(group[0].entries), group[0].size_bytes
         if group[0].work is not None:
-            return group
+            return False
         while self._queue and self._queue[0].work is None:
             write = self._queue[0]
             count, size = count + len(write.entries), size + write.size_bytes
             if count > GROUP_ENTRIES_MAX or size > GROUP_BYTES_MAX:
                 break
             group.append(self._queue.popleft())
-        return group
+        return count <= INLINE_ENTRIES_MAX and size <= INLINE_BYTES_MAX
+
+    def _sync_aside(self) -> None:
+        """The sync alone: two threads that both need the interpreter keep each other waiting."""
+        if self._syncer is None:
+            self._spawn(self._outside(self._wal.sync))
+        else:
+            self._syncer.sync(self._wal.descriptor, self._synced)
+
+    def _synced(self, error: OSError | None, took_s: float) -> None:
+        try:
+            self._wal.synced(error, took_s)
+            self._done()
+            self.flush(aside=True)  # what came meanwhile
+        except Exception as failure:
+            self.stop()
+            self._on_error(failure)
 
     async def _outside(self, work: Callable[[], None]) -> None:
         try:
@@ -228,7 +256,9 @@ class Writer:
         self._retry_s = RETRY_S
         full, self._full = self._full, None
         self._report()  # first: others wait for it
-        self._pace.took(self._wal.last_sync_s)
+        took_s = self._wal.last_sync_s
+        self._pace.took(took_s)
+        self._append_pace.took(took_s)
         if full is not None:
             self._on_room()
 

@@ -95,36 +95,38 @@ def in_use(path: Path, holder: str) -> FailedPrecondition:
     )
 
 
-class _OsAppendFile:
+class OsAppendFile:
+    """The `AppendFile` of `OsFilesystem`."""
+
     def __init__(self, path: Path, at: int | None) -> None:
         # Without O_APPEND, which writes behind what is reserved. The system keeps the place of the next write.
-        self._fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        os.lseek(self._fd, at or 0, os.SEEK_END if at is None else os.SEEK_SET)
+        self.descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        os.lseek(self.descriptor, at or 0, os.SEEK_END if at is None else os.SEEK_SET)
 
     def append(self, data: bytes) -> None:
-        written = os.write(self._fd, data)
+        written = os.write(self.descriptor, data)
         if written != len(data):  # a full disk, or a signal; the next call tells which
             view = memoryview(data)
             while written < len(data):
-                written += os.write(self._fd, view[written:])
+                written += os.write(self.descriptor, view[written:])
 
     def truncate(self, size_bytes: int) -> None:
-        os.ftruncate(self._fd, size_bytes)
-        os.lseek(self._fd, size_bytes, os.SEEK_SET)
+        os.ftruncate(self.descriptor, size_bytes)
+        os.lseek(self.descriptor, size_bytes, os.SEEK_SET)
 
     def reserve(self, size_bytes: int) -> None:
-        os.ftruncate(self._fd, size_bytes)
+        os.ftruncate(self.descriptor, size_bytes)
 
     def sync(self) -> None:
-        os.fdatasync(self._fd)
+        os.fdatasync(self.descriptor)
 
     def size_bytes(self) -> int:
-        return os.fstat(self._fd).st_size
+        return os.fstat(self.descriptor).st_size
 
     def close(self) -> None:
-        if self._fd >= 0:
-            os.close(self._fd)
-            self._fd = -1
+        if self.descriptor >= 0:
+            os.close(self.descriptor)
+            self.descriptor = -1
 
 
 class _OsLock:
@@ -147,7 +149,7 @@ class OsFilesystem:
             self.fsync_dir(folder.parent)
 
     def open_append(self, path: Path, *, at: int | None = None) -> AppendFile:
-        return _OsAppendFile(path, at)
+        return OsAppendFile(path, at)
 
     def read(self, path: Path, *, offset: int = 0, length: int | None = None) -> bytes:
         with path.open("rb") as file:

@@ -29,15 +29,15 @@ from itertools import accumulate
 from pathlib import Path
 
 import structlog
-from prometheus_client import Gauge
 
 from cloudless.coordinator.wal import record
-from cloudless.coordinator.wal.files import NO_SPACE, AppendFile, Filesystem
+from cloudless.coordinator.wal.files import NO_SPACE, AppendFile, Filesystem, OsAppendFile
 from cloudless.coordinator.wal.index import Index
 from cloudless.coordinator.wal.reading import LogContent, read_log
 from cloudless.coordinator.wal.record import BadRecord, HardState, Kind, LogEntry, SegmentHead
 from cloudless.coordinator.wal.segment import TEMPORARY, Segment, corrupt, file_name
 from cloudless.errors import DiskFull, Unavailable
+from cloudless.observe.gauges import LoopGauge
 from cloudless.observe.histograms import LoopHistogram
 
 log = structlog.get_logger(__name__)
@@ -49,16 +49,7 @@ FSYNC_SECONDS = LoopHistogram(
     "Time of one fdatasync of the log.",
     buckets=(0.00005, 0.0001, 0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.25, 0.5, 1, 5),
 )
-LAST_LOG_INDEX = Gauge("cloudless_raft_last_log_index", "Index of the last entry in the log.")
-
-
-class _Newest:
-    """What the gauge shows when it is asked: to set it takes a lock, for each write."""
-
-    index = 0
-
-
-LAST_LOG_INDEX.set_function(lambda: _Newest.index)
+LAST_LOG_INDEX = LoopGauge("cloudless_raft_last_log_index", "Index of the last entry in the log.")
 
 _DISK_FULL_REMEDY = "free space on the coordinator's disk; writes are accepted again as soon as there is room"
 _DISK_FAILED_REMEDY = "check the disk (dmesg), then start the coordinator again: it recovers what is really on it"
@@ -130,7 +121,7 @@ class Log:
             self._start_segment(SegmentHead(1, 0, 0, salt()))
         else:
             self._resume(content.newest)
-        _Newest.index = self.last_index
+        LAST_LOG_INDEX.value = self.last_index
         return self
 
     def _resume(self, segment: Segment) -> None:
@@ -274,7 +265,7 @@ class Log:
             self._append_group(entries, hard_state)
         if sync:
             self.sync()
-        _Newest.index = self._index.last_index
+        LAST_LOG_INDEX.value = self._index.last_index
 
     def _append_group(self, entries: Sequence[LogEntry], hard_state: HardState | None) -> None:
         terms = [entry.term for entry in entries]
@@ -327,7 +318,7 @@ class Log:
         )
         with self._guard:
             self._index.drop_from(index, term_before=term_before)
-        _Newest.index = self.last_index
+        LAST_LOG_INDEX.value = self.last_index
 
     def sync(self) -> None:
         """fdatasync, when something was written since the last one."""
@@ -340,9 +331,23 @@ class Log:
         try:
             self._file.sync()
         except OSError as error:
+            self.synced(error, 0.0)
+        else:
+            self.synced(None, self._seconds() - began)
+
+    @property
+    def descriptor(self) -> int:
+        """Of the real file that is written, for a writer that syncs it elsewhere; it writes nothing before `synced`."""
+        self._check_usable()
+        assert isinstance(self._file, OsAppendFile)
+        return self._file.descriptor
+
+    def synced(self, error: OSError | None, took_s: float) -> None:
+        """Takes note of an fdatasync of all that was written. Raises Unavailable (DiskFailed) where it failed."""
+        if error is not None:
             raise self._fail("sync", error) from error
-        self._last_sync_s = took = self._seconds() - began
-        FSYNC_SECONDS.observe(took)
+        self._last_sync_s = took_s
+        FSYNC_SECONDS.observe(took_s)
         self._synced = self._size
 
     def compact(self, to_index: int) -> int:
@@ -372,7 +377,7 @@ class Log:
         with self._guard:
             self._salts = {self._sequence: self._salts[self._sequence]}
             self._index.begin(index, term)
-        _Newest.index = self.last_index
+        LAST_LOG_INDEX.value = self.last_index
         self._void += older
         self._remove_void()
 

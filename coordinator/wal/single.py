@@ -26,6 +26,7 @@ from cloudless.errors import (
     ResourceExhausted,
     Unavailable,
 )
+from cloudless.observe.gauges import LoopGauge
 from cloudless.observe.histograms import LoopHistogram
 
 log = structlog.get_logger(__name__)
@@ -35,7 +36,7 @@ COMMIT_SECONDS = LoopHistogram(
     "Time from the proposal of an entry until it is durable and applied.",
     buckets=(0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10),
 )
-COMMIT_INDEX = Gauge("cloudless_raft_commit_index", "Index of the last committed entry.")
+COMMIT_INDEX = LoopGauge("cloudless_raft_commit_index", "Index of the last committed entry.")
 TERM = Gauge("cloudless_raft_term", "Current term.")
 STATE = Gauge("cloudless_raft_state", "1 for the role that this member has.", ["state"])
 LEADER_CHANGES = Counter("cloudless_raft_leader_changes_total", "Times that this member learned of another leader.")
@@ -278,7 +279,7 @@ class SingleEngine:
         self._pace.took(self._wal.last_sync_s)
         self._durable.extend(group)
         self._commit_index = self._wal.last_index
-        COMMIT_INDEX.set(self._commit_index)
+        COMMIT_INDEX.value = self._commit_index
         if not self._applying:
             self._apply_durable()
 

@@ -163,7 +163,7 @@ def test_a_leader_waits_for_the_quickest_disk_in_a_thread(tmp_path, aside):
 
     async def main(loop):
         written = Written(tmp_path / "wal", threads=True)
-        written.writer._pace = SimpleNamespace(quick=True, took=lambda sync_s: None)
+        written.writer._pace = written.writer._append_pace = SimpleNamespace(quick=True, took=lambda sync_s: None)
         written.put(1, entries(1, 1))
         written.writer.flush(aside=aside)
         assert written.writer.busy is aside
@@ -578,7 +578,7 @@ def test_round_trips_take_one_sample_at_a_time():
 )
 def test_a_piece_keeps_no_line_busy_for_long(bytes_per_s, way_s, disk_s, busy_s_max, seconds_max):
     pieces, now_s, offset, count = Pieces(), 0.0, 0, 0
-    while offset < 40 * BYTES_MAX:
+    while offset < 20 * 2**20:
         size = pieces.next_size(offset, now_s)
         assert size / bytes_per_s <= busy_s_max
         now_s += way_s + size / bytes_per_s + disk_s[count % len(disk_s)]

@@ -1,0 +1,77 @@
+"""fdatasync beside a busy event loop.
+
+A thread of Python needs the interpreter before a sync and behind it. Under load it waits milliseconds for that, each
+time, and the disk is taken for a slow one. This one stays in C (`syncer.c`) and is spoken to through two pipes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import ctypes
+import os
+import struct
+import threading
+from collections.abc import Callable
+from importlib.util import find_spec
+from typing import Final, TypeAlias
+
+MODULE: Final = "cloudless.coordinator.wal._syncer"
+_REQUEST: Final = struct.Struct("=i")
+_ANSWER: Final = struct.Struct("=qq")
+
+Synced: TypeAlias = Callable[[OSError | None, float], None]
+"""Is told how a sync failed, or None, and how many seconds it took."""
+
+
+class Syncer:
+    """One sync at a time. Made by `Syncer.open`; all methods and callbacks belong to the event loop."""
+
+    def __init__(self, serve: Callable[[int, int], object]) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._synced: Synced | None = None  # of the sync under way
+        self._waiting: list[asyncio.Future[None]] = []
+        requests, self._requests = os.pipe()
+        self._answers, answers = os.pipe()
+        self._loop.add_reader(self._answers, self._answered)
+        threading.Thread(target=_run, args=(serve, requests, answers), name="cloudless-sync", daemon=True).start()
+
+    @classmethod
+    def open(cls) -> Syncer | None:
+        """None: there was no C compiler where this was installed."""
+        found = find_spec(MODULE)
+        if found is None or found.origin is None:
+            return None
+        return cls(ctypes.CDLL(found.origin).syncer_serve)
+
+    def sync(self, descriptor: int, synced: Synced) -> None:
+        """Begins to sync a file, which has to stay open until `synced` is called."""
+        assert self._synced is None, "a sync is under way"
+        os.write(self._requests, _REQUEST.pack(descriptor))
+        self._synced = synced
+
+    async def join(self) -> None:
+        """Returns when no sync is under way."""
+        while self._synced is not None:
+            self._waiting.append(self._loop.create_future())
+            await self._waiting[-1]
+
+    def close(self) -> None:
+        """Ends the thread; nobody hears of a sync that is under way. To be called once."""
+        self._loop.remove_reader(self._answers)
+        os.close(self._requests)
+        os.close(self._answers)
+
+    def _answered(self) -> None:
+        number, took_ns = _ANSWER.unpack(os.read(self._answers, _ANSWER.size))
+        synced, self._synced = self._synced, None
+        assert synced is not None
+        while self._waiting:
+            if not (waiting := self._waiting.pop()).done():
+                waiting.set_result(None)
+        synced(OSError(number, os.strerror(number)) if number else None, took_ns / 1e9)
+
+
+def _run(serve: Callable[[int, int], object], requests: int, answers: int) -> None:
+    serve(requests, answers)
+    os.close(requests)
+    os.close(answers)
