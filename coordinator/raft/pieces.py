@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 BYTES_MIN: Final = 8 * 2**10
-BYTES_MAX: Final = 512 * 2**10
+BYTES_MAX: Final = 2**20  # each costs a round trip and a sync, however quick the line is
 LINE_S: Final = 0.1  # that a piece may keep a line busy, if its way there and back is not longer
 _FADES: Final = 0.98  # per piece, what is known of the line: it may have become slower
 
