@@ -19,6 +19,7 @@ pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("compose"), pytest
 BASE = "cloudless.local/base:test"
 WEB = "cloudless.local/web:test"
 PACKAGES = ("containerd", "runc", "mount", "nftables", "iproute2", "libnghttp2-14")
+COMPILER = ("gcc", "libc6-dev", "libpython3-dev")
 SINGLE = ("-f", "docker-compose.yml")
 THREE = (*SINGLE, "-f", "docker-compose.ha.yml")
 
@@ -66,7 +67,7 @@ def cluster(tmp_path_factory):
     with running_docker(directory) as docker:
         archive = directory / "base.tar"
         with archive.open("wb") as out:
-            write_base(out, PACKAGES)
+            write_base(out, PACKAGES + COMPILER)
         docker("import", str(archive), BASE)
         archive.unlink()
         cluster = Cluster(docker, directory / "config.yaml")
@@ -114,6 +115,14 @@ def test_three_devices_of_three_kinds_join_and_no_token_is_in_clear(cluster):
         token = cluster.docker("exec", f"fabric_{name}_1", "cat", "/var/lib/cloudless/join.token").strip()
         assert token.count(".") == 2
         assert token not in told + logs
+
+
+def test_the_images_have_the_parts_in_c(cluster):
+    """All works without them, several times slower: no other test would tell."""
+    found = cluster.docker(
+        "exec", "fabric_coordinator_1", "find", "/opt/cloudless", "-path", "*-packages/cloudless/*.so"
+    )
+    assert {Path(path).name.split(".")[0] for path in found.split()} == {"_codec", "_fastpath", "_http2", "_syncer"}
 
 
 def test_a_page_is_on_each_device_and_moves_from_one_that_is_lost(cluster, hello):
