@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import gc
+from collections.abc import Generator
 from pathlib import Path
 
 import pytest
@@ -16,6 +18,7 @@ SLOW = {
     "integration/test_copy.py",
     "integration/test_docs.py",
     "integration/test_etcd_engine.py",
+    "integration/test_etcd_fabric.py",
     "integration/test_etcd_faults.py",
     "integration/test_fabric_coordinators.py",
     "integration/test_foreign_manifests.py",
@@ -36,9 +39,22 @@ SLOW = {
     "integration/test_traversal.py",
     "integration/test_wasm_fabric.py",
     "sim/test_*mutants.py",
+    "unit/test_codec_memory.py",
     "unit/test_fastpath_memory.py",
     "unit/test_http2_memory.py",
 }
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    """Thousands of tests and their modules stay to the end: the garbage collector need not look through them."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.collect()
+        gc.freeze()
+        gc.enable()
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -32,6 +32,7 @@ def test_nothing_acknowledged_is_lost_under_any_fault(first: int) -> None:
     hold(range(first, min(first + CHUNK, SEEDS)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", range(1, 241, 60))
 def test_the_power_may_go_in_every_write(first: int) -> None:
     """Each operation of one member's disk is the last one once: entries, votes, segments, snapshots, compaction."""
