@@ -110,7 +110,7 @@ def install(machine: Machine) -> None:
     assert refused.returncode == 1
     assert "run the line that `cloudlessctl join` prints" in refused.stderr
     machine.run(INSTALL, "--role", "coordinator", "--name", "c1")
-    for built in ("_fastpath", "_http2", "_codec"):  # there is a compiler
+    for built in ("_fastpath", "_http2", "_codec", "_syncer"):  # there is a compiler
         assert machine.run("find", "/opt/cloudless", "-name", f"{built}.*").stdout
     machine.run("cloudlessctl", "config", "import", "/var/lib/cloudless/coordinator/admin.yaml")
     shown = json.loads(machine.run("cloudlessctl", "join", "pi-1", "-o", "json").stdout)

@@ -6,7 +6,7 @@ it; the leader then goes back to where the peer says that its log ends, within o
 
 A commit waits for a majority, not for all. Peers that the last one did not need are deferred: what is proposed in the
 next `Timing.defer_ms` they get as one batch, for one sync and one answer (a "thrifty" leader: Moraru, Andersen and
-Kaminsky, SOSP 2013, §6.2). To the protocol that is a message which took longer. Where one of the majority stalls, a
+Kaminsky, SOSP 2013). To the protocol that is a message which took longer. Where one of the majority stalls, a
 write waits for the rest of that time, once: then all are sent to, and the quickest are the majority.
 """
 
