@@ -314,12 +314,13 @@ async def test_a_power_cut_takes_tasks_and_networks_and_the_agent_makes_them_aga
     await runtime.start_container(sandbox, sandbox.spec.containers[0], attempt=0)
     await runtime.close()
     machine.daemon.stop()  # ends the shims, as a reboot does
-    namespaces.remove(place.data_dir / "netns" / "r1")
-    (place.data_dir / "netns" / "r1").touch()
     with Netlink() as kernel:
         for name in (*place.links(), place.config.bridge):
             if link := kernel.link(name):
                 kernel.delete_link(link.index)
+    # Behind the links: the kernel removes those of a namespace that is gone, at a time of its own.
+    namespaces.remove(place.data_dir / "netns" / "r1")
+    (place.data_dir / "netns" / "r1").touch()
     machine.daemon.start()
     again = connect(place)
     await again.start()
