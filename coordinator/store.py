@@ -18,6 +18,7 @@ import secrets
 import time
 import weakref
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, Generic
 
@@ -43,7 +44,6 @@ from cloudless.coordinator.engine import (
 from cloudless.coordinator.feed import Batch, Feed, Watch
 from cloudless.coordinator.proposer import PROPOSE_TIMEOUT_S, Proposer
 from cloudless.coordinator.snapshot_writer import Snapshot, SnapshotWriter
-from cloudless.coordinator.threads import Threads
 from cloudless.coordinator.wal import collector
 from cloudless.coordinator.wal.files import DirectoryLock, Filesystem, OsFilesystem
 from cloudless.coordinator.wal.machine import Machine, S
@@ -146,8 +146,7 @@ class Store(Generic[S]):
         lock = filesystem.lock(directory / "lock")
         stop_threads: Callable[[], None] = lambda: None  # noqa: E731
         if run_blocking is None:
-            threads = Threads(_THREADS, name="cloudless-store")
-            run_blocking, stop_threads = threads.run, threads.stop
+            run_blocking, stop_threads = _threads()
         try:
             self = cls(
                 machine=machine,
@@ -440,3 +439,12 @@ class Store(Generic[S]):
                     await engine.transfer()
             except (CloudlessError, TimeoutError) as error:
                 log.info("store.kept_leadership", cause=str(error))
+
+
+def _threads() -> tuple[RunBlocking, Callable[[], None]]:
+    executor = ThreadPoolExecutor(_THREADS, thread_name_prefix="cloudless-store")
+
+    def run(work: Callable[[], Any]) -> Any:
+        return asyncio.get_running_loop().run_in_executor(executor, work)
+
+    return run, lambda: executor.shutdown(wait=False)

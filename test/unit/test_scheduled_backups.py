@@ -84,7 +84,6 @@ def simulate(data_dir: Path, test: Callable[[Scheduled], Any], **settings: Any) 
             clock=SimClock(loop),
             config=StoreConfig(engine="single"),
             member="c1",
-            run_blocking=asyncio.to_thread,  # which this loop runs at once
         )
         try:
             await test(Scheduled(loop, store, data_dir, settings))
