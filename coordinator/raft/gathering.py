@@ -3,7 +3,8 @@
 A group costs a turn, a write, a sync and an answer of each member, however small it is. On a busy event loop those who
 call come a few at a time. So a group waits for as long as the loop finds something else to do and more keep coming, but
 not for long. On an idle loop it waits for one round; where the last group was a large one, for somewhat longer: the
-others are on their way.
+others are on their way. Who writes alone waits for one round, however long that took: on a slow machine no round is
+quick enough to pass for an idle one.
 """
 
 from __future__ import annotations
@@ -59,7 +60,8 @@ class Gathering:
         if self._count > self._counted:
             self._counted = self._count
             self._quiet_s = min(now_s + QUIET_S, self._until_s)
-        enough = self._count >= ENOUGH and self._resting()
+        alone = self._count == 1 and not self._patience
+        enough = (alone or self._count >= ENOUGH) and self._resting()
         if self._idle <= self._patience and now_s < self._quiet_s and not enough:
             self._loop.call_soon(self._look)
             return

@@ -68,6 +68,16 @@ async def test_behind_a_group_of_one_nobody_is_waited_for() -> None:
         assert await gathering.of(0.0, busy=0, more=0) == 1
 
 
+async def test_who_writes_alone_waits_for_one_round_on_a_machine_where_no_round_is_quick() -> None:
+    gathering = Rounds(resting=True)
+    for _ in range(3):
+        assert await gathering.of(2 * BUSY_S, busy=1000, more=0) == 1
+
+
+async def test_a_single_proposal_waits_for_company_while_a_group_is_on_its_way() -> None:
+    assert await Rounds(resting=False).of(2 * BUSY_S, busy=5, more=0) == 6
+
+
 async def test_behind_a_larger_group_it_waits_for_the_others_who_may_be_on_their_way() -> None:
     gathering = Rounds()
     assert await gathering.of(0.0, busy=0, more=1) == 1
