@@ -5,7 +5,7 @@ import contextlib
 import random
 from pathlib import Path
 
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from structlog.testing import capture_logs
 
@@ -133,6 +133,7 @@ async def scenario(loop: simloop.SimLoop, seed: int, rounds) -> tuple[str, int, 
         assert report.consistent, report
         assert report.state_hash == LedgerMachine().state_hash(store.snapshot.state)
     final = LedgerMachine().state_hash(store.snapshot.state), store.snapshot.index, loop.time()
+    run.disk.cut_power_at = None
     await store.close()
     return final
 
@@ -143,6 +144,7 @@ def simulate(seed: int, rounds) -> tuple[str, int, float]:
 
 
 @given(rounds=rounds, seed=st.integers(0, 2**32))
+@example(rounds=[(1, 1, 16, "close")], seed=0)  # the cut is still to come when the last round is over
 @settings(max_examples=150, deadline=None)
 def test_acknowledged_writes_survive_whatever_happens(rounds, seed):
     simulate(seed, rounds)
