@@ -16,6 +16,7 @@ def etcd_commits(directory: Path, in_flight: int, seconds: float, leader: str) -
     message = rpc_pb2.PutRequest(key=b"k" * 16, value=b"v" * 184).SerializeToString()
     body, log = directory / "put.bin", directory / f"h2load-{in_flight}.log"
     body.write_bytes(b"\0" + struct.pack(">I", len(message)) + message)
+    log.unlink(missing_ok=True)  # h2load appends
     clients = max(1, in_flight // 64)
     argv = ["h2load", "-D", str(int(seconds)), "-c", str(clients), "-m", str(in_flight // clients), "-t", "1"]
     argv += ["-d", str(body), "-H", "content-type: application/grpc", "-H", "te: trailers", "--log-file", str(log)]

@@ -12,7 +12,10 @@ to the leader. `server ms` is the leader's in all of them. `leader apart`: it ha
 the rest, as they would on machines of their own; left to itself, a system that saves power has all of them wait for one
 core now and then. `etcd Put`: three members of etcd on the same disk, without TLS: how fast this machine is.
 
-    .venv/bin/python test/bench/bench_grpc_writes.py [--seconds 3]
+A machine that others share changes its speed within seconds. So three of ours and three of etcd take turns, and their
+rows are the medians of all turns; the last lines have the lowest and the highest, and the ratios of neighbouring turns.
+
+    .venv/bin/python test/bench/bench_grpc_writes.py [--seconds 3] [--turns 5]
 """
 
 from __future__ import annotations
@@ -25,6 +28,7 @@ import logging
 import os
 import shutil
 import signal
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -63,6 +67,7 @@ NAMES = 200
 FRAME_BYTES = 400
 WRITES_PER_S = 5000  # at 64 in flight
 SERIAL_P50_MS = 1.5  # with three members
+THREE = "UpdateWorkload, three members"
 ETCD = "etcd Put, three members"
 OUT = Path(__file__).parents[2] / "build" / "bench" / "grpc_writes.json"
 
@@ -265,6 +270,19 @@ def etcd_beside(directory: Path, seconds: float) -> list[Row]:
     return [{"name": ETCD, "in_flight": n, "writes_per_s": row.pop("per_s"), **row} for n, row in measured.items()]
 
 
+def by_turns(directory: Path, seconds: float, turns: int) -> list[Row]:
+    """The median of each figure, and all `turns`. Each side is started anew for its turn: an etcd that does nothing
+    makes single writes beside it a tenth slower."""
+    measured = [
+        three_members(directory / f"three-{turn}", seconds) + etcd_beside(directory / f"etcd-{turn}", seconds)
+        for turn in range(turns)
+    ]
+    return [
+        {key: statistics.median_low(row[key] for row in same) for key in same[0]} | {"turns": same}
+        for same in zip(*measured, strict=True)
+    ]
+
+
 async def grpc_alone(address: str, credentials: Credentials, pid: int, seconds: float) -> list[Row]:
     return [
         {
@@ -317,7 +335,7 @@ def show(row: Row, store: Row | None, alone: Row | None) -> None:
     )
 
 
-def measure(directory: Path, seconds: float) -> list[Row]:
+def measure(directory: Path, seconds: float, turns: int) -> list[Row]:
     rows: list[Row] = []
     print(f"{'':<30}{'in flight':>9}{'writes/s':>11}{'p50 ms':>9}{'p99 ms':>9}", end="")
     print(f"{'server ms':>11}{'of store':>10}{'of grpc':>9}")
@@ -343,8 +361,7 @@ def measure(directory: Path, seconds: float) -> list[Row]:
     finally:
         process.send_signal(signal.SIGTERM)
         process.wait(20)
-    through += three_members(directory / "three", seconds)
-    through += etcd_beside(directory / "etcd", seconds)
+    through += by_turns(directory, seconds, turns)
     for row in through:
         show(row, stores.get(row["in_flight"]), alone.get(row["in_flight"]))
     judge(through)
@@ -352,25 +369,29 @@ def measure(directory: Path, seconds: float) -> list[Row]:
 
 
 def judge(rows: list[Row]) -> None:
-    """What the requirements ask for."""
+    """What the requirements ask for, and how much of it is the machine's doing."""
     first = PLAN[0][0]
     by_name = {(row["name"], row["in_flight"]): row for row in rows}
-    for name in (first, f"{first}, three members"):
+    for name in (first, THREE, ETCD):
         per_s = by_name[name, 64]["writes_per_s"]
         print(f"{name}: {WRITES_PER_S:,}/s at 64 in flight: {'met' if per_s >= WRITES_PER_S else 'NOT met'}")
-    for name in (f"{first}, three members", f"{first}, leader apart"):
+    for name in (THREE, f"{first}, leader apart", ETCD):
         if row := by_name.get((name, 1)):
             met = row["p50_ms"] < SERIAL_P50_MS
             print(f"{name}: p50 under {SERIAL_P50_MS} ms, one by one: {'met' if met else 'NOT met'}")
-    three = f"{first}, three members"
-    many = by_name[three, 64]["writes_per_s"] / by_name[ETCD, 64]["writes_per_s"]
-    one = by_name[three, 1]["p50_ms"] / by_name[ETCD, 1]["p50_ms"]
-    print(f"{three}: {many:.2f} x etcd's writes at 64 in flight, {one:.2f} x its p50 one by one")
+    for in_flight, key, what in ((64, "writes_per_s", "writes/s at 64 in flight"), (1, "p50_ms", "ms, one by one")):
+        ours, theirs = ([turn[key] for turn in by_name[name, in_flight]["turns"]] for name in (THREE, ETCD))
+        ratios = sorted(one / other for one, other in zip(ours, theirs, strict=True))
+        print(
+            f"{THREE}: {min(ours):,} to {max(ours):,} {what}, etcd {min(theirs):,} to {max(theirs):,}: "
+            f"{statistics.median(ratios):.2f} x etcd's ({ratios[0]:.2f} to {ratios[-1]:.2f})"
+        )
 
 
 def main() -> None:
     parser = argparse.ArgumentParser()
     parser.add_argument("--seconds", type=float, default=3.0, help="per measurement")
+    parser.add_argument("--turns", type=int, default=5, help="of three members and of etcd")
     parser.add_argument("--directory", type=Path, default=OUT.parent, help="on the disk that is to be measured")
     parser.add_argument("--serve-nothing", type=Path, help=argparse.SUPPRESS)
     options = parser.parse_args()
@@ -381,7 +402,7 @@ def main() -> None:
     options.directory.mkdir(parents=True, exist_ok=True)
     directory = Path(tempfile.mkdtemp(prefix="grpc-", dir=options.directory))
     try:
-        rows = measure(directory, options.seconds)
+        rows = measure(directory, options.seconds, options.turns)
     finally:
         shutil.rmtree(directory)
     OUT.write_text(json.dumps({"frame_bytes": FRAME_BYTES, "writes": rows}, indent=2) + "\n")
