@@ -62,8 +62,8 @@ def connect(place):
 
 
 @pytest_asyncio.fixture
-async def runtime(machine, place):
-    loops = attached()
+async def runtime(machine, place, tmp_path_factory):
+    loops = attached(tmp_path_factory.getbasetemp())
     runtime = connect(place)
     await runtime.start()
     await runtime.import_image(machine.box_archive)
@@ -73,13 +73,13 @@ async def runtime(machine, place):
         await runtime.close()
         await place.purge()
     assert place.leftovers() == []
-    assert attached() <= loops
+    assert attached(tmp_path_factory.getbasetemp()) <= loops
 
 
-def attached():
-    """Loop devices of files of this test."""
+def attached(folder):
+    """Loop devices of files in this folder: other workers have theirs at the same time."""
     backing = Path("/sys/block").glob("loop*/loop/backing_file")
-    return {path.read_text().strip() for path in backing if "pytest" in path.read_text()}
+    return {path.read_text().strip() for path in backing if f"{folder}/" in path.read_text()}
 
 
 def make(script, *, name="r1", size=8 * MIB, limits=None, context=None):
