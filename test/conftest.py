@@ -1,14 +1,11 @@
-"""What `--quick` leaves out, for who waits for `make test`: long tests, and most examples of each property. CI has all
-of it, and `make test ALL=1`."""
+"""What is left out where nobody waits for it: this takes most of the time. CI has it, and `make test ALL=1`."""
 
 from __future__ import annotations
 
 import gc
 from collections.abc import Generator
 from pathlib import Path
-from typing import Any
 
-import hypothesis
 import pytest
 
 SLOW = {
@@ -46,12 +43,6 @@ SLOW = {
     "unit/test_fastpath_memory.py",
     "unit/test_http2_memory.py",
 }
-QUICK_SHARE = 4  # of so many examples, one is tried
-QUICK_EXAMPLES_MIN = 10
-
-
-def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--quick", action="store_true", help="leave out slow tests and most examples of each property")
 
 
 @pytest.hookimpl(wrapper=True)
@@ -67,22 +58,9 @@ def pytest_collection() -> Generator[None, object, object]:
 
 
 @pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     here = Path(__file__).parent
     slow = {path for pattern in SLOW for path in here.glob(pattern)}
     for item in items:
         if item.path in slow:
             item.add_marker(pytest.mark.slow)
-    if config.getoption("quick"):
-        config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("slow")])
-        items[:] = [item for item in items if not item.get_closest_marker("slow")]
-        for test in {item.function for item in items if isinstance(item, pytest.Function)}:
-            if hypothesis.is_hypothesis_test(test):
-                _try_fewer_examples(test)
-
-
-def _try_fewer_examples(test: Any) -> None:
-    """A profile would not reach the tests that say their own number, and Hypothesis has no public way to these."""
-    settings = test._hypothesis_internal_use_settings
-    fewer = max(settings.max_examples // QUICK_SHARE, min(settings.max_examples, QUICK_EXAMPLES_MIN))
-    test._hypothesis_internal_use_settings = hypothesis.settings(settings, max_examples=fewer)
