@@ -495,6 +495,14 @@ def test_memory_limits_swap_where_that_can_be_counted():
     assert spec.resources(Resources(), swap_accounting=False)["pids"] == {"limit": spec.DEFAULT_PIDS}
 
 
+@pytest.mark.parametrize("absent", sorted(spec.CONTROLLERS))
+def test_a_limit_without_its_controller_is_left_out(absent):
+    limited = Resources(limits=ResourceAmounts(cpu_millis=500, memory_bytes=2**26, pids=7))
+    container = Container(name="main", command=("/bin/true",), resources=limited)
+    without = dataclasses.replace(HOST, controllers=spec.CONTROLLERS - {absent})
+    assert set(build(container, on=without)["linux"]["resources"]) == {"cpu", "memory", "pids", "devices"} - {absent}
+
+
 # --- process ---
 
 IMAGE = {"Entrypoint": ["/entry"], "Cmd": ["a", "b"], "Env": ["PATH=/bin", "A=1", "B=x=y"], "WorkingDir": "/srv"}

@@ -27,6 +27,7 @@ DEFAULT_PIDS = 4096
 # loaded by the operator (`apparmor_parser`); the name is ours so that no other program's profile is used by chance
 APP_ARMOR_PROFILE = "cloudless-default"
 SELINUX_FILE_TYPE = "cloudless_file_t"
+CONTROLLERS = frozenset({"cpu", "memory", "pids"})  # the cgroup controllers that enforce limits
 _CATEGORIES = 1024
 _PERIOD_US = 100_000
 _LONG_PERIOD_US = 1_000_000
@@ -63,6 +64,7 @@ class Host:
     selinux_label: str = ""  # of our policy module; empty: not enabled, or without the module
     swap_accounting: bool = False
     cgroup_prefix: str = "cloudless"
+    controllers: frozenset[str] = CONTROLLERS  # those that the kernel has enabled
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,7 +104,12 @@ def build(
     linux: dict[str, Any] = {
         "cgroupsPath": cgroup_path(host.cgroup_prefix, container_id),
         "namespaces": _namespaces(context, surroundings),
-        "resources": resources(container.resources, swap_accounting=host.swap_accounting, privileged=privileged),
+        "resources": resources(
+            container.resources,
+            swap_accounting=host.swap_accounting,
+            privileged=privileged,
+            controllers=host.controllers,
+        ),
         "rootfsPropagation": "rprivate",
     }
     if surroundings.users is not None:
@@ -145,8 +152,11 @@ def cgroup_path(prefix: str, container_id: str) -> str:
     return f"/{prefix.strip('/')}/{container_id}"
 
 
-def resources(wanted: Resources, *, swap_accounting: bool, privileged: bool = False) -> dict[str, Any]:
-    """Requests become CPU shares, limits become quota, memory and pids."""
+def resources(
+    wanted: Resources, *, swap_accounting: bool, privileged: bool = False, controllers: frozenset[str] = CONTROLLERS
+) -> dict[str, Any]:
+    """Requests become CPU shares, limits become quota, memory and pids. A limit whose controller is not among
+    `controllers` is left out, because runc would refuse to start the container."""
     cpu: dict[str, int] = {"shares": _shares(wanted.requests, wanted.limits)}
     if limit := wanted.limits.cpu_millis:
         # ten milliseconds of a CPU are the least that a period of 100 ms can express
@@ -159,7 +169,7 @@ def resources(wanted: Resources, *, swap_accounting: bool, privileged: bool = Fa
     }
     if memory := wanted.limits.memory_bytes:
         limits["memory"] = {"limit": memory} | ({"swap": memory} if swap_accounting else {})
-    return limits
+    return {name: limit for name, limit in limits.items() if name in controllers or name not in CONTROLLERS}
 
 
 def exec_process(
