@@ -210,7 +210,8 @@ class ImageStore:
         """Writes down that the image is used now; not more often than every few minutes."""
         if abs(now_ms - self._touched.get(name, 0)) < _TOUCH_INTERVAL_MS:
             return
-        image = images_pb2.Image(name=name, labels={USED_AT: str(now_ms)})
+        # containerd 1.7 and 2.x crash on a request without a target, even though the mask leaves the stored one alone.
+        image = images_pb2.Image(name=name, labels={USED_AT: str(now_ms)}, target=types_pb2.Descriptor())
         request = images_pb2.UpdateImageRequest(image=image)
         request.update_mask.paths.append(f"labels.{USED_AT}")
         with contextlib.suppress(NotFound):
