@@ -65,7 +65,8 @@ class Provider(programs.RuntimeProvider):
         found = {"real-processes", "network"}
         if findings.run()["seccomp"].available:
             found.add("seccomp")
-        groups = Cgroups.prepare("cloudless-test-collect")
+        # All workers collect at the same time: with one name, each would remove the cgroup that another is probing.
+        groups = Cgroups.prepare(f"cloudless-test-collect-{uuid.uuid4().hex[:8]}")
         groups.remove_parents()
         found |= {f"{name}-limit" for name in ("cpu", "memory", "pids") if name in groups.parents}
         return frozenset(found)
