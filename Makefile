@@ -10,6 +10,9 @@ ALL ?=
 FUZZ_SECONDS ?= 60
 PARSERS := codec manifest registry image copy seccomp policy overlay fastpath http2 dns proxy gateway
 COORDINATORS ?= 1
+# 1.6, 1.7 or 2: the containerd that demo, test, chaos and bench run against
+CONTAINERD ?= $(CONTAINERD_SERIES)
+export CONTAINERD_SERIES := $(CONTAINERD)
 
 .PHONY: help demo demo-down test lint sim fuzz soak chaos bench docs proto clean setup-dev
 
@@ -19,7 +22,7 @@ help: ## Show this list
 setup-dev:
 	@scripts/setup --dev --system
 
-demo: ## A working fabric on this machine: a coordinator, three agents, a running workload [COORDINATORS=3]
+demo: ## A working fabric on this machine: a coordinator, three agents, a running workload [COORDINATORS=3] [CONTAINERD=1.6|1.7|2]
 	@scripts/setup --system
 	@$(PY) -m cloudless.dev.demo up --coordinators $(COORDINATORS)
 
@@ -27,7 +30,7 @@ demo-down: ## Remove everything that `make demo` made
 	@scripts/setup
 	@$(PY) -m cloudless.dev.demo down
 
-test: setup-dev ## Lint, then the tests, the containerd ones included (root) [ALL=1: also the slow ones, as CI does]
+test: setup-dev ## Lint, then the tests, the containerd ones included (root) [ALL=1: also the slow ones, as CI does] [CONTAINERD=1.6|1.7|2]
 	@ALL=$(ALL) scripts/test
 
 lint: setup-dev ## ruff, mypy, import contracts, buf, generated code, documentation

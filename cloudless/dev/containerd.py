@@ -3,6 +3,9 @@
 `PrivateContainerd(directory).start()` may be repeated; `stop()` ends the daemon, its shims and containers,
 removes its mounts and cgroups, and may be called by another process than the one that started it: everything
 it needs is found in the directory. Needs root.
+
+The variable CONTAINERD_SERIES (1.6, 1.7 or 2) selects a containerd and runc that `scripts/unpack-containerd` has put
+under `build/`. Without it, the installed ones run.
 """
 
 from __future__ import annotations
@@ -13,6 +16,7 @@ import hashlib
 import itertools
 import json
 import os
+import re
 import shutil
 import signal
 import socket
@@ -33,6 +37,9 @@ _RUNC_STATE = Path("/run/containerd/runc")
 _TASKS = "io.containerd.runtime.v2.task"  # below it, one directory for each namespace
 _CGROUPS = Path("/sys/fs/cgroup")
 _START_MS_MAX = 20_000
+SERIES = ("1.6", "1.7", "2")
+_UNPACKED = Path(__file__).resolve().parents[2] / "build" / "containerd"
+_PROGRAMS = ("containerd", "containerd-shim-runc-v2", "runc")
 
 _CONFIG = """\
 version = 2
@@ -56,6 +63,10 @@ disabled_plugins = [{disabled}]
 """
 _NOT_NEEDED = (
     "io.containerd.grpc.v1.cri",
+    "io.containerd.cri.v1.images",
+    "io.containerd.cri.v1.runtime",
+    "io.containerd.podsandbox.controller.v1.podsandbox",
+    "io.containerd.nri.v1.nri",  # 2.x would replace the socket of the machine's own daemon in /run/nri
     "io.containerd.snapshotter.v1.aufs",
     "io.containerd.snapshotter.v1.btrfs",
     "io.containerd.snapshotter.v1.devmapper",
@@ -68,19 +79,37 @@ class ContainerdFailed(RuntimeError):
     """The daemon did not start or did not end; the message says what its log said last."""
 
 
-def missing() -> str:
-    """Why a private containerd cannot run here; empty: it can."""
+def selected_series() -> str:
+    """The series that the environment asks for; empty: the installed containerd."""
+    return os.environ.get("CONTAINERD_SERIES", "")
+
+
+def search_path(series: str | None = None) -> str:
+    """A PATH with the containerd, shim, ctr and runc of a series first. None: `selected_series()`."""
+    series = selected_series() if series is None else series
+    path = os.environ.get("PATH", os.defpath)
+    return f"{_UNPACKED / series / 'bin'}{os.pathsep}{path}" if series else path
+
+
+def missing(series: str | None = None) -> str:
+    """Why a private containerd of a series (None: `selected_series()`) cannot run here; empty: it can."""
+    series = selected_series() if series is None else series
     if os.geteuid() != 0:
         return "root is needed to start containerd"
-    absent = [name for name in ("containerd", "containerd-shim-runc-v2", "runc") if shutil.which(name) is None]
+    if series and series not in SERIES:
+        return f"unknown containerd series {series!r}: choose one of {', '.join(SERIES)}"
+    if series and not all((_UNPACKED / series / "bin" / name).exists() for name in _PROGRAMS):
+        return f"containerd {series} is not unpacked: run scripts/unpack-containerd {series}"
+    absent = [name for name in _PROGRAMS if shutil.which(name, path=search_path(series)) is None]
     return f"not installed: {', '.join(absent)}" if absent else ""
 
 
 class PrivateContainerd:
     """One daemon, described wholly by its directory. `isolated`: what one namespace has is not there for another, as if
-    they were on devices of their own."""
+    they were on devices of their own. `series`: one of SERIES; empty: the installed one; None: `selected_series()`."""
 
-    def __init__(self, directory: Path, *, isolated: bool = False) -> None:
+    def __init__(self, directory: Path, *, isolated: bool = False, series: str | None = None) -> None:
+        self.series = selected_series() if series is None else series
         self._isolated = isolated
         self.directory = Path(os.path.realpath(directory))
         self.root = self.directory / "root"
@@ -106,11 +135,23 @@ class PrivateContainerd:
         process = ProcessId(pid, ticks)
         return process if process.alive() else None
 
+    def version(self) -> str:
+        """The version of the running daemon, such as 2.1.9. Raises ContainerdFailed."""
+        process = self.process()
+        if process is None:
+            raise ContainerdFailed("containerd does not run")
+        printed = subprocess.run([f"/proc/{process.pid}/exe", "--version"], capture_output=True, text=True, check=False)
+        found = re.search(r" v?(\d+\.\d+\.\d+)", printed.stdout)
+        return found[1] if found else "unknown"
+
     def start(self) -> None:
-        """Starts the daemon and waits until it answers. Repeatable. Raises ContainerdFailed."""
+        """Starts the daemon and waits until it answers. Repeatable. Raises ContainerdFailed, also if the daemon of this
+        directory is running and belongs to another series."""
         if self.process() is not None:
+            if self.series and not (version := self.version()).startswith(f"{self.series}."):
+                raise ContainerdFailed(f"containerd {version} is running here: stop it before starting {self.series}")
             return
-        if reason := missing():
+        if reason := missing(self.series):
             raise ContainerdFailed(reason)
         for directory in (self.root, self.state, self.socket.parent):
             directory.mkdir(parents=True, exist_ok=True, mode=0o711)
@@ -135,6 +176,7 @@ class PrivateContainerd:
                 stderr=log,
                 start_new_session=True,
                 cwd="/",
+                env={**os.environ, "PATH": search_path(self.series)},
             )
         self._child = child
         process = ProcessId.of(child.pid)

@@ -92,6 +92,8 @@ def fabric() -> LocalFabric:
 def up(coordinators: int) -> int:
     progress = Progress()
     reason = why_no_containers()
+    if reason and (series := containerd.selected_series()):  # processes would pass for a run on that containerd
+        raise containerd.ContainerdFailed(f"cannot run on containerd {series}: {reason}")
     local = fabric()
     control = "a coordinator" if coordinators == 1 else f"{coordinators} coordinators"
     print(f"Cloudless demo: {control} and {len(_AGENTS)} agents under {_short(DIRECTORY)}/")
@@ -100,8 +102,10 @@ def up(coordinators: int) -> int:
     if reason:
         print(f"  -- no containers here ({reason}): the process runtime is used instead")
     else:
+        daemon = containerd.PrivateContainerd(DIRECTORY / "containerd")
         with progress.step("private containerd"):
-            containerd.PrivateContainerd(DIRECTORY / "containerd").start()
+            daemon.start()
+        print(f"  -- containerd {daemon.version()}")
     with progress.step("coordinator: certificate authority, log, admin context"):
         local.start_coordinator()
     if coordinators > 1:

@@ -126,8 +126,8 @@ class AgentPlace:
 class ContainerdMachine:
     """A private containerd and an archive to import. `start` and `stop` frame the tests that share it."""
 
-    def __init__(self, directory: Path) -> None:
-        self.daemon = containerd.PrivateContainerd(directory / "containerd")
+    def __init__(self, directory: Path, *, series: str | None = None) -> None:
+        self.daemon = containerd.PrivateContainerd(directory / "containerd", series=series)
         self.box_archive = directory / "box.tar"
 
     def start(self) -> None:

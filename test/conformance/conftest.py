@@ -38,16 +38,21 @@ def pytest_configure(config):
     config.addinivalue_line("markers", "needs(*capabilities): generated only for providers that have them")
 
 
+def _marks(provider):
+    if not provider.name.startswith("containerd"):
+        return []
+    return [pytest.mark.containerd, pytest.mark.xdist_group(provider.name)]
+
+
 def pytest_generate_tests(metafunc):
     if "provider" in metafunc.fixturenames:
         marker = metafunc.definition.get_closest_marker("needs")
         needed = set(marker.args if marker else ())
         assert needed <= CAPABILITIES
         chosen = [p for p in PROVIDERS if needed <= p.capabilities]
-        marks = {"containerd": [pytest.mark.containerd, pytest.mark.xdist_group("containerd")]}
         metafunc.parametrize(
             "provider",
-            [pytest.param(p, id=p.name, marks=marks.get(p.name, [])) for p in chosen],
+            [pytest.param(p, id=p.name, marks=_marks(p)) for p in chosen],
             indirect=True,
         )
 

@@ -1,7 +1,11 @@
-"""ContainerdRuntime under the conformance suite, against a private containerd."""
+"""ContainerdRuntime under the conformance suite, against a private containerd.
+
+The provider `containerd` runs the selected series. CONTAINERD_CONFORMANCE lists further ones, such as "1.6 1.7".
+"""
 
 import asyncio
 import dataclasses
+import os
 
 from cloudless.agent.runtime.containerd import ContainerdRuntime
 from cloudless.clock import SystemClock
@@ -50,19 +54,25 @@ class Device(programs.ShellDevice):
 
 
 class Provider(programs.RuntimeProvider):
-    name = "containerd"
+    runtime_name = "containerd"
     capabilities = programs.CAPABILITIES
 
+    def __init__(self, name, series):
+        self.name = name
+        self._series = series
+
     def missing(self):
-        return containerd.missing()
+        return containerd.missing(self._series)
 
     async def begin(self, directory):
-        self._machine = ContainerdMachine(directory)
+        self._machine = ContainerdMachine(directory, series=self._series)
         self._machine.start()
         self._place = self._machine.agent(directory / "agent")
         runtime = await Device(self._machine, self._place).open()
         await runtime.import_image(self._machine.box_archive)
+        info, _ = await runtime.describe()
         await runtime.close()
+        assert not self._series or info.version.startswith(f"{self._series}."), info
 
     async def end(self):
         try:
@@ -75,4 +85,6 @@ class Provider(programs.RuntimeProvider):
         return Device(self._machine, dataclasses.replace(self._place, data_dir=directory / "agent"))
 
 
-PROVIDER = Provider()
+_SELECTED = containerd.selected_series()
+_FURTHER = [series for series in os.environ.get("CONTAINERD_CONFORMANCE", "").split() if series != _SELECTED]
+PROVIDERS = (Provider("containerd", _SELECTED), *(Provider(f"containerd-{series}", series) for series in _FURTHER))

@@ -1,9 +1,11 @@
 """The private containerd of demo and tests: started, found again, killed, stopped without a trace."""
 
 import os
+import shutil
 import subprocess
 from pathlib import Path
 
+import psutil
 import pytest
 
 from cloudless.dev import containerd, mounts
@@ -11,6 +13,7 @@ from cloudless.dev.image import build_image
 from cloudless.dev.processes import ProcessId, end, with_arguments
 from cloudless.testing.containerd import BOX
 from cloudless.testing.fabric import require_containerd
+from cloudless.testing.missing import missing
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-private")]
 SCRIPTS = Path(__file__).resolve().parents[2] / "scripts"
@@ -46,6 +49,34 @@ def test_start_is_repeatable_and_another_process_finds_it(daemon):
     daemon.start()
     assert daemon.process() == first
     assert containerd.PrivateContainerd(daemon.directory).process() == first
+
+
+@pytest.mark.parametrize("series", containerd.SERIES)
+def test_daemon_shim_and_runc_are_of_the_series_asked_for(series, tmp_path):
+    if reason := containerd.missing(series):
+        missing(reason)
+    daemon = containerd.PrivateContainerd(tmp_path / "containerd", series=series)
+    try:
+        daemon.start()
+        told = subprocess.run(["ctr", "-a", daemon.address, "version"], check=True, capture_output=True, text=True)
+        assert told.stdout.partition("Server:")[2].split()[1].startswith(f"{series}.")
+        assert daemon.version().startswith(f"{series}.")
+        run_container(daemon, tmp_path, "one")
+        programs = Path(os.readlink(f"/proc/{daemon.process().pid}/exe")).parent
+        (shim,) = (psutil.Process(each.pid) for each in shims(daemon))
+        assert Path(shim.exe()).parent == programs
+        assert Path(shutil.which("runc", path=shim.environ()["PATH"])).resolve().parent == programs
+        other = next(each for each in containerd.SERIES if each != series)
+        with pytest.raises(containerd.ContainerdFailed, match=f"stop it before starting {other}"):
+            containerd.PrivateContainerd(daemon.directory, series=other).start()
+    finally:
+        daemon.stop(remove=True)
+
+
+def test_the_environment_selects_the_series_and_an_unknown_one_is_refused(daemon, monkeypatch):
+    monkeypatch.setenv("CONTAINERD_SERIES", "1.5")
+    with pytest.raises(containerd.ContainerdFailed, match=r"unknown containerd series '1\.5'"):
+        containerd.PrivateContainerd(daemon.directory).start()
 
 
 def test_containers_outlive_a_kill_and_are_ended_by_stop(daemon, tmp_path):
