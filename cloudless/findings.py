@@ -41,6 +41,10 @@ _MISSED: Final[Mapping[str, tuple[str, str]]] = {
     "landlock": ("processes and modules are confined less well", "use Linux 5.13 or newer, with landlock in lsm="),
     "tun": ("replicas here and on other nodes do not reach each other", "modprobe tun"),
     "containerd.network": ("containers have no network of their own", "run the agent as root"),
+    "containerd.apparmor-profile": (
+        "containers run without AppArmor confinement",
+        "apt-get install apparmor, then restart the agent; it loads the profile and needs CAP_MAC_ADMIN for that",
+    ),
     "containerd.cpu-limit": ("CPU limits of containers do not hold", "mount the cpu controller of cgroups"),
     "containerd.memory-limit": (
         "memory limits of containers do not hold",

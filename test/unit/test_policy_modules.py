@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.runtime.containerd import host, spec
+from cloudless.agent.runtime.containerd import apparmor, host, spec
 from cloudless.testing import intruder, isolation_table
 
 PROFILES = Path(str(files("cloudless"))) / "profiles"
@@ -66,10 +66,10 @@ def test_an_unknown_permission_is_refused(tmp_path):
 def test_loaded_profiles_are_read_as_the_kernel_lists_them(monkeypatch, tmp_path, lines, loaded):
     listed = tmp_path / "profiles"
     listed.write_text(lines)
-    monkeypatch.setattr(host, "APP_ARMOR_LIST", listed)
-    assert host.app_armor_profiles() == loaded
+    monkeypatch.setattr(apparmor, "PROFILES", listed)
+    assert apparmor.loaded_profiles() == loaded
     listed.unlink()
-    assert host.app_armor_profiles() == frozenset()
+    assert apparmor.loaded_profiles() == frozenset()
 
 
 def test_the_table_of_attempts_in_the_documentation_is_current():

@@ -48,6 +48,14 @@ def oom_kills(path: str, root: Path = ROOT) -> int:
     return int(count) if count.isdigit() else 0
 
 
+def processes(path: str, root: Path = ROOT) -> list[int]:
+    """The process ids in this cgroup; none if it is gone."""
+    for hierarchy in [root] if unified(root) else _directories(root):
+        with contextlib.suppress(OSError):
+            return [int(pid) for pid in (hierarchy / path.lstrip("/") / "cgroup.procs").read_text().split()]
+    return []
+
+
 def remove(path: str, root: Path = ROOT) -> None:
     """Removes an empty cgroup, with its empty children, in every hierarchy. Repeatable; one in use stays."""
     relative = path.strip("/")

@@ -11,16 +11,14 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from cloudless.agent.network import balancing, egress, families, isolation, ports, shaping
-from cloudless.agent.runtime.containerd import cgroups, classes, idmap, profiles, security, storage
-from cloudless.agent.runtime.containerd.spec import APP_ARMOR_PROFILE, Host
+from cloudless.agent.runtime.containerd import apparmor, cgroups, classes, idmap, profiles, security, storage
+from cloudless.agent.runtime.containerd.spec import APP_ARMOR_PROFILE, CONTROLLERS, Host
 from cloudless.core.model import Feature
 from cloudless.core.security_rules import USER_NAMESPACES_FEATURE, is_profile_name
 from cloudless.errors import FailedPrecondition
 
 # what our policy module makes of a container's process; MCS categories are added for each replica
 SELINUX_LABEL = "system_u:system_r:cloudless_container_t:s0"
-APP_ARMOR_LIST = Path("/sys/kernel/security/apparmor/profiles")
-_PROFILES_MAX = 64  # that are told of one device
 
 _NET_ADMIN, _SYS_ADMIN = "CAP_NET_ADMIN", "CAP_SYS_ADMIN"
 
@@ -32,10 +30,11 @@ def detect(*, architecture: str, cgroup_prefix: str) -> Host:
         capabilities=own_capabilities(),
         seccomp_profiles=profiles.shipped() if seccomp_available() else None,
         kernel=kernel_version(os.uname().release),
-        app_armor_profiles=app_armor_profiles(),
+        app_armor_profiles=apparmor.loaded_profiles(),
         selinux_label=SELINUX_LABEL if selinux_accepts(SELINUX_LABEL) else "",
         swap_accounting=cgroups.swap_accounting(),
         cgroup_prefix=cgroup_prefix,
+        controllers=cgroups.controllers() & CONTROLLERS,
     )
 
 
@@ -62,14 +61,6 @@ def seccomp_available() -> bool:
     return Path("/proc/sys/kernel/seccomp/actions_avail").exists()
 
 
-def app_armor_profiles() -> frozenset[str]:
-    """The names of those that are loaded."""
-    with contextlib.suppress(OSError):
-        lines = APP_ARMOR_LIST.read_text().splitlines()
-        return frozenset(line.rpartition(" (")[0] for line in lines)
-    return frozenset()
-
-
 def selinux_accepts(label: str) -> bool:
     """Whether the loaded policy knows a label: writing one there is how the kernel is asked."""
     with contextlib.suppress(OSError):
@@ -92,18 +83,25 @@ def set_selinux_label(paths: Iterable[Path], label: str) -> None:
 
 
 def features(
-    host: Host, *, seccomp_dir: Path, overlay: bool, folder: Path, state: Path, resolves: bool, ipv6: bool
+    host: Host,
+    *,
+    seccomp_dir: Path,
+    overlay: bool,
+    folder: Path,
+    state: Path,
+    resolves: bool,
+    ipv6: bool,
+    app_armor_failure: str = "",
 ) -> tuple[Feature, ...]:
     """What can be enforced here, and why not more: `seccomp` and `apparmor` are what schedulers know of every
     device, the rest is this runtime's own. `folder`: of the agent, to try things in; `state`: of containerd.
     `resolves`: whether the agent answers its replicas' questions for names; `ipv6`: whether it gives them addresses of
-    it."""
-    limits = cgroups.controllers()
+    it. `app_armor_failure`: why the agent could not load its AppArmor profile."""
     version = "2" if cgroups.unified() else "1"
     without_services = _why_no_services()
     found = [
         _feature("seccomp", host.seccomp_profiles is not None, "default and strict", "the kernel has no seccomp"),
-        _feature("apparmor", APP_ARMOR_PROFILE in host.app_armor_profiles, APP_ARMOR_PROFILE, _why_no_app_armor()),
+        *_app_armor(host, app_armor_failure),
         _feature("selinux", bool(host.selinux_label), host.selinux_label, _why_no_selinux()),
         _feature("containerd.network", _NET_ADMIN in host.capabilities, "bridge and veth", "no CAP_NET_ADMIN"),
         _feature("containerd.host-ports", bool(find_program("nft")), "nftables", "nft is not installed"),
@@ -121,7 +119,7 @@ def features(
         _privileged(host),
     ]
     found += [
-        _feature(f"containerd.{name}-limit", name in limits, f"cgroup v{version}", f"no {name} controller")
+        _feature(f"containerd.{name}-limit", name in host.controllers, f"cgroup v{version}", f"no {name} controller")
         for name in ("cpu", "memory", "pids")
     ]
     without_room, without_shape = storage.why_no_limits(), _why_no_shaping()
@@ -138,13 +136,19 @@ def features(
     why_no_users = idmap.why_not(folder, state=state) if overlay else "the snapshotter is not overlayfs"
     found.append(_feature(USER_NAMESPACES_FEATURE, not why_no_users, "id-mapped layers", why_no_users))
     found += [_local_profile(name, cause) for name, cause in profiles.local_names(seccomp_dir).items()]
-    found += [
-        Feature(f"apparmor.{name}", True, "loaded")
-        for name in sorted(host.app_armor_profiles)[:_PROFILES_MAX]
-        if is_profile_name(name)
-    ]
     found += classes.features()
     return tuple(found)
+
+
+def _app_armor(host: Host, failure: str) -> list[Feature]:
+    """`containerd.apparmor-profile` is reported only where the kernel has AppArmor: the doctors warn when it is
+    unavailable, and a kernel without AppArmor needs no warning."""
+    loaded, cause = APP_ARMOR_PROFILE in host.app_armor_profiles, failure or apparmor.why_not_loaded()
+    found = [_feature("apparmor", loaded, APP_ARMOR_PROFILE, cause)]
+    if not apparmor.why_unavailable():
+        found.append(_feature("containerd.apparmor-profile", loaded, APP_ARMOR_PROFILE, cause))
+    names = sorted(filter(is_profile_name, host.app_armor_profiles))
+    return found + [Feature(f"apparmor.{name}", True, "loaded") for name in names]
 
 
 def _privileged(host: Host) -> Feature:
@@ -173,12 +177,6 @@ def _why_no_selinux() -> str:
     if not os.path.exists("/sys/fs/selinux/enforce"):
         return "the kernel has no SELinux, or it is not enabled"
     return "the policy module cloudless is not loaded"
-
-
-def _why_no_app_armor() -> str:
-    if not os.path.isdir("/sys/module/apparmor"):
-        return "the kernel has no AppArmor"
-    return f"the profile {APP_ARMOR_PROFILE} is not loaded"
 
 
 def _feature(name: str, available: bool, detail: str, why_not: str) -> Feature:

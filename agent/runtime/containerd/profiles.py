@@ -19,7 +19,6 @@ from cloudless.core.security_rules import is_profile_name
 from cloudless.errors import FailedPrecondition, InvalidArgument
 
 _SHIPPED: Final = {"RuntimeDefault": "default.json", "Strict": "strict.json"}
-_LOCAL_MAX: Final = 64  # that are told of one device
 
 
 @functools.cache
@@ -50,7 +49,7 @@ def local_names(directory: Path) -> Mapping[str, str]:
     except OSError:
         return {}
     found: dict[str, str] = {}
-    for name in names[:_LOCAL_MAX]:
+    for name in names:
         try:
             local(directory, name)
         except FailedPrecondition as error:

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import contextlib
 from typing import Any
 
+import psutil
+
 from cloudless.agent.runtime.base import ContainerStats
+from cloudless.agent.runtime.containerd import cgroups
 from cloudless.agent.runtime.containerd.api import cgroup1_metrics_pb2, cgroup2_metrics_pb2, tasks_pb2
 from cloudless.agent.runtime.containerd.client import Client
 from cloudless.errors import FailedPrecondition, Internal
@@ -19,6 +23,16 @@ async def read(client: Client, container_id: str) -> ContainerStats:
     if not answer.metrics:
         raise FailedPrecondition(f"{container_id} does not run", reason="ContainerNotRunning")
     return decode(answer.metrics[0].data.type_url, answer.metrics[0].data.value)
+
+
+def resident_bytes(cgroup: str) -> int:
+    """The sum of the resident sets of a cgroup's processes, which counts shared pages once for each process. It is the
+    estimate of memory usage on a kernel without a memory controller, where containerd reports zero. Blocks."""
+    total = 0
+    for pid in cgroups.processes(cgroup):
+        with contextlib.suppress(psutil.Error):  # it has exited meanwhile
+            total += psutil.Process(pid).memory_info().rss
+    return total
 
 
 def decode(type_url: str, value: bytes) -> ContainerStats:

@@ -1,0 +1,104 @@
+"""AppArmor on this node: the loaded profiles, and loading the default profile of containers."""
+
+from __future__ import annotations
+
+import contextlib
+import importlib.resources
+import os
+import shutil
+import subprocess
+import threading
+from pathlib import Path
+from typing import Final
+
+import structlog
+
+from cloudless.agent.runtime.containerd.spec import APP_ARMOR_PROFILE
+
+log = structlog.get_logger(__name__)
+
+ENABLED = Path("/sys/module/apparmor/parameters/enabled")
+PROFILES = Path("/sys/kernel/security/apparmor/profiles")
+OVERRIDE = Path("/etc/apparmor.d") / APP_ARMOR_PROFILE  # an operator's own version; loaded in place of the shipped one
+
+_PARSER: Final = "apparmor_parser"
+_NO_PARSER: Final = f"{_PARSER} is not installed"
+_PARSER_TIMEOUT_S: Final = 60.0
+_ERROR_CHARS_MAX: Final = 300
+
+
+def why_unavailable() -> str:
+    """Why containers cannot be confined by AppArmor on this kernel; empty if they can."""
+    try:
+        if ENABLED.read_text().strip() != "Y":
+            return "AppArmor is not enabled at boot"
+    except OSError:
+        return "the kernel has no AppArmor"
+    return "" if os.path.exists(PROFILES) else "securityfs is not mounted at /sys/kernel/security"
+
+
+def loaded_profiles() -> frozenset[str]:
+    """The names of the profiles that the kernel has loaded."""
+    with contextlib.suppress(OSError):
+        lines = PROFILES.read_text(errors="replace").splitlines()
+        return frozenset(line.rpartition(" (")[0] for line in lines)
+    return frozenset()
+
+
+def why_not_loaded() -> str:
+    """Why the default profile is missing, as far as a process that has not tried to load it can tell."""
+    return why_unavailable() or (f"the profile {APP_ARMOR_PROFILE} is not loaded" if _find_parser() else _NO_PARSER)
+
+
+class DefaultProfile:
+    """Keeps the default profile loaded. Thread-safe."""
+
+    def __init__(self) -> None:
+        self.failure = ""  # why the last attempt to load it failed; empty if none did
+        self._replaced = False
+        self._lock = threading.Lock()
+
+    def ensure_loaded(self) -> None:
+        """Loads the profile where the kernel has AppArmor. Blocks while the parser runs, and never raises.
+
+        The first call replaces a loaded profile, which may be that of an older agent. Later calls load it only if it
+        is missing: `aa-remove-unknown` and `aa-teardown` unload it.
+        """
+        if why_unavailable():
+            return
+        with self._lock:
+            if self._replaced and APP_ARMOR_PROFILE in loaded_profiles():
+                return
+            failure = _load()
+            if not failure:
+                self._replaced = True
+                log.info("apparmor.loaded", profile=APP_ARMOR_PROFILE)
+            elif failure != self.failure:
+                log.warning("apparmor.not_loaded", profile=APP_ARMOR_PROFILE, cause=failure)
+            self.failure = failure
+
+
+def _find_parser() -> str | None:
+    return shutil.which(_PARSER) or shutil.which(_PARSER, path="/usr/sbin:/sbin")
+
+
+def _load() -> str:
+    """Loads or replaces the profile. Returns the cause of a failure, or an empty string."""
+    if (parser := _find_parser()) is None:
+        return _NO_PARSER
+    shipped = importlib.resources.files("cloudless").joinpath(f"profiles/apparmor/{APP_ARMOR_PROFILE}")
+    source = OVERRIDE if os.path.exists(OVERRIDE) else shipped
+    try:
+        done = subprocess.run(
+            [parser, "--replace", "--skip-cache"],
+            input=source.read_bytes(),
+            capture_output=True,
+            timeout=_PARSER_TIMEOUT_S,
+            check=False,
+        )
+    except (OSError, subprocess.TimeoutExpired) as error:
+        return f"cannot load {source}: {error}"
+    if done.returncode != 0:
+        output = " ".join(done.stderr.decode(errors="replace").split())[:_ERROR_CHARS_MAX]
+        return f"cannot load {source}: {output or f'{_PARSER} exited with status {done.returncode}'}"
+    return ""
