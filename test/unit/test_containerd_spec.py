@@ -609,7 +609,7 @@ class Mount:
         self.type, self.source, self.options = kind, source, options
 
 
-def test_account_files_are_read_through_the_layers_without_following_links(tmp_path):
+def test_account_files_are_read_through_the_layers_and_links_stay_inside_the_image(tmp_path):
     top, bottom, outside = (tmp_path / name for name in ("top", "bottom", "outside"))
     for directory in (top / "etc", bottom / "etc", outside):
         directory.mkdir(parents=True)
@@ -697,7 +697,11 @@ def test_the_latest_is_found_with_its_tag_and_without(imported, wanted):
 
 
 @pytest.mark.parametrize(
-    ("name", "number"), [("", 15), ("SIGQUIT", 3), ("INT", 2), ("9", 9), ("0", 15), ("99999", 15), ("SIGFOO", 15)]
+    ("name", "number"),
+    [
+        *[("", 15), ("SIGQUIT", 3), ("INT", 2), ("9", 9), ("0", 15), ("99999", 15), ("SIGFOO", 15), ("SIGPWR", 30)],
+        *[("SIGRTMIN+3", 37), ("rtmin", 34), ("SIGRTMAX-1", 63), ("SIGRTMIN+31", 15), ("SIGABRT", 6)],
+    ],
 )
 def test_stop_signals(name, number):
     assert plans.signal_number(name) == number

@@ -3,6 +3,7 @@ the owner's profiles."""
 
 from __future__ import annotations
 
+import signal
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -19,7 +20,15 @@ from cloudless.core import security_rules
 from cloudless.core.spec import Container, SecurityContext
 from cloudless.errors import FailedPrecondition
 
-_SIGNALS = {"HUP": 1, "INT": 2, "QUIT": 3, "KILL": 9, "USR1": 10, "USR2": 12, "TERM": 15, "WINCH": 28}
+# glibc's range, which Docker also assumes; the agent's own C library may reserve more
+_RTMIN, _RTMAX = 34, 64
+_SIGNALS = {
+    **{name.removeprefix("SIG"): int(number) for name, number in signal.Signals.__members__.items()},
+    **{f"RTMIN+{offset}": _RTMIN + offset for offset in range(_RTMAX - _RTMIN + 1)},
+    **{f"RTMAX-{offset}": _RTMAX - offset for offset in range(_RTMAX - _RTMIN + 1)},
+    "RTMIN": _RTMIN,
+    "RTMAX": _RTMAX,
+}
 _SIGTERM = 15
 
 
@@ -121,7 +130,7 @@ def signal_number(name: str) -> int:
     """Of an image's STOPSIGNAL: a name with or without SIG, or a number. Unknown ones are SIGTERM."""
     if name.isdecimal():
         number = int(name[:4])
-        return number if 0 < number <= 64 else _SIGTERM
+        return number if 0 < number <= _RTMAX else _SIGTERM
     return _SIGNALS.get(name.upper().removeprefix("SIG"), _SIGTERM)
 
 

@@ -24,10 +24,12 @@ from cloudless.errors import FailedPrecondition, InvalidArgument
 DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 # of a container that states none: enough for any server, not enough for a fork bomb to hurt the node
 DEFAULT_PIDS = 4096
-# loaded by the operator (`apparmor_parser`); the name is ours so that no other program's profile is used by chance
+# the name is ours so that no other program's profile is used by chance
 APP_ARMOR_PROFILE = "cloudless-default"
 SELINUX_FILE_TYPE = "cloudless_file_t"
 CONTROLLERS = frozenset({"cpu", "memory", "pids"})  # the cgroup controllers that enforce limits
+# The highest: under memory pressure the kernel kills workloads before the owner's programs and the agent.
+OOM_SCORE_ADJ = 1000
 _CATEGORIES = 1024
 _PERIOD_US = 100_000
 _LONG_PERIOD_US = 1_000_000
@@ -65,6 +67,7 @@ class Host:
     swap_accounting: bool = False
     cgroup_prefix: str = "cloudless"
     controllers: frozenset[str] = CONTROLLERS  # those that the kernel has enabled
+    init_program: str = ""  # the path of a static init; empty: none is installed
 
 
 @dataclass(frozen=True, slots=True)
@@ -224,6 +227,7 @@ def _process(
         "args": _arguments(container, image_config),
         "env": [f"{name}={value}" for name, value in env.items()],
         "cwd": cwd,
+        "oomScoreAdj": OOM_SCORE_ADJ,
         "user": {"uid": user.uid, "gid": user.gid, "additionalGids": list(user.groups)},
         "capabilities": {
             "bounding": granted,

@@ -107,7 +107,7 @@ class Tasks:
                 rootfs=mounts,
                 stdout=str(plan.log),
                 stderr=_another_spelling(plan.log),
-                options=_options(plan.binary),
+                options=_options(plan),
             )
             try:
                 with tracing.span(tracer, "runtime.create"):
@@ -207,7 +207,7 @@ class Tasks:
             id=plan.container_id,
             labels=dict(plan.labels),
             image=plan.image,
-            runtime=containers_pb2.Container.Runtime(name=plan.runtime, options=_options(plan.binary)),
+            runtime=containers_pb2.Container.Runtime(name=plan.runtime, options=_options(plan)),
             spec=any_pb2.Any(type_url=SPEC_TYPE, value=json.dumps(plan.spec, separators=(",", ":")).encode()),
             snapshotter=self._snapshotter,
             snapshot_key=plan.snapshot_key,
@@ -341,8 +341,12 @@ def _fault(text: str) -> str:
     return COMMAND_NOT_FOUND if _NOT_FOUND.search(text) else START_FAILED
 
 
-def _options(binary: str) -> any_pb2.Any | None:
-    if not binary:
+def _options(plan: Plan) -> any_pb2.Any | None:
+    if plan.runtime != RUNTIME or not (plan.binary or plan.users):
         return None
+    # The shim gives the pipes of stdio to this user. Those of the host's root cannot be opened as /dev/stdout from
+    # inside a user namespace.
+    root = plan.users.first_id if plan.users else 0
+    options = runc_options_pb2.Options(binary_name=plan.binary, io_uid=root, io_gid=root)
     # Any.Pack() would add a prefix that containerd does not find
-    return any_pb2.Any(type_url=_OPTIONS_TYPE, value=runc_options_pb2.Options(binary_name=binary).SerializeToString())
+    return any_pb2.Any(type_url=_OPTIONS_TYPE, value=options.SerializeToString())

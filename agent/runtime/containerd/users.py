@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import os
 import stat
 from collections.abc import Sequence
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
 
+from cloudless.agent.runtime.containerd.rootfs import RootFilesystem
 from cloudless.errors import InvalidArgument
 
 _FILE_BYTES_MAX = 2**20
@@ -68,48 +67,15 @@ def resolve(
 
 def read_from_mounts(mounts: Sequence[Any], path: str) -> str:
     """A small text file of a root file system that is described by a snapshot's mounts, without mounting it. Empty
-    if it is not there. Symbolic links are not followed: an image must not point outside of itself."""
-    for directory in _layers(mounts):
-        found = _read_beneath(directory, path)
-        if found is not None:
-            return found
-    return ""
-
-
-def _layers(mounts: Sequence[Any]) -> list[Path]:
-    """The directories of the stacked layers, the highest first."""
-    layers: list[Path] = []
-    for mount in mounts:
-        if mount.type == "overlay":
-            options = dict(option.partition("=")[::2] for option in mount.options)
-            if "upperdir" in options:
-                layers.append(Path(options["upperdir"]))
-            layers += [Path(part) for part in options.get("lowerdir", "").split(":") if part]
-        else:
-            layers.append(Path(mount.source))
-    return layers
-
-
-def _read_beneath(directory: Path, path: str) -> str | None:
-    """None: this layer does not have the file; look below."""
-    *folders, name = path.strip("/").split("/")
+    if it is not there. Symbolic links are followed inside the image."""
     try:
-        handle = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        try:
-            for folder in folders:
-                deeper = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=handle)
-                os.close(handle)
-                handle = deeper
-            status = os.stat(name, dir_fd=handle, follow_symlinks=False)
-            if not stat.S_ISREG(status.st_mode):
-                return ""  # a whiteout (the image removed it) or something that is no file
-            file = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=handle)
-        finally:
-            os.close(handle)
+        entry = RootFilesystem(mounts).resolve(path)
+        if entry is None or not stat.S_ISREG(entry.status.st_mode):
+            return ""
+        with entry.paths[0].open("rb") as file:
+            return file.read(_FILE_BYTES_MAX).decode(errors="replace")
     except OSError:
-        return None
-    with os.fdopen(file, "rb") as opened:
-        return opened.read(_FILE_BYTES_MAX).decode(errors="replace")
+        return ""
 
 
 def _entry(text: str, name: str) -> list[str] | None:

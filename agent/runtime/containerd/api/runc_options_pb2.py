@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n9cloudless/agent/runtime/containerd/api/runc_options.proto\x12\x12\x63ontainerd.runc.v1\"6\n\x07Options\x12\x13\n\x0b\x62inary_name\x18\x06 \x01(\t\x12\x16\n\x0esystemd_cgroup\x18\t \x01(\x08\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n9cloudless/agent/runtime/containerd/api/runc_options.proto\x12\x12\x63ontainerd.runc.v1\"V\n\x07Options\x12\x0e\n\x06io_uid\x18\x04 \x01(\r\x12\x0e\n\x06io_gid\x18\x05 \x01(\r\x12\x13\n\x0b\x62inary_name\x18\x06 \x01(\t\x12\x16\n\x0esystemd_cgroup\x18\t \x01(\x08\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,5 +32,5 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.agent.runtime.con
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_OPTIONS']._serialized_start=81
-  _globals['_OPTIONS']._serialized_end=135
+  _globals['_OPTIONS']._serialized_end=167
 # @@protoc_insertion_point(module_scope)

@@ -1,0 +1,22 @@
+"""The init process of containers that ask for one (`init: true`): it forwards signals and reaps orphans."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from typing import Final
+
+# /dev is a tmpfs, so the mount point can be made under a read-only root and hides no file of the image.
+PATH_IN_CONTAINER: Final = "/dev/init"
+# Statically linked, because they run on the image's libraries. Each takes `-- COMMAND...`.
+_PROGRAMS: Final = ("tini-static", "catatonit", "docker-init")
+_OUTSIDE_PATH: Final = ("/usr/libexec/podman", "/usr/libexec/catatonit", "/usr/libexec/docker")
+
+
+def find() -> str:
+    """The path of a static init on this node; empty: none is installed."""
+    places = os.pathsep.join([*os.get_exec_path(), *_OUTSIDE_PATH])
+    for name in _PROGRAMS:
+        if found := shutil.which(name, path=places):
+            return os.path.realpath(found)
+    return ""

@@ -1,0 +1,101 @@
+"""An image's root file system, read from the layer directories of a snapshot without mounting it.
+
+Symbolic links are resolved as they are inside the container: neither an absolute target nor `..` leaves the image.
+No container writes to these directories while they are read, so a path cannot change after it was resolved.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import stat
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+_SYMLINKS_MAX: Final = 40  # in one path, as in the kernel
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """A file of the image. `paths`: where it is on the host, the highest layer first; only a directory has several."""
+
+    paths: tuple[Path, ...]
+    status: os.stat_result  # of the first path; a symbolic link is not followed
+
+    @property
+    def is_directory(self) -> bool:
+        return stat.S_ISDIR(self.status.st_mode)
+
+
+class RootFilesystem:
+    """Merges layers by the rules of overlayfs (whiteouts, opaque directories). Blocks; methods raise OSError."""
+
+    def __init__(self, mounts: Sequence[Any]) -> None:
+        self._layers: list[Path] = []
+        self._opaque = "trusted.overlay.opaque"
+        for mount in mounts:
+            if mount.type != "overlay":
+                self._layers.append(Path(mount.source))
+                continue
+            options = dict(option.partition("=")[::2] for option in mount.options)
+            self._layers += [Path(part) for part in options.get("lowerdir", "").split(":") if part]
+            if "userxattr" in options:
+                self._opaque = "user.overlay.opaque"
+
+    def resolve(self, path: str) -> Entry | None:
+        """The file that a container opens at `path`; None: there is none, or its links form a loop."""
+        if not self._layers:
+            return None
+        trail = [Entry(tuple(self._layers), self._layers[0].stat())]
+        pending = path.split("/")[::-1]
+        followed = 0
+        while pending:
+            name = pending.pop()
+            if not trail[-1].is_directory:
+                return None
+            if name == "..":
+                trail = trail[:-1] or trail
+            elif name not in ("", "."):
+                entry = self._child(trail[-1], name)
+                if entry is None:
+                    return None
+                if not stat.S_ISLNK(entry.status.st_mode):
+                    trail.append(entry)
+                    continue
+                followed += 1
+                if followed > _SYMLINKS_MAX:
+                    return None
+                target = os.readlink(entry.paths[0])
+                trail = trail[:1] if target.startswith("/") else trail
+                pending += target.split("/")[::-1]
+        return trail[-1]
+
+    def children(self, directory: Entry) -> dict[str, Entry]:
+        """The entries of a directory, by name."""
+        names = sorted({name for path in directory.paths for name in os.listdir(path)})
+        return {name: entry for name in names if (entry := self._child(directory, name)) is not None}
+
+    def _child(self, directory: Entry, name: str) -> Entry | None:
+        merged: list[Path] = []
+        for parent in directory.paths:
+            path = parent / name
+            try:
+                status = path.lstat()
+            except FileNotFoundError:
+                continue
+            if not stat.S_ISDIR(status.st_mode):
+                whiteout = stat.S_ISCHR(status.st_mode) and status.st_rdev == 0
+                if merged or whiteout:
+                    break
+                return Entry((path,), status)
+            merged.append(path)
+            if self._is_opaque(path):
+                break
+        return Entry(tuple(merged), merged[0].lstat()) if merged else None
+
+    def _is_opaque(self, directory: Path) -> bool:
+        with contextlib.suppress(OSError):
+            return os.getxattr(directory, self._opaque, follow_symlinks=False) == b"y"
+        return False
