@@ -102,6 +102,15 @@ def format_pause(ms: int) -> str:
     return "manual" if ms < 0 else format_duration(ms)
 
 
+def parse_grace(text: str) -> int:
+    """Milliseconds of a duration, -1 for `auto`."""
+    return -1 if text == "auto" else parse_duration(text)
+
+
+def format_grace(ms: int) -> str:
+    return "auto" if ms == -1 else format_duration(ms)
+
+
 def format_cpu(millis: int) -> str:
     return str(millis // 1000) if millis % 1000 == 0 else f"{millis}m"
 

@@ -213,6 +213,7 @@ class VolumeMount:
 @quick_frozen
 class EphemeralVolume:
     size_limit_bytes: int = quantity("bytes", key="sizeLimit")
+    from_image: bool = False  # starts as a copy of the image's directory at its mount path
 
 
 @quick_frozen
@@ -260,6 +261,7 @@ class Container:
     image_pull_policy: ImagePullPolicy | None = None
     module: str = ""
     volume_mounts: tuple[VolumeMount, ...] = ()
+    init: bool = False  # applies to an image; a process or a module is never process 1
 
 
 @quick_frozen
@@ -308,6 +310,7 @@ class Placement:
     anti_affinity: tuple[AntiAffinity, ...] = ()
     spread: tuple[SpreadConstraint, ...] = ()
     affinity: tuple[Affinity, ...] = ()
+    require_limits: bool = False
 
 
 @quick_frozen
@@ -357,9 +360,12 @@ class Rollout:
     canary: Canary | None = None
 
 
+AUTO: int = -1  # the `offline_grace_ms` that follows the record of the node
+
+
 @quick_frozen
 class Disruption:
-    offline_grace_ms: int = quantity("duration", key="offlineGrace")
+    offline_grace_ms: int = quantity("grace", key="offlineGrace")
     on_reconnect: ReconnectRule | None = None
     lease_duration_ms: int = quantity("duration", key="leaseDuration")
 
@@ -442,6 +448,7 @@ class WorkloadSpec:
     volumes: tuple[Volume, ...] = ()
     image_pull_secrets: tuple[SecretReference, ...] = ()
     egress: Egress | None = None  # None: anywhere
+    shm_size_bytes: int = quantity("bytes", key="shmSize")  # 0: 64 MiB
 
 
 def secrets_of(container: Container) -> dict[str, SecretKeyReference]:

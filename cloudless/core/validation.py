@@ -26,6 +26,7 @@ from cloudless.core.placement_rules import neighbour_violations
 from cloudless.core.rollout_rules import rollout_violations, too_few
 from cloudless.core.security_rules import outside_violations, replica_violations
 from cloudless.core.spec import (
+    AUTO,
     NO_RETRIES,
     Affinity,
     AntiAffinity,
@@ -142,7 +143,8 @@ def _spec(spec: WorkloadSpec) -> Iterator[Violation]:
     yield from _placement(spec.placement)
     yield from _restart_policy(spec.restart_policy)
     yield from rollout_violations(spec)
-    yield from duration(spec.disruption.offline_grace_ms, "spec.disruption.offlineGrace")
+    if spec.disruption.offline_grace_ms != AUTO:
+        yield from duration(spec.disruption.offline_grace_ms, "spec.disruption.offlineGrace")
     yield from lease_violations(spec.disruption)
     yield from termination_violations(spec.termination, spec.containers, "spec.termination")
     if spec.security_context is not None:

@@ -64,6 +64,9 @@ def volumes_violations(spec: WorkloadSpec, path: str) -> Iterator[Violation]:
             yield Violation(f"{one}.name", f"the name {volume.name!r} is already used by {first}", "rename one")
         names.setdefault(volume.name, index)
         yield from _kind(volume, one)
+    yield from _size(spec.shm_size_bytes, f"{path}.shmSize")
+    if spec.shm_size_bytes and spec.security_context is not None and spec.security_context.host_ipc:
+        yield Violation(f"{path}.shmSize", "with hostIPC, /dev/shm is the node's own", "remove one of the two")
     for number, container in enumerate(spec.containers):
         for index, mount in enumerate(container.volume_mounts):
             if mount.name and mount.name not in names:

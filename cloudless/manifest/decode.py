@@ -28,6 +28,7 @@ _PARSERS: Final[Mapping[str, tuple[Callable[[str], int], str]]] = {
     "bitrate": (quantity.parse_bitrate, "write a bit rate such as 5Mbps or 500kbps"),
     "duration": (quantity.parse_duration, "write a duration such as 30s, 1m30s or 250ms"),
     "pause": (quantity.parse_pause, "write a duration such as 1m, or manual"),
+    "grace": (quantity.parse_grace, "write a duration such as 30s, or auto"),
 }
 MISSING: Final = object()
 
@@ -262,6 +263,7 @@ _EXPECTED: Final[Mapping[str, str]] = {
     "bitrate": "a bit rate",
     "duration": "a duration",
     "pause": "a duration or manual",
+    "grace": "a duration or auto",
 }
 _REMEDY: Final[Mapping[str, str]] = {
     "text": "write one text",

@@ -35,6 +35,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "replicas": "How many replicas a service has, 0 to 10000.",
         "priority": "Importance, 0 to 100; preemption needs a difference of at least 10.",
         "containers": "What a replica runs: one or more containers that share its network.",
+        "shm_size_bytes": "Size of /dev/shm, which the containers of a replica share; 64Mi when left out.",
         "placement": "Where replicas may and should run.",
         "restart_policy": "What happens when a container ends.",
         "rollout": "How replicas are replaced when the spec changes.",
@@ -60,6 +61,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "image": "Image to run, as registry/name:tag or registry/name@sha256:digest; or give a process.",
         "process": "Program and arguments to run on the device itself, without a container; or give an image.",
         "command": "Replaces the image's entrypoint.",
+        "init": "Whether an init runs as process 1, to forward signals and reap orphaned processes.",
         "args": "Replaces the image's arguments.",
         "working_dir": "Directory to start in; the image's own by default.",
         "env": "Environment variables.",
@@ -125,6 +127,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "zones": "Preferred zones, best first.",
         "required": "Whether other regions and zones are ruled out.",
         "node_selector": "Labels that a node must have.",
+        "require_limits": "Whether to rule out nodes that cannot enforce CPU, memory and process limits.",
         "tolerations": "Taints that do not keep replicas away.",
         "affinity": "Workloads to be near to.",
         "anti_affinity": "Workloads to stay away from.",
@@ -184,7 +187,8 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "pause_ms": "Time before the next step once they are available, or manual: until `rollout promote`.",
     },
     spec.Disruption: {
-        "offline_grace_ms": "Time for which a node may be away before its replicas are replaced.",
+        "offline_grace_ms": "Time for which a node may be away before its replicas are replaced. auto, the "
+        "default for services, waits only for a node that has a record of absences or during a mass disconnect.",
         "on_reconnect": "Which copy stays when a node returns whose replica was replaced.",
         "lease_duration_ms": "Time for which a node without a coordinator keeps its replicas running, and starts them "
         "again after a reboot; they stop when it is over.",
@@ -252,7 +256,10 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
     },
     spec.ConfigVolume: {"files": "Their texts by name: `nginx.conf: |` and what is in it."},
     spec.SecretVolume: {"name": "Name of a secret of the workload's namespace."},
-    spec.EphemeralVolume: {"size_limit_bytes": "Most that it may hold; as much as the device has when left out."},
+    spec.EphemeralVolume: {
+        "size_limit_bytes": "Most that it may hold; as much as the device has when left out.",
+        "from_image": "Whether it starts as a copy of the image's directory at its mount path.",
+    },
     spec.VolumeMount: {
         "name": "Name of one of the workload's volumes.",
         "mount_path": "Where the container sees it.",

@@ -23,6 +23,7 @@ _WRITERS: Final[Mapping[str, Callable[[int], str]]] = {
     "bitrate": quantity.format_bitrate,
     "duration": quantity.format_duration,
     "pause": quantity.format_pause,
+    "grace": quantity.format_grace,
 }
 
 

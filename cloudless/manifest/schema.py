@@ -33,7 +33,7 @@ LATER_KINDS: Final = frozenset(
 
 Kind = Literal[
     "text", "number", "switch", "choice", "object", "list", "map", "cpu", "bytes", "bitrate", "duration", "pause",
-    "port", "scalar_string", "seconds",
+    "grace", "port", "scalar_string", "seconds",
 ]  # fmt: skip
 
 

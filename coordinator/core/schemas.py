@@ -37,9 +37,10 @@ from cloudless.coordinator.core.commands import (
 )
 from cloudless.core.remembered import remembered
 from cloudless.core.service import ServiceSpec
-from cloudless.core.spec import NO_RETRIES, RolloutStrategy, SecurityContext, WorkloadSpec, WorkloadType
+from cloudless.core.spec import AUTO, NO_RETRIES, RolloutStrategy, SecurityContext, WorkloadSpec, WorkloadType
 
-SCHEMA: Final = 12  # the newest that this software understands
+SCHEMA: Final = 13  # the newest that this software understands
+AUTO_GRACE_SCHEMA: Final = 13  # of workloads with `offlineGrace: auto`
 REPEATS_SCHEMA: Final = 12  # of entries that say since when an earlier attempt of them may be in the log
 EXISTS_SCHEMA: Final = 12  # of workloads that are put only where they exist
 SET_BACK_SCHEMA: Final = 11  # of plans that set back up to when due runs are decided
@@ -86,6 +87,8 @@ def schema_of(command: Command) -> int:
 
 
 def _workload_schema(spec: WorkloadSpec) -> int:
+    if _says_what_13_knows(spec):
+        return 13
     if spec.restart_policy.max_retries == NO_RETRIES:
         return 11
     if any(variable.value_from for container in spec.containers for variable in container.env):
@@ -168,6 +171,17 @@ def _says_more(spec: WorkloadSpec) -> bool:
         or placement.affinity
         or (placement.anti_affinity and any(term.match_labels or term.weight for term in placement.anti_affinity))
         or (placement.spread and any(term.required for term in placement.spread))
+    )
+
+
+def _says_what_13_knows(spec: WorkloadSpec) -> bool:
+    """Whether the spec has a part that schema 12 would lose or misread."""
+    return bool(
+        spec.disruption.offline_grace_ms == AUTO
+        or spec.shm_size_bytes
+        or spec.placement.require_limits
+        or any(container.init for container in spec.containers)
+        or any(volume.ephemeral is not None and volume.ephemeral.from_image for volume in spec.volumes)
     )
 
 

@@ -306,10 +306,12 @@ class VolumeMount(_message.Message):
     def __init__(self, name: _Optional[str] = ..., mount_path: _Optional[str] = ..., read_only: bool = ...) -> None: ...
 
 class EphemeralVolume(_message.Message):
-    __slots__ = ("size_limit_bytes",)
+    __slots__ = ("size_limit_bytes", "from_image")
     SIZE_LIMIT_BYTES_FIELD_NUMBER: _ClassVar[int]
+    FROM_IMAGE_FIELD_NUMBER: _ClassVar[int]
     size_limit_bytes: int
-    def __init__(self, size_limit_bytes: _Optional[int] = ...) -> None: ...
+    from_image: bool
+    def __init__(self, size_limit_bytes: _Optional[int] = ..., from_image: bool = ...) -> None: ...
 
 class ConfigVolume(_message.Message):
     __slots__ = ("files",)
@@ -343,7 +345,7 @@ class Volume(_message.Message):
     def __init__(self, name: _Optional[str] = ..., ephemeral: _Optional[_Union[EphemeralVolume, _Mapping]] = ..., config: _Optional[_Union[ConfigVolume, _Mapping]] = ..., secret: _Optional[_Union[SecretVolume, _Mapping]] = ...) -> None: ...
 
 class Container(_message.Message):
-    __slots__ = ("name", "image", "process", "command", "args", "working_dir", "env", "ports", "resources", "startup_probe", "liveness_probe", "readiness_probe", "security_context", "image_pull_policy", "module", "volume_mounts")
+    __slots__ = ("name", "image", "process", "command", "args", "working_dir", "env", "ports", "resources", "startup_probe", "liveness_probe", "readiness_probe", "security_context", "image_pull_policy", "module", "volume_mounts", "init")
     NAME_FIELD_NUMBER: _ClassVar[int]
     IMAGE_FIELD_NUMBER: _ClassVar[int]
     PROCESS_FIELD_NUMBER: _ClassVar[int]
@@ -360,6 +362,7 @@ class Container(_message.Message):
     IMAGE_PULL_POLICY_FIELD_NUMBER: _ClassVar[int]
     MODULE_FIELD_NUMBER: _ClassVar[int]
     VOLUME_MOUNTS_FIELD_NUMBER: _ClassVar[int]
+    INIT_FIELD_NUMBER: _ClassVar[int]
     name: str
     image: str
     process: _containers.RepeatedScalarFieldContainer[str]
@@ -376,7 +379,8 @@ class Container(_message.Message):
     image_pull_policy: ImagePullPolicy
     module: str
     volume_mounts: _containers.RepeatedCompositeFieldContainer[VolumeMount]
-    def __init__(self, name: _Optional[str] = ..., image: _Optional[str] = ..., process: _Optional[_Iterable[str]] = ..., command: _Optional[_Iterable[str]] = ..., args: _Optional[_Iterable[str]] = ..., working_dir: _Optional[str] = ..., env: _Optional[_Iterable[_Union[EnvVar, _Mapping]]] = ..., ports: _Optional[_Iterable[_Union[ContainerPort, _Mapping]]] = ..., resources: _Optional[_Union[Resources, _Mapping]] = ..., startup_probe: _Optional[_Union[Probe, _Mapping]] = ..., liveness_probe: _Optional[_Union[Probe, _Mapping]] = ..., readiness_probe: _Optional[_Union[Probe, _Mapping]] = ..., security_context: _Optional[_Union[SecurityContext, _Mapping]] = ..., image_pull_policy: _Optional[_Union[ImagePullPolicy, str]] = ..., module: _Optional[str] = ..., volume_mounts: _Optional[_Iterable[_Union[VolumeMount, _Mapping]]] = ...) -> None: ...
+    init: bool
+    def __init__(self, name: _Optional[str] = ..., image: _Optional[str] = ..., process: _Optional[_Iterable[str]] = ..., command: _Optional[_Iterable[str]] = ..., args: _Optional[_Iterable[str]] = ..., working_dir: _Optional[str] = ..., env: _Optional[_Iterable[_Union[EnvVar, _Mapping]]] = ..., ports: _Optional[_Iterable[_Union[ContainerPort, _Mapping]]] = ..., resources: _Optional[_Union[Resources, _Mapping]] = ..., startup_probe: _Optional[_Union[Probe, _Mapping]] = ..., liveness_probe: _Optional[_Union[Probe, _Mapping]] = ..., readiness_probe: _Optional[_Union[Probe, _Mapping]] = ..., security_context: _Optional[_Union[SecurityContext, _Mapping]] = ..., image_pull_policy: _Optional[_Union[ImagePullPolicy, str]] = ..., module: _Optional[str] = ..., volume_mounts: _Optional[_Iterable[_Union[VolumeMount, _Mapping]]] = ..., init: bool = ...) -> None: ...
 
 class Toleration(_message.Message):
     __slots__ = ("key", "operator", "value", "effect")
@@ -443,7 +447,7 @@ class SpreadConstraint(_message.Message):
     def __init__(self, topology_key: _Optional[str] = ..., max_skew: _Optional[int] = ..., required: bool = ...) -> None: ...
 
 class Placement(_message.Message):
-    __slots__ = ("regions", "zones", "required", "node_selector", "tolerations", "anti_affinity", "spread", "affinity")
+    __slots__ = ("regions", "zones", "required", "node_selector", "tolerations", "anti_affinity", "spread", "affinity", "require_limits")
     class NodeSelectorEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -459,6 +463,7 @@ class Placement(_message.Message):
     ANTI_AFFINITY_FIELD_NUMBER: _ClassVar[int]
     SPREAD_FIELD_NUMBER: _ClassVar[int]
     AFFINITY_FIELD_NUMBER: _ClassVar[int]
+    REQUIRE_LIMITS_FIELD_NUMBER: _ClassVar[int]
     regions: _containers.RepeatedScalarFieldContainer[str]
     zones: _containers.RepeatedScalarFieldContainer[str]
     required: bool
@@ -467,7 +472,8 @@ class Placement(_message.Message):
     anti_affinity: _containers.RepeatedCompositeFieldContainer[AntiAffinity]
     spread: _containers.RepeatedCompositeFieldContainer[SpreadConstraint]
     affinity: _containers.RepeatedCompositeFieldContainer[Affinity]
-    def __init__(self, regions: _Optional[_Iterable[str]] = ..., zones: _Optional[_Iterable[str]] = ..., required: bool = ..., node_selector: _Optional[_Mapping[str, str]] = ..., tolerations: _Optional[_Iterable[_Union[Toleration, _Mapping]]] = ..., anti_affinity: _Optional[_Iterable[_Union[AntiAffinity, _Mapping]]] = ..., spread: _Optional[_Iterable[_Union[SpreadConstraint, _Mapping]]] = ..., affinity: _Optional[_Iterable[_Union[Affinity, _Mapping]]] = ...) -> None: ...
+    require_limits: bool
+    def __init__(self, regions: _Optional[_Iterable[str]] = ..., zones: _Optional[_Iterable[str]] = ..., required: bool = ..., node_selector: _Optional[_Mapping[str, str]] = ..., tolerations: _Optional[_Iterable[_Union[Toleration, _Mapping]]] = ..., anti_affinity: _Optional[_Iterable[_Union[AntiAffinity, _Mapping]]] = ..., spread: _Optional[_Iterable[_Union[SpreadConstraint, _Mapping]]] = ..., affinity: _Optional[_Iterable[_Union[Affinity, _Mapping]]] = ..., require_limits: bool = ...) -> None: ...
 
 class Backoff(_message.Message):
     __slots__ = ("initial_ms", "max_ms", "reset_ms")
@@ -604,7 +610,7 @@ class EgressRule(_message.Message):
     def __init__(self, cidr: _Optional[str] = ..., ports: _Optional[_Iterable[int]] = ..., protocol: _Optional[_Union[Protocol, str]] = ..., host: _Optional[str] = ...) -> None: ...
 
 class WorkloadSpec(_message.Message):
-    __slots__ = ("type", "replicas", "priority", "containers", "placement", "restart_policy", "rollout", "disruption", "termination", "security_context", "schedule", "completion", "volumes", "image_pull_secrets", "egress")
+    __slots__ = ("type", "replicas", "priority", "containers", "placement", "restart_policy", "rollout", "disruption", "termination", "security_context", "schedule", "completion", "volumes", "image_pull_secrets", "egress", "shm_size_bytes")
     TYPE_FIELD_NUMBER: _ClassVar[int]
     REPLICAS_FIELD_NUMBER: _ClassVar[int]
     PRIORITY_FIELD_NUMBER: _ClassVar[int]
@@ -620,6 +626,7 @@ class WorkloadSpec(_message.Message):
     VOLUMES_FIELD_NUMBER: _ClassVar[int]
     IMAGE_PULL_SECRETS_FIELD_NUMBER: _ClassVar[int]
     EGRESS_FIELD_NUMBER: _ClassVar[int]
+    SHM_SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
     type: WorkloadType
     replicas: int
     priority: int
@@ -635,7 +642,8 @@ class WorkloadSpec(_message.Message):
     volumes: _containers.RepeatedCompositeFieldContainer[Volume]
     image_pull_secrets: _containers.RepeatedCompositeFieldContainer[SecretReference]
     egress: Egress
-    def __init__(self, type: _Optional[_Union[WorkloadType, str]] = ..., replicas: _Optional[int] = ..., priority: _Optional[int] = ..., containers: _Optional[_Iterable[_Union[Container, _Mapping]]] = ..., placement: _Optional[_Union[Placement, _Mapping]] = ..., restart_policy: _Optional[_Union[RestartPolicy, _Mapping]] = ..., rollout: _Optional[_Union[Rollout, _Mapping]] = ..., disruption: _Optional[_Union[Disruption, _Mapping]] = ..., termination: _Optional[_Union[Termination, _Mapping]] = ..., security_context: _Optional[_Union[SecurityContext, _Mapping]] = ..., schedule: _Optional[_Union[Schedule, _Mapping]] = ..., completion: _Optional[_Union[Completion, _Mapping]] = ..., volumes: _Optional[_Iterable[_Union[Volume, _Mapping]]] = ..., image_pull_secrets: _Optional[_Iterable[_Union[SecretReference, _Mapping]]] = ..., egress: _Optional[_Union[Egress, _Mapping]] = ...) -> None: ...
+    shm_size_bytes: int
+    def __init__(self, type: _Optional[_Union[WorkloadType, str]] = ..., replicas: _Optional[int] = ..., priority: _Optional[int] = ..., containers: _Optional[_Iterable[_Union[Container, _Mapping]]] = ..., placement: _Optional[_Union[Placement, _Mapping]] = ..., restart_policy: _Optional[_Union[RestartPolicy, _Mapping]] = ..., rollout: _Optional[_Union[Rollout, _Mapping]] = ..., disruption: _Optional[_Union[Disruption, _Mapping]] = ..., termination: _Optional[_Union[Termination, _Mapping]] = ..., security_context: _Optional[_Union[SecurityContext, _Mapping]] = ..., schedule: _Optional[_Union[Schedule, _Mapping]] = ..., completion: _Optional[_Union[Completion, _Mapping]] = ..., volumes: _Optional[_Iterable[_Union[Volume, _Mapping]]] = ..., image_pull_secrets: _Optional[_Iterable[_Union[SecretReference, _Mapping]]] = ..., egress: _Optional[_Union[Egress, _Mapping]] = ..., shm_size_bytes: _Optional[int] = ...) -> None: ...
 
 class Metadata(_message.Message):
     __slots__ = ("name", "namespace", "labels", "annotations")

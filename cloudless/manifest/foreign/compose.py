@@ -120,6 +120,7 @@ def _workload(source: Reader, name: str, at: tuple[int, int], networks: Networks
     container = Writer(at)
     container.text("name", "main", at)
     container.move(source, "image", workingDir="working_dir")
+    container.move(source, "init")
     _command(source, container)
     _environment(source, container)
     _check(source.inner("healthcheck"), container)
@@ -138,7 +139,6 @@ def _workload(source: Reader, name: str, at: tuple[int, int], networks: Networks
     target.put("metadata.annotations", notes if notes.items else None)
     deployed(source, target, container)
     target.list("spec.containers", [container.node], at)
-    source.passes("init", ANYTHING)  # what a program leaves behind goes with its container
     source.passes("stop_signal", "SIGTERM")
     _drop_extensions(source)
     source.hints(_HINTS)

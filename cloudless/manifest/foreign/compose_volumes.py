@@ -1,4 +1,4 @@
-"""Volumes of a Compose file: those that are empty at first and end with their replica. Nothing else is to be had."""
+"""Volumes of a Compose file: anonymous ones and tmpfs, which end with their replica, and the size of /dev/shm."""
 
 from __future__ import annotations
 
@@ -22,10 +22,14 @@ class _Mount:
     at: tuple[int, int]
     read_only: bool = False
     size_bytes: int = 0  # 0: no limit
+    from_image: bool = False
 
 
 def mounted(source: Reader, target: Writer, container: Writer) -> None:
-    """Takes `volumes` and `tmpfs` from a service."""
+    """Takes `volumes`, `tmpfs` and `shm_size` from a service."""
+    at = source.place("shm_size")
+    if (size := source.word("shm_size")) and (shm_bytes := size_bytes(source, "shm_size", size)):
+        target.text("spec.shmSize", str(shm_bytes), at)
     mounts = [
         mount
         for index, node in enumerate(source.nodes("volumes"))
@@ -42,6 +46,8 @@ def mounted(source: Reader, target: Writer, container: Writer) -> None:
         volume_row.put("ephemeral", MappingNode(*at))
         if mount.size_bytes:
             volume_row.text("ephemeral.sizeLimit", str(mount.size_bytes), at)
+        if mount.from_image:
+            volume_row.switch("ephemeral.fromImage", on=True, at=at)
         mount_row.text("name", f"volume-{number}", at)
         mount_row.text("mountPath", mount.path, at)
         if mount.read_only:
@@ -59,11 +65,15 @@ def _volume(source: Reader, node: Node, path: str) -> _Mount | None:
         if separator or not name.startswith("/"):
             source.translation.report(at, path, f"{name[:60]!r} outlives its replica, or is the device's", KEPT)
             return None
-        return _Mount(name, at)
+        return _Mount(name, at, from_image=True)
     volume = Reader(source.translation, node, path)
     volume.passes("type", "tmpfs")
+    from_image = False
     if volume.peek("type") == "volume" and not volume.peek("source"):
         volume.take("type")
+        options = volume.inner("volume")
+        from_image = options.word("nocopy").lower() != "true"
+        options.close()
     folder, read_only = volume.word("target"), volume.word("read_only") == "true"
     memory = volume.inner("tmpfs")
     size = memory.word("size")
@@ -72,7 +82,7 @@ def _volume(source: Reader, node: Node, path: str) -> _Mount | None:
     memory.close()
     volume.hints({"type": KEPT, "source": KEPT})
     volume.close()
-    return _Mount(folder, at, read_only, limit or 0)
+    return _Mount(folder, at, read_only, limit or 0, from_image)
 
 
 def _in_memory(source: Reader, node: Node) -> _Mount:

@@ -255,7 +255,19 @@ def _needed_features(spec: WorkloadSpec) -> set[str]:
         needed.add("containerd.volume-files")
     if any(variable.value_from for container in spec.containers for variable in container.env):
         needed.add("containerd.secret-variables")
+    if any(volume.ephemeral is not None and volume.ephemeral.from_image for volume in spec.volumes):
+        needed.add("containerd.volume-from-image")
+    if sources_for(spec) == (Source.IMAGE,):  # neither matters to a process or a module
+        if any(container.init for container in spec.containers):
+            needed.add("containerd.init")
+        if spec.shm_size_bytes:
+            needed.add("containerd.shm-size")
     limits = [container.resources.limits for container in spec.containers]
+    if spec.placement.require_limits:
+        runtime = "containerd" if Source.IMAGE in sources_for(spec) else "process"
+        needed |= {f"{runtime}.memory-limit", f"{runtime}.pids-limit"}
+        if any(limit.cpu_millis for limit in limits):
+            needed.add(f"{runtime}.cpu-limit")
     sizes = [volume.ephemeral.size_limit_bytes for volume in spec.volumes if volume.ephemeral is not None]
     if any(sizes):
         needed.add("containerd.volume-limit")
