@@ -38,7 +38,7 @@ from cloudless.agent.runtime.base import (
     Sandbox,
     SandboxView,
 )
-from cloudless.agent.runtime.containerd import files, host, labels, spec, stats
+from cloudless.agent.runtime.containerd import apparmor, files, host, labels, spec, stats
 from cloudless.agent.runtime.containerd.api import (
     containers_pb2,
     introspection_pb2,
@@ -125,6 +125,7 @@ class ContainerdRuntime:
         self._rooms = Rooms(self._storage, read_secret)
         self._starter = Starter(self._folders.starts)
         self._host = self._detect()
+        self._app_armor = apparmor.DefaultProfile()
         self._creating = asyncio.Semaphore(_CREATES_MAX)
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()  # by replica
         self._sandboxes = Sandboxes(
@@ -142,6 +143,11 @@ class ContainerdRuntime:
 
     def _detect(self) -> spec.Host:
         return host.detect(architecture=this_platform().architecture, cgroup_prefix=self._config.cgroup_prefix)
+
+    async def _refresh_host(self) -> None:
+        """AppArmor profiles can be loaded and unloaded at any time."""
+        await asyncio.to_thread(self._app_armor.ensure_loaded)
+        self._host = await asyncio.to_thread(self._detect)
 
     # connection
 
@@ -197,7 +203,7 @@ class ContainerdRuntime:
             self._abandoned = None
 
     async def describe(self) -> tuple[RuntimeInfo, tuple[Feature, ...]]:
-        self._host = await asyncio.to_thread(self._detect)  # profiles may have been loaded meanwhile
+        await self._refresh_host()
         connection = self._connection
         snapshotter = connection.images.store.snapshotter if connection else self._config.containerd_snapshotter
         features = await asyncio.to_thread(
@@ -209,6 +215,7 @@ class ContainerdRuntime:
             state=Path(self._config.containerd_address).parent,
             resolves=self._sandboxes.resolves(),
             ipv6=self._sandboxes.ipv6,
+            app_armor_failure=self._app_armor.failure,
         )
         try:
             client = self._client
@@ -300,7 +307,11 @@ class ContainerdRuntime:
 
     async def stats(self, replica_id: str, container: str) -> ContainerStats:
         record, _ = await self._containers.running(replica_id, container)
-        return await stats.read(self._client, record.id)
+        found = await stats.read(self._client, record.id)
+        if "memory" in self._host.controllers:
+            return found
+        cgroup = spec.cgroup_path(self._config.cgroup_prefix, record.id)
+        return replace(found, memory_bytes=await asyncio.to_thread(stats.resident_bytes, cgroup))
 
     async def over_limit(self, sandbox: Sandbox) -> str:
         spec = sandbox.spec
@@ -434,6 +445,8 @@ class ContainerdRuntime:
         elif present is not None and (present.state is ContainerState.RUNNING or present.attempt >= attempt):
             return present
         self._containers.add(container_id, sandbox.replica_id, container.name)
+        if not apparmor.why_unavailable():
+            await self._refresh_host()
         images = self._images.store
         room = await self._rooms.make(sandbox, container, owner=self._sandboxes[sandbox.replica_id].first_user)
         async with self._creating:
