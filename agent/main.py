@@ -25,21 +25,24 @@ import sys
 from collections.abc import Sequence
 from typing import Final, TextIO
 
-from cloudless.agent import memory, owner_file
-from cloudless.agent.assembly import Agent
-from cloudless.config import AgentConfig, load
-from cloudless.errors import (
-    AlreadyExists,
-    CloudlessError,
-    Corrupt,
-    FailedPrecondition,
-    InvalidArgument,
-    PermissionDenied,
-    Unauthenticated,
-)
-from cloudless.file_errors import explained
-from cloudless.observe import exporting
-from cloudless.observe import log as logging_setup
+from cloudless import extras
+
+with extras.required("agent"):
+    from cloudless.agent import memory, owner_file
+    from cloudless.agent.assembly import Agent
+    from cloudless.config import AgentConfig, load
+    from cloudless.errors import (
+        AlreadyExists,
+        CloudlessError,
+        Corrupt,
+        FailedPrecondition,
+        InvalidArgument,
+        PermissionDenied,
+        Unauthenticated,
+    )
+    from cloudless.file_errors import explained
+    from cloudless.observe import exporting
+    from cloudless.observe import log as logging_setup
 
 PROGRAM: Final = "cloudless-agent"
 ABOUT: Final = (

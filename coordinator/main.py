@@ -26,17 +26,20 @@ import sys
 from collections.abc import Coroutine, Mapping, Sequence
 from typing import Any
 
-import structlog
+from cloudless import extras
 
-from cloudless.build import version
-from cloudless.clock import Clock, SystemClock
-from cloudless.config import CoordinatorConfig, load
-from cloudless.coordinator.assembly import Coordinator
-from cloudless.coordinator.wal import collector
-from cloudless.errors import CloudlessError, Corrupt, Internal, InvalidArgument
-from cloudless.file_errors import explained
-from cloudless.observe import exporting
-from cloudless.observe import log as logs
+with extras.required("coordinator"):
+    import structlog
+
+    from cloudless.build import version
+    from cloudless.clock import Clock, SystemClock
+    from cloudless.config import CoordinatorConfig, load
+    from cloudless.coordinator.assembly import Coordinator
+    from cloudless.coordinator.wal import collector
+    from cloudless.errors import CloudlessError, Corrupt, Internal, InvalidArgument
+    from cloudless.file_errors import explained
+    from cloudless.observe import exporting
+    from cloudless.observe import log as logs
 
 PROGRAM = "cloudless-coordinator"
 ABOUT = "The coordinator of a Cloudless fabric: keeps its state, admits devices, and decides what runs where."

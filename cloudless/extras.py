@@ -1,0 +1,24 @@
+"""Optional dependencies: each daemon has an extra of its own name, and says so when that is not installed."""
+
+from __future__ import annotations
+
+import contextlib
+import shlex
+import sys
+from collections.abc import Iterator
+
+
+@contextlib.contextmanager
+def required(extra: str) -> Iterator[None]:
+    """Wraps the imports of the daemon `cloudless-EXTRA`. If a third-party package is missing, raises SystemExit
+    (status 1) with one line that names the extra."""
+    try:
+        yield
+    except ModuleNotFoundError as error:
+        package = (error.name or "").partition(".")[0]
+        if package in ("", "cloudless") or package in sys.stdlib_module_names:
+            raise  # a damaged installation, which no extra repairs
+        raise SystemExit(
+            f"cloudless-{extra}: the extra [{extra}] is not installed (no module {package}); "
+            f"run: {shlex.quote(sys.executable)} -m pip install 'cloudless[{extra}]'"
+        ) from None

@@ -1,0 +1,112 @@
+"""The source distribution, the wheel built from it, and the programs of an installation without extras."""
+
+import os
+import shutil
+import subprocess
+import sys
+import tarfile
+import zipfile
+from importlib import metadata
+from pathlib import Path
+
+import pytest
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
+
+ROOT = Path(__file__).parents[2]
+SHIPPED = ("config", "constraints", "deployments", "proto")
+
+pytestmark = [pytest.mark.xdist_group("packaging"), pytest.mark.timeout(300)]
+
+
+def build(kind: str, source: Path, into: Path) -> Path:
+    code = f"from setuptools import build_meta; build_meta.build_{kind}({str(into)!r})"
+    environment = {**os.environ, "CC": "/bin/false"}  # as on a device without a compiler
+    done = subprocess.run([sys.executable, "-c", code], cwd=source, env=environment, capture_output=True, text=True)
+    assert done.returncode == 0, done.stderr
+    (made,) = into.iterdir()
+    return made
+
+
+@pytest.fixture(scope="module")
+def sdist(tmp_path_factory) -> Path:
+    """Unpacked. Built from a copy, because a build leaves files behind and reuses those of an earlier one."""
+    scratch = tmp_path_factory.mktemp("sdist")
+    ignored = shutil.ignore_patterns(
+        ".*venv", ".git", ".demo", ".*_cache", "build", "*.egg-info", "__pycache__", "*.so"
+    )
+    shutil.copytree(ROOT, scratch / "source", symlinks=True, ignore=ignored)
+    with tarfile.open(build("sdist", scratch / "source", scratch / "dist")) as archive:
+        assert all(member.isfile() or member.isdir() for member in archive), "links may point out of the archive"
+        subprocess.run(["tar", "-xf", str(archive.name), "-C", scratch], check=True)
+    (unpacked,) = scratch.glob("cloudless-*")
+    return unpacked
+
+
+@pytest.fixture(scope="module")
+def python(sdist, tmp_path_factory) -> Path:
+    """Of a new virtual environment with the wheel and, linked from this one, only the packages that it requires."""
+    scratch = tmp_path_factory.mktemp("installed")
+    subprocess.run([sys.executable, "-m", "venv", "--without-pip", scratch / "venv"], check=True)
+    (site,) = scratch.glob("venv/lib/*/site-packages")
+    with zipfile.ZipFile(build("wheel", sdist, scratch / "dist")) as wheel:
+        wheel.extractall(site)
+    (ours,) = metadata.distributions(path=[str(site)])
+    for needed in required_by(ours, {""}, {}).values():
+        for file in needed.files or ():
+            if file.parts[0] != ".." and not (site / file).exists():
+                (site / file).parent.mkdir(parents=True, exist_ok=True)
+                (site / file).symlink_to(needed.locate_file(file))
+    return scratch / "venv/bin/python"
+
+
+def required_by(distribution, extras: set[str], found: dict) -> dict:
+    for requirement in map(Requirement, distribution.requires or ()):
+        if requirement.marker is None or any(requirement.marker.evaluate({"extra": extra}) for extra in extras):
+            needed = found[canonicalize_name(requirement.name)] = metadata.distribution(requirement.name)
+            required_by(needed, {"", *requirement.extras}, found)
+    return found
+
+
+def run(python: Path, code: str, *arguments: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run([python, "-I", "-c", code, *arguments], capture_output=True, text=True, timeout=120)
+
+
+def test_the_sdist_holds_what_operators_need(sdist):
+    wanted = [path.relative_to(ROOT) for name in SHIPPED for path in (ROOT / name).rglob("*") if path.is_file()]
+    assert Path("constraints/constraints.txt") in wanted
+    assert [path for path in wanted if not (sdist / path).is_file()] == []
+    assert os.access(sdist / "deployments/install", os.X_OK)
+
+
+def test_the_sdist_holds_the_sources_of_the_parts_in_c(sdist):
+    wanted = {path.name for name in ("agent", "coordinator", "cloudless") for path in (ROOT / name).rglob("*.[ch]")}
+    assert {path.name for path in sdist.rglob("*.[ch]")} == wanted
+
+
+def test_the_wheel_holds_the_data_files(python):
+    (package,) = python.parents[1].glob("lib/*/site-packages/cloudless")
+    for name in ("profiles/apparmor/cloudless-default", "dev/web.yaml", "coordinator/rpc/gateway/openapi.json"):
+        assert (package / name).read_bytes() == (ROOT / "cloudless" / name).read_bytes()
+
+
+def test_the_cli_works_without_extras(python):
+    done = run(python, "from cloudless.ctl.main import main; main()", "--help")
+    assert (done.returncode, done.stderr) == (0, "")
+    assert "apply" in done.stdout
+    # Commands import their modules when they run.
+    every = (
+        "import importlib, pkgutil, cloudless.ctl as ctl\n"
+        "for module in pkgutil.walk_packages(ctl.__path__, 'cloudless.ctl.'): importlib.import_module(module.name)"
+    )
+    done = run(python, every)
+    assert (done.returncode, done.stderr) == (0, "")
+
+
+@pytest.mark.parametrize("extra", ["agent", "coordinator"])
+def test_a_daemon_names_its_extra_in_one_line(python, extra):
+    done = run(python, f"import sys; from cloudless.{extra}.main import main; sys.exit(main())", "--help")
+    assert (done.returncode, done.stdout) == (1, "")
+    (line,) = done.stderr.splitlines()
+    assert line.startswith(f"cloudless-{extra}: ")
+    assert line.endswith(f"pip install 'cloudless[{extra}]'")
