@@ -8,16 +8,15 @@ import struct
 from dataclasses import dataclass
 from typing import Any
 
-import immutables
-
 from cloudless.coordinator.core.outcome import ApplyResult, Change
+from cloudless.coordinator.core.persistent import Map
 from cloudless.core.model import Event
 
 _HEAD = struct.Struct("<QQI")
 _PAIR = struct.Struct("<HI")
 DONE = ApplyResult(accepted=True, changed="updated")
 
-BytesState = immutables.Map  # str -> bytes
+BytesState = Map  # str -> bytes
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +44,7 @@ class BytesMap:
     """A `coordinator.wal.machine.Machine`."""
 
     def empty(self) -> Any:
-        return immutables.Map()
+        return Map()
 
     def entry(
         self,
@@ -79,7 +78,7 @@ class BytesMap:
                 at = middle + value_length
         except struct.error as error:
             raise ValueError(str(error)) from None
-        return immutables.Map(pairs), index, term
+        return Map(pairs), index, term
 
     def state_hash(self, state: Any) -> str:
         return hashlib.sha256(self.encode(state, index=0, term=0)).hexdigest()

@@ -10,9 +10,8 @@ import json
 from dataclasses import dataclass, field
 from typing import Any
 
-from immutables import Map
-
 from cloudless.coordinator.core.outcome import ApplyResult, Change
+from cloudless.coordinator.core.persistent import Map
 from cloudless.core.model import Event
 
 

@@ -6,12 +6,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from immutables import Map
-
 from cloudless.coordinator.core import amounts
 from cloudless.coordinator.core.answers import Answers
 from cloudless.coordinator.core.bounded import BoundedLog
 from cloudless.coordinator.core.outcome import RememberedResult
+from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import (
     EVENTS_MAX,
     NEVER_MS,

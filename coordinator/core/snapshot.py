@@ -13,12 +13,12 @@ from itertools import islice
 from typing import Any, Final
 
 from google.protobuf.message import DecodeError
-from immutables import Map
 
 from cloudless.api.v1 import convert, log_pb2
 from cloudless.coordinator.core import pieces
 from cloudless.coordinator.core.building import StateBuilder
 from cloudless.coordinator.core.outcome import RememberedResult
+from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State
 from cloudless.core.model import Coordinator, Event, JoinToken, Node, Replica, User, WorkloadRecord
 from cloudless.core.policy import Policy

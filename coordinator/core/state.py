@@ -10,12 +10,11 @@ from collections.abc import Iterable, Sequence
 from dataclasses import field
 from typing import Any, Final, TypeAlias, TypeVar
 
-from immutables import Map
-
 from cloudless.coordinator.core import amounts
 from cloudless.coordinator.core.answers import Answers
 from cloudless.coordinator.core.bounded import BoundedLog
 from cloudless.coordinator.core.outcome import RememberedResult
+from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.port_sharing import may_share
 from cloudless.coordinator.core.priority import PREEMPTED
 from cloudless.coordinator.core.runs import is_result

@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from immutables import Map
-
 from cloudless.coordinator.core.outcome import ApplyResult, Change
+from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import SecretKey, State
 from cloudless.core.model import Coordinator, Event, JoinToken, Node, Replica, Severity, User, WorkloadRecord
 from cloudless.core.policy import Policy

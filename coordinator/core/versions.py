@@ -11,9 +11,8 @@ member that lags behind reads in its own state is therefore at most too cautious
 
 from __future__ import annotations
 
-from immutables import Map
-
 from cloudless.coordinator.core.commands import Command
+from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.schemas import (
     FOUNDATION,
     KEPT_RUNS_SCHEMA,

@@ -15,7 +15,7 @@ from cloudless.errors import FailedPrecondition
 
 dev = group("dev", "Have a fabric on this machine, to try things.")
 # One package of each program that nothing else here needs.
-_NEEDED: Final = {"coordinator": "immutables", "agent": "psutil"}
+_NEEDED: Final = {"coordinator": "numpy", "agent": "psutil"}
 
 
 @command("up")

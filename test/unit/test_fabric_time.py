@@ -9,9 +9,9 @@ from collections.abc import Iterable
 from typing import Any
 
 import pytest
-from immutables import Map
 
 from cloudless.coordinator.core.fabric_time import FAR_MS, LEADER_ACTOR, SLEW, FabricTime, Steadiness, is_leaders
+from cloudless.coordinator.core.persistent import Map
 from cloudless.core.model import Event
 from cloudless.testing.engines import KINDS, Cluster, conformance
 from cloudless.testing.ledger import LedgerMachine, Put

@@ -11,9 +11,8 @@ import zlib
 from dataclasses import dataclass
 from typing import Any, TypeAlias
 
-import immutables
-
 from cloudless.coordinator.core.outcome import ApplyResult, Change
+from cloudless.coordinator.core.persistent import Map
 from cloudless.core.model import Event
 
 Value: TypeAlias = int | tuple[int, ...] | None
@@ -31,8 +30,8 @@ class Put:
 
 @dataclass(frozen=True, slots=True)
 class Registers:
-    values: immutables.Map[str, Value]
-    answers: immutables.Map[str, tuple[int, bool]]  # by request id: where it was applied, what it was told
+    values: Map[str, Value]
+    answers: Map[str, tuple[int, bool]]  # by request id: where it was applied, what it was told
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +51,7 @@ class RegisterMachine:
     """A `coordinator.wal.machine.Machine`."""
 
     def empty(self) -> Registers:
-        return Registers(immutables.Map(), immutables.Map())
+        return Registers(Map(), Map())
 
     def entry(
         self,
@@ -92,8 +91,8 @@ class RegisterMachine:
     def decode(self, data: bytes) -> tuple[Registers, int, int]:
         index, term, values, answers = json.loads(data)
         registers = Registers(
-            immutables.Map({key: tuple(value) if isinstance(value, list) else value for key, value in values}),
-            immutables.Map({request_id: (at, fits) for request_id, (at, fits) in answers}),
+            Map({key: tuple(value) if isinstance(value, list) else value for key, value in values}),
+            Map({request_id: (at, fits) for request_id, (at, fits) in answers}),
         )
         return registers, index, term
 

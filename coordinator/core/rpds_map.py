@@ -1,0 +1,116 @@
+"""The interface of `immutables.Map` on `rpds.HashTrieMap`, which is also a hash array mapped trie. See `persistent`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any, Generic, TypeVar
+
+from rpds import HashTrieMap
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+_ABSENT: Any = object()
+
+
+class _Lookup(Generic[K, V]):
+    __slots__ = ("_trie",)
+
+    _trie: HashTrieMap[K, V]
+
+    def __len__(self) -> int:
+        return len(self._trie)
+
+    def __contains__(self, key: object) -> bool:
+        return key in self._trie
+
+    def __getitem__(self, key: K) -> V:
+        return self._trie[key]
+
+    def get(self, key: K, default: Any = None) -> Any:
+        return self._trie.get(key, default)
+
+
+@Mapping.register
+class Map(_Lookup[K, V]):
+    """An immutable mapping. `set` and `delete` take O(log n) and return a new one."""
+
+    __slots__ = ()
+
+    def __init__(self, items: Mapping[K, V] | Iterable[tuple[K, V]] = ()) -> None:
+        self._trie = HashTrieMap(dict(items))
+
+    def __iter__(self) -> Iterator[K]:
+        return iter(self.keys())
+
+    def keys(self) -> list[K]:
+        return [key for key, _ in self.items()]
+
+    def values(self) -> list[V]:
+        return [value for _, value in self.items()]
+
+    def items(self) -> list[tuple[K, V]]:
+        # The arguments that would rebuild the trie are its entries. Its iterators remove each entry from a copy as they
+        # go, which takes 20 times as long.
+        reduced: Any = self._trie.__reduce__()
+        entries: list[tuple[K, V]] = reduced[1][0]
+        return entries
+
+    def set(self, key: K, value: V) -> Map[K, V]:
+        # Callers detect changes by identity.
+        return self if self._trie.get(key, _ABSENT) is value else _wrap(self._trie.insert(key, value))
+
+    def delete(self, key: K) -> Map[K, V]:
+        """Raises KeyError."""
+        return _wrap(self._trie.remove(key))
+
+    def update(self, items: Mapping[K, V] | Iterable[tuple[K, V]]) -> Map[K, V]:
+        return _wrap(self._trie.update(dict(items)))
+
+    def mutate(self) -> MapMutation[K, V]:
+        return MapMutation(self._trie)
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, Map):
+            return NotImplemented
+        if self._trie is other._trie:
+            return True
+        # Not the trie's own comparison, which takes an absent key for one whose value is None.
+        return len(self) == len(other) and all(
+            (found := other.get(key, _ABSENT)) is value or found == value for key, value in self.items()
+        )
+
+    def __hash__(self) -> int:
+        return hash(frozenset(self.items()))
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return Map, (dict(self.items()),)
+
+    def __repr__(self) -> str:
+        return f"Map({dict(self.items())!r})"
+
+
+class MapMutation(_Lookup[K, V]):
+    """A batch of changes to a `Map`, which itself stays as it is."""
+
+    __slots__ = ()
+
+    def __init__(self, trie: HashTrieMap[K, V]) -> None:
+        self._trie = trie
+
+    def set(self, key: K, value: V) -> None:
+        self._trie = self._trie.insert(key, value)
+
+    __setitem__ = set
+
+    def __delitem__(self, key: K) -> None:
+        self._trie = self._trie.remove(key)
+
+    def finish(self) -> Map[K, V]:
+        return _wrap(self._trie)
+
+
+def _wrap(trie: HashTrieMap[K, V]) -> Map[K, V]:
+    made: Map[K, V] = Map.__new__(Map)
+    made._trie = trie
+    return made
