@@ -18,6 +18,8 @@ from cloudless.manifest.problem import Problem
 BYTES_MAX: Final = 16 * 2**20
 DEPTH_MAX: Final = 64
 NODES_MAX: Final = 500_000  # of one file, aliases expanded
+EXPANDED_BYTES_MAX: Final = BYTES_MAX  # of the keys and scalars of one file as UTF-8, aliases expanded
+KEY_LENGTH_MAX: Final = 1024  # YAML's own limit for implicit keys; a key is repeated in the path of each value below it
 PROBLEMS_MAX: Final = 200  # of one file; more would not be read
 
 _Loader: Any = getattr(yaml, "CLoader", yaml.Loader)
@@ -77,6 +79,11 @@ def plain_kind(text: str) -> str:
     if _INT.fullmatch(text):
         return "int"
     return "float" if _FLOAT.fullmatch(text) else "str"
+
+
+def utf8_length(text: str) -> int:
+    """The length of `text` in bytes."""
+    return len(text) if text.isascii() else len(text.encode("utf-8", "surrogatepass"))
 
 
 def load(data: bytes | str, file: str) -> tuple[list[Node], list[Problem]]:
@@ -157,6 +164,7 @@ class _Open:
 
     node: Sequence | Mapping
     anchor: str | None
+    bytes_before: int  # expanded bytes of the file before the collection
     key: str | None = None
     key_at: tuple[int, int] = (0, 0)
     merges: list[tuple[Node, tuple[int, int]]] = field(default_factory=list)
@@ -168,9 +176,10 @@ class _Composer:
         self.documents: list[Node] = []
         self.problems: list[Problem] = []
         self._stack: list[_Open] = []
-        self._anchors: dict[str, Node] = {}
+        self._anchors: dict[str, tuple[Node, int]] = {}  # each with its expanded bytes
         self._root: Node | None = None
         self._nodes = 0
+        self._bytes = 0
 
     def run(self, text: str) -> None:
         handlers: dict[type, Callable[[Any, int, int], None]] = {
@@ -216,24 +225,33 @@ class _Composer:
         if self._nodes > NODES_MAX:
             raise self._refuse(line, column, f"the file expands to more than {NODES_MAX} values", "split it")
 
+    def _count_bytes(self, length: int, line: int, column: int) -> None:
+        self._bytes += length
+        if self._bytes > EXPANDED_BYTES_MAX:
+            message = f"the file expands to more than {EXPANDED_BYTES_MAX // 2**20} MiB of text"
+            raise self._refuse(line, column, message, "use fewer aliases of long values, or split the file")
+
     def _scalar(self, event: Any, line: int, column: int) -> None:
+        length = utf8_length(event.value)
         self._count(1, line, column)
+        self._count_bytes(length, line, column)
         if event.tag is not None and event.tag not in ("!", _STR_TAG):
             self._report_tag(event.tag, line, column)
         # libyaml gives '' for the style of a plain scalar, the Python parser None.
         plain = not event.style and event.tag not in ("!", _STR_TAG)
         node = Scalar(line, column, plain_kind(event.value) if plain else "str", event.value)
         if event.anchor is not None:
-            self._anchors[event.anchor] = node
+            self._anchors[event.anchor] = node, length
         self._add(node)
 
     def _alias(self, event: Any, line: int, column: int) -> None:
-        node = self._anchors.get(event.anchor)
+        node, length = self._anchors.get(event.anchor, (None, 0))
         if node is None and self._within_secret():
             raise self._refuse(line, column, *_unquoted("*"))
         if node is None:
             raise self._refuse(line, column, f"the alias *{event.anchor} has no anchor before it", "define it first")
         self._count(node.size, line, column)
+        self._count_bytes(length, line, column)
         self._add(node)
 
     def _start(self, event: Any, line: int, column: int) -> None:
@@ -242,7 +260,7 @@ class _Composer:
         if event.tag is not None and event.tag != "!":
             self._report_tag(event.tag, line, column)
         kind = Mapping if isinstance(event, yaml.MappingStartEvent) else Sequence
-        self._stack.append(_Open(kind(line, column), event.anchor))
+        self._stack.append(_Open(kind(line, column), event.anchor, self._bytes))
 
     def _end(self, _event: Any, _line: int, _column: int) -> None:
         closed = self._stack.pop()
@@ -255,7 +273,7 @@ class _Composer:
         node.depth = 1 + max((child.depth for child in children), default=0)
         # Registered only once complete, so that a collection cannot contain itself.
         if closed.anchor is not None:
-            self._anchors[closed.anchor] = node
+            self._anchors[closed.anchor] = node, self._bytes - closed.bytes_before
         self._add(node)
 
     def _check_depth(self, depth: int, line: int, column: int) -> None:
@@ -280,6 +298,8 @@ class _Composer:
     def _key(self, top: _Open, node: Node) -> None:
         top.key_at = (node.line, node.column)
         if isinstance(node, Scalar):
+            if len(node.text) > KEY_LENGTH_MAX:
+                raise self._refuse(*top.key_at, f"a key is longer than {KEY_LENGTH_MAX} characters", "shorten it")
             top.key = node.text
             return
         self._report(node.line, node.column, "a key must be a word", "write key: value")
