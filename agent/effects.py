@@ -3,6 +3,9 @@
 What takes time (an operation on the runtime, a health check, a hook) is a task; there is at most one operation per
 container and one per sandbox, as the core never asks for a second. No container is asked to stop before new connections
 are led elsewhere, and no replica is reported as ready before its host ports lead to it.
+
+Text from a runtime, registry, probe or hook enters a replica's state only through `_post`, which redacts secrets: the
+status, its events and the journal are all derived from that state.
 """
 
 from __future__ import annotations
@@ -21,11 +24,13 @@ from cloudless.agent.looking import Looking
 from cloudless.agent.operations import Operator
 from cloudless.agent.probing import Prober
 from cloudless.agent.reports import ReportBook
+from cloudless.agent.runtime.variables import REFUSALS
 from cloudless.agent.serving import Serving, has_host_ports
 from cloudless.agent.traces import ReplicaTrace
 from cloudless.core.model import ReplicaPhase, ReplicaStatus
 from cloudless.core.replacing import replace
 from cloudless.core.spec import WorkloadSpec
+from cloudless.observe import redaction
 
 log = structlog.get_logger(__name__)
 
@@ -77,7 +82,7 @@ class Effects:
         self._reports = reports
         self._runtime_name = runtime_name
         self._withdrawn = withdrawn
-        self._post = post
+        self._post_event = post
         self._remember = remember
         self._drop = drop
         self._tasks: set[asyncio.Task[Any]] = set()
@@ -133,6 +138,21 @@ class Effects:
                 self._remember(replica_id, facts)
             case m.AnnouncePhase() | m.AnnounceEnd() | m.AnnouncePreStop() | m.AnnounceProbeFailure():
                 announce(effect, labels_of(replica_id, local.state.assignment))
+
+    def _post(self, replica_id: str, event: m.Event, earlier: Iterable[redaction.SecretValues] = ()) -> None:
+        """`earlier`: the replica's secrets when a check began, as its result may come after they were removed."""
+        local = self._replicas.get(replica_id)
+        assignment = local.state.assignment if local else None
+        secrets = redaction.known(replica=replica_id, namespace=assignment.namespace if assignment else None)
+        secrets += (each for each in earlier if each.replica and each not in secrets)
+        match event:
+            case m.OperationFailed() if event.reason in REFUSALS:
+                pass  # it names a variable, and a secret may contain that name
+            case m.OperationFailed() | m.ImageAwaited():
+                event = replace(event, message=redaction.redact(event.message, secrets))
+            case m.ProbeFinished() | m.PreStopFinished():
+                event = replace(event, detail=redaction.redact(event.detail, secrets))
+        self._post_event(replica_id, event)
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
         task = asyncio.get_running_loop().create_task(work)
@@ -202,17 +222,19 @@ class Effects:
         assignment = local.state.assignment if local else None
         if assignment is None:
             return
+        secrets = redaction.known(replica=replica_id)
         ok, detail = await self._prober(replica_id, assignment, check)
-        self._post(replica_id, m.ProbeFinished(check.container, check.attempt, check.kind, ok, detail))
+        self._post(replica_id, m.ProbeFinished(check.container, check.attempt, check.kind, ok, detail), secrets)
 
     async def _pre_stop(self, replica_id: str, hook: m.RunPreStop) -> None:
         local = self._replicas.get(replica_id)
         assignment = local.state.assignment if local else None
         if assignment is None:
             return
+        secrets = redaction.known(replica=replica_id)
         ok: bool | None = False
         detail = "no time was left for it"
         with contextlib.suppress(TimeoutError):  # of waiting for a turn; its own is the prober's
             async with asyncio.timeout(hook.probe.timeout_ms / 1000 + _HOOK_MARGIN_S):
                 ok, detail = await self._prober(replica_id, assignment, hook)
-        self._post(replica_id, m.PreStopFinished(hook.container, hook.attempt, ok, detail))
+        self._post(replica_id, m.PreStopFinished(hook.container, hook.attempt, ok, detail), secrets)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from pathlib import Path
 
 from cloudless.agent.runtime.base import (
@@ -33,6 +33,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.sources import Source, narrowed, sources_for
 from cloudless.core.spec import Container, WorkloadSpec
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound, Unavailable
+from cloudless.observe import redaction
 
 _OWN_RUNTIME = {Source.PROCESS: "process", Source.MODULE: "wasm"}  # images go to any other
 _EVENTS_MAX = 1024
@@ -181,7 +182,8 @@ class RouterRuntime:
         return self._holding(replica_id).log_path(replica_id, container)
 
     async def exec(self, request: ExecRequest) -> ExecSession:
-        return await self._holding(request.replica_id).exec(request)
+        with _redacted_errors(replica=request.replica_id):
+            return await self._holding(request.replica_id).exec(request)
 
     async def stats(self, replica_id: str, container: str) -> ContainerStats:
         return await self._holding(replica_id).stats(replica_id, container)
@@ -235,6 +237,10 @@ class RouterRuntime:
         return await runtime.import_image(archive, reference=reference)
 
     async def pull_image(self, reference: str, *, tell: Callable[[str, str], None]) -> Image:
+        with _redacted_errors(replica=""):
+            return await self._pull(reference, tell=tell)
+
+    async def _pull(self, reference: str, *, tell: Callable[[str, str], None]) -> Image:
         """Whether the name is an image's or a module's is known once the registry has been asked."""
         images, modules = self._runtime_of(Source.IMAGE), self._runtime_of(Source.MODULE)
         if images is None and modules is None:
@@ -272,6 +278,17 @@ class RouterRuntime:
         if runtime is None:
             raise NotFound("this node has no runtime that keeps images", reason=BLOB_NOT_FOUND)
         return await runtime.image_blob(repository, digest)
+
+
+@contextlib.contextmanager
+def _redacted_errors(*, replica: str) -> Iterator[None]:
+    """For calls whose errors go to a user through a coordinator, not through the replica's status."""
+    try:
+        yield
+    except CloudlessError as error:
+        error.message = redaction.redact(error.message, redaction.known(replica=replica, namespace=""))
+        error.args = (error.message,)
+        raise
 
 
 async def _views(runtime: Runtime) -> Sequence[SandboxView] | CloudlessError:

@@ -1,4 +1,7 @@
-"""Variables that a workload may refer to in the values of its own: `$(CLOUDLESS_PROXY)`, as Kubernetes writes it."""
+"""Variables that a workload may refer to in the values of its own: `$(CLOUDLESS_PROXY)`, as Kubernetes writes it.
+
+A program gets exactly the bytes of each value, or is not started. Refusals name the variable and never quote a value.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +10,7 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from cloudless.core.spec import EnvVar
+from cloudless.errors import InvalidArgument
 
 HTTP_PROXY: Final = "CLOUDLESS_PROXY"
 SOCKS_PROXY: Final = "CLOUDLESS_SOCKS_PROXY"
@@ -14,23 +18,84 @@ SOCKS_PROXY: Final = "CLOUDLESS_SOCKS_PROXY"
 NO_PROXY: Final[Mapping[str, str]] = {HTTP_PROXY: "", SOCKS_PROXY: ""}
 _REFERENCE: Final = re.compile(r"\$\(([A-Za-z_][A-Za-z0-9_]*)\)")
 
+VARIABLE_BYTES_MAX: Final = 128 * 2**10  # of `NAME=value` and its terminator: MAX_ARG_STRLEN in execve(2)
+ENVIRONMENT_BYTES_MAX: Final = 2**20  # half of what execve(2) takes with the usual stack limit, arguments included
+BAD_ENVIRONMENT: Final = "BadEnvironment"
+ENVIRONMENT_TOO_LARGE: Final = "EnvironmentTooLarge"
+REFUSALS: Final = frozenset({BAD_ENVIRONMENT, ENVIRONMENT_TOO_LARGE})
+_USE_A_FILE: Final = "mount large or binary secrets as a volume"
+
 
 def apart(
     variables: Iterable[EnvVar], secrets: Mapping[str, str], known: Mapping[str, str]
 ) -> tuple[tuple[EnvVar, ...], dict[str, str]]:
-    """Those that everybody may see, and the secret ones with their values: what refers to a secret is one, too. `known`
-    as for `values`."""
-    shown, hidden, known = [], dict(secrets), {**known, **secrets}
-    for each in variables:
-        if each.name in secrets:
-            continue
+    """Those that everybody may see, and the secret ones with their values: what refers to a secret is one, too.
+    `secrets` are decoded with `surrogateescape`; `known` as for `values`. Raises as `check_secrets` and `values` do."""
+    check_secrets({name: _encoded(value) for name, value in secrets.items()})
+    others = [each for each in variables if each.name not in secrets]
+    expanded = _expand(others, {**NO_PROXY, **known, **secrets}, beside=secrets)
+    shown, hidden = [], dict(secrets)
+    for each in others:
         if any(found[1] in secrets for found in _REFERENCE.finditer(each.value)):
-            hidden[each.name] = _REFERENCE.sub(lambda found: known.get(found[1], found[0]), each.value)
+            hidden[each.name] = expanded[each.name]
         else:
             shown.append(each)
     return tuple(shown), hidden
 
 
 def values(variables: Iterable[EnvVar], known: Mapping[str, str]) -> dict[str, str]:
-    """By name. References to what is not `known` stay as they are."""
-    return {each.name: _REFERENCE.sub(lambda found: known.get(found[1], found[0]), each.value) for each in variables}
+    """By name. References to what is not `known` stay as they are. Raises InvalidArgument (EnvironmentTooLarge) before
+    it builds a value that exceeds a limit."""
+    return _expand(variables, known, beside={})
+
+
+def check_secrets(secrets: Mapping[str, bytes]) -> None:
+    """Raises InvalidArgument (BadEnvironment, EnvironmentTooLarge) unless each value can be the variable of its name.
+
+    An environment entry ends at a zero byte, and an OCI configuration is JSON, whose readers replace invalid UTF-8."""
+    total_bytes = 0
+    for name, value in secrets.items():
+        fault = "contains a zero byte" if b"\0" in value else "" if _is_utf8(value) else "is not valid UTF-8"
+        if fault:
+            # The remedy is in the message: a replica's status shows nothing else.
+            what = f"the secret of environment variable {name} {fault}; {_USE_A_FILE}"
+            raise InvalidArgument(what, reason=BAD_ENVIRONMENT)
+        total_bytes = _counted(name, len(value), total_bytes=total_bytes)
+
+
+def _expand(variables: Iterable[EnvVar], known: Mapping[str, str], *, beside: Mapping[str, str]) -> dict[str, str]:
+    """`beside`: other variables of the same environment, which count towards its limit."""
+    sizes = {name: len(_encoded(value)) for name, value in known.items()}
+    total_bytes = 0
+    for name, value in beside.items():
+        total_bytes = _counted(name, len(_encoded(value)), total_bytes=total_bytes)
+    expanded = {}
+    for each in variables:
+        growth = sum(sizes[found[1]] - len(found[0]) for found in _REFERENCE.finditer(each.value) if found[1] in known)
+        total_bytes = _counted(each.name, len(_encoded(each.value)) + growth, total_bytes=total_bytes)
+        expanded[each.name] = _REFERENCE.sub(lambda found: known.get(found[1], found[0]), each.value)
+    return expanded
+
+
+def _counted(name: str, value_bytes: int, *, total_bytes: int) -> int:
+    """`total_bytes` with this variable. Refusals give no size, from which a viewer could work out that of a secret."""
+    size_bytes = len(_encoded(name)) + len("=") + value_bytes + len("\0")
+    if size_bytes > VARIABLE_BYTES_MAX:
+        what = f"environment variable {name} exceeds the limit of {VARIABLE_BYTES_MAX >> 10} KiB for one variable"
+    elif total_bytes + size_bytes > ENVIRONMENT_BYTES_MAX:
+        what = f"environment variable {name} exceeds the limit of {ENVIRONMENT_BYTES_MAX >> 20} MiB for all variables"
+    else:
+        return total_bytes + size_bytes
+    raise InvalidArgument(f"{what}; use fewer $(NAME) references, or {_USE_A_FILE}", reason=ENVIRONMENT_TOO_LARGE)
+
+
+def _encoded(text: str) -> bytes:
+    return text.encode(errors="surrogateescape")
+
+
+def _is_utf8(value: bytes) -> bool:
+    try:
+        value.decode()
+    except UnicodeDecodeError:
+        return False
+    return True

@@ -6,8 +6,10 @@ import contextlib
 import logging
 import re
 import sys
+import traceback
 from collections.abc import Mapping, MutableMapping
 from contextvars import ContextVar
+from types import TracebackType
 from typing import Any, TextIO
 
 import structlog
@@ -15,11 +17,17 @@ from opentelemetry import trace
 
 from cloudless.config import LogConfig
 from cloudless.errors import InvalidArgument
+from cloudless.observe import redaction
 
 _LEVELS = {"debug": logging.DEBUG, "info": logging.INFO, "warning": logging.WARNING, "error": logging.ERROR}
 _SECRET_KEY = re.compile(r"(token|jwt|password|secret|private_key|key_pem|authorization)$", re.IGNORECASE)
 _JWT = re.compile(r"eyJ[\w-]{8,}\.[\w-]{8,}\.[\w-]{8,}")
-_REDACTED = "[redacted]"
+_REDACTED = redaction.REDACTED
+# Fields that hold the program's own words and the names of resources. A secret such as `postgres` must not erase them.
+_IDENTIFIERS = frozenset(
+    {"event", "level", "timestamp", "component", "trace_id", "span_id", "request_id", "method"}
+    | {"node", "namespace", "workload", "replica", "container", "reason", "transition"}
+)
 _DEPTH_MAX = 4
 
 
@@ -37,26 +45,43 @@ def add_call(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> Mut
 
 
 def redact(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
-    """Takes out values under secret-looking keys, JWTs inside any text, and private keys, at any depth."""
+    """Takes out values under secret-looking keys, JWTs inside any text, private keys, and the secret values that this
+    process holds (`redaction`), at any depth."""
+    secrets = redaction.known(replica=event.get("replica") or None)
     for key, value in event.items():
-        event[key] = _REDACTED if _SECRET_KEY.search(key) else _cleaned(value)
+        event[key] = _REDACTED if _SECRET_KEY.search(key) else _cleaned(value, [] if key in _IDENTIFIERS else secrets)
     return event
 
 
-def _cleaned(value: Any, depth: int = 0) -> Any:
+def _cleaned(value: Any, secrets: list[redaction.SecretValues], depth: int = 0) -> Any:
     if isinstance(value, str):
         if "PRIVATE KEY" in value:
             return _REDACTED
-        return _JWT.sub(_REDACTED, value) if "eyJ" in value else value
+        return redaction.redact(_JWT.sub(_REDACTED, value) if "eyJ" in value else value, secrets)
     if depth < _DEPTH_MAX:
         if isinstance(value, Mapping):
             return {
-                key: _REDACTED if _SECRET_KEY.search(str(key)) else _cleaned(item, depth + 1)
+                key: _REDACTED if _SECRET_KEY.search(str(key)) else _cleaned(item, secrets, depth + 1)
                 for key, item in value.items()
             }
         if isinstance(value, list | tuple | set | frozenset):
-            return [_cleaned(item, depth + 1) for item in value]
+            return [_cleaned(item, secrets, depth + 1) for item in value]
+    if secrets and not isinstance(value, int | float | None):
+        shown = repr(value)  # as the renderers show it
+        if (cleaned := redaction.redact(shown, secrets)) != shown:
+            return cleaned
     return value
+
+
+class _Redacting(logging.Formatter):
+    """For libraries that use `logging`, as asyncio does for the exception of a task that nobody awaits."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        return redaction.redact(super().format(record), redaction.known())
+
+
+def _print_crash(kind: type[BaseException], error: BaseException, frames: TracebackType | None) -> None:
+    sys.stderr.write(redaction.redact("".join(traceback.format_exception(kind, error, frames)), redaction.known()))
 
 
 def add_trace(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
@@ -97,6 +122,9 @@ def configure(config: LogConfig, component: str, *, stream: TextIO | None = None
     if config.format not in ("json", "text"):
         raise InvalidArgument(f"log.format {config.format!r} is not a format", remedy="use json or text")
     out = stream or sys.stderr
+    if logging.lastResort is not None:
+        logging.lastResort.setFormatter(_Redacting())
+    sys.excepthook = _print_crash
 
     def add_component(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
         event.setdefault("component", component)

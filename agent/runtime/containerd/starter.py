@@ -113,5 +113,7 @@ def keep_in_memory(file: Path, spec: Mapping[str, Any]) -> None:
 def with_secrets(spec: Mapping[str, Any], secrets: Mapping[str, str]) -> dict[str, Any]:
     """The configuration with these variables in the environment of its process."""
     process = spec["process"]
-    environment = [*process["env"], *(f"{name}={value}" for name, value in secrets.items())]
+    # Of two entries with one name, such as an image's default, the OCI specification does not say which counts.
+    others = (entry for entry in process["env"] if entry.partition("=")[0] not in secrets)
+    environment = [*others, *(f"{name}={value}" for name, value in secrets.items())]
     return {**spec, "process": {**process, "env": environment}}

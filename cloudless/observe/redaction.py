@@ -1,0 +1,151 @@
+"""Removes known secret values from text that a runtime, registry, probe, hook or exception produced.
+
+Code that holds a secret creates a `SecretValues` and keeps it for as long as it holds the secret. `redact` applies the
+instances that are alive; the log and the agent's status reports pass all free text through it.
+
+Text rarely quotes a value as it is, so both sides are compared as bytes without white space, control characters and
+backslashes, the text once as written and once with its escapes decoded. Any run of `FRAGMENT_BYTES` bytes of a value
+counts, which also finds values that were truncated, split or escaped in an unknown way.
+"""
+
+from __future__ import annotations
+
+import base64
+import re
+import threading
+from collections.abc import Iterable, Iterator
+from typing import Final
+from weakref import WeakSet
+
+REDACTED: Final = "[redacted]"
+FRAGMENT_BYTES: Final = 6
+# Shorter values occur in any text by chance, and the gaps in a known message would reveal them.
+VALUE_BYTES_MIN: Final = 4
+# Matching takes time in proportion to text times secrets. Longer text loses its middle.
+TEXT_LENGTH_MAX: Final = 8192
+
+_IGNORED: Final = bytes(range(0x21)) + b"\\\x7f"
+_REPLACEMENT: Final = "\ufffd"  # what a decoder leaves of invalid UTF-8
+_SEPARATORS: Final = re.compile(rb"[\0\r\n]+")
+_LATIN_1: Final = re.compile(rb"[\xc2\xc3][\x80-\xbf]")  # Python escapes these characters as if they were bytes
+_CHARACTER: Final = re.compile(r".", re.DOTALL)
+# The escapes of Python, Go, JSON, protobuf's text format and URLs. Quoting twice doubles the backslash.
+_ESCAPE_OR_CHARACTER: Final = re.compile(
+    r"(?:\\{1,8}x|%)(?P<byte>[0-9a-fA-F]{2})"
+    r"|\\{1,8}u(?P<high>[dD][89abAB][0-9a-fA-F]{2})\\{1,8}u(?P<low>[dD][c-fC-F][0-9a-fA-F]{2})"
+    r"|\\{1,8}(?P<point>u[0-9a-fA-F]{4}|U000[0-9a-fA-F]{5})"
+    r"|\\{1,8}(?P<octal>[0-3][0-7]{2})"
+    r"|\\{1,8}(?P<control>[0abfnrtv])"
+    r"|.",
+    re.DOTALL,
+)
+
+_alive: WeakSet[SecretValues] = WeakSet()
+_lock = threading.RLock()  # secrets are stored in worker threads
+
+
+class SecretValues:
+    """Values that `redact` removes for as long as this object is referenced. Immutable.
+
+    With `replica`, they are that replica's own, and fragments of them are removed too. Without, they are credentials
+    that the node uses for `namespace` (empty: for all), and only whole values are removed: a workload must not be able
+    to guess a value that it cannot read piece by piece, by watching which of its own output is redacted."""
+
+    def __init__(self, values: Iterable[bytes], *, replica: str = "", namespace: str = "") -> None:
+        self.replica = replica
+        self.namespace = namespace
+        forms: set[bytes] = set()
+        lines: set[bytes] = set()
+        for value in set(values):
+            if len(value) >= VALUE_BYTES_MIN:
+                readable = value.decode(errors="ignore").replace(_REPLACEMENT, "").encode()
+                latin_1 = _LATIN_1.sub(lambda found: found[0].decode().encode("latin-1"), readable)
+                forms |= {*map(_compact, (value, readable, latin_1)), base64.b64encode(value).rstrip(b"=")}
+                lines |= set(map(_compact, _SEPARATORS.split(value)))
+        if replica:
+            self._fragments = b"\0".join(forms)
+            self._whole = frozenset(each for each in forms | lines if VALUE_BYTES_MIN <= len(each) < FRAGMENT_BYTES)
+        else:
+            self._fragments = b""
+            self._whole = frozenset(each for each in forms if len(each) >= VALUE_BYTES_MIN)
+        self._lengths = frozenset(map(len, self._whole))
+        with _lock:
+            _alive.add(self)
+
+    def found_in(self, data: bytes) -> Iterator[range]:
+        """The offsets of `data`, which is compacted, that hold one of the values or a fragment."""
+        for length in self._lengths:
+            for start in range(len(data) - length + 1):
+                if data[start : start + length] in self._whole:
+                    yield range(start, start + length)
+        if self._fragments:
+            for start in range(len(data) - FRAGMENT_BYTES + 1):
+                if data[start : start + FRAGMENT_BYTES] in self._fragments:
+                    yield range(start, start + FRAGMENT_BYTES)
+
+
+def known(*, replica: str | None = None, namespace: str | None = None) -> list[SecretValues]:
+    """The secrets that text about this replica and namespace may contain. None: about any."""
+    with _lock:
+        alive = list(_alive)
+    return [
+        each
+        for each in alive
+        if (replica is None or each.replica in ("", replica))
+        and (namespace is None or each.namespace in ("", namespace))
+    ]
+
+
+def redact(text: str, secrets: list[SecretValues]) -> str:
+    """`text` with `REDACTED` in place of each stretch that holds one of `secrets` (see `known`)."""
+    if not secrets or len(text) < VALUE_BYTES_MIN:
+        return text
+    if len(text) > TEXT_LENGTH_MAX:
+        text = f"{text[: TEXT_LENGTH_MAX // 2]} ... {text[-TEXT_LENGTH_MAX // 2 :]}"
+    hidden = bytearray(len(text))
+    for tokens in (_CHARACTER, _ESCAPE_OR_CHARACTER) if "\\" in text or "%" in text else (_CHARACTER,):
+        data, spans = _decoded(text, tokens)
+        for each in secrets:
+            for found in each.found_in(data):
+                start, end = spans[found[0]][0], spans[found[-1]][1]
+                hidden[start:end] = b"\1" * (end - start)
+    parts, shown_from = [], 0
+    for stretch in re.finditer(b"\1+", hidden):
+        parts += [text[shown_from : stretch.start()], REDACTED]
+        shown_from = stretch.end()
+    return "".join(parts) + text[shown_from:]
+
+
+def _compact(data: bytes) -> bytes:
+    return data.translate(None, _IGNORED)
+
+
+def _decoded(text: str, tokens: re.Pattern[str]) -> tuple[bytes, list[tuple[int, int]]]:
+    """The compacted bytes that `text` stands for, and for each the span of `text` that it came from."""
+    data = bytearray()
+    spans: list[tuple[int, int]] = []
+    for token in tokens.finditer(text):
+        meant = _compact(_bytes_of(token))
+        data += meant
+        spans += [token.span()] * len(meant)
+    return bytes(data), spans
+
+
+def _bytes_of(token: re.Match[str]) -> bytes:
+    match token.lastgroup:
+        case "byte":
+            return bytes([int(token["byte"], 16)])
+        case "octal":
+            return bytes([int(token["octal"], 8)])
+        case "control":
+            return b""
+        case "low":
+            character = bytes.fromhex(token["high"] + token["low"]).decode("utf-16-be")
+        case "point":
+            character = chr(int(token["point"][1:], 16))
+        case _:
+            character = token[0]
+    try:
+        return b"" if character == _REPLACEMENT else character.encode(errors="surrogateescape")
+    except UnicodeEncodeError:  # half of a surrogate pair
+        return b""
