@@ -1,4 +1,4 @@
-"""Network and user namespaces that outlive the agent: each is bound to a file.
+"""Network, IPC, UTS and user namespaces that outlive the agent: each is bound to a file.
 
 The kernel keeps a namespace while something is mounted on it. A network namespace is made in a thread that ends right
 after, so that no other code of the process ever runs inside it (and nothing forks, which gRPC's threads forbid). A
@@ -17,31 +17,32 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TypeVar
+from typing import Literal, TypeVar
 
 T = TypeVar("T")
 
 _CLONE_NEWNET = 0x40000000
+_CLONE_FLAGS = {"net": _CLONE_NEWNET, "ipc": 0x08000000, "uts": 0x04000000}
 _MS_BIND = 4096
 _MNT_DETACH = 2
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-def create(path: Path, *, users: Path | None = None) -> None:
-    """A new network namespace, bound to `path`. What stood there before is replaced. It belongs to the user namespace
-    that is bound to `users`, or to the agent's. Raises OSError."""
+def create(path: Path, *, users: Path | None = None, kind: Literal["net", "ipc", "uts"] = "net") -> None:
+    """A new namespace of this kind, bound to `path`. What stood there before is replaced. It belongs to the user
+    namespace that is bound to `users`, or to the agent's. Raises OSError."""
 
     def make() -> None:
-        _check(_libc.unshare(_CLONE_NEWNET), "unshare")
-        _bind(f"/proc/self/task/{threading.get_native_id()}/ns/net", path)
+        _check(_libc.unshare(_CLONE_FLAGS[kind]), "unshare")
+        _bind(f"/proc/self/task/{threading.get_native_id()}/ns/{kind}", path)
 
     _prepare(path)
     try:
         if users is None:
             _in_thread(make)
         else:
-            with _running("nsenter", f"--user={users}", "--", "unshare", "--net") as pid:
-                _bind(f"/proc/{pid}/ns/net", path)
+            with _running("nsenter", f"--user={users}", "--", "unshare", f"--{kind}") as pid:
+                _bind(f"/proc/{pid}/ns/{kind}", path)
     except OSError:
         path.unlink(missing_ok=True)
         raise
