@@ -26,15 +26,16 @@ _LOCK_S: Final = 5  # others change rules as well
 
 @dataclass(frozen=True, slots=True)
 class LegacyChain:
-    """The chain FORWARD of one family. `rules`: the arguments that each was added with, from the chain's name on."""
+    """A built-in chain of one family. `rules`: the arguments that each was added with, from the chain's name on."""
 
     program: str
+    chain: str
     drops: bool  # what none of its rules decides
     rules: tuple[tuple[str, ...], ...]
 
     @property
     def name(self) -> str:
-        return f"{Path(self.program).name} FORWARD"
+        return f"{Path(self.program).name} {self.chain}"
 
     def with_comment(self, comment: str) -> list[tuple[str, ...]]:
         return [rule for rule in self.rules if comment in rule]
@@ -42,7 +43,7 @@ class LegacyChain:
     def append(self, rules: Iterable[tuple[str, ...]]) -> None:
         """Raises Internal where the program refuses."""
         for rule in rules:
-            _run(self.program, "-A", "FORWARD", *rule)
+            _run(self.program, "-A", self.chain, *rule)
 
     def delete(self, rules: Iterable[tuple[str, ...]]) -> None:
         """Raises Internal where the program refuses."""
@@ -50,22 +51,27 @@ class LegacyChain:
             _run(self.program, "-D", *rule)
 
 
-def forward_chains() -> Iterator[LegacyChain]:
-    """Those that are in use. What cannot be read is as if it were not there."""
+def programs() -> Iterator[str]:
+    """The program of each family whose filter is in use."""
     for names, program in _PROGRAMS.items():
         try:
             used = "filter" in (_KERNEL / names).read_text().split()
         except OSError:  # the kernel knows no such filter, or this is not root
             continue
-        if not used or not (found := _program(program)):
-            continue
+        if used and (found := _program(program)):
+            yield found
+
+
+def chains(name: str) -> Iterator[LegacyChain]:
+    """INPUT or FORWARD of each family in use. A chain that cannot be read is left out."""
+    for program in programs():
         try:
-            lines = [shlex.split(line) for line in _run(found, "-S", "FORWARD").splitlines()]
+            lines = [shlex.split(line) for line in _run(program, "-S", name).splitlines()]
         except (Internal, ValueError) as error:
-            log.debug("network.iptables_not_read", program=found, cause=str(error))
+            log.debug("network.iptables_not_read", program=program, cause=str(error))
             continue
         rules = tuple(tuple(line[1:]) for line in lines if line[0] == "-A")
-        yield LegacyChain(found, ["-P", "FORWARD", "DROP"] in lines, rules)
+        yield LegacyChain(program, name, ["-P", name, "DROP"] in lines, rules)
 
 
 def _program(name: str) -> str:

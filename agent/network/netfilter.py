@@ -23,7 +23,8 @@ _GET_TABLE, _GET_CHAIN, _GET_RULE = 0x0A01, 0x0A04, 0x0A07  # of nf_tables
 _TABLE_NAME: Final = 1
 _CHAIN_TABLE, _CHAIN_NAME, _CHAIN_HOOK, _CHAIN_POLICY = 1, 3, 4, 5
 _RULE_TABLE, _RULE_CHAIN, _RULE_HANDLE = 1, 2, 3
-_HOOK_NUMBER, _FORWARD = 1, 2
+_HOOK_NUMBER: Final = 1
+_HOOKS: Final = {"input": 1, "forward": 2}
 _GROUP_TABLES: Final = 1 << 6  # who is told of each change of nftables
 _FAMILIES: Final = {"inet": 1, "ip": 2, "bridge": 7, "ip6": 10}
 _NAMES: Final = {number: name for name, number in _FAMILIES.items()}
@@ -31,7 +32,7 @@ _NAMES: Final = {number: name for name, number in _FAMILIES.items()}
 
 @dataclass(frozen=True, slots=True)
 class Chain:
-    """One that sees what this host forwards. `table`: with its family."""
+    """A base chain. `table`: with its family."""
 
     table: str
     name: str
@@ -84,14 +85,14 @@ def tables() -> frozenset[str]:
         )
 
 
-def forward_chains() -> list[Chain]:
-    """The chains that see what this host forwards, of IP in any table. Raises OSError."""
+def base_chains(hook: str) -> list[Chain]:
+    """The IP chains of all tables at a hook, `input` or `forward`. Raises OSError."""
     found = []
     with open_socket() as kernel:
         for payload in talk(kernel, _GET_CHAIN, F_DUMP, header(0)):
             told, family = dict(attributes(payload[4:])), _NAMES.get(payload[0], "?")
-            hook = dict(attributes(told.get(_CHAIN_HOOK, b""))).get(_HOOK_NUMBER)
-            if family in ("inet", "ip", "ip6") and hook == struct.pack("!I", _FORWARD):
+            number = dict(attributes(told.get(_CHAIN_HOOK, b""))).get(_HOOK_NUMBER)
+            if family in ("inet", "ip", "ip6") and number == struct.pack("!I", _HOOKS[hook]):
                 drops = told.get(_CHAIN_POLICY) == bytes(4)
                 found.append(Chain(f"{family} {_text(told[_CHAIN_TABLE])}", _text(told[_CHAIN_NAME]), drops))
     return found

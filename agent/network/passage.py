@@ -1,14 +1,14 @@
-"""Other firewalls on this machine, which see what is forwarded from and to replicas as well.
+"""Lets the traffic of replicas through iptables, which Docker, ufw and others set to drop by default.
 
-Docker, ufw and others have the chain FORWARD of iptables drop whatever no rule names. No table of the agent's can take
-that back, so it adds rules of its own at the end of that chain: what somebody refuses on purpose stays refused. They
-have the name of the agent's table as their comment, and go with it. iptables may keep its rules in nftables, or in the
-kernel's older filter (`legacy`).
+An accept in the agent's own tables cannot override a drop in another table. So the agent appends rules to a chain whose
+policy is DROP: to FORWARD for its links, to INPUT for DNS queries from its bridge. Explicit rules earlier in the chain
+still apply; `firewalls` reports those. The appended rules have the name of the agent's table as their comment, and are
+removed with it. iptables keeps its rules in nftables, or in the kernel's older filter (`legacy`).
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from typing import Final
 
 import structlog
@@ -20,46 +20,59 @@ from cloudless.agent.network.ports import table_name
 
 log = structlog.get_logger(__name__)
 _SHARED: Final = ("ip filter", "ip6 filter")  # of iptables
+_CHAINS: Final = ("FORWARD", "INPUT")
+_DNS: Final = ("udp", "tcp")
 
 
 def open_ways(bridge: str) -> None:
-    """Lets packets from and to the bridge and the other nodes pass where iptables drops them. Repeatable; costs
-    microseconds where there is nothing to do. Raises OSError, and as `nft.run`."""
-    for chain in netfilter.forward_chains():
-        if _is_shared(chain) and chain.drops and not netfilter.rules_with(table_name(bridge), chain):
-            rules = (f'{way} "{link}"' for link in (bridge, mesh_link(bridge)) for way in ("iifname", "oifname"))
+    """Appends the rules where they are missing. Repeatable; costs microseconds where there is nothing to do. Raises
+    OSError, and as `nft.run`."""
+    comment, links = table_name(bridge), (bridge, mesh_link(bridge))
+    for chain in _shared_chains():
+        if chain.drops and not netfilter.rules_with(comment, chain):
+            if chain.name == "INPUT":
+                rules = [f'iifname "{bridge}" {protocol} dport 53' for protocol in _DNS]
+            else:
+                rules = [f'{way} "{link}"' for link in links for way in ("iifname", "oifname")]
             add = f"add rule {chain.table} {chain.name}"
-            nft.run("".join(f'{add} {rule} counter accept comment "{table_name(bridge)}"\n' for rule in rules))
+            nft.run("".join(f'{add} {rule} counter accept comment "{comment}"\n' for rule in rules))
             log.info("network.forwarding_allowed", chain=f"{chain.table} {chain.name}", bridge=bridge)
-    comment = table_name(bridge)
-    for old in legacy.forward_chains():
+    accept = ("-m", "comment", "--comment", comment, "-j", "ACCEPT")
+    for old in _legacy_chains():
         if old.drops and not old.with_comment(comment):
-            accept = ("-m", "comment", "--comment", comment, "-j", "ACCEPT")
-            old.append((way, link, *accept) for link in (bridge, mesh_link(bridge)) for way in ("-i", "-o"))
+            if old.chain == "INPUT":
+                old.append(("-i", bridge, "-p", protocol, "--dport", "53", *accept) for protocol in _DNS)
+            else:
+                old.append((way, link, *accept) for link in links for way in ("-i", "-o"))
             log.info("network.forwarding_allowed", chain=old.name, bridge=bridge)
 
 
 def close_ways(bridge: str) -> None:
     """Removes those rules. Repeatable. Raises as `open_ways`."""
-    for chain in netfilter.forward_chains():
-        if _is_shared(chain) and (found := netfilter.rules_with(table_name(bridge), chain)):
+    for chain in _shared_chains():
+        if found := netfilter.rules_with(table_name(bridge), chain):
             nft.run("".join(f"delete rule {chain.table} {chain.name} handle {handle}\n" for handle in found))
-    for old in legacy.forward_chains():
+    for old in _legacy_chains():
         old.delete(old.with_comment(table_name(bridge)))
 
 
 def closed_chains(links: Collection[str]) -> tuple[str, ...]:
-    """The chains that drop what no rule names, and have no rule of the agent's whose bridge is among `links`. Raises
-    OSError."""
+    """The forward chains with a drop policy and no rule of the agent whose bridge is among `links`. Raises OSError."""
     ours = [table_name(link) for link in links]
     new = (
         f"{chain.table} {chain.name}"
-        for chain in netfilter.forward_chains()
+        for chain in netfilter.base_chains("forward")
         if chain.drops and not any(netfilter.rules_with(comment, chain) for comment in ours)
     )
-    old = (chain.name for chain in legacy.forward_chains() if chain.drops and not any(map(chain.with_comment, ours)))
+    old = (chain.name for chain in legacy.chains("FORWARD") if chain.drops and not any(map(chain.with_comment, ours)))
     return (*new, *old)
 
 
-def _is_shared(chain: Chain) -> bool:
-    return chain.table in _SHARED and chain.name == "FORWARD"
+def _shared_chains() -> Iterator[Chain]:
+    for name in _CHAINS:
+        yield from (each for each in netfilter.base_chains(name.lower()) if each.table in _SHARED and each.name == name)
+
+
+def _legacy_chains() -> Iterator[legacy.LegacyChain]:
+    for name in _CHAINS:
+        yield from legacy.chains(name)

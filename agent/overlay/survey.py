@@ -10,14 +10,16 @@ from ipaddress import IPv4Network
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+import structlog
+
 from cloudless.agent.device.network import routes
 from cloudless.agent.device.system import System
-from cloudless.agent.network import nft, passage
+from cloudless.agent.network import firewalls, nft, passage, rulesets
 from cloudless.agent.network.addresses import mesh_link
 from cloudless.agent.network.netlink import Netlink
 from cloudless.agent.overlay.membership import Membership
 from cloudless.config import MeshConfig
-from cloudless.core.overlay.diagnosis import Facts, Server, Way
+from cloudless.core.overlay.diagnosis import Blockage, Facts, Server, Way
 from cloudless.core.overlay.paths import Endpoint
 from cloudless.core.overlay.subnets import endpoint as in_words
 from cloudless.core.replacing import replace
@@ -27,6 +29,7 @@ if TYPE_CHECKING:
     from cloudless.agent.overlay.mesh import Mesh
     from cloudless.agent.overlay.neighbour import Neighbour
 
+log = structlog.get_logger(__name__)
 _SMALL: Final = 16  # nodes
 _WAYS_MAX: Final = 64  # that are tried, those that failed first
 _AT_ONCE: Final = 16
@@ -41,8 +44,8 @@ async def of_node(
 ) -> Facts:
     """What is known without a mesh. `links`: those of this agent; `why_not` and `away`: as in `Facts`."""
     port = config.listen.rpartition(":")[2]
-    forwards, nftables, foreign, closed = await asyncio.to_thread(
-        lambda: (_forwards(), _why_no_nftables(), foreign_routes(System.here(), own=links), _closed(links))
+    forwards, nftables, foreign, (blocked, closed) = await asyncio.to_thread(
+        lambda: (_forwards(), _why_no_nftables(), foreign_routes(System.here(), own=links), other_firewalls(links))
     )
     return Facts(
         why_not=why_not,
@@ -55,6 +58,7 @@ async def of_node(
         nftables=nftables,
         fabric=membership.subnets.fabric,
         foreign=foreign,
+        blocked=blocked,
         closed=closed,
         links=tuple(links),
     )
@@ -130,14 +134,26 @@ def _forwards() -> bool:
         return True
 
 
-def _closed(links: Collection[str]) -> tuple[str, ...]:
-    """Chains of others that drop what replicas send and get; none where there is no bridge for replicas."""
+def other_firewalls(links: Collection[str]) -> tuple[tuple[Blockage, ...], tuple[str, ...]]:
+    """`Facts.blocked` and `Facts.closed`; both are empty where there is no bridge for replicas. Blocks."""
     try:
         with Netlink() as kernel:
-            made = any(link.name in links and link.kind == "bridge" for link in kernel.links())
-        return passage.closed_chains(links) if made else ()
+            bridge = next((link for link in kernel.links() if link.name in links and link.kind == "bridge"), None)
+            if bridge is None:
+                return (), ()
+            gateways = [each for version in (4, 6) for each in kernel.addresses(bridge.index, version=version)]
+        # The default route's link, or else that of the widest network.
+        others = sorted((network.prefixlen, link) for link, network, _ in routes(System.here()) if link not in links)
+        needed = firewalls.flows(
+            bridge.name, (each for each in gateways if not each.is_link_local), uplink=others[0][1] if others else ""
+        )
+        try:
+            return firewalls.blockages(rulesets.read(), list(needed)), ()
+        except CloudlessError as error:
+            log.warning("network.firewall_not_read", cause=error.message)
+            return (), passage.closed_chains(links)
     except OSError:
-        return ()
+        return (), ()
 
 
 def _why_no_nftables() -> str:

@@ -44,11 +44,24 @@ class Way:
 
 
 @dataclass(frozen=True, slots=True)
+class Blockage:
+    """The `rules` of another firewall that block `traffic` of replicas, and the shell `command` that allows it.
+    `certain`: no rule that could not be evaluated accepts that traffic first."""
+
+    firewall: str
+    traffic: tuple[str, ...]
+    rules: tuple[str, ...]
+    command: str
+    certain: bool = True
+
+
+@dataclass(frozen=True, slots=True)
 class Facts:
     """`why_not`: why the node takes no part in the overlay; what follows up to `ways` is not known then. `port_wanted`:
     as set; 0: none. `away`: nodes that the coordinators do not hear either. `nftables`: why there is none.
-    `foreign`: the node's routes that are not the agent's, as (network, link). `closed`: chains of other firewalls that
-    drop what is forwarded unless a rule names it; `links`: the agent's, which such a rule has to name."""
+    `foreign`: the node's routes that are not the agent's, as (network, link). `blocked`: by other firewalls. Where
+    their rules cannot be read, `closed` has their forward chains with a drop policy; `links`: the agent's, which a rule
+    there has to name."""
 
     why_not: str = ""
     others: int = 0  # nodes in the network beside this one
@@ -66,6 +79,7 @@ class Facts:
     foreign: tuple[tuple[IPv4Network, str], ...] = field(default=())
     closed: tuple[str, ...] = ()
     links: tuple[str, ...] = ()
+    blocked: tuple[Blockage, ...] = ()
 
 
 def examine(facts: Facts) -> list[Finding]:
@@ -183,12 +197,20 @@ def _kernel(facts: Facts) -> Iterator[Finding]:
     if not facts.forwards:
         remedy = "sysctl -w net.ipv4.ip_forward=1, and find out what switches it off"
         yield Finding(PROBLEM, "forwarding", "the kernel passes no packets on between replicas and other nodes", remedy)
+    yield from map(_firewall, facts.blocked)
     if facts.closed:
         text = f"{', '.join(facts.closed)} drops what no rule there allows: replicas may reach nobody, and nobody them"
         remedy = f"allow forwarding from and to {' and '.join(facts.links)} there, unless that is done"
         yield Finding(WARNING, "firewall", text, remedy)
     if facts.forwards and not facts.nftables:
         yield Finding(OK, "kernel", "forwarding and nftables are there")
+
+
+def _firewall(found: Blockage) -> Finding:
+    verb = "blocks" if found.certain else "may block"
+    text = f"{found.firewall} {verb} the replicas' {', '.join(found.traffic)}: {'; '.join(found.rules)}"
+    kept = "" if found.firewall in ("ufw", "firewalld") else ", and add it to the firewall's saved rules"
+    return Finding(PROBLEM if found.certain else WARNING, "firewall", text, f"run as root{kept}: {found.command}")
 
 
 def _routes(facts: Facts) -> Iterator[Finding]:

@@ -1,0 +1,114 @@
+"""Finds the rules of other firewalls that block the traffic of replicas, and the commands that allow it. Pure."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from ipaddress import IPv4Interface, IPv6Interface
+from pathlib import PurePath
+from typing import Final
+
+from cloudless.agent.network import verdicts
+from cloudless.agent.network.addresses import mesh_link
+from cloudless.agent.network.verdicts import BaseChain, Drop, Packet, Ruleset
+from cloudless.core.overlay.diagnosis import Blockage
+
+_RULE_CHARS_MAX: Final = 200
+_FAMILIES: Final = {"ip": "ipv4", "ip6": "ipv6"}  # a table of `inet` sees both
+
+
+@dataclass(frozen=True, slots=True)
+class Flow:
+    """Traffic that replicas need. `side`: the field of `packet`, `iif` or `oif`, that names a link of the agent."""
+
+    name: str
+    hook: str
+    packet: Packet
+    side: str = "iif"
+
+
+def flows(bridge: str, gateways: Iterable[IPv4Interface | IPv6Interface], *, uplink: str) -> Iterator[Flow]:
+    """`gateways`: the bridge's addresses. `uplink`: the link to the outside; empty: there is none."""
+    mesh = mesh_link(bridge)
+    for gateway in gateways:
+        replica = str(gateway.ip + 1)
+        first = {"family": f"ipv{gateway.version}", "state": "new", "status": "", "protocol": "tcp"}
+        if gateway.version == 4:  # the resolver has no other address
+            query = {**first, "iif": bridge, "oif": "", "saddr": replica, "daddr": str(gateway.ip), "dport": "53"}
+            for protocol in ("udp", "tcp"):
+                yield Flow("DNS queries", "input", {**query, "protocol": protocol, "daddr_type": "local"})
+        sent, received = {**first, "iif": bridge, "saddr": replica}, {**first, "oif": bridge, "daddr": replica}
+        yield Flow("traffic between replicas", "forward", {**sent, **received, "daddr": str(gateway.ip + 2)})
+        yield Flow("traffic between nodes", "forward", {**sent, "oif": mesh})
+        yield Flow("traffic between nodes", "forward", {**received, "iif": mesh})
+        if uplink:
+            published = {**first, "iif": uplink, "status": "dnat"}
+            yield Flow("outbound traffic", "forward", {**sent, "oif": uplink})
+            yield Flow("published ports", "forward", {**received, **published}, "oif")
+            yield Flow("published ports", "forward", {**published, "oif": mesh}, "oif")
+
+
+def blockages(rulesets: Iterable[Ruleset], needed: Sequence[Flow]) -> tuple[Blockage, ...]:
+    """One for each firewall that blocks any of `needed`."""
+    found: dict[str, list[tuple[Ruleset, BaseChain, Flow, Drop]]] = {}
+    for ruleset in rulesets:
+        family = _FAMILIES.get(ruleset.table.partition(" ")[0])
+        for base in ruleset.bases:
+            for flow in needed:
+                applies = flow.hook == base.hook and family in (None, flow.packet["family"])
+                if applies and (drop := verdicts.dropped(ruleset, base, flow.packet)) is not None:
+                    found.setdefault(_manager(ruleset, drop), []).append((ruleset, base, flow, drop))
+    return tuple(
+        Blockage(
+            firewall=manager,
+            traffic=_unique(flow.name for _, _, flow, _ in drops),
+            rules=_unique(_rule(ruleset, base, drop) for ruleset, base, _, drop in drops),
+            command=_command(manager, drops),
+            certain=any(drop.certain for *_, drop in drops),
+        )
+        for manager, drops in found.items()
+    )
+
+
+def _manager(ruleset: Ruleset, drop: Drop) -> str:
+    """The tool whose command overrides this drop. Rules that were added past ufw or firewalld are not theirs."""
+    if ruleset.table == "inet firewalld" or "FORWARD_ZONES" in ruleset.chains:  # its two backends
+        return "firewalld"
+    if ruleset.program == "nft":
+        return "nftables"
+    has_ufw = "ufw-user-input" in ruleset.chains or "ufw6-user-input" in ruleset.chains
+    return "ufw" if has_ufw and (drop.chain.startswith("ufw") or not drop.rule) else "iptables"
+
+
+def _rule(ruleset: Ruleset, base: BaseChain, drop: Drop) -> str:
+    where = f"{ruleset.table if ruleset.program == 'nft' else PurePath(ruleset.program).name} {base.name}"
+    if not drop.rule:
+        return f"policy drop of {where}"
+    text = "".join(char if char.isprintable() else "?" for char in drop.rule[:_RULE_CHARS_MAX])
+    return f"`{text}` in {where}" + (f" > {drop.chain}" if drop.chain != base.name else "")
+
+
+def _command(manager: str, drops: Sequence[tuple[Ruleset, BaseChain, Flow, Drop]]) -> str:
+    if manager == "firewalld":
+        links = _unique(f"--change-interface={flow.packet[flow.side]}" for _, _, flow, _ in drops)
+        return shlex.join(["firewall-cmd", "--permanent", "--zone=trusted", *links]) + " && firewall-cmd --reload"
+    return " && ".join(_unique(shlex.join(_allow(manager, ruleset, base, flow)) for ruleset, base, flow, _ in drops))
+
+
+def _allow(manager: str, ruleset: Ruleset, base: BaseChain, flow: Flow) -> list[str]:
+    """The command that accepts the flow before any other rule."""
+    link, inward, protocol = flow.packet[flow.side], flow.side == "iif", flow.packet["protocol"]
+    port = flow.packet.get("dport")
+    if manager == "ufw":
+        rule = ["prepend", "allow", "in" if inward else "out", "on", link]
+        return ["ufw", *rule, "to", "any", "port", port] if port else ["ufw", "route", *rule]
+    if manager == "iptables":
+        ports = ["-p", protocol, "--dport", port] if port else []
+        return [PurePath(ruleset.program).name, "-I", base.name, "-i" if inward else "-o", link, *ports, "-j", "ACCEPT"]
+    only = f" {protocol} dport {port}" if port else ""
+    return ["nft", f'insert rule {ruleset.table} {base.name} {flow.side}name "{link}"{only} accept']
+
+
+def _unique(texts: Iterable[str]) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(texts))
