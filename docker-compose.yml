@@ -155,7 +155,8 @@ services:
 
   jaeger:
     profiles: [observe]
-    image: jaegertracing/jaeger:2.21.0
+    # Later releases lack /api/services and /api/traces, which Grafana's data source calls.
+    image: jaegertracing/jaeger:2.20.0
     ports: ["127.0.0.1:16686:16686"]
     restart: unless-stopped
     logging: *logging

@@ -72,3 +72,11 @@ def test_dashboards_ask_the_sources_that_are_provisioned():
         ]
         assert len(cells) == len(set(cells)), f"{board['title']}: panels lie on each other"
         assert max(x for x, _ in cells) < 24
+
+
+def test_jaeger_still_has_the_api_that_grafana_calls():
+    """Grafana's data source calls /api/services and /api/traces, which Jaeger removed after 2.20 (its pull request
+    9260). Raise this bound only together with a Grafana that uses /api/v3."""
+    image = yaml.safe_load((ROOT / "docker-compose.yml").read_text())["services"]["jaeger"]["image"]
+    assert tuple(map(int, image.rpartition(":")[2].split(".")[:2])) <= (2, 20)
+    assert set(re.findall(r"jaegertracing/jaeger:\S+", (ROOT / "docs/monitoring.md").read_text())) == {image}
