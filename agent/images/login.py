@@ -12,18 +12,19 @@ import base64
 import json
 import time
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 from urllib.parse import urlencode, urlsplit
 from weakref import WeakValueDictionary
 
+from cloudless.agent.images import refusals
 from cloudless.agent.images.challenge import Challenge
 from cloudless.agent.images.credentials import Credentials
 from cloudless.agent.images.reference import PullSecrets, Reference
 from cloudless.agent.images.settings import Host
 from cloudless.agent.images.transport import Transport, origin, read_all
 from cloudless.core.registry_credentials import Credential
-from cloudless.errors import FailedPrecondition, Unavailable
+from cloudless.errors import FailedPrecondition
 
 UNAUTHORIZED: Final = "RegistryUnauthorized"
 _ANSWER_BYTES_MAX: Final = 2**20
@@ -38,8 +39,9 @@ _Key: TypeAlias = tuple[str, str, PullSecrets | None]  # host, repository, who a
 
 @dataclass(frozen=True, slots=True)
 class _Shown:
-    header: str
+    header: str = field(repr=False)
     until_s: float  # monotonic
+    secrets: tuple[str, ...] = field(repr=False)  # the header's, and those that it was obtained with
 
 
 class Login:
@@ -58,6 +60,11 @@ class Login:
         """The Authorization header for the next request; empty: none."""
         shown = self._shown.get((host.url, reference.repository, reference.secrets))
         return shown.header if shown is not None and self._now_s() < shown.until_s else ""
+
+    def secrets(self, host: Host, reference: Reference) -> tuple[str, ...]:
+        """The credentials behind `header`, which no message may repeat."""
+        shown = self._shown.get((host.url, reference.repository, reference.secrets))
+        return shown.secrets if shown is not None else ()
 
     def forget(self, host: Host, reference: Reference) -> None:
         """The next request shows nothing, and is asked anew."""
@@ -84,7 +91,7 @@ class Login:
                     header = _basic(credential)
                     if header == refused:
                         raise _unauthorized(host, repository, credential)
-                    shown = _Shown(header, self._now_s() + _PASSWORD_LIFE_S)
+                    shown = _Shown(header, self._now_s() + _PASSWORD_LIFE_S, _secrets(credential))
                     break
             else:
                 raise _unauthorized(host, repository, credential)
@@ -111,18 +118,18 @@ class Login:
             request = self._transport.request(host, "GET", f"{realm}{joint}{urlencode(asked)}", headers=headers)
         async with request as response:
             status = response.status_code
-            if status in (400, 401, 403, 404):
-                raise _unauthorized(host, repository, credential)
             if status != 200:
-                raise Unavailable(
-                    f"{urlsplit(realm).netloc}, which gives tokens for {host.address}, answers {status}",
-                    reason="RegistryUnavailable",
+                text = await refusals.explanation(host, response, _secrets(credential))
+                if status in (400, 401, 403, 404):
+                    raise _unauthorized(host, repository, credential, text)
+                raise refusals.busy(
+                    f"{urlsplit(realm).netloc}, which gives tokens for {host.address}, answers {status}{text}", response
                 )
             data = await read_all(host, response, limit=_ANSWER_BYTES_MAX)
         token, life_s = _read_token(data)
         if not token:
             raise FailedPrecondition(f"{urlsplit(realm).netloc} answers without a token", reason=UNAUTHORIZED)
-        return _Shown(f"Bearer {token}", self._now_s() + life_s * _USED_SHARE)
+        return _Shown(f"Bearer {token}", self._now_s() + life_s * _USED_SHARE, (token, *_secrets(credential)))
 
 
 def _read_token(data: bytes) -> tuple[str, float]:
@@ -153,17 +160,24 @@ def _basic(credential: Credential) -> str:
     return "Basic " + base64.b64encode(f"{credential.username}:{credential.password}".encode()).decode()
 
 
-def _unauthorized(host: Host, repository: str, credential: Credential | None) -> FailedPrecondition:
+def _secrets(credential: Credential | None) -> tuple[str, ...]:
+    if credential is None:
+        return ()
+    return credential.password, credential.identity_token, _basic(credential).removeprefix("Basic ")
+
+
+def _unauthorized(host: Host, repository: str, credential: Credential | None, text: str = "") -> FailedPrecondition:
+    """`text`: from `refusals.explanation`."""
     if credential is None:
         return FailedPrecondition(
-            f"{host.address} wants to know who asks for {repository}",
+            f"{host.address} wants to know who asks for {repository}{text}",
             reason=UNAUTHORIZED,
             remedy="name a secret in the workload's imagePullSecrets, or give the node credentials "
             "(registries.credentials_file); or check the image's name",
         )
     name = credential.username or "the identity token"
     return FailedPrecondition(
-        f"{host.address} does not let {name} read {repository}",
+        f"{host.address} does not let {name} read {repository}{text}",
         reason=UNAUTHORIZED,
         remedy="check the credentials, and whether the image's name is right",
     )

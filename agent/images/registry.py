@@ -7,14 +7,14 @@ import contextlib
 import hashlib
 import random
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
 from dataclasses import dataclass
 from typing import Any, Final, TypeVar
 
 import structlog
 from prometheus_client import Counter
 
-from cloudless.agent.images import challenge
+from cloudless.agent.images import challenge, refusals
 from cloudless.agent.images.credentials import (
     SECRET_MISSING,
     SECRETS_AWAY,
@@ -27,7 +27,7 @@ from cloudless.agent.images.credentials import (
 from cloudless.agent.images.documents import DOCUMENT_BYTES_MAX, INDEXES, MANIFESTS, BadDocument, check_digest
 from cloudless.agent.images.login import UNAUTHORIZED, Login
 from cloudless.agent.images.pace import Pace
-from cloudless.agent.images.reference import Reference
+from cloudless.agent.images.reference import PullSecrets, Reference
 from cloudless.agent.images.settings import Host, hosts_of
 from cloudless.agent.images.transport import UNAVAILABLE, Transport, read_all, unreachable
 from cloudless.config import RegistriesConfig
@@ -84,6 +84,8 @@ class Registry:
         self._config = config
         self._now_s = now_s
         self._avoided: dict[str, tuple[float, CloudlessError]] = {}  # hosts, by URL: until when, and why
+        # The same for a long Retry-After. Rate limits are per account, so other secrets are not affected.
+        self._paused: dict[tuple[str, PullSecrets | None], tuple[float, CloudlessError]] = {}
         has_file, has_authority = config.credentials_file.name != "", config.ca_file.name != ""
         if credentials is None:
             credentials = FileCredentials(config.credentials_file) if has_file else Anonymous()
@@ -206,7 +208,7 @@ class Registry:
             if position < size:
                 failures += 1
                 cut = cut or Unavailable(f"{host.address} ended {digest} early", reason=UNAVAILABLE)
-                if slow or failures >= attempts:
+                if slow or failures >= attempts or self._pause(host, reference) is not None:
                     raise cut
                 RETRIES.labels("blob").inc()
                 log.info("image.blob_resumed", blob=digest, offset=position, cause=cut.message)
@@ -254,7 +256,26 @@ class Registry:
     async def _wait(self, failures: int, error: CloudlessError) -> None:
         asked_s = getattr(error, "retry_after_s", 0.0)
         delay_s = min(_DELAY_S_MAX, _DELAY_S * 2 ** (failures - 1)) * (0.75 + 0.5 * self._jitter())
-        await asyncio.sleep(max(delay_s, min(asked_s, _DELAY_S_MAX)))
+        await asyncio.sleep(max(delay_s, min(asked_s, refusals.WAIT_S_MAX)))
+
+    def _pause(self, host: Host, reference: Reference) -> CloudlessError | None:
+        """The error whose Retry-After has not passed yet; None: the host may be asked."""
+        until_s, why = self._paused.get((host.url, reference.secrets), (0.0, None))
+        return why if self._now_s() < until_s else None
+
+    @contextlib.contextmanager
+    def _observing_pauses(self, host: Host, reference: Reference) -> Iterator[None]:
+        """Around a request: raises the host's last error during a pause, and records a new pause."""
+        if (why := self._pause(host, reference)) is not None:
+            raise why.copy()
+        try:
+            yield
+        except refusals.Busy as error:
+            if error.retry_after_s > refusals.WAIT_S_MAX:
+                if len(self._paused) >= _AVOIDED_MAX:
+                    del self._paused[min(self._paused, key=lambda key: self._paused[key][0])]
+                self._paused[host.url, reference.secrets] = self._now_s() + error.retry_after_s, error.copy()
+            raise
 
     @contextlib.asynccontextmanager
     async def _get(
@@ -267,19 +288,22 @@ class Registry:
         wanted = {"Accept": accept} if accept else {}
         if start:
             wanted["Range"] = f"bytes={start}-"
-        for attempt in range(3):  # anonymous, with a token that ended meanwhile, with a fresh one
-            shown = self._login.header(host, reference)
-            headers = {**wanted, "Authorization": shown} if shown else wanted
-            async with self._transport.request(host, method, url, headers=headers) as response:
-                if response.status_code == 403 and shown and attempt == 0:
-                    self._login.forget(host, reference)  # so some say that it ended, or who it is may do more by now
-                    continue
-                if response.status_code != 401 or attempt == 2:
-                    _check(host, reference, what, response)
-                    yield response
-                    return
-                asked = challenge.parse(", ".join(response.headers.get_list("www-authenticate")))
-            await self._login.answer(host, reference, asked, refused=shown)
+        with self._observing_pauses(host, reference):
+            for attempt in range(3):  # anonymous, with a token that ended meanwhile, with a fresh one
+                shown, secrets = self._login.header(host, reference), self._login.secrets(host, reference)
+                headers = {**wanted, "Authorization": shown} if shown else wanted
+                async with self._transport.request(host, method, url, headers=headers) as response:
+                    if response.status_code == 403 and shown and attempt == 0:
+                        self._login.forget(host, reference)  # the token may have expired, or its rights changed
+                        continue
+                    if response.status_code != 401 or attempt == 2:
+                        if response.status_code not in (200, _PARTIAL):
+                            text = await refusals.explanation(host, response, secrets)
+                            raise _refusal(host, reference, what, response, text)
+                        yield response
+                        return
+                    asked = challenge.parse(", ".join(response.headers.get_list("www-authenticate")))
+                await self._login.answer(host, reference, asked, refused=shown)
 
 
 def _said(response: Any) -> str:
@@ -290,46 +314,29 @@ def _said(response: Any) -> str:
         return ""
 
 
-def _check(host: Host, reference: Reference, what: str, response: Any) -> None:
+def _refusal(host: Host, reference: Reference, what: str, response: Any, text: str) -> CloudlessError:
+    """`text`: from `refusals.explanation`."""
     status = response.status_code
-    if status in (200, _PARTIAL):
-        return
     if status == 404:
         kind = "image" if what.startswith("manifests/") else "layer"
-        raise FailedPrecondition(
-            f"{host.address} has no {kind} {what.partition('/')[2]} of {reference.repository}",
+        return FailedPrecondition(
+            f"{host.address} has no {kind} {what.partition('/')[2]} of {reference.repository}{text}",
             reason=NOT_FOUND,
             remedy="check the name and the tag",
         )
     if status in (401, 403):
-        raise FailedPrecondition(
-            f"{host.address} refuses {reference.repository} ({status})",
+        return FailedPrecondition(
+            f"{host.address} refuses {reference.repository} ({status}){text}",
             reason=UNAUTHORIZED,
             remedy="check imagePullSecrets of the workload, or registries.credentials_file of the node",
         )
     if status == _TOO_MANY or status >= 500 or status == 408:
-        raise _busy(host, response)
-    raise FailedPrecondition(
+        return refusals.busy(f"the registry {host.address} answers {status}{text}", response)
+    return FailedPrecondition(
         f"the registry {host.address} answers {status} for {what} of {reference.repository}"
-        + (": it does not have that much of it" if status == _RANGE_REFUSED else ""),
+        + (": it does not have that much of it" if status == _RANGE_REFUSED else text),
         reason="BadManifest",
     )
-
-
-class _Busy(Unavailable):
-    """The registry asks for patience."""
-
-    retry_after_s = 0.0
-
-
-def _busy(host: Host, response: Any) -> _Busy:
-    error = _Busy(f"the registry {host.address} answers {response.status_code}", reason=UNAVAILABLE)
-    error.retry_after_s = _seconds(response.headers.get("retry-after", ""))
-    return error
-
-
-def _seconds(text: str) -> float:
-    return float(text) if text.isascii() and text.isdigit() and len(text) < 6 else 0.0
 
 
 def mismatch(message: str) -> FailedPrecondition:

@@ -126,6 +126,9 @@ class Transport:
 
     def _context(self, verify: bool) -> ssl.SSLContext:
         context = ssl.create_default_context()
+        # On by default since Python 3.13. It refuses a CA without keyUsage, which is what `openssl req -x509` makes,
+        # and which Docker and containerd accept.
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         if not context.get_ca_certs():  # a device without a store of its own
             import certifi
 
@@ -171,6 +174,8 @@ def unreachable(host: Host, error: BaseException) -> Unavailable:
     remedy = ""
     if "certificate has expired" in text or "certificate is not yet valid" in text:
         remedy = "set the clock of this device, if it is wrong; else the registry needs a new certificate"
+    elif "certificate is not valid for" in text:
+        remedy = "use a name that is in its certificate's subjectAltName, or give it a certificate for this name"
     elif "CERTIFICATE_VERIFY_FAILED" in text:
         remedy = "give its authority with registries.ca_file, or name it in registries.insecure"
     elif "WRONG_VERSION_NUMBER" in text or "record layer failure" in text:

@@ -14,6 +14,8 @@ from typing import Any, Final
 DOCKER_HUB: Final = "docker.io"
 CONFIG_BYTES_MAX: Final = 2**20
 _HUB_HOSTS: Final = ("index.docker.io", "registry-1.docker.io", "docker.io")
+_SCHEMES: Final = ("https://", "http://")
+_API_PREFIXES: Final = ("v1", "v2")
 
 # The keys of a secret of type `REGISTRY`: either the whole file, or one registry.
 CONFIG: Final = ".dockerconfigjson"
@@ -52,8 +54,8 @@ def parse(data: bytes) -> Mapping[str, Credential] | None:
         if credential is None or not _is_text(key):
             return None
         if canonical(key) and credential != Credential():
-            found[canonical(key)] = credential
-    return found
+            found[key] = credential
+    return _by_scope(found)
 
 
 def of_secret(data: Mapping[str, bytes]) -> Mapping[str, Credential] | None:
@@ -66,17 +68,29 @@ def of_secret(data: Mapping[str, bytes]) -> Mapping[str, Credential] | None:
         server, username, password = (data[key].decode() for key in (SERVER, USERNAME, PASSWORD))
     except UnicodeDecodeError:
         return None
-    registry = canonical(server)
-    return {registry: Credential(username, password)} if registry and username and password else None
+    return _by_scope({server: Credential(username, password)}) if canonical(server) and username and password else None
 
 
 def canonical(key: str) -> str:
-    """`https://index.docker.io/v1/`, as Docker writes it, is docker.io."""
-    bare = key.removeprefix("https://").removeprefix("http://").rstrip("/")
-    host, slash, path = bare.partition("/")
-    if host in _HUB_HOSTS:
-        return DOCKER_HUB + (slash + path if path not in ("", "v1", "v2") else "")
-    return bare
+    """The registry, or part of one, that a key names. `https://index.docker.io/v1/`, as Docker writes it, is docker.io;
+    the API's prefix in a URL (`https://quay.io/v2/`) is no part of a repository's name."""
+    host, _, path = key.removeprefix("https://").removeprefix("http://").rstrip("/").partition("/")
+    first, _, rest = path.partition("/")
+    # Elsewhere, `v2` may be the name of a namespace.
+    if first in _API_PREFIXES and (
+        key.startswith(_SCHEMES) or (not rest and (key.endswith("/") or host in _HUB_HOSTS))
+    ):
+        path = rest
+    return (DOCKER_HUB if host in _HUB_HOSTS else host) + (f"/{path}" if path else "")
+
+
+def _by_scope(by_key: Mapping[str, Credential]) -> dict[str, Credential]:
+    """A key that is spelled canonically wins over other spellings. As in Docker and Podman, a URL with any path also
+    stands for its whole host, unless another key does."""
+    hosts = {canonical(key).partition("/")[0]: found for key, found in by_key.items() if key.startswith(_SCHEMES)}
+    scopes = {canonical(key): found for key, found in by_key.items()}
+    exact = {key: found for key, found in by_key.items() if key == canonical(key)}
+    return {scope: found for scope, found in (hosts | scopes | exact).items() if scope}
 
 
 def _credential(entry: Any) -> Credential | None:

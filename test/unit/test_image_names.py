@@ -157,6 +157,40 @@ def test_the_best_variant_is_chosen():
     assert candidates([entry("linux", "arm64")], Platform("arm64", variant="v8"), name="x")
 
 
+@pytest.mark.parametrize(
+    ("keys", "used"),
+    [
+        (["https://quay.io/v2/"], "https://quay.io/v2/"),
+        (["http://quay.io/v1"], "http://quay.io/v1"),
+        (["quay.io/v2/"], "quay.io/v2/"),
+        (["https://quay.io/api/docker/local"], "https://quay.io/api/docker/local"),
+        (["quay.io", "https://quay.io/v2/"], "quay.io"),
+        (["https://quay.io/v2/", "quay.io"], "quay.io"),
+        (["https://quay.io/other", "https://quay.io/v2/"], "https://quay.io/v2/"),
+        (["https://quay.io/other", "https://quay.io/team", "quay.io"], "https://quay.io/team"),
+        (["quay.io", "https://quay.io/v2/team/"], "https://quay.io/v2/team/"),
+        (
+            [
+                "quay.io/other",
+                "quay.io/v2",
+                "https://quay.io.example/v2/",
+                "https://quay.io:5000/v2/",
+                "https://a/quay.io",
+            ],
+            None,
+        ),
+    ],
+)
+def test_a_key_that_is_a_url_names_its_host(keys, used):
+    """As in Docker and Podman. The path of a key without a scheme limits it to those repositories."""
+    auths = {key: {"username": key, "password": "p"} for key in keys}
+    known = registry_credentials.parse(json.dumps({"auths": auths}).encode())
+    assert registry_credentials.find(known, "quay.io", "team/app") == (used and Credential(used, "p"))
+    if len(keys) == 1:
+        known = registry_credentials.of_secret({"server": used.encode(), "username": b"u", "password": b"p"})
+        assert registry_credentials.find(known, "quay.io", "team/app") == Credential("u", "p")
+
+
 def test_the_file_of_credentials(tmp_path):
     path = tmp_path / "config.json"
 

@@ -9,11 +9,12 @@ import hashlib
 import itertools
 import json
 import ssl
+import subprocess
 import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from ipaddress import IPv4Address
-from urllib.parse import parse_qs, urlsplit
+from urllib.parse import parse_qs, quote, urlsplit
 
 import httpx
 import pytest
@@ -56,6 +57,10 @@ class Server:
                     answer(self)
 
             do_GET = do_HEAD = serve
+
+            def handle(self):
+                with contextlib.suppress(ConnectionError):  # the client leaves a long body unread
+                    super().handle()
 
             def do_POST(self):
                 body = self.rfile.read(int(self.headers["Content-Length"]))
@@ -539,3 +544,143 @@ def test_a_certificate_of_another_time_may_be_the_devices_clock(serve, tmp_path,
         asyncio.run(go())
     assert "clock" in refused.value.remedy
     assert "insecure" not in refused.value.remedy
+
+
+def test_a_ca_without_key_usage_is_trusted_as_docker_trusts_it(serve, tmp_path, monkeypatch):
+    """`openssl req -x509` makes such a CA. Python 3.13 and newer refuse it by default; older ones are made to here."""
+    key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
+    (tmp_path / "names").write_text("subjectAltName=IP:127.0.0.1")
+    for arguments in (
+        f"req -x509 {key} -subj /CN=ca -keyout ca.key -out ca.pem",
+        f"req {key} -subj /CN=registry -keyout key.pem -out request",
+        "x509 -req -in request -CA ca.pem -CAkey ca.key -set_serial 1 -extfile names -out registry.pem",
+    ):
+        subprocess.run(["openssl", *arguments.split()], cwd=tmp_path, check=True, capture_output=True)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(tmp_path / "registry.pem", tmp_path / "key.pem")
+    server = serve(lambda h: h.reply(200, MANIFEST), tls=context)
+    default = ssl.create_default_context
+
+    def strict():
+        made = default()
+        made.verify_flags |= ssl.VERIFY_X509_STRICT
+        return made
+
+    monkeypatch.setattr(ssl, "create_default_context", strict)
+
+    async def pull(address, **settings):
+        registry = Registry(RegistriesConfig(**settings))
+        try:
+            return await registry.manifest(Reference(address, "team/app", "1"))
+        finally:
+            await registry.close()
+
+    assert asyncio.run(pull(server.address, ca_file=tmp_path / "ca.pem")).digest == MANIFEST_DIGEST
+    with pytest.raises(Unavailable) as unknown:
+        asyncio.run(pull(server.address))
+    assert "registries.ca_file" in unknown.value.remedy
+    with pytest.raises(Unavailable) as misnamed:
+        asyncio.run(pull(server.address.replace("127.0.0.1", "localhost"), ca_file=tmp_path / "ca.pem"))
+    assert "subjectAltName" in misnamed.value.remedy
+
+
+def refusal(message):
+    """The body of an error, as the OCI distribution specification defines it."""
+    return json.dumps({"errors": [{"code": "TOOMANYREQUESTS", "message": message}]}).encode()
+
+
+def behind_tokens(answer, *, token="t0ken-of-the-registry"):
+    def serving(h):
+        if h.path.startswith("/token"):
+            h.reply(200, json.dumps({"token": token}).encode())
+        elif "Authorization" in h.headers:
+            answer(h)
+        else:
+            h.reply(401, WWW_Authenticate=f'Bearer realm="http://{h.headers["Host"]}/token"')
+
+    return serving
+
+
+async def layer(registry, reference):
+    (host,) = registry.hosts(reference)
+    return [piece async for piece in registry.blob(reference, host, digest=DIGEST, size=len(DATA))]
+
+
+@pytest.mark.timeout(20)
+@pytest.mark.parametrize("limited", ["manifest", "layer", "token"])
+@pytest.mark.parametrize(("asked", "pause_s"), [("3600", 3600), ("date", 600), ("9" * 30, 3600)])
+def test_no_request_is_sent_during_the_pause_that_a_registry_asks_for(serve, limited, asked, pause_s):
+    now_s = 0.0
+
+    def answer(h):
+        if limited == "token" and not h.path.startswith("/token"):
+            return behind_tokens(None)(h)
+        after = h.date_time_string(time.time() + pause_s) if asked == "date" else asked
+        return h.reply(429, refusal("You have reached your pull rate limit."), Retry_After=after)
+
+    server = serve(answer)
+
+    async def work(registry, reference):
+        nonlocal now_s
+
+        async def requests(reference):
+            server.seen.clear()
+            with pytest.raises(Unavailable, match=r"429.*You have reached your pull rate limit") as refused:
+                await (layer if limited == "layer" else manifest)(registry, reference)
+            assert "Retry-After" in refused.value.remedy
+            return len(server.seen)
+
+        once = 2 if limited == "token" else 1
+        assert await requests(reference) == once
+        now_s = pause_s - 5
+        assert await requests(dataclasses.replace(reference, repository="team/other")) == 0
+        assert await requests(dataclasses.replace(reference, secrets=PullSecrets("shop", ("paid",)))) == once
+        now_s = pause_s + 5
+        assert await requests(reference) == once
+
+    run(server, work, now_s=lambda: now_s)
+
+
+@pytest.mark.parametrize("status", [400, 403, 404, 503])
+@pytest.mark.parametrize(
+    ("body", "kind", "shown"),
+    [
+        (refusal("project\x1b\nquota exceeded"), "application/json", "project quota exceeded"),
+        (b'{"details": "account locked"}', "application/json", "account locked"),
+        (b"down for maintenance\n", "text/plain; charset=utf-8", "down for maintenance"),
+        (refusal("see https://u:p@cdn.example/blob?signature=abc now"), "", "see https://cdn.example/blob now"),
+        (refusal("long " * 400), "", "long long"),
+        (refusal("long " * 400_000), "", ""),
+        (b"<html>sorry</html>", "text/html", ""),
+        (b"[" * 4000, "application/json", ""),
+    ],
+    ids=["oci", "details", "plain", "signed-url", "long", "huge", "html", "nested"],
+)
+def test_the_registrys_text_is_shown_within_bounds(serve, status, body, kind, shown):
+    message = fails(serve(lambda h: h.reply(status, body, Content_Type=kind)), manifest).message
+    assert shown in message if shown else '"' not in message
+    assert len(message) < 450
+    assert message.isprintable()
+
+
+@pytest.mark.parametrize("at_token_server", [False, True])
+@pytest.mark.parametrize("echo", ["header", "half", "password", "quoted", "basic", "late"])
+def test_the_registrys_text_is_withheld_where_it_repeats_credentials(serve, echo, at_token_server):
+    password = "p@ss w/rd"
+
+    def answer(h):
+        header = h.headers["Authorization"]
+        text = {
+            "header": header,
+            "half": header[:22],
+            "password": password,
+            "quoted": quote(password, safe=""),
+            "basic": base64.b64encode(f"alice:{password}".encode()).decode(),
+            "late": "x" * 290 + password,
+        }[echo]
+        h.reply(500, refusal(f"bad: {text}"))
+
+    tokens = behind_tokens(answer)
+    server = serve(lambda h: answer(h) if at_token_server and h.path.startswith("/token") else tokens(h))
+    message = fails(server, manifest, credential=Credential("alice", password)).message
+    assert message.endswith("answers 500 (its text is withheld: it contains credentials)")
