@@ -77,7 +77,8 @@ def of_iptables(program: str, listing: str) -> Ruleset:
 
 def _iptables_rule(line: str, words: list[str], chains: Mapping[str, object]) -> Rule | None:
     """None for one that decides nothing, such as LOG."""
-    matches, negated, rest = [], False, iter(words)
+    matches: list[Match] = []
+    negated, rest = False, iter(words)
     for word in rest:
         if word in ("-j", "-g"):
             target = next(rest, "")
@@ -131,7 +132,7 @@ def _nft_rules(text: str, statements: list[Any]) -> Iterator[Rule]:
     """One for each verdict: a verdict map has several."""
     matches: list[Match] = []
     for statement in statements:
-        kind, body = next(iter(statement.items())) if isinstance(statement, dict) else (UNKNOWN, None)
+        kind, body = _tagged(statement)
         if kind in _VERDICTS:
             yield Rule(text, tuple(matches), _VERDICTS[kind], body["target"] if kind in (JUMP, GOTO) else "")
         elif kind == "match":
@@ -148,7 +149,7 @@ def _nft_rules(text: str, statements: list[Any]) -> Iterator[Rule]:
 
 
 def _nft_matches(left: Any, operator: str, right: Any) -> Iterator[Match]:
-    kind, body = next(iter(left.items())) if isinstance(left, dict) else (UNKNOWN, None)
+    kind, body = _tagged(left)
     field = UNKNOWN
     if kind in ("meta", "ct"):
         field = _KEYS.get(body["key"], UNKNOWN)
@@ -167,6 +168,11 @@ def _nft_matches(left: Any, operator: str, right: Any) -> Iterator[Match]:
     if field == "protocol":  # numbers where /etc/protocols is missing
         values = tuple(_PROTOCOLS.get(value, value) for value in values)
     yield Match(field, values, operator == "!=")
+
+
+def _tagged(value: Any) -> tuple[str, Any]:
+    """The kind and body of a statement or expression, which is an object with one key."""
+    return next(iter(value.items())) if isinstance(value, dict) else (UNKNOWN, None)
 
 
 def _nft_values(value: Any) -> Iterator[str]:
