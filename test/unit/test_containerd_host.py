@@ -10,7 +10,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from cloudless.agent.runtime.containerd import apparmor, cgroups, host, profiles, spec, stats
+from cloudless.agent.runtime.containerd import apparmor, cgroups, host, init, profiles, spec, stats
 from cloudless.core.model import Feature
 from cloudless.core.spec import ResourceAmounts, Resources
 from cloudless.findings import missed
@@ -173,3 +173,13 @@ def test_resident_memory_ignores_a_process_that_has_exited(monkeypatch: pytest.M
     beyond_pid_max = 2**22 + 1
     monkeypatch.setattr(cgroups, "processes", lambda _: [os.getpid(), beyond_pid_max, os.getpid()])
     assert stats.resident_bytes("/cloudless/web") == pytest.approx(2 * psutil.Process().memory_info().rss, rel=0.1)
+
+
+@pytest.mark.parametrize("program", ["", "/usr/bin/tini-static"])
+def test_init_is_reported_only_where_one_is_installed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, program: str
+) -> None:
+    monkeypatch.setattr(init, "find", lambda: program)
+    found = features(tmp_path)["containerd.init"]
+    assert found.available == bool(program)
+    assert (program or "install the package tini") in found.detail

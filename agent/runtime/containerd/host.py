@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from cloudless.agent.network import balancing, egress, families, isolation, ports, shaping
-from cloudless.agent.runtime.containerd import apparmor, cgroups, classes, idmap, profiles, security, storage
+from cloudless.agent.runtime.containerd import apparmor, cgroups, classes, idmap, init, profiles, security, storage
 from cloudless.agent.runtime.containerd.spec import APP_ARMOR_PROFILE, CONTROLLERS, Host
 from cloudless.core.model import Feature
 from cloudless.core.security_rules import USER_NAMESPACES_FEATURE, is_profile_name
@@ -20,6 +20,7 @@ from cloudless.errors import FailedPrecondition
 # what our policy module makes of a container's process; MCS categories are added for each replica
 SELINUX_LABEL = "system_u:system_r:cloudless_container_t:s0"
 
+_NO_INIT = "no static init is installed: install the package tini or catatonit"
 _NET_ADMIN, _SYS_ADMIN = "CAP_NET_ADMIN", "CAP_SYS_ADMIN"
 
 
@@ -35,6 +36,7 @@ def detect(*, architecture: str, cgroup_prefix: str) -> Host:
         swap_accounting=cgroups.swap_accounting(),
         cgroup_prefix=cgroup_prefix,
         controllers=cgroups.controllers() & CONTROLLERS,
+        init_program=init.find(),
     )
 
 
@@ -128,6 +130,9 @@ def features(
         _feature("containerd.volumes", True, "folders of a replica's own", ""),
         _feature("containerd.volume-files", True, "those of the manifest, and of secrets", ""),
         _feature("containerd.secret-variables", True, "from memory", ""),
+        _feature("containerd.volume-from-image", True, "copied at the first start", ""),
+        _feature("containerd.shm-size", True, "tmpfs shared by the replica", ""),
+        _feature("containerd.init", bool(host.init_program), host.init_program, _NO_INIT),
         _feature("containerd.volume-limit", True, held, ""),
         _feature("containerd.storage-limit", overlay, held, "the snapshotter is not overlayfs"),
         _feature("containerd.hard-storage-limits", not without_room, held, without_room),
