@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final, NamedTuple
 
-import grpc.aio
-
+from cloudless.coordinator.rpc.grpcio_server import GrpcioServer
 from cloudless.coordinator.rpc.http2 import session
 from cloudless.coordinator.rpc.http2.connection import Limits
 from cloudless.coordinator.rpc.http2.server import Http2Server
@@ -45,7 +44,6 @@ def bound(kind: str, handlers: Any, limits: Limits = LIMITS, *, certificate: Ser
         "grpc.max_concurrent_streams": session.STREAMS_MAX,
     }
     options = [*((name, value) for name, value in SERVER_OPTIONS if name not in lengths), *lengths.items()]
-    grpcs = grpc.aio.server(handlers=[handlers], options=options)
-    if certificate is None:
-        return Bound(grpcs, grpcs.add_insecure_port("127.0.0.1:0"))
-    return Bound(grpcs, grpcs.add_secure_port("127.0.0.1:0", server_credentials(certificate, require_client=True)))
+    grpcs = GrpcioServer(handlers, options)
+    credentials = None if certificate is None else server_credentials(certificate, require_client=True)
+    return Bound(grpcs, grpcs.bind("127.0.0.1:0", credentials))

@@ -10,5 +10,5 @@ A call passes one pipeline of interceptors, outermost first; each has a module o
 
 There are two servers (`server.py`). The enrolment listener asks for no client certificate and serves enrolment
 and health; the API listener is mTLS and serves everything else. Lists and watches of every kind share
-`listing.py` and `watching.py`.
+`listing.py` and `watching.py`. `http2/` and `grpcio_server.py` carry the calls, and both apply `request_timeout.py`.
 """

@@ -32,13 +32,14 @@ def _cut(text: str, limit_bytes: int) -> str:
 
 
 def trailers(error: CloudlessError, request_id: str) -> tuple[Trailer, ...]:
-    """The trailing metadata that describes `error`."""
+    """The trailing metadata that describes `error`. `request_id` is empty before a call reaches the pipeline."""
     rows: list[Trailer] = [(ERROR_TRAILER, error.code)]
     if error.reason.isascii() and error.reason.isprintable():  # all of ours are; a log written later may differ
         rows.append((REASON_TRAILER, error.reason[:128]))
     if error.remedy:
         rows.append((REMEDY_TRAILER, _cut(error.remedy, _REMEDY_LIMIT_BYTES).encode()))
-    rows.append((REQUEST_ID_METADATA, request_id))
+    if request_id:
+        rows.append((REQUEST_ID_METADATA, request_id))
     return tuple(rows)
 
 

@@ -10,7 +10,6 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final
 
 import grpc
-import grpc.aio
 import structlog
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_health.v1.health import SERVICE_NAME as HEALTH
@@ -38,6 +37,7 @@ from cloudless.coordinator.rpc.authorization import Authorization
 from cloudless.coordinator.rpc.consistency import Consistency
 from cloudless.coordinator.rpc.deadlines import Deadlines
 from cloudless.coordinator.rpc.fairness import Fairness
+from cloudless.coordinator.rpc.grpcio_server import GrpcioServer
 from cloudless.coordinator.rpc.http2 import session
 from cloudless.coordinator.rpc.http2.server import Http2Server
 from cloudless.coordinator.rpc.learning import Learning
@@ -130,14 +130,14 @@ class RpcServer:
         )
         self._api_services = Pipeline(api, known=access.TABLE)
         self._enroll_services = Pipeline(enroll, known=access.OPEN, early=True)
-        self._api: Http2Server | grpc.aio.Server
+        self._api: Http2Server | GrpcioServer
         if why_not := session.why_not():
             log.info("rpc.slower_server", cause=why_not)
-            self._api = grpc.aio.server(handlers=[self._api_services], options=_API_OPTIONS)
+            self._api = GrpcioServer(self._api_services, _API_OPTIONS)
         else:
             tls = accepting(lambda: certificate.current, protocols=("h2",))
             self._api = Http2Server(self._api_services, tls)
-        self._enroll = grpc.aio.server(handlers=[self._enroll_services], options=_ENROLL_OPTIONS)
+        self._enroll = GrpcioServer(self._enroll_services, _ENROLL_OPTIONS)
         self._watcher: asyncio.Task[None] | None = None
         self._authentication = authentication
         self._gateway: Gateway | None = None
@@ -193,14 +193,14 @@ class RpcServer:
         await self._gateway.start(address, self._certificate)
         self.http_address = self._gateway.address
 
-    def _bind(self, server: Http2Server | grpc.aio.Server, address: str, setting: str, *, require_client: bool) -> str:
+    def _bind(self, server: Http2Server | GrpcioServer, address: str, setting: str, *, require_client: bool) -> str:
         host, port = addresses.split(address, setting)
         try:
             if isinstance(server, Http2Server):
                 bound = server.bind(host, port)
             else:
                 credentials = server_credentials(self._certificate, require_client=require_client)
-                bound = server.add_secure_port(address, credentials)
+                bound = server.bind(address, credentials)
         except (RuntimeError, OSError) as error:
             raise addresses.in_use(address, setting) from error
         return addresses.joined(host, bound if port == 0 else port)

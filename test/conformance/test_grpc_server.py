@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import gc
 import itertools
+import struct
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any
 
@@ -14,7 +15,9 @@ import grpc.aio
 import pytest
 
 from cloudless.coordinator.rpc.http2.connection import Limits
+from cloudless.testing import http2_client as client
 from cloudless.testing.grpc_servers import KINDS, bound
+from cloudless.testing.http2_raw_client import RawClient
 
 MIB = 2**20
 PATIENCE_S = 60
@@ -348,8 +351,7 @@ async def test_calls_of_nothing_that_is_served(fabric: Fabric) -> None:
     ):
         error = await failure(call)
         assert (error.code(), error.details()) == (grpc.StatusCode.UNIMPLEMENTED, "Method not found!")
-    if fabric.kind == "http2":  # gRPC's own never answers
-        assert (await failure(fabric.channel.stream_unary("/test.T/Echo")(iter([])))).code() is grpc.StatusCode.INTERNAL
+    assert (await failure(fabric.channel.stream_unary("/test.T/Echo")(iter([])))).code() is grpc.StatusCode.INTERNAL
     await fabric.round_trip()
 
 
@@ -408,9 +410,39 @@ async def test_stop_lets_calls_end_in_time(fabric: Fabric) -> None:
     late = fabric.channel.unary_unary("/test.T/Echo")
     while await (asked := late(b"")).code() is grpc.StatusCode.OK:
         pass
-    assert await asked.code() is grpc.StatusCode.UNAVAILABLE or fabric.kind == "grpc"  # which may say CANCELLED
+    assert await asked.code() is grpc.StatusCode.UNAVAILABLE
     go.set()
     assert len(await soon(call)) == 20 * MIB
+    await soon(stopping)
+
+
+async def test_stop_waits_until_a_slow_client_has_read_its_response(fabric: Fabric) -> None:
+    """A socket that is closed with the response still in its buffer answers the client's next frame with a reset."""
+    begun, go = asyncio.Event(), asyncio.Event()
+
+    async def handler(request: bytes, context: Any) -> bytes:
+        begun.set()
+        await go.wait()
+        return bytes(MIB)
+
+    fabric.methods["Wait"] = grpc.unary_unary_rpc_method_handler(handler)
+    async with await RawClient.connect(fabric.port) as peer:
+        peer.send(client.frame(client.SETTINGS, payload=struct.pack("!HI", 4, 2 * MIB)))  # the window of a stream
+        peer.send(client.frame(client.WINDOW_UPDATE, payload=struct.pack("!I", 2 * MIB)))
+        peer.send(client.request(1, path="/test.T/Wait"))
+        peer.send(client.frame(client.DATA, client.END_STREAM, 1, client.message(b"")))
+        await soon(begun.wait())
+        stopping = asyncio.create_task(fabric.server.stop(PATIENCE_S))
+        await asyncio.sleep(0)
+        for _ in range(3):  # an early GOAWAY and its PING are acknowledged by then
+            await soon(peer.round_trip())
+        peer.pause()
+        go.set()
+        await asyncio.wait([stopping], timeout=0.3)
+        peer.send(client.frame(client.WINDOW_UPDATE, payload=struct.pack("!I", 1)))
+        peer.resume()
+        await soon(peer.ended(1))
+        assert peer.received_bytes[1] == len(client.message(bytes(MIB)))
     await soon(stopping)
 
 

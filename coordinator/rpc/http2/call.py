@@ -196,9 +196,14 @@ class ServerCall(msgspec.Struct, eq=False):
         if self.task is None:
             self.refuse(grpc.StatusCode.INTERNAL, "the call ended before its request")
 
-    def refuse(self, code: grpc.StatusCode, details: str) -> None:
+    @property
+    def held(self) -> bool:
+        """Whether flow control stops the peer until the handler has read more."""
+        return self._held
+
+    def refuse(self, code: grpc.StatusCode, details: str, trailers: Iterable[tuple[str, str | bytes]] = ()) -> None:
         """Ends the call, whatever its handler does."""
-        self._code, self._details, self._trailers = code, details, ()
+        self._code, self._details, self._trailers = code, details, trailers
         self._finish(None)
         self.cancel()
 

@@ -12,9 +12,11 @@ from urllib.parse import quote
 
 import grpc
 
+from cloudless.coordinator.rpc import failures, request_timeout
 from cloudless.coordinator.rpc.http2 import metadata, session
 from cloudless.coordinator.rpc.http2.call import Method, ServerCall
 from cloudless.coordinator.rpc.http2.metadata import Head
+from cloudless.coordinator.rpc.http2.partial import PartialMessage, PartialMessages
 from cloudless.coordinator.rpc.http2.session import UNARY, Record, Session
 
 CHECK_S: Final = 5.0
@@ -60,6 +62,7 @@ class Connection(asyncio.Protocol):
         self._transport: asyncio.Transport
         self.calls: dict[int, ServerCall] = {}
         self._records: deque[Record] = deque()  # that are yet to be acted on
+        self._partial = PartialMessages()
         self._draining: dict[asyncio.Future[None], int] = {}  # and the stream that each is about
         self._scheduled = self._paused = self._leaving = self._deaf = False
         self._silent_checks = 0
@@ -98,6 +101,9 @@ class Connection(asyncio.Protocol):
         except session.Broken:
             self._hang_up()
             return
+        self._partial.feed(data)
+        if len(self._partial.streams) > 2 * session.STREAMS_MAX:
+            self._forget_closed(self._session)
         going_on = bool(self._records)
         self._records.extend(records)
         if not going_on:
@@ -253,7 +259,7 @@ class Connection(asyncio.Protocol):
 
     def check(self) -> None:
         """To be called every `CHECK_S`: asks a quiet peer whether it is there, gives up one that was silent for too
-        long, and sees to calls that sending has ended."""
+        long, times out incomplete requests, and sees to calls that sending has ended."""
         if self._session is None:
             return
         self._silent_checks += 1
@@ -262,7 +268,36 @@ class Connection(asyncio.Protocol):
             return
         if self._silent_checks == _QUIET_CHECKS:
             self._session.ping()
+        self._time_out_requests(self._session)
         self.data_received(b"")
+
+    def _time_out_requests(self, current: Session) -> None:
+        """A stream that is idle between two messages has no limit."""
+        partial = self._partial.streams
+        for stream, waiting in self.calls.items():
+            if waiting.task is None and stream not in partial:  # its only request has not even begun
+                partial[stream] = PartialMessage()
+        self._forget_closed(current)
+        for stream, message in list(partial.items()):
+            call = self.calls.get(stream)
+            if message.refused:
+                message.age_s += CHECK_S
+                if message.age_s > request_timeout.STALL_S:  # only a closed stream frees its buffer
+                    self._transport.abort()
+                    return
+            elif call is not None and not call.held and not self._deaf:  # otherwise the peer waits for us
+                stalled = message.stalled_s >= request_timeout.STALL_S
+                if stalled or message.age_s >= request_timeout.TOTAL_S:
+                    error = request_timeout.timed_out(request_timeout.STALL_S if stalled else request_timeout.TOTAL_S)
+                    message.refused, message.age_s = True, 0.0
+                    call.refuse(grpc.StatusCode.DEADLINE_EXCEEDED, error.message, failures.trailers(error, ""))
+                message.stalled_s += CHECK_S
+                message.age_s += CHECK_S
+
+    def _forget_closed(self, current: Session) -> None:
+        partial = self._partial.streams
+        for stream in [stream for stream in partial if current.waiting(stream) < 0]:
+            del partial[stream]
 
     def leave(self) -> None:
         """Takes no new calls, and closes when the peer has the answers to those under way."""
