@@ -34,6 +34,7 @@ from cloudless.identity.channel import (
     error_from_rpc,
     open_sync_channel,
 )
+from cloudless.request_size import check_request_size
 
 if TYPE_CHECKING:
     from cloudless.identity.credentials import Credentials
@@ -164,6 +165,7 @@ class Client:
         self, service: str, method: str, request: Any, *, write: bool = False, timeout_ms: int | None = None
     ) -> Any:
         """One unary call, e.g. `call("Node", "GetNode", request)`. Raises CloudlessError."""
+        check_request_size(request)
         started_ms = self._clock.monotonic_ms()
         deadline_ms = started_ms + (timeout_ms if timeout_ms is not None else self.timeout_ms)
         attempts = _Attempts(self._new_request_id() if write else "", self._clock)

@@ -26,6 +26,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import command
 from cloudless.errors import BY_CODE, CloudlessError, Internal
+from cloudless.request_size import check_request_size
 
 if TYPE_CHECKING:
     from cloudless.manifest import Manifest
@@ -76,6 +77,9 @@ def apply(
         _print_manifests(app, (*read.others, *parsed), format, suffix)
         return 0
     server = dry_run == "server"
+    batches = list(_batches(parsed, dry_run=server))
+    for batch in batches:  # before the first write
+        check_request_size(batch)
     composed.check_projects(app, parsed, consequence=_NOTHING)
     still_open = composed.left_open(app, read)
     changes = nodes.changes(app, read.nodes, consequence=_NOTHING)
@@ -95,7 +99,11 @@ def apply(
         _Beside("service", each.key, answer.changed, answer.service.revision)
         for each, answer in services.put(app, read.services, dry_run=server)
     ]
-    outcomes = list(_send(app, parsed, dry_run=server)) if parsed else []
+    outcomes = [
+        outcome
+        for batch in batches
+        for outcome in app.client.call("Workload", "ApplyWorkloads", batch, write=True).outcomes
+    ]
     accepted = not any(outcome.error_code for outcome in outcomes)
     for change in changes:
         change.put_after_workloads(accepted=accepted, dry_run=server)
@@ -183,8 +191,8 @@ def _data(outcome: Any) -> dict[str, Any]:
     return output.plain(outcome)
 
 
-def _send(app: App, parsed: Sequence[Manifest], *, dry_run: bool) -> Iterator[Any]:
-    """The outcome of each workload, in order."""
+def _batches(parsed: Sequence[Manifest], *, dry_run: bool) -> Iterator[Any]:
+    """The requests that apply the workloads, in order."""
     from cloudless.api.v1 import convert
 
     batch = control_pb2.ApplyWorkloadsRequest(dry_run=dry_run)
@@ -195,11 +203,12 @@ def _send(app: App, parsed: Sequence[Manifest], *, dry_run: bool) -> Iterator[An
         convert.fill(item.spec, message.spec)
         bytes_more = message.ByteSize()
         if batch.workloads and (len(batch.workloads) >= BATCH_MAX or size + bytes_more > BATCH_BYTES_MAX):
-            yield from app.client.call("Workload", "ApplyWorkloads", batch, write=True).outcomes
+            yield batch
             batch, size = control_pb2.ApplyWorkloadsRequest(dry_run=dry_run), 0
         batch.workloads.append(message)
         size += bytes_more
-    yield from app.client.call("Workload", "ApplyWorkloads", batch, write=True).outcomes
+    if batch.workloads:
+        yield batch
 
 
 def _report(app: App, outcomes: Sequence[Any], format: str, suffix: str) -> int:

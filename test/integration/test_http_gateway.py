@@ -245,9 +245,9 @@ async def test_what_is_wrong_with_a_request_is_said(coordinator):
         assert (await refusal_of(http.get("/v1/nodes", data=b"{}"), 400))["reason"] == "BadJson"
         assert (await refusal_of(http.get("/v1/nodes?color=red"), 400))["reason"] == "UnknownField"
         assert (await refusal_of(http.post("/v1/workloads", data=b"{"), 400))["reason"] == "BadJson"
-        assert (await refusal_of(http.post("/v1/workloads", data=bytes(9 * 2**20)), 429))["reason"] == "TooLarge"
+        assert (await refusal_of(http.post("/v1/workloads", data=bytes(9 * 2**20)), 413))["reason"] == "TooLarge"
         yaml = {"Content-Type": "application/yaml"}
-        assert (await refusal_of(http.post("/v1/workloads:apply", data=bytes(2**20 + 1), headers=yaml), 429))[
+        assert (await refusal_of(http.post("/v1/workloads:apply", data=bytes(2**20 + 1), headers=yaml), 413))[
             "reason"
         ] == "TooLarge"
         key = {"Idempotency-Key": "two words"}

@@ -11,10 +11,13 @@ from aiohttp import HttpVersion11, web
 from aiohttp.http_exceptions import HttpProcessingError
 from google.protobuf.message import Message
 
+from cloudless.coordinator.rpc import request_timeout
+from cloudless.coordinator.rpc.gateway.context import TOO_LARGE
 from cloudless.coordinator.rpc.gateway.manifests import YAML, fill_workloads
 from cloudless.coordinator.rpc.gateway.transcoding import fill
 from cloudless.errors import InvalidArgument, ResourceExhausted
 from cloudless.identity.channel import MAX_MESSAGE_BYTES
+from cloudless.request_size import WORKLOAD_BYTES_MAX, check_request_size
 
 WITHOUT_BODY: Final = ("GET", "HEAD", "DELETE")
 LARGE_BYTES: Final = 32 * 1024
@@ -35,7 +38,7 @@ class Bodies:
 
     async def fill(self, message: Message, parameters: Sequence[tuple[str, str]], request: web.BaseRequest) -> Message:
         """Writes into an empty message what a request says, and returns it; `parameters` are those of path and query.
-        Raises ResourceExhausted (TooLarge), InvalidArgument."""
+        Raises ResourceExhausted (TooLarge), DeadlineExceeded (RequestTimeout), InvalidArgument."""
         yaml = request.content_type in YAML
         body = await _received(request, _YAML_BYTES_MAX if yaml else _JSON_BYTES_MAX)
         if yaml or len(body) > LARGE_BYTES:  # a few aliases of YAML can mean a lot
@@ -49,20 +52,28 @@ class Bodies:
 async def _received(request: web.BaseRequest, bytes_max: int) -> bytes:
     body = bytearray()
     try:
+        _check_length(request.content_length or 0, bytes_max)
         await _ask_for_it(request)
-        async for chunk in request.content.iter_any():
-            body += chunk
-            if len(body) > bytes_max:
-                raise ResourceExhausted(
-                    f"the body is longer than {bytes_max} bytes",
-                    reason="TooLarge",
-                    remedy="send it in parts, or with cloudlessctl",
-                )
+        async with asyncio.timeout(request_timeout.STALL_S):  # a call that streams its response has no deadline
+            async for chunk in request.content.iter_any():
+                body += chunk
+                _check_length(len(body), bytes_max)
+    except TimeoutError:
+        raise request_timeout.timed_out(request_timeout.STALL_S) from None
     except (ConnectionError, HttpProcessingError, web.RequestPayloadError) as error:
         raise InvalidArgument(f"the body broke off: {error}", reason="BodyBroken") from None
     if body and request.method in WITHOUT_BODY:
         raise InvalidArgument(f"a {request.method} has no body; put its fields into the address", reason="BadJson")
     return bytes(body)
+
+
+def _check_length(length: int, bytes_max: int) -> None:
+    if length > bytes_max:
+        raise ResourceExhausted(
+            f"the body is larger than the limit of {bytes_max // 2**20} MiB ({bytes_max} bytes)",
+            reason=TOO_LARGE,
+            remedy=f"split it into several requests; one workload may have {WORKLOAD_BYTES_MAX // 2**10} KiB",
+        )
 
 
 async def _ask_for_it(request: web.BaseRequest) -> None:
@@ -76,3 +87,4 @@ def _fill(message: Message, parameters: Sequence[tuple[str, str]], body: bytes, 
     if yaml:
         parameters, body = fill_workloads(message, body, parameters), b""
     fill(message, parameters, body)
+    check_request_size(message)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
+from http import HTTPStatus
 from typing import Any, Final
 
 import grpc
@@ -28,6 +29,8 @@ HTTP_STATUS: Final[Mapping[grpc.StatusCode, int]] = {
     grpc.StatusCode.UNAVAILABLE: 503,
     grpc.StatusCode.DATA_LOSS: 500,
 }
+
+TOO_LARGE: Final = "TooLarge"  # the reason that HTTP has a status of its own for
 
 
 class HttpContext:
@@ -82,6 +85,8 @@ class HttpContext:
     @property
     def status(self) -> int:
         """What HTTP calls how the call ended."""
+        if self._trailers.get(REASON_TRAILER) == TOO_LARGE:
+            return HTTPStatus.REQUEST_ENTITY_TOO_LARGE
         return HTTP_STATUS.get(self._code, 200 if self._code is grpc.StatusCode.OK else 500)
 
     def refusal(self) -> dict[str, str]:
