@@ -28,7 +28,7 @@ from typing import Final, TextIO
 from cloudless import extras
 
 with extras.required("agent"):
-    from cloudless.agent import memory, owner_file
+    from cloudless.agent import enrolling, memory, owner_file
     from cloudless.agent.assembly import Agent
     from cloudless.config import AgentConfig, load
     from cloudless.errors import (
@@ -56,6 +56,13 @@ EXIT_ADDRESS_IN_USE: Final = 3
 EXIT_DIRECTORY_IN_USE: Final = 4
 EXIT_DAMAGED: Final = 5
 EXIT_NOT_ADMITTED: Final = 6
+
+
+def _check(config: AgentConfig) -> None:
+    """For --check-config: the rules that span settings, and the owner's file. Raises InvalidArgument."""
+    owner_file.check(config.owner)
+    owner_file.read_terms(config.owner, owner_file.terms_file(config))
+    enrolling.node_name(config)
 
 
 def _prepare(config: AgentConfig) -> TextIO:
@@ -124,7 +131,7 @@ def main(argv: Sequence[str] | None = None) -> int:
 
         return doctor.main(arguments[1:])
     try:
-        config = load(AgentConfig, PROGRAM, arguments, os.environ, about=ABOUT)
+        config = load(AgentConfig, PROGRAM, arguments, os.environ, about=ABOUT, check=_check)
         owner_file.check(config.owner)
         logging_setup.configure(config.log, "agent")
         memory.share_heaps()

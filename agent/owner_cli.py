@@ -132,21 +132,12 @@ def _set(config: AgentConfig, given: argparse.Namespace) -> int:
         if typing.get_origin(leaf.hint) is tuple:
             stated[name] = [part.strip() for part in text.split(",") if part.strip()]
         else:
-            stated[name] = _plain(text)
+            stated[name] = text
     if not changed and not given.unset:
         raise InvalidArgument("nothing to change was named", reason="BadUsage", remedy=f"see: {PROGRAM} set --help")
     _make_folder(path)
     _say(_described(config, owner_file.write_terms(config.owner, path, stated)))
     return 0
-
-
-def _plain(text: str) -> Any:
-    """Numbers and switches as such, so that the file reads well."""
-    with contextlib.suppress(ValueError):
-        value = json.loads(text)
-        if isinstance(value, bool | int | float):
-            return value
-    return text
 
 
 def _pause(config: AgentConfig, given: argparse.Namespace) -> int:
@@ -191,6 +182,7 @@ def _show(config: AgentConfig, given: argparse.Namespace) -> int:
         document = {
             "file": str(path),
             "problem": problem,
+            "terms": None if terms is None else _as_json(config, terms),
             "paused": paused,
             "pausedUntilMs": pause.until_ms if pause is not None and paused else None,
             "agent": state or None,
@@ -208,6 +200,21 @@ def _show(config: AgentConfig, given: argparse.Namespace) -> int:
     lines.append(("file", f"{path}: BAD, the last good terms hold: {problem}" if problem else place))
     _say(lines)
     return EXIT_FAILED if problem else 0
+
+
+def _as_json(config: AgentConfig, terms: Terms) -> dict[str, Any]:
+    return {
+        "share": terms.share,
+        "cpuMillis": terms.cpu_millis,
+        "memoryBytes": terms.memory_bytes,
+        "hours": terms.hours,
+        "timeZone": config.owner.time_zone,
+        "batteryFloorPercent": terms.battery_floor_percent,
+        "batteryResumePercent": terms.battery_resume_percent,
+        "allowMetered": terms.allow_metered,
+        "namespaces": terms.namespaces,
+        "allowPrivileged": terms.allow_privileged,
+    }
 
 
 def _now(state: dict[str, Any]) -> str:

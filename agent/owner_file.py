@@ -7,15 +7,21 @@ two are apart so that pausing always works, whatever the state of the first.
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
+import json
+import re
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final
 from zoneinfo import ZoneInfo
 
+import yaml
+
 from cloudless.agent.core.owner import Terms, terms
-from cloudless.config import AgentConfig, OwnerConfig, OwnerTermsConfig, overlaid
+from cloudless.config import AgentConfig, OwnerConfig, OwnerTermsConfig, leaves, overlaid
+from cloudless.config.files import read_file
 from cloudless.errors import InvalidArgument
 from cloudless.identity.files import write_private
 
@@ -104,31 +110,40 @@ def write_pause(path: Path, *, until_ms: int | None) -> None:
 
 
 def stated_in(path: Path) -> dict[str, Any]:
-    """The keys of the file as they stand there; none without a file. Raises InvalidArgument, as `read_terms`."""
-    import yaml  # a megabyte, for the owner's program alone
-
+    """The keys of the file with their values as typed; none without a file. Raises InvalidArgument, as `read_terms`."""
     if not path.exists():
         return {}
     read_terms(OwnerConfig(), path)
-    return dict(yaml.safe_load(path.read_text("utf-8")) or {})
+    known = {leaf.path: leaf for leaf in leaves(OwnerTermsConfig)}
+    return {name: value for (name,), value in read_file(path, known).items()}
 
 
 def write_terms(settings: OwnerConfig, path: Path, stated: Mapping[str, Any]) -> Terms:
     """Replaces the file in one step by these keys, after a look at what they mean over the settings. Raises
     InvalidArgument (BadOwnerTerms), and the file stays what it was; OSError."""
-    import yaml
-
-    data = (_HEADER + (yaml.safe_dump(dict(stated), sort_keys=False) if stated else "")).encode()
+    plain = {name: _plain(value) for name, value in stated.items()}
+    data = (_HEADER + (yaml.safe_dump(plain, sort_keys=False) if plain else "")).encode()
     trial = path.with_name(f".{path.name}.trial")
     write_private(trial, data)
     try:
         found = read_terms(settings, trial)
     except InvalidArgument as error:
-        raise InvalidArgument(error.message.replace(f"{trial}: ", ""), reason=error.reason) from None
+        raise InvalidArgument(
+            re.sub(rf"{re.escape(str(trial))}(:\d+)?: ", "", error.message), reason=error.reason
+        ) from None
     finally:
         trial.unlink(missing_ok=True)
     write_private(path, data)
     return found
+
+
+def _plain(value: Any) -> Any:
+    """A number or switch without quotes, so that the file reads well, if it is then written with the same text."""
+    with contextlib.suppress(ValueError, TypeError, RecursionError):
+        parsed = json.loads(value)
+        if isinstance(parsed, bool | int | float) and yaml.safe_dump([parsed]) == f"- {value}\n":
+            return parsed
+    return value
 
 
 def _bad(message: str) -> InvalidArgument:

@@ -36,9 +36,10 @@ from cloudless.errors import AlreadyExists, InvalidArgument, NotFound
 from cloudless.identity.credentials import Credentials, renew_at_ms
 from cloudless.identity.files import make_private_directory, write_private
 from cloudless.identity.spiffe import USER, SpiffeId
+from cloudless.yamlfile import loader
+from cloudless.yamlfile.document import decimal, load_document
 
 MAX_BYTES = 4 * 2**20
-_DEPTH_MAX = 16
 _LOCK_ATTEMPTS = 50
 _LOCK_PAUSE_S = 0.02
 _TEXTS = ("name", "trust-domain", "namespace", "user", "certificate", "key", "bundle")
@@ -261,28 +262,19 @@ def decode(data: bytes, *, source: str) -> Contexts:
     if len(data) > MAX_BYTES:
         raise _bad(f"{source} is longer than {MAX_BYTES} bytes")
     try:
-        text = data.decode("utf-8")
-        _check_depth(text, source)
-        document = yaml.load(text, Loader=_LOADER)  # noqa: S506 (a safe loader in C)
-    except yaml.YAMLError as error:
-        raise _bad(f"{source} is no valid YAML: {_one_line(error)}") from None
-    except (ValueError, TypeError, OverflowError, AttributeError) as error:
-        # Bytes that are no text; scalars that look like dates of no calendar; keys that cannot be keys.
-        raise _bad(f"{source} cannot be read: {_one_line(error)}") from None
+        document = load_document(data, source)
+    except ValueError as error:
+        raise _bad(str(error)) from None
     if document is None:
         return Contexts()
-    _check_fields(document, ("current-context", "contexts"), source)
-    entries = document.get("contexts") or []
-    if not isinstance(entries, list):
-        raise _bad(f"{source}: contexts must be a list")
+    fields = _fields(document, ("current-context", "contexts"), source)
+    entries = _items(fields.get("contexts"), f"{source}: contexts must be a list")
     contexts = tuple(_context(entry, f"{source}: contexts[{at}]") for at, entry in enumerate(entries))
     names = [context.name for context in contexts]
     for name in names:
         if names.count(name) > 1:
             raise _bad(f"{source}: there are two contexts of the name {name!r}")
-    current = document.get("current-context") or ""
-    if not isinstance(current, str):
-        raise _bad(f"{source}: current-context must be a text")
+    current = _text(fields.get("current-context"), f"{source}: current-context must be a text")
     if current and current not in names:
         raise _bad(f"{source}: current-context {current!r} is not among the contexts")
     return Contexts(current, contexts)
@@ -298,27 +290,19 @@ def _write_text(dumper: Any, value: str) -> Any:
 
 
 _Dumper.add_representer(str, _write_text)
-# The C parser is several times faster, where PyYAML was built with it.
-_LOADER: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 
 
-def _context(entry: Any, place: str) -> Context:
-    _check_fields(entry, (*_TEXTS, *_TIMES, "coordinators"), place)
-    texts: dict[str, str] = {}
-    for field in _TEXTS:
-        value = entry.get(field)
-        if value is not None and not isinstance(value, str):
-            raise _bad(f"{place}.{field} must be a text")
-        texts[field] = value or ""
+def _context(entry: loader.Node, place: str) -> Context:
+    fields = _fields(entry, (*_TEXTS, *_TIMES, "coordinators"), place)
+    texts = {field: _text(fields.get(field), f"{place}.{field} must be a text") for field in _TEXTS}
     if not texts["name"]:
         raise _bad(f"{place} has no name")
-    times = {field: entry.get(field) or 0 for field in _TIMES}
-    for field, value in times.items():
-        if type(value) is not int or not 0 <= value <= _TIME_MAX_MS:
-            raise _bad(f"{place}.{field} must be wall clock ms")
-    coordinators = entry.get("coordinators") or []
-    if not isinstance(coordinators, list) or not all(isinstance(address, str) for address in coordinators):
-        raise _bad(f"{place}.coordinators must be a list of addresses")
+    times = {field: _time_ms(fields.get(field), f"{place}.{field} must be wall clock ms") for field in _TIMES}
+    refusal = f"{place}.coordinators must be a list of addresses"
+    addresses = _items(fields.get("coordinators"), refusal)
+    if any(map(_is_null, addresses)):
+        raise _bad(refusal)
+    coordinators = [_text(address, refusal) for address in addresses]
     return Context(
         name=texts["name"],
         coordinators=tuple(coordinators),
@@ -333,28 +317,40 @@ def _context(entry: Any, place: str) -> Context:
     )
 
 
-def _check_fields(node: Any, known: tuple[str, ...], place: str) -> None:
-    if not isinstance(node, dict):
+def _fields(node: loader.Node, known: tuple[str, ...], place: str) -> dict[str, loader.Node]:
+    """The fields that have a value."""
+    if not isinstance(node, loader.Mapping):
         raise _bad(f"{place} must be a mapping")
-    for key in node:
+    for key in node.items:
         if key not in known:
             raise _bad(f"{place}: unknown field {key!r}")
+    return {key: value for key, value in node.items.items() if not _is_null(value)}
 
 
-def _check_depth(text: str, source: str) -> None:
-    """The C parser recurses without a limit and would end the process on deep nesting; its events do not."""
-    depth = 0
-    for event in yaml.parse(text, Loader=_LOADER):
-        if isinstance(event, yaml.CollectionStartEvent):
-            depth += 1
-            if depth > _DEPTH_MAX:
-                raise _bad(f"{source} is nested too deeply")
-        elif isinstance(event, yaml.CollectionEndEvent):
-            depth -= 1
+def _is_null(node: loader.Node) -> bool:
+    return isinstance(node, loader.Scalar) and node.kind == "null"
 
 
-def _one_line(error: Exception) -> str:
-    return " ".join(str(error).split()) or type(error).__name__
+def _items(node: loader.Node | None, refusal: str) -> list[loader.Node]:
+    if node is not None and not isinstance(node, loader.Sequence):
+        raise _bad(refusal)
+    return [] if node is None else node.items
+
+
+def _text(node: loader.Node | None, refusal: str) -> str:
+    if node is not None and not isinstance(node, loader.Scalar):
+        raise _bad(refusal)
+    return "" if node is None else node.text
+
+
+def _time_ms(node: loader.Node | None, refusal: str) -> int:
+    try:
+        time_ms = int(decimal(_text(node, refusal) or "0"))
+    except ValueError:
+        raise _bad(refusal) from None
+    if not 0 <= time_ms <= _TIME_MAX_MS:
+        raise _bad(refusal)
+    return time_ms
 
 
 def _bad(message: str) -> InvalidArgument:

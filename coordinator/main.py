@@ -35,6 +35,8 @@ with extras.required("coordinator"):
     from cloudless.clock import Clock, SystemClock
     from cloudless.config import CoordinatorConfig, load
     from cloudless.coordinator.assembly import Coordinator
+    from cloudless.coordinator.etcd.client import EtcdClient
+    from cloudless.coordinator.etcd.layout import Keys
     from cloudless.coordinator.wal import collector
     from cloudless.errors import CloudlessError, Corrupt, Internal, InvalidArgument
     from cloudless.file_errors import explained
@@ -61,7 +63,7 @@ def main() -> None:
 def run(argv: Sequence[str], environment: Mapping[str, str]) -> int:
     """Runs until SIGTERM or SIGINT; returns the exit code."""
     try:
-        config = load(CoordinatorConfig, PROGRAM, argv, environment, about=ABOUT)
+        config = load(CoordinatorConfig, PROGRAM, argv, environment, about=ABOUT, check=_check)
         logs.configure(config.log, "coordinator")
         stop_tracing = exporting.configure(config.tracing, PROGRAM, environment, instance=config.id)
     except CloudlessError as error:
@@ -83,6 +85,13 @@ def run(argv: Sequence[str], environment: Mapping[str, str]) -> int:
         gc.unfreeze()
         gc.collect()
     return 0
+
+
+def _check(config: CoordinatorConfig) -> None:
+    """For --check-config: the rules that span settings. Raises InvalidArgument."""
+    if config.store.engine == "etcd":
+        Keys(config.store.etcd.prefix)
+        EtcdClient(config.store.etcd)  # reads the certificates; connects only when it is used
 
 
 def _allow_many_connections() -> None:

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import argparse
 import dataclasses
+import sys
 import typing
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
 from cloudless.build import version
 from cloudless.config.fields import leaves
-from cloudless.config.files import read_file
+from cloudless.config.files import read_entries
 from cloudless.config.values import parse, show
 
 C = TypeVar("C")
@@ -22,10 +23,21 @@ _PRECEDENCE = (
 )
 
 
-def load(cls: type[C], program: str, argv: Sequence[str], environment: Mapping[str, str], *, about: str = "") -> C:
+def load(
+    cls: type[C],
+    program: str,
+    argv: Sequence[str],
+    environment: Mapping[str, str],
+    *,
+    about: str = "",
+    check: Callable[[C], None] | None = None,
+) -> C:
     """The configuration from flags, environment and `--config FILE`; `about` says in the help what the program is.
     Exits with 2 on a bad flag, as argparse does; raises InvalidArgument (BadSetting) for a bad value, naming where it
-    stands."""
+    stands.
+
+    With `check` the program has the flag `--check-config`, which calls it with the configuration and exits with 0
+    unless it raises."""
     parser = argparse.ArgumentParser(
         program,
         usage="%(prog)s [--config FILE] [SETTING ...]",
@@ -40,6 +52,12 @@ def load(cls: type[C], program: str, argv: Sequence[str], environment: Mapping[s
         default=environment.get("CLOUDLESS_CONFIG_FILE", ""),
         help="YAML file of settings, as config/*.example.yaml show it (or CLOUDLESS_CONFIG_FILE).",
     )
+    if check is not None:
+        parser.add_argument(
+            "--check-config",
+            action="store_true",
+            help="Check the file, environment and flags, then exit: 0 if they are valid, 2 if not. Starts nothing.",
+        )
     every = leaves(typing.cast(type, cls))
     for leaf in every:
         shown = show(leaf)
@@ -49,7 +67,7 @@ def load(cls: type[C], program: str, argv: Sequence[str], environment: Mapping[s
         )
     flags = vars(parser.parse_args(list(argv)))
     known = {leaf.path: leaf for leaf in every}
-    from_file = read_file(Path(flags["config"]), known) if flags["config"] else {}
+    from_file = read_entries(Path(flags["config"]), known) if flags["config"] else {}
     values: dict[tuple[str, ...], Any] = {}
     for leaf in every:
         if flags[leaf.flag] is not None:
@@ -57,8 +75,16 @@ def load(cls: type[C], program: str, argv: Sequence[str], environment: Mapping[s
         elif leaf.variable in environment:
             values[leaf.attributes] = parse(leaf, environment[leaf.variable], leaf.variable)
         elif leaf.path in from_file:
-            values[leaf.attributes] = parse(leaf, from_file[leaf.path], ".".join(leaf.path))
-    return build(cls, values)
+            values[leaf.attributes] = parse(leaf, from_file[leaf.path].value, from_file[leaf.path].source)
+    config = build(cls, values)
+    if check is not None and flags["check_config"]:
+        # Also those that a flag or variable overrides: the daemon may be started without it.
+        for key, entry in from_file.items():
+            parse(known[key], entry.value, entry.source)
+        check(config)
+        sys.stdout.write(f"{program}: the settings are valid ({flags['config'] or 'no file'})\n")
+        raise SystemExit(0)
+    return config
 
 
 def from_environment(cls: type[C], environment: Mapping[str, str]) -> C:
@@ -72,8 +98,8 @@ def overlaid(cls: type[C], path: Path, *, under: Mapping[str, Any]) -> C:
     Raises InvalidArgument (BadSetting) that names the file and what is wrong with it."""
     known = {leaf.path: leaf for leaf in leaves(typing.cast(type, cls))}
     values: dict[tuple[str, ...], Any] = {(name,): value for name, value in under.items()}
-    for key, value in read_file(path, known).items():
-        values[known[key].attributes] = parse(known[key], value, f"{path}: {'.'.join(key)}")
+    for key, entry in read_entries(path, known).items():
+        values[known[key].attributes] = parse(known[key], entry.value, entry.source)
     return build(cls, values)
 
 

@@ -32,7 +32,10 @@ def _parsed(leaf: Leaf, value: Any) -> Any:
             raise ValueError(f"{text!r} is not true or false")
         return text.lower() == "true"
     if leaf.hint is int or leaf.hint is float:
-        return leaf.hint(text)
+        try:
+            return leaf.hint(text)
+        except ValueError:
+            raise ValueError(f"{text[:200]!r} is not a {'whole ' if leaf.hint is int else ''}number") from None
     if leaf.hint is Path:
         # Absolute, because helper processes are started in other folders.
         return Path(text).absolute() if text else Path()

@@ -1,22 +1,5 @@
-"""One thing that is wrong with a manifest, where it stands, and what to do about it."""
+"""One thing that is wrong with a manifest; defined beside the loader."""
 
-from __future__ import annotations
+from cloudless.yamlfile.problem import Problem
 
-from dataclasses import dataclass
-
-
-@dataclass(frozen=True, slots=True, order=True)
-class Problem:
-    """`line` and `column` count from 1; line 0 means the file as a whole. `path` may be empty."""
-
-    file: str
-    line: int
-    column: int
-    path: str
-    message: str
-    remedy: str = ""
-
-    def __str__(self) -> str:
-        where = f"{self.file}:{self.line}" if self.line else self.file
-        text = f"{where}: {self.path}: {self.message}" if self.path else f"{where}: {self.message}"
-        return f"{text}; {self.remedy}" if self.remedy else text
+__all__ = ["Problem"]

@@ -35,7 +35,7 @@ def test_flag_wins_over_environment_over_file_over_default(tmp_path):
         ("session: {heartbeat_interval: soon}", "duration"),
         ("session: 3", "must be a mapping"),
         ("a: [", "c.yaml"),
-        ("[" * 20_000, "c.yaml: values are nested too deeply"),
+        ("[" * 20_000, "c.yaml:1: values are nested deeper than 64 levels"),
         ("a: 2020-99-99", "c.yaml"),
     ],
 )
