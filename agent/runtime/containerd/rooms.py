@@ -10,6 +10,7 @@ from typing import TypeAlias
 from cloudless.agent.runtime.base import Sandbox
 from cloudless.agent.runtime.containerd.plans import Room
 from cloudless.agent.runtime.containerd.storage import VARIABLES, Storage
+from cloudless.agent.runtime.variables import check_secrets
 from cloudless.core.spec import Container, Volume, secrets_of
 from cloudless.errors import FailedPrecondition, InvalidArgument
 
@@ -45,7 +46,7 @@ class Rooms:
 
     async def read_variables(self, sandbox: Sandbox, container: Container) -> Mapping[str, bytes]:
         """The secrets in a container's environment by the variable's name, where they are not here yet. Raises as
-        `ReadSecret` does, and FailedPrecondition (SecretKeyMissing)."""
+        `ReadSecret` and `check_secrets` do, and FailedPrecondition (SecretKeyMissing)."""
         wanted = secrets_of(container)
         if not wanted or await asyncio.to_thread(self._variables, sandbox.replica_id, container) is not None:
             return {}
@@ -55,7 +56,9 @@ class Rooms:
                 raise FailedPrecondition(
                     f"secret {sandbox.namespace}/{reference.name} has no key {reference.key}", reason="SecretKeyMissing"
                 )
-        return {variable: data[reference.name][reference.key] for variable, reference in wanted.items()}
+        values = {variable: data[reference.name][reference.key] for variable, reference in wanted.items()}
+        check_secrets(values)  # before the replica keeps them, so that it starts once the secret is corrected
+        return values
 
     async def keep_variables(self, replica_id: str, container: str, values: Mapping[str, bytes]) -> None:
         await asyncio.to_thread(self._storage.keep_secret, replica_id, container, values, kind=VARIABLES)

@@ -161,6 +161,7 @@ class ContainerdRuntime:
             images = ImageStore(client, now_ms=self._clock.now_ms)
             images.snapshotter = await self._snapshotter(client)
             await asyncio.to_thread(self._folders.prepare)
+            await asyncio.to_thread(self._storage.adopt_secrets)
             self._let_go_of_fifos()
             self._abandoned = await asyncio.to_thread(AbandonedFifos, self._folders.fifos)
             asyncio.get_running_loop().call_later(_SHIM_PATIENCE_S, self._abandoned.let_go)

@@ -23,6 +23,7 @@ from cloudless.core.labels import is_dns_label
 from cloudless.core.volume_rules import is_file_name
 from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.identity.files import put_in_place
+from cloudless.observe.redaction import SecretValues
 
 # Little that is not the workload's own: no journal, because nothing of this outlives a crash of the device.
 _MAKE: Final = ("mkfs.ext4", "-q", "-F", "-m", "0", "-O", "^has_journal,^resize_inode")
@@ -55,6 +56,7 @@ class Storage:
 
     def __init__(self, root: Path) -> None:
         self._root = Path(os.path.realpath(root))
+        self._redacted: dict[str, SecretValues] = {}  # by replica; redacted from messages while referenced here
 
     def volume(self, replica_id: str, name: str, *, size_bytes: int, owner: int = 0) -> Path:
         """The folder of a volume, as it was left; an empty one for anybody to write to if it is new. `size_bytes` 0: no
@@ -95,6 +97,18 @@ class Storage:
         except OSError as error:
             raise _unavailable(folder, error) from None
         _fill(folder, files)
+        self._redact_secrets(replica_id)
+
+    def adopt_secrets(self) -> None:
+        """Redacts from messages the secrets that an earlier agent stored for its replicas."""
+        for replica_id in self.known():
+            self._redact_secrets(replica_id)
+
+    def _redact_secrets(self, replica_id: str) -> None:
+        own = self._root / replica_id
+        values = [file.read_bytes() for kind in (VOLUMES, VARIABLES) for file in own.glob(f"{kind}/*/{_CONTENT}*/*")]
+        if values:
+            self._redacted[replica_id] = SecretValues(values, replica=replica_id)
 
     def layer(self, replica_id: str, container: str, *, size_bytes: int) -> Path:
         """An empty folder, which is all the room that a container's next attempt has for what it writes. The attempt
@@ -132,6 +146,7 @@ class Storage:
                 for name in {entry.removesuffix(_SUFFIX) for entry in os.listdir(own / kind)}:
                     _remove(own / kind / name)
         shutil.rmtree(own, ignore_errors=True)
+        self._redacted.pop(replica_id, None)
 
     def remove_all(self) -> None:
         for replica_id in self.known():
@@ -158,7 +173,9 @@ _SUFFIX: Final = ".img"
 # What a volume of given files shows; it is there once it is complete. Users of their own reach it only through folders
 # that everybody may enter and nobody may list: hence what follows is a random word.
 _CONTENT: Final = "files-"
-_SECRET_BYTES_MAX: Final = 2 * 2**20  # more than any takes, a page for each of its keys included
+# A cap, not an allocation. The largest environment is stored as files, and as JSON for the container and for each exec
+# that is starting; JSON takes up to six bytes for one.
+_SECRET_BYTES_MAX: Final = 32 * 2**20
 
 
 def _unavailable(folder: Path, error: OSError) -> FailedPrecondition:
