@@ -10,8 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final, TypeAlias, TypeVar
 
-from immutables import Map
-
+from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import Ids, State, Touched, WorkloadKey, touched_since
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.spec import Affinity, AntiAffinity, WorkloadSpec

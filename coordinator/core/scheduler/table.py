@@ -14,9 +14,9 @@ from typing import Any, Final, TypeVar
 
 import numpy as np
 import numpy.typing as npt
-from immutables import Map
 
 from cloudless.coordinator.core import amounts
+from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.scheduler import facets, score
 from cloudless.coordinator.core.scheduler.relations import relations_of
 from cloudless.coordinator.core.state import State, touched_since
