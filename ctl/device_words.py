@@ -53,6 +53,8 @@ def reliability(node: Any, now_ms: int) -> str:
     words = [f"{percent(seen.available_permille)} available"]
     words += [f"{seen.losses_milli / 1000:.1f} losses", f"{seen.failed_starts_milli / 1000:.1f} failed starts"]
     since = f"; first ready {age(seen.first_ready_at_ms, now_ms)} ago" if seen.first_ready_at_ms else ""
+    if count := seen.short_absences_milli:
+        since += f"; {count / 1000:.1f} short absences of up to {seen.short_absence_ms / 1000:.0f}s (halved daily)"
     return f"{', '.join(words)} (a week halves what was before){since}"
 
 

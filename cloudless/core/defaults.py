@@ -16,6 +16,7 @@ from cloudless.core.job_rules import RUN_RETRIES
 from cloudless.core.leases import LEASE_MS
 from cloudless.core.quick import replace
 from cloudless.core.spec import (
+    AUTO,
     NO_RETRIES,
     Affinity,
     AntiAffinity,
@@ -62,6 +63,7 @@ _ROLLOUT_WITHOUT_SURGE: Final = replace(ROLLOUT, max_surge=0)
 DISRUPTION: Final = Disruption(
     offline_grace_ms=30_000, on_reconnect=ReconnectRule.KEEP_OLDEST, lease_duration_ms=LEASE_MS
 )
+_SERVICE_DISRUPTION: Final = replace(DISRUPTION, offline_grace_ms=AUTO)
 TERMINATION: Final = Termination(grace_period_ms=10_000)
 COMPLETION: Final = Completion(parallelism=1, completions=1)
 SCHEDULE: Final = Schedule(time_zone="UTC", concurrency=ConcurrencyPolicy.FORBID, missed=MissedRuns.RUN_ONCE, history=3)
@@ -83,6 +85,7 @@ def metadata_of(metadata: Metadata) -> Metadata:
 
 def spec_of(spec: WorkloadSpec) -> WorkloadSpec:
     """The part of `apply` that is about the spec."""
+    is_service = spec.type in (None, WorkloadType.SERVICE)
     filled = replace(
         spec,
         type=spec.type or WorkloadType.SERVICE,
@@ -90,7 +93,7 @@ def spec_of(spec: WorkloadSpec) -> WorkloadSpec:
         placement=_placement(spec.placement),
         restart_policy=_restart_policy(spec.restart_policy),
         rollout=_rollout(spec.rollout),
-        disruption=_unstated(spec.disruption, DISRUPTION),
+        disruption=_unstated(spec.disruption, _SERVICE_DISRUPTION if is_service else DISRUPTION),
         termination=_termination(spec.termination),
     )
     if spec.security_context is not None and spec.security_context.host_network:

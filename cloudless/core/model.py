@@ -170,6 +170,10 @@ class NodeReliability:
     failed_starts_milli: int = 0
     updated_at_ms: int = 0
     first_ready_at_ms: int = 0
+    # A short absence is a silence that ended within a minute. Their number and the longest one halve with every day.
+    short_absences_milli: int = 0
+    short_absence_ms: int = 0
+    absent_since_ms: int = 0  # start of the latest absence that ended before the node was lost; 0: none
 
 
 @quick_frozen

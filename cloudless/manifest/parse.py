@@ -228,6 +228,8 @@ def _zero(decoder: Decoder, path: str, attribute: str, value: object) -> None:
         decoder.report(path, "maxSurge and maxUnavailable cannot both be 0", "raise one of the two")
         return
     write = next((write for unit, write in _UNITS if attribute.endswith(unit)), str)
+    if attribute == "offline_grace_ms":
+        write = quantity.format_grace
     remedy = f"leave it out for the default of {write(value)}, or raise it"
     if path == "spec.restartPolicy.maxRetries":
         remedy = f"write {NO_RETRIES} for none; the default is {value}"

@@ -43,12 +43,16 @@ from cloudless.core.model import (
     Taint,
     User,
 )
+from cloudless.core.replacing import replace
 from cloudless.core.spec import (
+    AUTO,
     MANUAL,
     Canary,
     CanaryStep,
     ConcurrencyPolicy,
     ContainerPort,
+    Disruption,
+    EphemeralVolume,
     Metadata,
     MissedRuns,
     Placement,
@@ -58,6 +62,7 @@ from cloudless.core.spec import (
     Schedule,
     SpreadConstraint,
     TaintEffect,
+    Volume,
     WorkloadType,
 )
 from cloudless.testing.fabric_model import device, service
@@ -138,6 +143,30 @@ def repeat_entries() -> list[bytes]:
     ]
 
 
+def failover_entries() -> list[bytes]:
+    """`offlineGrace: auto`, the absences of a node, and the fields of a spec that came with them: schema 13. Append
+    only."""
+    plain = service()
+    spec = replace(
+        plain,
+        containers=(replace(plain.containers[0], init=True),),
+        placement=Placement(require_limits=True),
+        disruption=Disruption(offline_grace_ms=AUTO),
+        volumes=(Volume("data", EphemeralVolume(from_image=True)),),
+        shm_size_bytes=2**28,
+    )
+    record = NodeReliability(900, 2000, 0, _START_MS + 3000, _START_MS, 1900, 12_000, _START_MS + 1000)
+    commands: tuple[c.Command, ...] = (
+        c.CreateToken(JoinToken("t1", "*", max_uses=1, expires_at_ms=_START_MS + 9_000_000)),
+        c.EnrollNode("t1", "node-a", "sha-a", "0a", _START_MS + 80_000_000),
+        c.ReportNode("node-a", NodeState.READY, "connected", device(), reliability=record),
+        c.PutWorkload(Metadata("web", "default"), plain),
+        c.PutWorkload(Metadata("web", "default"), replace(plain, disruption=spec.disruption)),  # in place
+        c.PutWorkload(Metadata("web", "default"), spec),
+    )
+    return _encoded(("user/a", command) for command in commands)
+
+
 LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "log": entries,
     "coordinators": coordinator_entries,
@@ -148,6 +177,7 @@ LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "services": service_entries,
     "network": network_entries,
     "repeats": repeat_entries,
+    "failover": failover_entries,
 }
 
 

@@ -12,6 +12,7 @@ from typing import Final
 from cloudless.coordinator.core import online_hours, reliability, versions
 from cloudless.coordinator.core.commands import ReportNode
 from cloudless.coordinator.core.liveness import LEFT
+from cloudless.coordinator.core.schemas import AUTO_GRACE_SCHEMA
 from cloudless.coordinator.core.state import State
 from cloudless.core.labels import RESTRICTED
 from cloudless.core.model import DeviceInfo, Node, NodeState, ReplicaPhase, ReplicaStatus
@@ -51,6 +52,8 @@ def with_health(report: ReportNode, state: State, *, now_ms: int, failed_starts:
         lost=fell_silent and not report.reason.startswith(LEFT),
         failed_starts=failed_starts,
     )
+    if versions.schema_of_all(state) >= AUTO_GRACE_SCHEMA:
+        record = reliability.with_absences(record, node, now_ms=now_ms, state=becomes)
     presence = online_hours.observed(node, now_ms=now_ms)
     return replace(report, reliability=record, presence=presence)
 

@@ -13,10 +13,13 @@ from __future__ import annotations
 
 from typing import Final
 
+from cloudless.coordinator.core.liveness import LEFT
 from cloudless.core.model import Node, NodeReliability, NodeState
 from cloudless.core.replacing import replace
 
 HALF_LIFE_MS: Final = 7 * 86_400_000
+ABSENCE_HALF_LIFE_MS: Final = 86_400_000
+SHORT_ABSENCE_MS_MAX: Final = 60_000
 AVAILABLE_PERMILLE_FIRST: Final = 750  # of a node that is new: more than of one that comes and goes
 COUNT_MILLI_MAX: Final = 1_000_000
 _ONE: Final = 1_000
@@ -56,6 +59,20 @@ def observed(
         updated_at_ms=max(now_ms, before.updated_at_ms),
         first_ready_at_ms=before.first_ready_at_ms,
     )
+
+
+def with_absences(record: NodeReliability, node: Node, *, now_ms: int, state: NodeState) -> NodeReliability:
+    """`record`, as `observed` gave it, with the node's short absences: the earlier ones, and one that ends now."""
+    before = node.reliability or record
+    kept = 0.5 ** (max(now_ms - before.updated_at_ms, 0) / ABSENCE_HALF_LIFE_MS)
+    count = rounded(before.short_absences_milli * kept, now_ms)
+    longest_ms = rounded(before.short_absence_ms * kept, now_ms)
+    since_ms = before.absent_since_ms
+    if node.state is NodeState.UNREACHABLE and state is NodeState.READY:
+        since_ms = node.state_since_ms
+        if 0 <= now_ms - since_ms <= SHORT_ABSENCE_MS_MAX and not node.state_reason.startswith(LEFT):
+            count, longest_ms = _bounded(count + _ONE, COUNT_MILLI_MAX), max(longest_ms, now_ms - since_ms)
+    return replace(record, short_absences_milli=count, short_absence_ms=longest_ms, absent_since_ms=since_ms)
 
 
 def _kept(elapsed_ms: int) -> float:

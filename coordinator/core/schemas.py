@@ -40,7 +40,7 @@ from cloudless.core.service import ServiceSpec
 from cloudless.core.spec import AUTO, NO_RETRIES, RolloutStrategy, SecurityContext, WorkloadSpec, WorkloadType
 
 SCHEMA: Final = 13  # the newest that this software understands
-AUTO_GRACE_SCHEMA: Final = 13  # of workloads with `offlineGrace: auto`
+AUTO_GRACE_SCHEMA: Final = 13  # of workloads with `offlineGrace: auto`, and of the absences of nodes
 REPEATS_SCHEMA: Final = 12  # of entries that say since when an earlier attempt of them may be in the log
 EXISTS_SCHEMA: Final = 12  # of workloads that are put only where they exist
 SET_BACK_SCHEMA: Final = 11  # of plans that set back up to when due runs are decided
@@ -127,6 +127,13 @@ def _network_schema(command: ReportNetwork) -> int:
     return 9 if command.relays else 1
 
 
+def _report_schema(report: ReportNode) -> int:
+    record = report.reliability
+    if record is not None and (record.absent_since_ms or record.short_absences_milli or record.short_absence_ms):
+        return AUTO_GRACE_SCHEMA
+    return 3 if _tells_more(report) else 1
+
+
 def _with_admission(command: PutWorkload | ScaleWorkload | RestartWorkload | ControlRollout) -> int:
     return 4 if command.admission else 1
 
@@ -146,7 +153,7 @@ _NEEDED: Final[Mapping[type[Any], Callable[[Any], int]]] = {
     RestartWorkload: _with_admission,
     ControlRollout: _with_admission,
     ApplyPlan: _plan_schema,
-    ReportNode: lambda command: 3 if _tells_more(command) else 1,
+    ReportNode: _report_schema,
     PutPolicy: lambda command: 9 if any(rule.egress is not None for rule in command.spec.rules) else 1,
     PutService: lambda command: _service_schema(command.spec),
     ReportNetwork: _network_schema,

@@ -861,7 +861,7 @@ def test_explain_shows_what_holds_where_nothing_is_said(ctl: Ctl) -> None:
     for path, field, default in (
         ("spec.rollout", "progressDeadline", "10m"),
         ("spec.disruption", "leaseDuration", "24h"),
-        ("spec.disruption", "offlineGrace", "30s"),
+        ("spec.disruption", "offlineGrace", "auto"),
     ):
         shown = ctl("explain", path).out.splitlines()
         (line,) = [line for line in shown if line.startswith(field)]

@@ -38,7 +38,7 @@ def test_an_empty_workload() -> None:
     assert (spec.replicas, spec.priority) == (0, 0), "zero is a proper wish; the manifest reader has these defaults"
     backoff = spec.restart_policy.backoff
     assert (backoff.initial_ms, backoff.max_ms, backoff.reset_ms) == (1000, 300_000, 600_000)
-    assert spec.disruption.offline_grace_ms == 30_000
+    assert spec.disruption.offline_grace_ms == -1  # auto
     assert spec.disruption.lease_duration_ms == 24 * 3_600_000
 
 

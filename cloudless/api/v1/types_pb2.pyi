@@ -263,18 +263,24 @@ class NodeUsage(_message.Message):
     def __init__(self, cpu_millis: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., storage_bytes: _Optional[int] = ..., battery_percent: _Optional[int] = ..., power_source: _Optional[str] = ..., metered: bool = ..., rtt_us: _Optional[int] = ..., pressure: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class NodeReliability(_message.Message):
-    __slots__ = ("available_permille", "losses_milli", "failed_starts_milli", "updated_at_ms", "first_ready_at_ms")
+    __slots__ = ("available_permille", "losses_milli", "failed_starts_milli", "updated_at_ms", "first_ready_at_ms", "short_absences_milli", "short_absence_ms", "absent_since_ms")
     AVAILABLE_PERMILLE_FIELD_NUMBER: _ClassVar[int]
     LOSSES_MILLI_FIELD_NUMBER: _ClassVar[int]
     FAILED_STARTS_MILLI_FIELD_NUMBER: _ClassVar[int]
     UPDATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     FIRST_READY_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    SHORT_ABSENCES_MILLI_FIELD_NUMBER: _ClassVar[int]
+    SHORT_ABSENCE_MS_FIELD_NUMBER: _ClassVar[int]
+    ABSENT_SINCE_MS_FIELD_NUMBER: _ClassVar[int]
     available_permille: int
     losses_milli: int
     failed_starts_milli: int
     updated_at_ms: int
     first_ready_at_ms: int
-    def __init__(self, available_permille: _Optional[int] = ..., losses_milli: _Optional[int] = ..., failed_starts_milli: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., first_ready_at_ms: _Optional[int] = ...) -> None: ...
+    short_absences_milli: int
+    short_absence_ms: int
+    absent_since_ms: int
+    def __init__(self, available_permille: _Optional[int] = ..., losses_milli: _Optional[int] = ..., failed_starts_milli: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., first_ready_at_ms: _Optional[int] = ..., short_absences_milli: _Optional[int] = ..., short_absence_ms: _Optional[int] = ..., absent_since_ms: _Optional[int] = ...) -> None: ...
 
 class NodePresence(_message.Message):
     __slots__ = ("online_permille", "updated_at_ms")

@@ -75,7 +75,7 @@ def run_seed(
     with tempfile.TemporaryDirectory(dir=shared if shared.is_dir() else None) as scratch:
         loop = ProcessLoop(limit_s=LIMIT_S)
         world = World(loop, rng, Path(scratch), profile or widened(drawn, seed), trace)
-        with _listening(world, logging.INFO if trace else logging.ERROR) as bugs:
+        with listening(world, logging.INFO if trace else logging.ERROR) as bugs:
             try:
                 return loop.run_to_end(_main(world, seed, rng, bugs), at_end=world.close)
             except (AssertionError, CloudlessError, simloop.Deadlock, simloop.TimeLimit) as error:
@@ -157,7 +157,7 @@ async def _main(world: World, seed: int, rng: random.Random, bugs: list[str]) ->
 
 
 @contextmanager
-def _listening(world: World, level: int) -> Iterator[list[str]]:
+def listening(world: World, level: int = logging.ERROR) -> Iterator[list[str]]:
     """Log lines go nowhere but into the trace; those that tell of a bug are kept. No garbage is collected at odd
     moments; and nothing is frozen, as the store does with a large state: what is frozen is never collected."""
     before = structlog.get_config()

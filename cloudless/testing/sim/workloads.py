@@ -19,6 +19,7 @@ from typing import Final
 from cloudless.core import defaults
 from cloudless.core.replacing import replace
 from cloudless.core.spec import (
+    AUTO,
     MANUAL,
     Affinity,
     AntiAffinity,
@@ -177,7 +178,7 @@ class Author:
 
     def _disruption(self) -> Disruption:
         return Disruption(
-            offline_grace_ms=self._rng.choice((1_000, 3_000, 20_000)),
+            offline_grace_ms=self._rng.choice((1_000, 3_000, 20_000, AUTO)),
             on_reconnect=self._rng.choice(list(ReconnectRule)),
             lease_duration_ms=self._lease_ms,
         )

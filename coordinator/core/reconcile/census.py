@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from cloudless.coordinator.core.fabric_time import Steadiness
+from cloudless.coordinator.core.reconcile.offline_grace import grace_ms
 from cloudless.coordinator.core.scheduler.filters import tolerates
 from cloudless.coordinator.core.state import State, spec_of_generation
 from cloudless.core.model import Node, NodeState, Replica, ReplicaPhase, WorkloadRecord
@@ -16,6 +17,7 @@ SETTLE_MS: Final = 3_000
 # A stamp that is further ahead than this was made by a clock that was wrong then, and has been set back since.
 AHEAD_MS: Final = 60_000
 
+_MASS_DISCONNECT_POLL_MS: Final = 5_000
 _ATTEMPTS_MAX: Final = 32  # more would not lengthen any delay
 _DEFAULT_BACKOFF: Final = Backoff(initial_ms=1_000, max_ms=5 * 60_000, reset_ms=10 * 60_000)
 
@@ -88,7 +90,7 @@ def take(state: State, record: WorkloadRecord, deadlines: Deadlines) -> Census:
             current = replica.generation == record.generation
             (census.pending if current else census.outdated_pending).append(replica)
         else:
-            _placed(census, replica, node, record, deadlines)
+            _placed(census, replica, node, state, record, deadlines)
     _follow_moves(census)
     return census
 
@@ -107,7 +109,18 @@ def _follow_moves(census: Census) -> None:
         census.leaving = sorted((*census.leaving, *moved), key=lambda r: r.id)
 
 
-def _placed(census: Census, replica: Replica, node: Node, record: WorkloadRecord, deadlines: Deadlines) -> None:
+def is_past_grace(node: Node, state: State, spec: WorkloadSpec, deadlines: Deadlines) -> bool:
+    """Whether the replicas of a node that is not ready have waited for `offlineGrace`."""
+    wait_ms = grace_ms(spec.disruption, node, state.nodes)
+    if wait_ms is None:
+        # The return of other nodes ends a mass disconnect, and does not mark this workload dirty.
+        return deadlines.passed(deadlines.now_ms + _MASS_DISCONNECT_POLL_MS)
+    return deadlines.passed(deadlines.since(node.state_since_ms) + wait_ms)
+
+
+def _placed(
+    census: Census, replica: Replica, node: Node, state: State, record: WorkloadRecord, deadlines: Deadlines
+) -> None:
     phase = replica.status.phase
     outdated = replica.generation != record.generation
     if phase is ReplicaPhase.FAILED:
@@ -121,7 +134,7 @@ def _placed(census: Census, replica: Replica, node: Node, record: WorkloadRecord
         return
     if node.state is not NodeState.READY:
         census.unsettled.add(replica.id)
-        if deadlines.passed(deadlines.since(node.state_since_ms) + record.spec.disruption.offline_grace_ms):
+        if is_past_grace(node, state, record.spec, deadlines):
             census.away.append(replica)
             return
     elif replica.assigned_at_ms < node.state_since_ms and not deadlines.passed(

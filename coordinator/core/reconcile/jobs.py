@@ -19,7 +19,7 @@ from typing import Final
 
 from cloudless.coordinator.core import runs as of_runs
 from cloudless.coordinator.core import versions
-from cloudless.coordinator.core.reconcile.census import Deadlines, evicts, may_retry, next_attempt
+from cloudless.coordinator.core.reconcile.census import Deadlines, evicts, is_past_grace, may_retry, next_attempt
 from cloudless.coordinator.core.reconcile.cron import SURE_MS, due_runs
 from cloudless.coordinator.core.reconcile.draft import ENTRIES_MAX, Draft
 from cloudless.coordinator.core.rollouts import revision_of
@@ -136,9 +136,7 @@ class _Runs:
             return True
         if node.state is NodeState.READY:
             return False
-        return self._deadlines.passed(
-            self._deadlines.since(node.state_since_ms) + self._spec.disruption.offline_grace_ms
-        )
+        return is_past_grace(node, self._state, self._spec, self._deadlines)
 
     def _may_run(self, replica: Replica) -> bool:
         return replica.status.phase not in of_runs.ENDED and bool(replica.node_id) and not self._is_away(replica)

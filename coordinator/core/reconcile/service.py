@@ -15,6 +15,7 @@ from collections.abc import Iterable
 
 from cloudless.coordinator.core.reconcile.census import Census, Deadlines, next_attempt
 from cloudless.coordinator.core.reconcile.draft import Draft
+from cloudless.coordinator.core.reconcile.offline_grace import grace_ms
 from cloudless.coordinator.core.reconcile.rebalance import note_failures, rebalance
 from cloudless.coordinator.core.reconcile.retiring import (
     DRAIN_PATIENCE_MS,
@@ -97,10 +98,10 @@ def _gone(draft: Draft, held: list[Replica]) -> int:
     census, record = draft.census, draft.record
     present = record.generation
     gone = sum(r.generation == present and not r.stopping for r in (*census.failed, *census.lost))
-    away = [draft.state.nodes[r.node_id].state_since_ms for r in census.away if r.generation == present]
+    away = [draft.state.nodes[r.node_id] for r in census.away if r.generation == present]
     if not away:
         return gone
-    since_ms = min(away) + record.spec.disruption.offline_grace_ms
+    since_ms = min(n.state_since_ms + (grace_ms(record.spec.disruption, n, draft.state.nodes) or 0) for n in away)
     return gone + max(0, len(away) - sum(r.created_at_ms >= since_ms for r in (*held, *census.pending)))
 
 

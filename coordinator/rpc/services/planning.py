@@ -68,7 +68,8 @@ class Planning:
 
     async def PlanWorkloads(self, request: Any, context: Any) -> Any:
         ground = self._ground()
-        puts = [self._admissions.decided(ground.state, put, put.metadata.namespace) for put in puts_of(request)]
+        asked = puts_of(request, ground.state)
+        puts = [self._admissions.decided(ground.state, put, put.metadata.namespace) for put in asked]
         async with self._turns:
             forecast = await asyncio.to_thread(_plan, ground, puts)
         return control_pb2.PlanWorkloadsResponse(changes=_changes(forecast), workloads=_outlooks(forecast))

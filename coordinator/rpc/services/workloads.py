@@ -25,7 +25,7 @@ from cloudless.coordinator.rpc.services.backend import Backend, refuse_violation
 from cloudless.core import defaults, validation
 from cloudless.core.labels import NAME_LENGTH_MAX, is_dns_label
 from cloudless.core.model import Workload, WorkloadRecord
-from cloudless.core.quick import quick_frozen
+from cloudless.core.quick import quick_frozen, replace
 from cloudless.core.spec import Metadata, WorkloadSpec
 from cloudless.core.validation import Violation
 from cloudless.errors import AlreadyExists, CloudlessError, Conflict, InvalidArgument, NotFound, Unavailable, from_code
@@ -70,7 +70,7 @@ class Workloads:
     _admissions: Admissions
 
     async def CreateWorkload(self, request: Any, context: Any) -> Any:
-        metadata, spec, violations = _filled(from_proto(request, Manifest))
+        metadata, spec, violations = _filled(from_proto(request, Manifest), self._backend.state)
         refuse_violations(violations)
         try:
             put = PutWorkload(metadata, spec, expected_revision=0)
@@ -90,7 +90,7 @@ class Workloads:
         """`request` is an `Update`, and the answer is `Changed`; or both are messages."""
         asked = request if isinstance(request, Update) else from_proto(request, Update)
         state = self._backend.state
-        metadata, spec, violations = _filled(asked, state)
+        metadata, spec, violations = _filled(asked, state, updating=True)
         if violations:
             refuse_violations(violations)
         key = metadata.namespace, metadata.name
@@ -118,7 +118,7 @@ class Workloads:
         return None
 
     async def ApplyWorkloads(self, request: Any, context: Any) -> Any:
-        puts = puts_of(request)
+        puts = puts_of(request, self._backend.state)
         if request.dry_run:
             outcomes = _dry_run(self._backend, self._admissions, puts)
         else:
@@ -233,15 +233,19 @@ def _named(request: Any) -> tuple[str, str]:
 
 
 def _filled(
-    asked: Manifest | Update, state: State | None = None
+    asked: Manifest | Update, state: State, *, updating: bool = False
 ) -> tuple[Metadata, WorkloadSpec, tuple[Violation, ...]]:
-    """What is asked for, its defaults filled in, and all that is wrong with it. With the `state`, names that a workload
-    has there are not looked at again."""
+    """What is asked for, its defaults filled in, and all that is wrong with it. When `updating`, names that a workload
+    has already are not looked at again."""
     metadata = defaults.metadata_of(asked.metadata)
     data = encode(asked.spec, spec_pb2.WorkloadSpec)
     small = len(data) <= _KEPT_BYTES_MAX
     spec, spec_violations = (_spec_kept if small else _spec)(data)
-    if state is not None and (metadata.namespace, metadata.name) in state.workloads and not metadata.annotations:
+    if not asked.spec.disruption.offline_grace_ms and versions.schema_of_all(state) < schemas.AUTO_GRACE_SCHEMA:
+        # During a rolling upgrade, a default that older coordinators do not know must not make the write fail.
+        grace_ms = defaults.DISRUPTION.offline_grace_ms
+        spec = replace(spec, disruption=replace(spec.disruption, offline_grace_ms=grace_ms))
+    if updating and (metadata.namespace, metadata.name) in state.workloads and not metadata.annotations:
         violations = validation.validate_labels(metadata.labels, "metadata.labels") + spec_violations
     else:
         violations = validation.validate_metadata(metadata) + spec_violations
@@ -264,7 +268,7 @@ def _spec(data: bytes) -> tuple[WorkloadSpec, tuple[Violation, ...]]:
 _spec_kept = lru_cache(_KEPT_SPECS)(_spec)
 
 
-def puts_of(request: Any) -> list[PutWorkload]:
+def puts_of(request: Any, state: State) -> list[PutWorkload]:
     """Every workload of a batch; one that is not well formed refuses them all, before anything is proposed."""
     if len(request.workloads) > BATCH_MAX:
         raise InvalidArgument(
@@ -275,7 +279,7 @@ def puts_of(request: Any) -> list[PutWorkload]:
     puts: list[PutWorkload] = []
     violations: list[Violation] = []
     for number, workload in enumerate(request.workloads):
-        metadata, spec, found = _filled(from_proto(workload, Manifest))
+        metadata, spec, found = _filled(from_proto(workload, Manifest), state)
         violations += (Violation(f"workloads[{number}].{v.path}", v.message, v.remedy) for v in found)
         puts.append(PutWorkload(metadata, spec))
     names = Counter((put.metadata.namespace, put.metadata.name) for put in puts)

@@ -1,0 +1,81 @@
+"""From the silence of a stable node to its replica running elsewhere: a service with default settings, on containerd.
+
+Each node is frozen (SIGSTOP) once, since a node with a record of short absences is waited for on purpose.
+
+    .venv/bin/python test/bench/bench_replacement.py [--nodes 5]
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import signal
+import tempfile
+import time
+from pathlib import Path
+
+from cloudless.api.v1 import control_pb2, types_pb2
+from cloudless.dev.bench import Report, sample
+from cloudless.dev.fabric import AgentPlan, LocalFabric
+from cloudless.dev.image import build_image
+from cloudless.testing.fabric import running_fabric
+
+IMAGE = "cloudless.local/box:bench"
+STABLE_S = 100  # the failure detector trusts a link after 90 s
+REST_S = 15  # absences that begin within 10 s of each other count as one disconnect
+MANIFEST = """\
+apiVersion: cloudless.dev/v1
+kind: Workload
+metadata: {{name: web}}
+spec:
+  replicas: {replicas}
+  placement: {{spread: [{{topologyKey: node}}]}}
+  containers: [{{name: main, image: {image}, command: [sh, -c, 'trap exit TERM; sleep 100000 & wait']}}]
+"""
+
+
+def ready(fabric: LocalFabric) -> list[str]:
+    """The node of each replica that serves."""
+    found = fabric.call("WorkloadService", "ListReplicas", control_pb2.ListReplicasRequest(workload="web")).replicas
+    return [r.node_id for r in found if r.status.phase == types_pb2.REPLICA_PHASE_READY and not r.stopping]
+
+
+def replacement_s(fabric: LocalFabric, node: str, replicas: int) -> float:
+    assert node in ready(fabric)
+    pid = fabric.pid(f"agent-{node}")
+    began = time.monotonic()
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        fabric.wait_for(lambda: sum(at != node for at in ready(fabric)) == replicas, what="a replacement", timeout_s=90)
+        return time.monotonic() - began
+    finally:
+        os.kill(pid, signal.SIGCONT)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--nodes", type=int, default=5)
+    count = parser.parse_args().nodes
+    plans = [AgentPlan(name=f"n{at}", index=at, settings={"owner-share": "0.15"}) for at in range(1, count + 1)]
+    with (
+        tempfile.TemporaryDirectory() as scratch,
+        running_fabric(Path(scratch), tag="clrepl", agents=plans, subnet_prefix="10.197") as fabric,
+    ):
+        archive, manifest = Path(scratch, "box.tar"), Path(scratch, "web.yaml")
+        build_image(archive, IMAGE, cmd=["/bin/sh"])
+        manifest.write_text(MANIFEST.format(replicas=count, image=IMAGE))
+        fabric.ctl("image", "import", str(archive))
+        fabric.ctl("apply", "-f", str(manifest), "--wait", "--timeout", "90s")
+        time.sleep(STABLE_S)
+        seconds = []
+        for plan in plans:
+            seconds.append(replacement_s(fabric, plan.name, count))
+            print(f"{plan.name}: {seconds[-1]:.2f} s")
+            time.sleep(REST_S)
+    report, took = Report("replacement", f"A silent node of {count}, default settings"), sample(seconds, "s")
+    report.row("silence to the replacement ready", took, bar="under 5 s", met=took.median < 5)
+    report.write()
+
+
+if __name__ == "__main__":
+    main()
