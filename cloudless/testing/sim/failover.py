@@ -30,7 +30,7 @@ def replacements(
     world = World(loop, random.Random(seed), scratch, profile)
     spec = WorkloadSpec(
         replicas=NODES,
-        containers=(Container("main", image="example.local/app:1"),),
+        containers=(Container("main", image="example.local/app:1", args=("1", "ok", "0")),),
         placement=Placement(spread=(SpreadConstraint("node", 1),)),
         disruption=Disruption(offline_grace_ms=offline_grace_ms),
     )
@@ -48,7 +48,7 @@ async def _run(world: World, spec: WorkloadSpec, nodes: int, outages: Sequence[t
     await asyncio.sleep(10)
     await world.write(PutWorkload(Metadata("web", "default"), spec), request_id="web")
     await asyncio.sleep(STABLE_S + world.rng.random())
-    assert len({r.node_id for r in replicas() if r.status.phase is ReplicaPhase.READY}) == NODES, replicas()
+    assert len({r.node_id for r in replicas() if r.status.phase is ReplicaPhase.READY}) == NODES
     known, began_s = {r.id for r in replicas()}, world.loop.time()
     seen_s: dict[str, float] = {}
     pairs = [(agent.name, other) for agent in world.agents[:nodes] for other in world.coordinators]
