@@ -29,11 +29,9 @@ from cloudless.core.quick import quick_frozen, replace
 from cloudless.core.spec import Metadata, WorkloadSpec
 from cloudless.core.validation import Violation
 from cloudless.errors import AlreadyExists, CloudlessError, Conflict, InvalidArgument, NotFound, Unavailable, from_code
+from cloudless.request_size import WORKLOAD_BYTES_MAX
 
 BATCH_MAX: Final = 500
-# Of one workload. A node is told all that it shall run in one message (`identity.channel`), and ten generations are
-# kept in memory.
-WORKLOAD_BYTES_MAX: Final = 256 * 2**10
 _CHANGED_SINCE: Final = "RevisionMismatch"  # as the log says it
 _KEPT_SPECS: Final = 512
 _KEPT_BYTES_MAX: Final = 4096
