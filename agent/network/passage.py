@@ -19,8 +19,8 @@ from cloudless.agent.network.netfilter import Chain
 from cloudless.agent.network.ports import table_name
 
 log = structlog.get_logger(__name__)
-_SHARED: Final = ("ip filter", "ip6 filter")  # of iptables
-_CHAINS: Final = ("FORWARD", "INPUT")
+# The chains of iptables, each with its tables. The resolver has no IPv6 address.
+_SHARED: Final = {"FORWARD": ("ip filter", "ip6 filter"), "INPUT": ("ip filter",)}
 _DNS: Final = ("udp", "tcp")
 
 
@@ -69,10 +69,10 @@ def closed_chains(links: Collection[str]) -> tuple[str, ...]:
 
 
 def _shared_chains() -> Iterator[Chain]:
-    for name in _CHAINS:
-        yield from (each for each in netfilter.base_chains(name.lower()) if each.table in _SHARED and each.name == name)
+    for name, tables in _SHARED.items():
+        yield from (each for each in netfilter.base_chains(name.lower()) if each.table in tables and each.name == name)
 
 
 def _legacy_chains() -> Iterator[legacy.LegacyChain]:
-    for name in _CHAINS:
-        yield from legacy.chains(name)
+    yield from legacy.chains("FORWARD")
+    yield from (chain for chain in legacy.chains("INPUT") if not chain.name.startswith("ip6"))

@@ -107,14 +107,26 @@ def test_a_rule_that_cannot_be_evaluated_makes_the_finding_uncertain(on_host):
 @pytest.mark.parametrize("iptables", ["iptables-nft", "iptables-legacy"])
 def test_the_agent_opens_dns_where_input_drops_and_removes_its_rules(on_host, iptables):
     def body(arrives):
-        sh(f"{iptables} -P INPUT DROP")
+        ip6tables = iptables.replace("ip", "ip6")
+        sh(f"{iptables} -P INPUT DROP && {ip6tables} -P INPUT DROP")
         assert not arrives()
         for _ in range(2):
             passage.open_ways("br0")
         assert arrives()
         assert sh(f"{iptables} -S INPUT").count("--dport 53") == 2
+        assert sh(f"{ip6tables} -S INPUT") == "-P INPUT DROP\n"
         assert survey.other_firewalls(["br0"]) == ((), ())
         passage.close_ways("br0")
         assert sh(f"{iptables} -S INPUT") == "-P INPUT DROP\n"
+
+    on_host(body)
+
+
+def test_where_rules_cannot_be_listed_a_drop_policy_is_still_reported(on_host, monkeypatch):
+    def body(_):
+        sh("nft 'table inet own { chain forward { type filter hook forward priority 0; policy drop; }; }'")
+        with monkeypatch.context() as patched:
+            patched.setenv("PATH", "/nonexistent")
+            assert survey.other_firewalls(["br0"]) == ((), ("inet own forward",))
 
     on_host(body)
