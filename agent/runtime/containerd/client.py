@@ -27,6 +27,7 @@ from cloudless.agent.runtime.containerd.api import (
     leases_pb2_grpc,
     namespaces_pb2,
     namespaces_pb2_grpc,
+    sandbox_store_pb2_grpc,
     snapshots_pb2_grpc,
     tasks_pb2_grpc,
     version_pb2_grpc,
@@ -113,6 +114,7 @@ class Client:
         self.introspection = stub(introspection_pb2_grpc.IntrospectionStub)
         self.leases = stub(leases_pb2_grpc.LeasesStub)
         self.namespaces = stub(namespaces_pb2_grpc.NamespacesStub)
+        self.sandbox_store = stub(sandbox_store_pb2_grpc.StoreStub)
         self.snapshots = stub(snapshots_pb2_grpc.SnapshotsStub)
         self.tasks = stub(tasks_pb2_grpc.TasksStub)
         self.version = stub(version_pb2_grpc.VersionStub)
