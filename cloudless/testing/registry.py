@@ -37,7 +37,7 @@ START_S = 20.0
 USER, PASSWORD = "alice", "open-sesame"
 # bcrypt of that password, as `htpasswd -B` writes it
 _HTPASSWD = "alice:$2y$04$aZOzU7mdATXgQwL2di..zeKhbmvAdU0RMVVUjctjYkPvY5iKLtoIK\n"
-_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "i686": "386"}
+_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv8l": "arm", "armv7l": "arm", "i686": "386"}
 ARCHITECTURE = _ARCHITECTURES.get(platform.machine(), platform.machine())
 MANIFEST = "application/vnd.oci.image.manifest.v1+json"
 INDEX = "application/vnd.oci.image.index.v1+json"

@@ -44,8 +44,19 @@ from cloudless.errors import (
 log = structlog.get_logger(__name__)
 IMPORTS = Counter("cloudless_image_imports_total", "Image archives imported", ["result"])
 
-_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "armv6l": "arm", "i686": "386"}
-_VARIANTS = {"armv7l": "v7", "armv6l": "v6", "aarch64": "v8"}
+# uname's machine: OCI architecture and variant. Other machines, such as riscv64, have the same name in both.
+_PLATFORMS = {
+    "x86_64": ("amd64", ""),
+    "aarch64": ("arm64", "v8"),
+    "armv8l": ("arm", "v8"),  # a 32-bit system on a 64-bit kernel
+    "armv7l": ("arm", "v7"),
+    "armv6l": ("arm", "v6"),
+    "armv5tel": ("arm", "v5"),
+    "armv5tejl": ("arm", "v5"),
+    "i686": ("386", ""),
+    "i586": ("386", ""),
+    "loongarch64": ("loong64", ""),
+}
 _CACHE_MAX = 256
 USED_AT = "cloudless.dev/used-at-ms"
 PINNED = "cloudless.dev/pinned"
@@ -65,7 +76,8 @@ class ResolvedImage:
 
 def this_platform() -> archive.Platform:
     machine = host.machine()
-    return archive.Platform(_ARCHITECTURES.get(machine, machine), "linux", _VARIANTS.get(machine, ""))
+    architecture, variant = _PLATFORMS.get(machine, (machine, ""))
+    return archive.Platform(architecture, "linux", variant)
 
 
 def reference_candidates(reference: str) -> tuple[str, ...]:
