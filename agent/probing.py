@@ -158,7 +158,7 @@ class NetworkProber:
         limit.reschedule(None)
         async with self._starts:
             limit.reschedule(asyncio.get_running_loop().time() + limit_ms / 1000)
-            session = await self._runtime.exec(ExecRequest(replica_id, container, command))
+            session = await self._runtime.exec(ExecRequest(replica_id, container, command, kill_descendants=True))
         try:
             last = b""
 

@@ -118,6 +118,7 @@ class ExecRequest:
     columns: int = 80
     rows: int = 24
     env: Mapping[str, str] = field(default_factory=dict)
+    kill_descendants: bool = False  # closing the session before its exit also kills the processes that it started
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,7 +15,7 @@ from typing import Any
 from google.protobuf import any_pb2
 
 from cloudless.agent.runtime.base import ExecRequest
-from cloudless.agent.runtime.containerd import spec
+from cloudless.agent.runtime.containerd import descendants, spec
 from cloudless.agent.runtime.containerd.api import tasks_pb2
 from cloudless.agent.runtime.containerd.client import TASK_TIMEOUT_S, Client
 from cloudless.agent.runtime.containerd.pipes import FifoReader, FifoWriter
@@ -31,8 +31,9 @@ _LOST_EXIT_CODE = 255
 _QUEUE = 16  # chunks of at most 64 KiB
 # runc itself needs some threads inside the container before the command begins, a different number each time: near the
 # limit of processes it dies of that now and then. Nothing of the command ran, so it may be tried again.
-_STARTER_DIED = "read init-p: connection reset by peer"
-_STARTS_MAX = 6
+# runc's text for this differs by version and by the moment of death, so containerd's prefix decides.
+_RUNTIME_FAILED = "OCI runtime exec failed"
+_STARTS_MAX = 8
 _ending: set[asyncio.Future[None]] = set()  # programs that are to be ended as soon as containerd can be told
 
 
@@ -46,12 +47,15 @@ class ContainerdExec:
         self._container_id = container_id
         self._id = f"exec-{uuid.uuid4().hex}"
         self._terminal = request.tty
+        self._kills_descendants = request.kill_descendants
+        self._pid = 0  # on the host; 0: not known
         self._directory = fifos / self._id
         self._whole = memory / self._id if memory is not None else None
         self._stdin: FifoWriter | None = None
         self._outputs: list[tuple[bool, FifoReader]] = []
         self._waiter: asyncio.Task[int] | None = None
         self._closing = False
+        self._runtime_failed = False  # before the command began
         self._was_cut_off = False  # from containerd, while it ran
 
     @classmethod
@@ -71,7 +75,7 @@ class ContainerdExec:
                 break
             except BaseException as error:
                 await session._abandon()
-                if not isinstance(error, FailedPrecondition) or _STARTER_DIED not in error.message:
+                if not isinstance(error, FailedPrecondition) or not session._runtime_failed:
                     raise
                 if attempt == _STARTS_MAX:
                     remedy = "see whether it has as many processes as its limit allows (resources.limits.pids)"
@@ -136,12 +140,32 @@ class ContainerdExec:
         self._closing = True
         try:
             if self._waiter is not None and not self._waiter.done():
-                await self.signal(signal.SIGKILL)
+                await self._kill()
                 await outcome(self._waiter)
                 if self._was_cut_off:
                     raise Unavailable("containerd was away while it ran", reason="RuntimeUnavailable")
         finally:
             self._close_streams()
+
+    async def _kill(self) -> None:
+        try:
+            if self._kills_descendants:
+                await self._kill_descendants()
+        finally:
+            await self.signal(signal.SIGKILL)
+
+    async def _kill_descendants(self) -> None:
+        try:
+            leader, first = self._pid or await self._pid_of(self._id), await self._pid_of("")
+        except NotFound:
+            return
+        # A runtime with a virtual machine reports the hypervisor's pid for every process.
+        if leader not in (0, first):
+            await asyncio.to_thread(descendants.kill_session, leader, container_id=self._container_id)
+
+    async def _pid_of(self, exec_id: str) -> int:
+        request = tasks_pb2.GetRequest(container_id=self._container_id, exec_id=exec_id)
+        return int((await self._client.call(self._client.tasks.Get, request)).process.pid)
 
     def _open(self, *, stdin: bool) -> None:
         self._directory.mkdir(parents=True, mode=0o700)
@@ -167,12 +191,13 @@ class ContainerdExec:
         try:
             await self._client.call(self._client.tasks.Exec, create)
             start = tasks_pb2.StartRequest(container_id=self._container_id, exec_id=self._id)
-            await self._client.call(self._client.tasks.Start, start, timeout=TASK_TIMEOUT_S)
+            self._pid = (await self._client.call(self._client.tasks.Start, start, timeout=TASK_TIMEOUT_S)).pid
         except NotFound:
             raise FailedPrecondition("the container does not run", reason="ContainerNotRunning") from None
         except Internal as error:
             if "cannot exec in a stopped" in error.message or "container not running" in error.message:
                 raise FailedPrecondition("the container does not run", reason="ContainerNotRunning") from None
+            self._runtime_failed = _RUNTIME_FAILED in error.message
             raise start_failure(error.message) from None
         self._forget_whole()
         for _, reader in self._outputs:
@@ -198,7 +223,7 @@ class ContainerdExec:
                 await asyncio.sleep(_RECONNECT_S)
                 if self._closing:  # when nobody could be told to kill it
                     with contextlib.suppress(CloudlessError):
-                        await self.signal(signal.SIGKILL)
+                        await self._kill()
         with contextlib.suppress(CloudlessError):
             await self._delete()
         return code
@@ -246,7 +271,7 @@ class ContainerdExec:
                 raise
             except CloudlessError:  # it runs
                 with contextlib.suppress(CloudlessError):
-                    await self.signal(signal.SIGKILL)
+                    await self._kill()
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, _LOOK_S_MAX)
 

@@ -1,0 +1,76 @@
+"""Kills the processes that an exec started. containerd signals only the exec's own process.
+
+The OCI runtime makes each exec a session leader. Its descendants are the members of that session and their children. A
+daemon that has left both the session and its parent is not found.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import time
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+_REAP_S: Final = 0.5  # for parents to reap their killed children
+_KILL_S: Final = 1.0  # after that, for all that are left to exit
+_PAUSE_S: Final = 0.005
+
+
+@dataclass(frozen=True, slots=True)
+class _Process:
+    parent: int
+    session: int
+    is_zombie: bool
+
+
+def kill_session(leader: int, *, container_id: str) -> None:
+    """Kills the descendants of `leader`; the caller kills `leader` itself. Signals no process outside the container's
+    cgroup. Blocks for up to 1.5 s: call it in a thread.
+
+    Children are killed before their parents, which then reap them. An orphan would pass to the container's first
+    process, which often reaps nothing, and its zombie would count against the pids limit permanently."""
+    sessions = {leader}
+    began = time.monotonic()
+    while (elapsed_s := time.monotonic() - began) < _REAP_S + _KILL_S:
+        family = _family(_processes(), sessions)
+        sessions |= family.keys()  # one that called setsid leads the session with its own id
+        alive = {pid for pid, process in family.items() if not process.is_zombie and _is_in(pid, container_id)}
+        parents = {process.parent for process in family.values()} & alive
+        if alive <= {leader} and not parents:
+            return
+        _kill(alive - parents - {leader} if elapsed_s < _REAP_S else alive)
+        time.sleep(_PAUSE_S)
+
+
+def _kill(pids: Iterable[int]) -> None:
+    for pid in pids:
+        with contextlib.suppress(ProcessLookupError, PermissionError):
+            os.kill(pid, signal.SIGKILL)
+
+
+def _family(processes: Mapping[int, _Process], sessions: set[int]) -> dict[int, _Process]:
+    family = {pid: process for pid, process in processes.items() if process.session in sessions}
+    while children := {pid: each for pid, each in processes.items() if each.parent in family and pid not in family}:
+        family |= children
+    return family
+
+
+def _processes() -> dict[int, _Process]:
+    found = {}
+    for name in filter(str.isdigit, os.listdir("/proc")):
+        with contextlib.suppress(OSError, ValueError):  # it exited meanwhile
+            state, parent, _, session, *_ = Path(f"/proc/{name}/stat").read_bytes().rpartition(b")")[2].split()
+            found[int(name)] = _Process(int(parent), int(session), state == b"Z")
+    return found
+
+
+def _is_in(pid: int, container_id: str) -> bool:
+    try:
+        lines = Path(f"/proc/{pid}/cgroup").read_bytes().splitlines()
+    except OSError:
+        return False
+    return any(container_id.encode() in line.split(b"/") for line in lines)
