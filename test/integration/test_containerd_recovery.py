@@ -275,7 +275,7 @@ async def abandon(_container_id):
 
 
 async def test_an_agent_killed_as_it_starts_a_check_holds_up_no_later_one(place, runtime, monkeypatch):
-    """The shim waits for somebody who reads the check's output, and answers nothing else meanwhile."""
+    """The shim waits for a reader of the check's output; in containerd 1.6 it answers nothing else meanwhile."""
 
     class Unread:
         def __init__(self, path):
@@ -284,17 +284,14 @@ async def test_an_agent_killed_as_it_starts_a_check_holds_up_no_later_one(place,
     monkeypatch.setattr(execs, "FifoReader", Unread)
     monkeypatch.setattr(ContainerdExec, "_abandon", abandon)
     before = await launch(runtime, make())
-    check = asyncio.ensure_future(runtime.exec(ExecRequest("r1", "main", ("true",))))
+    check = asyncio.ensure_future(runtime.exec(ExecRequest("r1", "main", ("/bin/sh", "-c", ": >/dev/shm/ran"))))
 
-    async def stuck():
-        try:
-            async with asyncio.timeout(1):
-                await runtime.list()
-        except TimeoutError:
-            return True
-        return False
+    async def has_run():
+        return Path(f"/proc/{before.pid}/root/dev/shm/ran").exists()
 
-    await until(stuck)
+    await until(has_run)  # the shim opens the output next
+    _, pending = await asyncio.wait([check], timeout=1)
+    assert pending
     check.cancel()
     await asyncio.gather(check, return_exceptions=True)
     await runtime.close()
@@ -303,6 +300,10 @@ async def test_an_agent_killed_as_it_starts_a_check_holds_up_no_later_one(place,
     try:
         async with asyncio.timeout(8):
             assert await look(again) == before
+            monkeypatch.undo()
+            later = await again.exec(ExecRequest("r1", "main", ("true",)))
+            assert await later.wait() == 0
+            await later.close()
         assert list((place.data_dir / "fifo").iterdir()) == []
     finally:
         await again.close()
