@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import signal
 from collections.abc import Generator
 from pathlib import Path
 
@@ -46,6 +47,18 @@ SLOW = {
     "unit/test_fastpath_memory.py",
     "unit/test_http2_memory.py",
 }
+
+
+@pytest.fixture(scope="session", autouse=True)
+def default_signals() -> None:
+    """`nohup` ignores SIGHUP, a shell's background job SIGINT and SIGQUIT, and every child process inherits that. A
+    handler is not inherited: with one that does nothing, the run survives as before and children get the default."""
+    signal.pthread_sigmask(signal.SIG_SETMASK, ())
+    for number in (signal.SIGHUP, signal.SIGQUIT, signal.SIGTERM, signal.SIGTSTP, signal.SIGUSR1, signal.SIGUSR2):
+        if signal.getsignal(number) == signal.SIG_IGN:
+            signal.signal(number, lambda *_: None)
+    if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:  # tests of Ctrl-C expect KeyboardInterrupt in this process
+        signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 @pytest.hookimpl(wrapper=True)
