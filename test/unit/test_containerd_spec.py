@@ -458,6 +458,13 @@ def test_runtime_classes_are_programs_that_are_looked_for(monkeypatch, tmp_path)
         classes.choose("crun")
 
 
+def test_an_init_needs_its_program_and_a_pid_namespace():
+    container = Container(name="main", command=("/bin/true",), init=True)
+    with pytest.raises(FailedPrecondition, match="no init program"):
+        build(container)
+    assert build(container, workload=SecurityContext(host_pid=True))["process"]["args"] == ["/bin/true"]
+
+
 def test_host_network_has_no_network_namespace_and_no_sysctls():
     linux = build(network=False)["linux"]
     assert "network" not in [n["type"] for n in linux["namespaces"]]
@@ -525,7 +532,7 @@ def test_command_replaces_the_entrypoint_and_args_the_arguments(command, args, e
 def test_environment_and_working_directory_come_from_the_image_and_are_overridden():
     container = Container(name="main", env=(EnvVar("A", "2"), EnvVar("EMPTY", "")), working_dir="/tmp/x")
     process = build(container, image=IMAGE, user=users.User(5, 5, home="/home/x"))["process"]
-    assert process["env"] == ["PATH=/bin", "A=2", "B=x=y", "HOME=/home/x", "EMPTY="]
+    assert process["env"] == ["PATH=/bin", "A=2", "B=x=y", "HOME=/home/x", "HOSTNAME=web-1", "EMPTY="]
     assert process["cwd"] == "/tmp/x"
     assert build(Container(name="main"), image=IMAGE)["process"]["cwd"] == "/srv"
 

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from cloudless.agent.network import namespaces
-from cloudless.agent.runtime.containerd import idmap
+from cloudless.agent.runtime.containerd import idmap, sharing
 from cloudless.core.service import DOMAIN
 
 _LOOPBACK_RESOLVERS = ("127.", "::1")
@@ -63,6 +63,11 @@ class Folders:
         own = self._replicas / replica_id
         return idmap.Users(own / "users", first_id, own / "layers")
 
+    def shared(self, replica_id: str) -> sharing.Shared:
+        """Where the namespaces and /dev/shm of a replica with several containers are mounted."""
+        own = self._replicas / replica_id
+        return sharing.Shared(own / "ipc", own / "uts", own / "shm")
+
     def known(self) -> set[str]:
         """Replicas that have a folder."""
         found: set[str] = set()
@@ -75,6 +80,7 @@ class Folders:
         """Repeatable."""
         users = self.users(replica_id, 0)
         idmap.release(users.layers)
+        sharing.remove(self.shared(replica_id))
         namespaces.remove(users.namespace)
         for directory in (self._logs / replica_id, self._replicas / replica_id):
             shutil.rmtree(directory, ignore_errors=True)

@@ -12,8 +12,10 @@ from cloudless.agent.runtime.base import Sandbox
 from cloudless.agent.runtime.containerd import classes, labels, profiles, spec, users
 from cloudless.agent.runtime.containerd.folders import Folders, hostname
 from cloudless.agent.runtime.containerd.idmap import Users
+from cloudless.agent.runtime.containerd.image_volumes import Seed
 from cloudless.agent.runtime.containerd.images import ResolvedImage
 from cloudless.agent.runtime.containerd.seccomp import Profile
+from cloudless.agent.runtime.containerd.sharing import Shared
 from cloudless.agent.runtime.containerd.tasks import Plan
 from cloudless.agent.runtime.variables import apart
 from cloudless.core import security_rules
@@ -40,6 +42,8 @@ class Room:
     volumes: Mapping[str, Path] = field(default_factory=dict)
     layer: Path | None = None
     secrets: Mapping[str, str] = field(default_factory=dict)
+    image_volumes: Mapping[str, Path] = field(default_factory=dict)  # by path in the container, parents first
+    seeds: tuple[Seed, ...] = ()  # of all volumes that start with files of the image
 
 
 def make_plan(
@@ -52,6 +56,7 @@ def make_plan(
     network_namespace: Path | None,
     host_address: str,
     own_users: Users | None,
+    shared: Shared | None,
     folders: Folders,
     seccomp_dir: Path,
     room: Room,
@@ -99,7 +104,10 @@ def make_plan(
             environment=environment,
             seccomp_profile=_local_profile(context, seccomp_dir),
             volumes=room.volumes,
+            image_volumes=room.image_volumes,
             users=own_users,
+            # the other shims run each container on a kernel of its own
+            shared=shared if chosen.shim == classes.RUNC_SHIM else None,
         ),
     )
     written = labels.container_labels(
@@ -121,6 +129,7 @@ def make_plan(
         binary=chosen.binary,
         attempt=attempt,
         upper=room.layer,
+        seeds=room.seeds,
         users=own_users,
         secrets=secrets,
     )

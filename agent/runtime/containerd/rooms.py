@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import replace
 from pathlib import Path
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
 from cloudless.agent.runtime.base import Sandbox
+from cloudless.agent.runtime.containerd.image_volumes import Seed, declared
 from cloudless.agent.runtime.containerd.plans import Room
 from cloudless.agent.runtime.containerd.storage import VARIABLES, Storage
 from cloudless.agent.runtime.variables import check_secrets
@@ -76,6 +78,26 @@ class Rooms:
         if limit := container.resources.limits.storage_bytes:
             layer = await asyncio.to_thread(self._storage.layer, sandbox.replica_id, container.name, size_bytes=limit)
         return Room(volumes, layer, await asyncio.to_thread(self._environment, sandbox.replica_id, container))
+
+    async def with_image_volumes(
+        self, room: Room, sandbox: Sandbox, container: Container, image_config: Mapping[str, Any], *, owner: int
+    ) -> Room:
+        """`room` with the image's VOLUMEs, and with the seeds of all volumes that start with its files. Raises
+        InvalidArgument, FailedPrecondition (StorageUnavailable)."""
+        replica = sandbox.replica_id
+        from_image = {each.name for each in sandbox.spec.volumes if each.ephemeral and each.ephemeral.from_image}
+        seeds = [
+            Seed(mount.mount_path, room.volumes[mount.name], self._storage.seed_marker(replica, mount.name))
+            for mount in container.volume_mounts
+            if mount.name in from_image
+        ]
+        volumes = {}
+        for path in declared(image_config, container):
+            volumes[path], marker = await asyncio.to_thread(
+                self._storage.image_volume, replica, container.name, path, owner=owner
+            )
+            seeds.append(Seed(path, volumes[path], marker))
+        return replace(room, image_volumes=volumes, seeds=tuple(seeds))
 
     def _environment(self, replica_id: str, container: Container) -> Mapping[str, str]:
         wanted = secrets_of(container)

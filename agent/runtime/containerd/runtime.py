@@ -449,13 +449,16 @@ class ContainerdRuntime:
         if not apparmor.why_unavailable():
             await self._refresh_host()
         images = self._images.store
-        room = await self._rooms.make(sandbox, container, owner=self._sandboxes[sandbox.replica_id].first_user)
+        owner = self._sandboxes[sandbox.replica_id].first_user
+        room = await self._rooms.make(sandbox, container, owner=owner)
+        shared = await self._sandboxes.share(sandbox)
         async with self._creating:
             image = await images.resolve(container.image)
             # What ran here before policies changed goes on. What came after `prepare_image` looked is looked at here.
             if present is None or present.image_digest != image.digest:
                 await self._images.keeper.verify(container.image, image.target, sandbox.signatures)
             await images.touch(image.name, now_ms=self._clock.now_ms())
+            room = await self._rooms.with_image_volumes(room, sandbox, container, image.config, owner=owner)
             plan = make_plan(
                 sandbox,
                 container,
@@ -465,6 +468,7 @@ class ContainerdRuntime:
                 network_namespace=self._sandboxes.network_namespace(sandbox.replica_id),
                 host_address=self._config.process_address,
                 own_users=self._sandboxes.users(sandbox.replica_id),
+                shared=shared,
                 folders=self._folders,
                 seccomp_dir=self._config.seccomp_dir,
                 room=room,
@@ -474,6 +478,7 @@ class ContainerdRuntime:
             )
             if label := plan.spec["linux"].get("mountLabel"):
                 shown = [*room.volumes.values(), *self._folders.mounted_files(sandbox.replica_id).values()]
+                shown += [*room.image_volumes.values(), *([shared.shm] if shared else [])]
                 await asyncio.to_thread(host.set_selinux_label, shown, label)
             process = Process(plan.spec["process"])
             if plan.secrets:

@@ -17,7 +17,7 @@ from cloudless.agent.network.bridge import ReplicaNetworks
 from cloudless.agent.network.isolation import Isolation
 from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.runtime.base import Sandbox
-from cloudless.agent.runtime.containerd import idmap, labels
+from cloudless.agent.runtime.containerd import idmap, labels, sharing
 from cloudless.agent.runtime.containerd.api import containers_pb2
 from cloudless.agent.runtime.containerd.client import Client
 from cloudless.agent.runtime.containerd.folders import Folders
@@ -176,6 +176,15 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
         known = self._records[replica_id]
         if not known.host_network and not self._networks.exists(replica_id):
             await self.repair(known)
+
+    async def share(self, sandbox: Sandbox) -> sharing.Shared | None:
+        """What the replica's containers share, created if it is missing. None: there is only one container, whose
+        shared memory is then freed whenever it exits. Raises FailedPrecondition."""
+        if len(sandbox.spec.containers) < 2:
+            return None
+        shared, users = self._folders.shared(sandbox.replica_id), self.users(sandbox.replica_id)
+        await asyncio.to_thread(sharing.ensure, shared, shm_size_bytes=sandbox.spec.shm_size_bytes, users=users)
+        return shared
 
     async def remove(self, tasks: Tasks, replica_id: str) -> None:
         """Its containers are gone already. The record goes last: a removal that was cut short is repeated from it."""

@@ -11,9 +11,10 @@ from typing import Any
 
 from cloudless.agent.runtime import variables
 from cloudless.agent.runtime.base import Sandbox
-from cloudless.agent.runtime.containerd import seccomp, security
+from cloudless.agent.runtime.containerd import init, seccomp, security
 from cloudless.agent.runtime.containerd.idmap import Users
 from cloudless.agent.runtime.containerd.seccomp import Profile
+from cloudless.agent.runtime.containerd.sharing import SHM_BYTES_DEFAULT, Shared
 from cloudless.agent.runtime.containerd.users import User
 from cloudless.core import security_rules
 from cloudless.core.security_rules import USERS_OF_A_NAMESPACE, sysctl_namespace
@@ -30,6 +31,7 @@ SELINUX_FILE_TYPE = "cloudless_file_t"
 CONTROLLERS = frozenset({"cpu", "memory", "pids"})  # the cgroup controllers that enforce limits
 # The highest: under memory pressure the kernel kills workloads before the owner's programs and the agent.
 OOM_SCORE_ADJ = 1000
+_SHM = "/dev/shm"  # noqa: S108
 _CATEGORIES = 1024
 _PERIOD_US = 100_000
 _LONG_PERIOD_US = 1_000_000
@@ -81,6 +83,8 @@ class Surroundings:
     seccomp_profile: Profile | None = None  # that of Localhost, if the container asks for one
     volumes: Mapping[str, Path] = field(default_factory=dict)  # by name: those that the container mounts
     users: Users | None = None  # None: the host's
+    image_volumes: Mapping[str, Path] = field(default_factory=dict)  # by path in the container, parents first
+    shared: Shared | None = None  # None: the container has its own IPC, host name and /dev/shm
 
 
 def build(
@@ -100,6 +104,10 @@ def build(
     capabilities = security.effective_capabilities(context.capabilities, host=host.capabilities, privileged=privileged)
     process = _process(container, image_config, user, capabilities, surroundings)
     process["noNewPrivileges"] = not privileged
+    mounts = _mounts(sandbox, container, surroundings, privileged=privileged, host_ipc=bool(context.host_ipc))
+    if container.init and not context.host_pid:  # there, the host's init reaps orphans
+        mounts.append(_init_mount(host))
+        process["args"] = [init.PATH_IN_CONTAINER, "--", *process["args"]]
     if profile := _app_armor(context, host):
         process["apparmorProfile"] = profile
     if label := _selinux(context, host, sandbox.replica_id):
@@ -133,13 +141,22 @@ def build(
         "process": process,
         "root": {"path": "rootfs", "readonly": bool(context.read_only_root_filesystem)},
         "hostname": surroundings.hostname,
-        "mounts": _mounts(sandbox, container, surroundings, privileged=privileged, host_ipc=bool(context.host_ipc)),
+        "mounts": mounts,
         "linux": linux,
         "annotations": {
             "dev.cloudless.replica": sandbox.replica_id,
             "dev.cloudless.container": container.name,
         },
     }
+
+
+def _init_mount(host: Host) -> dict[str, Any]:
+    if not host.init_program:
+        raise FailedPrecondition(
+            "this node has no init program for containers", reason="FeatureMissing", remedy="install tini or catatonit"
+        )
+    options = ["bind", "rprivate", "nosuid", "nodev", "ro"]
+    return {"destination": init.PATH_IN_CONTAINER, "type": "bind", "source": host.init_program, "options": options}
 
 
 def _check_ids(user: User) -> None:
@@ -209,6 +226,7 @@ def _process(
     env = dict(entry.partition("=")[::2] for entry in _strings(image_config, "Env"))
     env.setdefault("PATH", DEFAULT_PATH)
     env.setdefault("HOME", user.home)
+    env.setdefault("HOSTNAME", surroundings.hostname)
     env |= surroundings.environment
     env |= variables.values(container.env, {**variables.NO_PROXY, **surroundings.environment})
     for name, value in env.items():
@@ -228,7 +246,8 @@ def _process(
         "env": [f"{name}={value}" for name, value in env.items()],
         "cwd": cwd,
         "oomScoreAdj": OOM_SCORE_ADJ,
-        "user": {"uid": user.uid, "gid": user.gid, "additionalGids": list(user.groups)},
+        # with the primary group, so that a set-group-id program cannot shed it (CVE-2022-36109)
+        "user": {"uid": user.uid, "gid": user.gid, "additionalGids": [user.gid, *user.groups]},
         "capabilities": {
             "bounding": granted,
             "effective": effective,
@@ -344,6 +363,9 @@ def _namespaces(context: SecurityContext, surroundings: Surroundings) -> list[di
     shared = {"pid"} if context.host_pid else set()
     shared |= {"ipc"} if context.host_ipc else set()
     kinds = [{"type": kind} for kind in ("pid", "ipc", "uts", "mount", "cgroup") if kind not in shared]
+    if surroundings.shared is not None:
+        paths = {"ipc": surroundings.shared.ipc, "uts": surroundings.shared.uts}
+        kinds = [kind | {"path": str(paths[kind["type"]])} if kind["type"] in paths else kind for kind in kinds]
     if surroundings.network_namespace is not None:
         kinds.append({"type": "network", "path": str(surroundings.network_namespace)})
     if surroundings.users is not None:
@@ -358,9 +380,10 @@ def _mounts(
         return {"destination": target, "type": kind, "source": source or kind, "options": list(options)}
 
     sys_mode = "rw" if privileged else "ro"
-    shared_memory = mount("/dev/shm", "tmpfs", "nosuid", "noexec", "nodev", "mode=1777", "size=65536k", source="shm")  # noqa: S108
-    if host_ipc:
-        shared_memory = mount("/dev/shm", "bind", "bind", "rw", "nosuid", "noexec", "nodev", source="/dev/shm")  # noqa: S108
+    size = f"size={sandbox.spec.shm_size_bytes or SHM_BYTES_DEFAULT}"
+    shared_memory = mount(_SHM, "tmpfs", "nosuid", "noexec", "nodev", "mode=1777", size, source="shm")
+    if existing := _SHM if host_ipc else surroundings.shared and surroundings.shared.shm:
+        shared_memory = mount(_SHM, "bind", "bind", "rw", "nosuid", "noexec", "nodev", source=str(existing))
     mounts = [
         mount("/proc", "proc", "nosuid", "noexec", "nodev"),
         mount("/dev", "tmpfs", "nosuid", "strictatime", "mode=755", "size=65536k"),
@@ -374,6 +397,10 @@ def _mounts(
         bind = "rbind" if privileged else "bind"
         mounts.append(mount("/sys", "none", bind, "nosuid", "noexec", "nodev", sys_mode, source="/sys"))
     mounts.append(mount("/sys/fs/cgroup", "cgroup", "nosuid", "noexec", "nodev", "relatime", sys_mode))
+    mounts += [  # before the manifest's mounts, which may be inside them but never contain them
+        mount(target, "bind", "bind", "rprivate", "nosuid", "nodev", "rw", source=str(source))
+        for target, source in surroundings.image_volumes.items()
+    ]
     given = {volume.name for volume in sandbox.spec.volumes if volume.config or volume.secret}
     for wanted in sorted(container.volume_mounts, key=lambda wanted: wanted.mount_path):  # a folder before those in it
         if why := mount_path_problem(wanted.mount_path):

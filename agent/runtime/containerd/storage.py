@@ -11,6 +11,7 @@ from __future__ import annotations
 import contextlib
 import ctypes
 import errno
+import hashlib
 import os
 import secrets
 import shutil
@@ -22,7 +23,7 @@ from typing import Final
 from cloudless.core.labels import is_dns_label
 from cloudless.core.volume_rules import is_file_name
 from cloudless.errors import FailedPrecondition, InvalidArgument
-from cloudless.identity.files import put_in_place
+from cloudless.identity.files import put_in_place, sync_directory
 from cloudless.observe.redaction import SecretValues
 
 # Little that is not the workload's own: no journal, because nothing of this outlives a crash of the device.
@@ -65,11 +66,28 @@ class Storage:
         folder = self._named(replica_id, "volumes", name)
         new = not folder.exists()
         self._folder(folder, size_bytes)
-        if new or size_bytes:
+        if (new or size_bytes) and not self.seed_marker(replica_id, name).exists():
             folder.chmod(0o777)
         if owner and folder.stat().st_uid == 0:
             os.chown(folder, owner, owner)
         return folder
+
+    def image_volume(self, replica_id: str, container: str, path: str, *, owner: int) -> tuple[Path, Path]:
+        """The directory for the image's VOLUME at `path`, and its seed marker. It is inside the container's `layer`,
+        which comes first, so that one limit covers both. Repeatable. Raises as `volume` does."""
+        name = hashlib.sha256(path.encode(errors="surrogatepass")).hexdigest()[:32]
+        folder = self._root / replica_id / "layers" / container / "volumes" / name
+        marker = self.seed_marker(replica_id, f"{container}.{name}")
+        self._folder(folder.parent.parent, 0)
+        self._folder(folder, 0)
+        if not marker.exists():
+            folder.chmod(0o755)
+            os.chown(folder, owner, owner)
+        return folder, marker
+
+    def seed_marker(self, replica_id: str, name: str) -> Path:
+        """The file that exists once a volume has been filled from an image. No container can reach it."""
+        return self._root / replica_id / "seeded" / name
 
     def config(self, replica_id: str, name: str, files: Mapping[str, bytes]) -> Path:
         """The folder of a volume that has these files. Repeatable. Raises as `volume` does."""
@@ -111,11 +129,18 @@ class Storage:
             self._redacted[replica_id] = SecretValues(values, replica=replica_id)
 
     def layer(self, replica_id: str, container: str, *, size_bytes: int) -> Path:
-        """An empty folder, which is all the room that a container's next attempt has for what it writes. The attempt
-        before it must have ended. Raises FailedPrecondition(reason="StorageUnavailable")."""
+        """The directory for all that a container's next attempt writes: empty, except for the volumes of its image.
+        The attempt before it must have ended. Raises FailedPrecondition(reason="StorageUnavailable")."""
         folder = self._root / replica_id / "layers" / container
-        _remove(folder)
+        markers = self.seed_marker(replica_id, f"{container}.*")
+        if not any(markers.parent.glob(markers.name)):
+            _remove(folder)
         self._folder(folder, size_bytes)
+        try:
+            if earlier := [str(entry) for entry in folder.iterdir() if entry.name != "volumes"]:
+                _run("rm", "-rf", "--", *earlier)
+        except OSError as error:
+            raise _unavailable(folder, error) from None
         return folder
 
     def over_limit(self, replica_id: str, *, layers: Mapping[str, int], volumes: Mapping[str, int]) -> str:
@@ -176,6 +201,21 @@ _CONTENT: Final = "files-"
 # A cap, not an allocation. The largest environment is stored as files, and as JSON for the container and for each exec
 # that is starting; JSON takes up to six bytes for one.
 _SECRET_BYTES_MAX: Final = 32 * 2**20
+
+
+def empty(folder: Path) -> None:
+    """Deletes what is in a directory, at any depth, without following links. Raises OSError."""
+    if any(folder.iterdir()):
+        _run("find", str(folder), "-mindepth", "1", "-delete")
+
+
+def mark(marker: Path) -> None:
+    """Creates an empty file that survives a power cut. Raises OSError."""
+    marker.parent.mkdir(exist_ok=True, mode=0o700)
+    partial = marker.with_name(".partial")
+    partial.touch()
+    put_in_place(partial, marker)
+    sync_directory(marker.parent.parent)
 
 
 def _unavailable(folder: Path, error: OSError) -> FailedPrecondition:

@@ -32,6 +32,8 @@ from cloudless.agent.runtime.containerd.api import (
 )
 from cloudless.agent.runtime.containerd.client import TASK_TIMEOUT_S, Client
 from cloudless.agent.runtime.containerd.idmap import Users, release, shifted
+from cloudless.agent.runtime.containerd.image_volumes import Seed, fill
+from cloudless.agent.runtime.containerd.rootfs import RootFilesystem
 from cloudless.errors import (
     AlreadyExists,
     CloudlessError,
@@ -79,6 +81,7 @@ class Plan:
     binary: str  # of the OCI runtime; empty: the shim's default
     attempt: int
     upper: Path | None = None  # all the room that the writable layer has; None: no limit
+    seeds: tuple[Seed, ...] = ()  # volumes to fill from the image before the container starts
     users: Users | None = None  # None: the host's
     secrets: Mapping[str, str] = field(default_factory=dict, repr=False)  # in its environment, and in no spec
 
@@ -233,6 +236,10 @@ class Tasks:
             await self.remove_snapshot(self._snapshotter, plan.snapshot_key)
             answer = await self._client.call(self._client.snapshots.Prepare, request)
         mounts: Sequence[Any] = answer.mounts
+        for seed in plan.seeds:
+            await asyncio.to_thread(
+                fill, seed, RootFilesystem(mounts), first_id=plan.users.first_id if plan.users else 0
+            )
         if plan.upper is not None:
             mounts = await asyncio.to_thread(_limited, mounts, plan.upper)
         if plan.users is not None:
@@ -291,8 +298,15 @@ def _limited(mounts: Sequence[Any], room: Path) -> Sequence[Any]:
     """The mounts with what is written going into `room`. Raises FailedPrecondition where they are no overlay."""
     if len(mounts) != 1 or mounts[0].type != "overlay":
         raise FailedPrecondition("limits.storage needs the snapshotter overlayfs", reason="FeatureMissing")
-    for name in ("upper", "work"):
-        (room / name).mkdir(mode=0o755)
+    try:
+        for name in ("upper", "work"):
+            (room / name).mkdir(mode=0o755)
+    except OSError as error:  # the image's volumes count against the same limit
+        raise FailedPrecondition(
+            f"cannot create the writable layer: {error.strerror}",
+            reason="StorageUnavailable",
+            remedy="raise limits.storage",
+        ) from None
     instead = ("upperdir=", "workdir=")
     kept = [option for option in mounts[0].options if not option.startswith(instead)]
     limited = types_pb2.Mount()

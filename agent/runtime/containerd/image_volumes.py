@@ -1,0 +1,116 @@
+"""Volumes that start with files of the image: its own `VOLUME`s, and ephemeral volumes with `fromImage`."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import posixpath
+import shutil
+import stat
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path, PurePosixPath
+from typing import Any, Final
+
+from cloudless.agent.runtime.containerd import storage
+from cloudless.agent.runtime.containerd.rootfs import Entry, RootFilesystem
+from cloudless.core.spec import Container
+from cloudless.core.volume_rules import mount_path_problem
+from cloudless.errors import FailedPrecondition, InvalidArgument
+
+IMAGE_VOLUMES_MAX: Final = 64
+
+
+@dataclass(frozen=True, slots=True)
+class Seed:
+    """The directory `path` of the image is to be copied to `volume`. `marker` exists once the copy is complete."""
+
+    path: str
+    volume: Path
+    marker: Path
+
+
+def declared(image_config: Mapping[str, Any], container: Container) -> list[str]:
+    """The image's `VOLUME`s that need a volume of their own, parents first. Those at or below a mount of the manifest
+    do not, nor do those where nothing can be mounted (systemd images declare /sys/fs/cgroup). Raises InvalidArgument
+    for too many."""
+    volumes = image_config.get("Volumes")
+    if not isinstance(volumes, Mapping):
+        return []
+    if len(volumes) > IMAGE_VOLUMES_MAX:
+        raise InvalidArgument(
+            f"the image declares {len(volumes)} volumes, and the limit is {IMAGE_VOLUMES_MAX}",
+            reason="BadMountPath",
+            remedy="rebuild the image with fewer VOLUME paths",
+        )
+    paths = {posixpath.normpath("/" + str(path).lstrip("/")) for path in volumes}
+    mounted = [mount.mount_path for mount in container.volume_mounts]
+    return sorted(
+        path
+        for path in paths
+        if not mount_path_problem(path) and not any(map(PurePosixPath(path).is_relative_to, mounted))
+    )
+
+
+def fill(seed: Seed, image: RootFilesystem, *, first_id: int) -> None:
+    """Copies the directory with owners, modes and times, unless that was done before. `first_id`: the container's root
+    as the host numbers it. No container may have the volume mounted yet, which holds because none starts before the
+    marker exists. Blocks. Raises InvalidArgument where the image has a file at the path, FailedPrecondition
+    (StorageUnavailable)."""
+    if seed.marker.exists():
+        return
+    try:
+        storage.empty(seed.volume)  # an earlier copy may have been interrupted
+        source = image.resolve(seed.path)
+        if source is not None and not source.is_directory:
+            raise InvalidArgument(
+                f"cannot mount a volume at {seed.path!r}: the image has a file there",
+                reason="BadMountPath",
+                remedy="name a directory in the image's VOLUME or in mountPath",
+            )
+        if source is not None:
+            _copy_tree(image, source, seed.volume, first_id)
+        storage.mark(seed.marker)
+    except OSError as error:
+        raise FailedPrecondition(
+            f"cannot copy {seed.path!r} of the image to its volume: {error.strerror}",
+            reason="StorageUnavailable",
+            remedy="check the node's free space, limits.storage and the volume's sizeLimit",
+        ) from None
+
+
+def _copy_tree(image: RootFilesystem, source: Entry, target: Path, first_id: int) -> None:
+    """Symbolic links are copied as links, never followed. Devices and sockets are left out."""
+    directories = [(source, target)]
+    copies: dict[tuple[int, int], Path] = {}  # by device and inode, so that hard links stay links
+    for directory, destination in directories:  # grows while it is read: recursion would limit the depth
+        for name, entry in image.children(directory).items():
+            path, mode = destination / name, entry.status.st_mode
+            if entry.is_directory:
+                path.mkdir(mode=0o700)
+                directories.append((entry, path))
+                continue
+            if stat.S_ISLNK(mode):
+                path.symlink_to(os.readlink(entry.paths[0]))
+            elif stat.S_ISFIFO(mode):
+                os.mkfifo(path, 0o600)
+            elif not stat.S_ISREG(mode):
+                continue
+            elif (first := copies.setdefault((entry.status.st_dev, entry.status.st_ino), path)) != path:
+                os.link(first, path)
+            else:
+                shutil.copyfile(entry.paths[0], path)
+            _copy_metadata(entry, path, first_id)
+    for directory, destination in directories:  # last, because each new entry changes its directory's time
+        _copy_metadata(directory, destination, first_id)
+
+
+def _copy_metadata(entry: Entry, path: Path, first_id: int) -> None:
+    status = entry.status
+    os.chown(path, first_id + status.st_uid, first_id + status.st_gid, follow_symlinks=False)
+    if not stat.S_ISLNK(status.st_mode):
+        # Volumes are mounted nosuid, so a set-id program would have an effect only for users of the host.
+        dropped = 0 if entry.is_directory else stat.S_ISUID | stat.S_ISGID
+        path.chmod(stat.S_IMODE(status.st_mode) & ~dropped)
+    with contextlib.suppress(OverflowError):
+        os.utime(path, ns=(status.st_atime_ns, status.st_mtime_ns), follow_symlinks=False)

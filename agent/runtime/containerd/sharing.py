@@ -1,0 +1,64 @@
+"""What the containers of one replica share besides their network, as in a Kubernetes Pod: IPC, host name, /dev/shm.
+
+Each is a mount in the replica's directory, so it outlives the containers and the agent.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from cloudless.agent.network import namespaces
+from cloudless.agent.runtime.containerd.idmap import Users
+from cloudless.errors import FailedPrecondition
+
+SHM_BYTES_DEFAULT: Final = 64 * 2**20
+_MS_NOSUID, _MS_NODEV, _MS_NOEXEC = 2, 4, 8
+_MNT_DETACH: Final = 2
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+@dataclass(frozen=True, slots=True)
+class Shared:
+    """`ipc`, `uts`: the files that the namespaces are bound to. `shm`: the mount point of the tmpfs."""
+
+    ipc: Path
+    uts: Path
+    shm: Path
+
+
+def ensure(shared: Shared, *, shm_size_bytes: int, users: Users | None) -> None:
+    """Creates what is missing, as after a reboot. `shm_size_bytes` 0: the default. Blocks. Raises FailedPrecondition
+    (StartFailed)."""
+    owner = users.namespace if users else None
+    try:
+        if not namespaces.exists(shared.ipc):
+            namespaces.create(shared.ipc, users=owner, kind="ipc")
+        if not namespaces.exists(shared.uts):
+            namespaces.create(shared.uts, users=owner, kind="uts")
+        if not os.path.ismount(shared.shm):
+            _mount_shm(shared.shm, shm_size_bytes or SHM_BYTES_DEFAULT, users.first_id if users else 0)
+    except OSError as error:
+        raise FailedPrecondition(
+            f"cannot create the replica's namespaces and /dev/shm: {error}", reason="StartFailed"
+        ) from None
+
+
+def remove(shared: Shared) -> None:
+    """Repeatable. The kernel frees the memory when the last container has exited."""
+    namespaces.remove(shared.ipc)
+    namespaces.remove(shared.uts)
+    while _libc.umount2(os.fsencode(shared.shm), _MNT_DETACH) == 0:
+        pass
+
+
+def _mount_shm(path: Path, size_bytes: int, owner: int) -> None:
+    path.mkdir(exist_ok=True, mode=0o700)
+    options = f"mode=1777,size={size_bytes},uid={owner},gid={owner}".encode()
+    flags = ctypes.c_ulong(_MS_NOSUID | _MS_NODEV | _MS_NOEXEC)
+    if _libc.mount(b"shm", os.fsencode(path), b"tmpfs", flags, options) != 0:
+        number = ctypes.get_errno()
+        raise OSError(number, os.strerror(number), str(path))
