@@ -22,6 +22,7 @@ from google.protobuf import any_pb2
 from opentelemetry import trace
 
 from cloudless.agent.runtime.base import COMMAND_NOT_EXECUTABLE, COMMAND_NOT_FOUND
+from cloudless.agent.runtime.containerd import shim_pins
 from cloudless.agent.runtime.containerd.api import (
     containers_pb2,
     process_pb2,
@@ -118,6 +119,7 @@ class Tasks:
             finally:
                 if plan.users is not None:
                     await asyncio.to_thread(release, plan.users.layers)
+            await shim_pins.pin(self._client, plan.container_id, runtime=plan.runtime)
             start = tasks_pb2.StartRequest(container_id=plan.container_id)
             with tracing.span(tracer, "runtime.start"):
                 return int((await self._client.call(self._client.tasks.Start, start, timeout=TASK_TIMEOUT_S)).pid)
@@ -186,6 +188,7 @@ class Tasks:
         record = await self.find(container_id)
         if record is None:
             return
+        await shim_pins.unpin(self._client, container_id)
         with contextlib.suppress(NotFound):
             request = containers_pb2.DeleteContainerRequest(id=container_id)
             await self._client.call(self._client.containers.Delete, request)
