@@ -22,9 +22,10 @@ from cloudless.agent.images.challenge import Challenge
 from cloudless.agent.images.credentials import Credentials
 from cloudless.agent.images.reference import PullSecrets, Reference
 from cloudless.agent.images.settings import Host
-from cloudless.agent.images.transport import Transport, origin, read_all
+from cloudless.agent.images.transport import Transport, origin, quoted, read_all
 from cloudless.core.registry_credentials import Credential
 from cloudless.errors import FailedPrecondition
+from cloudless.observe.redaction import SecretValues
 
 UNAUTHORIZED: Final = "RegistryUnauthorized"
 _ANSWER_BYTES_MAX: Final = 2**20
@@ -54,6 +55,7 @@ class Login:
         self._credentials = credentials
         self._now_s = now_s
         self._shown: dict[_Key, _Shown] = {}
+        self._redacted: dict[_Key, SecretValues] = {}  # redacted from messages while referenced here
         self._locks: WeakValueDictionary[_Key, asyncio.Lock] = WeakValueDictionary()
 
     def header(self, host: Host, reference: Reference) -> str:
@@ -70,6 +72,11 @@ class Login:
         """The next request shows nothing, and is asked anew."""
         self._shown.pop((host.url, reference.repository, reference.secrets), None)
 
+    def close(self) -> None:
+        """Drops all passwords and tokens."""
+        self._shown.clear()
+        self._redacted.clear()
+
     async def answer(self, host: Host, reference: Reference, challenges: Sequence[Challenge], *, refused: str) -> None:
         """Gets what the registry asked for; `refused` is the header that it did not take. Afterwards `header` has
         another one. Raises FailedPrecondition(RegistryUnauthorized), Unavailable, and as `Credentials.find`."""
@@ -83,6 +90,7 @@ class Login:
             if known and known != refused:
                 return
             credential = await self._credentials.find(host.account, repository, reference.secrets)
+            self._redact(key, credential, refused)
             for challenge in challenges:
                 if challenge.scheme == "bearer" and challenge.parameters.get("realm"):
                     shown = await self._token(host, repository, challenge, credential)
@@ -98,12 +106,24 @@ class Login:
             if len(self._shown) >= _KEPT_MAX:
                 self._shown.clear()
             self._shown[key] = shown
+            self._redact(key, credential, refused, shown.header)
+
+    def _redact(self, key: _Key, credential: Credential | None, *headers: str) -> None:
+        """A registry may echo what it was sent, and its words reach statuses and the log."""
+        values = [header.partition(" ")[2] for header in headers]
+        if credential is not None:
+            values += _secrets(credential)
+        self._redacted.pop(key, None)
+        if len(self._redacted) >= _KEPT_MAX:
+            del self._redacted[next(iter(self._redacted))]
+        namespace = key[2].namespace if key[2] is not None else ""
+        self._redacted[key] = SecretValues((value.encode() for value in values), namespace=namespace)
 
     async def _token(self, host: Host, repository: str, challenge: Challenge, credential: Credential | None) -> _Shown:
         realm, service = challenge.parameters["realm"], challenge.parameters.get("service", "")
         if _scheme(realm) not in ("https", host.scheme):
             raise FailedPrecondition(
-                f"{host.address} sends to {realm[:200]!r} for a token, which is not safe", reason=UNAUTHORIZED
+                f"{host.address} sends to {quoted(realm)} for a token, which is not safe", reason=UNAUTHORIZED
             )
         asked = {"service": service} if service else {}
         asked["scope"] = challenge.parameters.get("scope") or f"repository:{repository}:pull"

@@ -96,6 +96,7 @@ class Registry:
         self._jitter = jitter
 
     async def close(self) -> None:
+        self._login.close()
         await self._transport.close()
 
     def hosts(self, reference: Reference) -> tuple[Host, ...]:

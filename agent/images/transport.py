@@ -87,7 +87,7 @@ class Transport:
                 after = origin(url)
             except ValueError:
                 raise Unavailable(
-                    f"{host.address} sends to {target[:200]!r}, which is no address", reason=UNAVAILABLE
+                    f"{host.address} sends to {quoted(target)}, which is no address", reason=UNAVAILABLE
                 ) from None
             if after.scheme not in ("https", before.scheme):
                 raise Unavailable(
@@ -166,6 +166,11 @@ def _is_within(host: str | None, networks: str) -> bool:
             if ip_address(host or "") in ip_network(entry.strip(), strict=False):
                 return True
     return False
+
+
+def quoted(address: str) -> str:
+    """An address from a registry, for a message. Never truncated: credentials in it are redacted only when whole."""
+    return repr(address) if len(address) <= 200 else f"an address of {len(address)} characters"
 
 
 def unreachable(host: Host, error: BaseException) -> Unavailable:

@@ -33,6 +33,7 @@ from cloudless.agent.images.transport import Transport
 from cloudless.config import RegistriesConfig
 from cloudless.core.registry_credentials import Credential
 from cloudless.errors import CloudlessError, NotFound, Unavailable
+from cloudless.observe import redaction
 
 DATA = hashlib.sha256(b"seed").digest() * 100_000  # 3.2 MB
 DIGEST = "sha256:" + hashlib.sha256(DATA).hexdigest()
@@ -684,3 +685,31 @@ def test_the_registrys_text_is_withheld_where_it_repeats_credentials(serve, echo
     server = serve(lambda h: answer(h) if at_token_server and h.path.startswith("/token") else tokens(h))
     message = fails(server, manifest, credential=Credential("alice", password)).message
     assert message.endswith("answers 500 (its text is withheld: it contains credentials)")
+
+
+@pytest.mark.parametrize("echo", ["status line", "redirect", "realm"])
+def test_credentials_that_a_registry_echoes_are_not_in_the_message(serve, echo):
+    password = "kanarie-4711"
+    sent = base64.b64encode(f"bot:{password}".encode()).decode()
+
+    def answer(handler):
+        words = f"{sent}/{password}/{'x' * 130}/{sent}/{password}"
+        if "Authorization" not in handler.headers:
+            handler.reply(401, WWW_Authenticate='Basic realm="r"')
+        elif echo == "status line":
+            handler.wfile.write(f"{words}\r\n\r\n".encode())
+            handler.close_connection = True
+        elif echo == "redirect":
+            handler.reply(302, Location=f"http://[{words}")
+        else:
+            handler.reply(401, WWW_Authenticate=f'Bearer realm="{words}"')
+
+    async def message(registry, reference):
+        with pytest.raises(CloudlessError) as refused:
+            await registry.manifest(reference)
+        return redaction.redact(refused.value.message, redaction.known(replica="r1", namespace="team"))
+
+    said = run(serve(answer), message, credential=Credential("bot", password))
+    assert password[:6] not in said
+    assert sent[:6] not in said
+    assert echo != "status line" or redaction.REDACTED in said
