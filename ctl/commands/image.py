@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import threading
 from collections.abc import Callable, Iterator
-from pathlib import Path
 from typing import Any, Final
 
 import click
@@ -21,9 +20,8 @@ from cloudless.ctl.output import field_word
 from cloudless.ctl.progress import Progress
 from cloudless.ctl.resources import Query, rough_bytes
 from cloudless.ctl.times import age
-from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument
+from cloudless.errors import CloudlessError, FailedPrecondition
 
-CHUNK_BYTES: Final = 512 * 1024
 NODES_AT_ONCE: Final = 4
 _MODULE: Final = b"\0asm"  # how a WebAssembly module begins
 
@@ -31,36 +29,40 @@ image = group("image", "Bring images to nodes.")
 
 
 @command("import")
-@click.argument("archive", metavar="FILE", type=click.Path(dir_okay=False))
+@click.argument("archive", metavar="FILE", type=click.Path(dir_okay=False, allow_dash=True))
 @click.option("--node", "nodes", multiple=True, metavar="NODE", shell_complete=options.names_of("node"),
               help="Node to bring it to; repeatable.  [default: all ready ones]")  # fmt: skip
 @click.option("--reference", default="", metavar="NAME", help="Name for an archive that carries none.")
 def import_(app: App, archive: str, nodes: tuple[str, ...], reference: str) -> int:
     """Import an image archive or a WebAssembly module on nodes.
 
-    Archives are OCI or `docker save`.
+    Archives are OCI or `docker save`, plain or compressed with gzip, xz or zstd, and at most 64 GiB uncompressed.
+    FILE `-` is standard input.
 
     \b
     cloudlessctl image import web.tar
+    cloudlessctl image import - < web.tar.zst
     cloudlessctl image import hello.wasm --reference hello:1 --node phone
     """
-    path = Path(archive)
-    try:
-        size = path.stat().st_size
-        with path.open("rb") as file:
-            module = file.read(len(_MODULE)) == _MODULE
-    except OSError as error:
-        raise InvalidArgument(f"cannot read {path}: {error.strerror}", remedy="check the path") from None
-    if module and not reference:
-        raise usage("a module carries no name: give one with --reference")
-    wanted = [resources.exact_node(app, name).node.id for name in nodes] or _ready_nodes(app, module=module)
-    with Progress(app) as progress:
-        meter = _Meter(progress, total=size * len(wanted))
-        outcomes = gather([_importer(app, path, node, reference, meter.add) for node in wanted], threads=NODES_AT_ONCE)
+    from cloudless.ctl import image_source  # not at the top: every other command would load the decoders
+
+    named = [resources.exact_node(app, name).node.id for name in nodes]
+    with image_source.opened(archive) as source:
+        module = source.starts_with(_MODULE)
+        if module and not reference:
+            raise usage(f"{source.name} is a module, and a module carries no name: give one with --reference")
+        wanted = named or _ready_nodes(app, module=module)
+        unreadable: list[CloudlessError] = []
+        with Progress(app) as progress:
+            meter = _Meter(progress, total=source.size_bytes * len(wanted))
+            importers = [_importer(app, source.chunks(meter.add), node, reference, unreadable) for node in wanted]
+            outcomes = gather(importers, threads=NODES_AT_ONCE)
+    if unreadable:
+        raise unreadable[0]
     code = 0
     for node, outcome in zip(wanted, outcomes, strict=True):
         if isinstance(outcome, CloudlessError):
-            app.note(f"error: node/{node}: {outcome.message}")
+            app.note(f"error: node/{node}: cannot import {source.name}: {outcome.message}")
             if outcome.remedy:
                 app.note(f"hint: {outcome.remedy}")
             code = code or outcome.exit_code
@@ -107,17 +109,25 @@ class _Meter:
             self._progress.show(f"{rough_bytes(self._sent)} of {rough_bytes(self._total)} sent ({percent} %)")
 
 
-def _importer(app: App, path: Path, node: str, reference: str, sent: Callable[[int], None]) -> Callable[[], list[Any]]:
+def _importer(
+    app: App, chunks: Iterator[bytes], node: str, reference: str, unreadable: list[CloudlessError]
+) -> Callable[[], list[Any]]:
+    """`unreadable` collects the errors of `chunks`: gRPC would only log what a request iterator raises."""
+
     def requests() -> Iterator[Any]:
         start = control_pb2.ImportStart(node_id=node, reference=reference)
         yield control_pb2.ImportImageRequest(start=start)
-        with path.open("rb") as file:
-            while data := file.read(CHUNK_BYTES):
+        try:
+            for data in chunks:
                 yield control_pb2.ImportImageRequest(data=data)
-                sent(len(data))
+        except CloudlessError as error:
+            unreadable.append(error)
+            return  # without `end`, the node discards what it has received
         yield control_pb2.ImportImageRequest(end=True)
 
     def run() -> list[Any]:
+        if unreadable:
+            return []
         messages, cancel = app.client.stream("Image", "ImportImage", requests())
         found: list[Any] = []
         try:

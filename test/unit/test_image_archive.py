@@ -239,7 +239,7 @@ def test_broken_layouts_are_refused_with_a_reason(tmp_path, case):
     with pytest.raises(InvalidArgument) as refused:
         read(oci_archive(tmp_path / "bad.tar", **case))
     assert refused.value.reason == "BadArchive"
-    assert "bad.tar" in refused.value.message
+    assert "bad.tar" not in refused.value.message  # on a node that is a spool file, which the user never named
 
 
 @pytest.mark.parametrize(

@@ -120,10 +120,10 @@ def read_archive(path: Path, *, platform: Platform, reference: str = "") -> tupl
             images = tuple(_images(file, index, platform))
             return _named(images, reference)
     except OSError as error:
-        raise InvalidArgument(f"cannot read {path}: {error.strerror}", reason="BadArchive") from None
+        raise InvalidArgument(f"cannot read the archive: {error.strerror}", reason="BadArchive") from None
     except BadArchive as error:
         raise InvalidArgument(
-            f"{path.name} is not an image archive: {error}",
+            f"the file is not an image archive: {error}",
             reason="BadArchive",
             remedy="export the image with `docker save` or as an OCI archive",
         ) from None

@@ -69,6 +69,7 @@ class FakeControl:
         self.left_out: list[str] = []  # what nodes say that a copy lacks
         self.log_breaks: deque[int] = deque()  # the next Logs calls break after so many lines
         self.images: dict[str, list[Any]] = defaultdict(list)
+        self.uploads: dict[str, list[str]] = defaultdict(list)  # SHA-256 of each imported archive, by node
         self.pongs: list[tuple[str, int]] = []  # why each was lost, or its round trip in us
         self.findings: dict[str, list[Any]] = {}  # of the network, by node
         self.refused: dict[tuple[str, str], CloudlessError] = {}  # workloads that ApplyWorkloads refuses, and why

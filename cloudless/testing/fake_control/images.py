@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 # ruff: noqa: N802 (gRPC names the handlers)
+import hashlib
 from collections.abc import Iterator
 from typing import Any
+
+import grpc
 
 from cloudless.api.v1 import control_pb2, session_pb2
 from cloudless.testing.fake_control.handlers import Handlers
@@ -14,12 +17,16 @@ class ImageHandlers(Handlers):
     def ImportImage(self, requests: Iterator[Any], context: Any) -> Iterator[Any]:
         start = next(requests).start
         self._c.start_stream("ImportImage", start, context)
-        received = 0
+        received, digest = 0, hashlib.sha256()
         for request in requests:
             received += len(request.data)
+            digest.update(request.data)
             if request.end:
                 break
             yield control_pb2.ImportImageResponse(received_bytes=received)
+        else:
+            context.abort(grpc.StatusCode.INVALID_ARGUMENT, "the archive ended without `end`")
+        self._c.uploads[start.node_id].append(digest.hexdigest())
         found = session_pb2.ImageInfo(
             reference=start.reference or "cloudless.local/web:demo", digest="sha256:" + "ab" * 32, size_bytes=received
         )
