@@ -3,14 +3,22 @@
 from __future__ import annotations
 
 import json
+import os
+import re
 import shutil
+import signal
 import subprocess
+from contextlib import suppress
 from dataclasses import dataclass
 
 from cloudless.agent.device.system import System
+from cloudless.agent.runtime.process.processes import descendants
 
 _MAINS = ("Mains", "USB", "Wireless")
 NO_BATTERY = -1
+TERMUX_TIMEOUT_S = 5.0
+_TERMUX_BIN = "/data/data/com.termux/files/usr/bin"
+_TERMUX_COMMAND = "termux-battery-status"
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,23 +72,52 @@ def read(system: System) -> Power:
 
 
 def is_android(system: System) -> bool:
-    return system.exists("/system/build.prop") or "android" in system.kernel.lower()
+    """Under proot-distro the kernel's release is replaced, so Termux's own directory counts too."""
+    return system.exists("/system/build.prop") or system.exists(_TERMUX_BIN) or "android" in system.kernel.lower()
 
 
 def termux_program(system: System) -> str:
-    """Termux:API's command for the battery, where it is needed; else empty."""
-    if not is_android(system) or batteries(system):
+    """Termux:API's command for the battery, where sysfs shows no level; else empty. Inside of proot, Termux's directory
+    is there but not always in PATH."""
+    if not is_android(system) or read(system).battery_percent != NO_BATTERY:
         return ""
-    return shutil.which("termux-battery-status") or ""
+    return shutil.which(_TERMUX_COMMAND) or shutil.which(_TERMUX_COMMAND, path=system.path(_TERMUX_BIN)) or ""
 
 
 def ask_termux(program: str) -> Power | None:
-    """What Android says of the battery; None when it does not answer in 5 s, as without the Termux:API app."""
+    """The battery as Android reports it; None without a usable answer within TERMUX_TIMEOUT_S."""
     try:
-        done = subprocess.run([program], capture_output=True, text=True, timeout=5, check=True)
-        told = json.loads(done.stdout)
-        level = max(0, min(100, int(told["percentage"])))
-        plugged = str(told.get("plugged", ""))
-    except (OSError, subprocess.SubprocessError, ValueError, KeyError, TypeError):
+        status = json.loads(_output(program))
+    except (OSError, subprocess.TimeoutExpired, ValueError):
         return None
-    return Power("mains" if plugged.startswith("PLUGGED") else "battery", level)
+    if not isinstance(status, dict):
+        return None
+    plugged = str(status.get("plugged"))
+    source = "battery" if plugged == "UNPLUGGED" else "mains" if re.fullmatch(r"PLUGGED_\w+", plugged) else "unknown"
+    found = Power(source, _termux_percent(status))  # PLUGGED_-1 is unknown: Android did not report it
+    return None if found == Power("unknown", NO_BATTERY) else found
+
+
+def _termux_percent(status: dict[str, object]) -> int:
+    """The app omits `percentage` where the device lacks that property, and writes -1 for an unknown level or scale."""
+    if status.get("present") is False:
+        return NO_BATTERY
+    for level, scale in ((status.get("percentage"), 100), (status.get("level"), status.get("scale"))):
+        if isinstance(level, int) and isinstance(scale, int) and level >= 0 and scale > 0:
+            return min(100, level * 100 // scale)
+    return NO_BATTERY
+
+
+def _output(program: str) -> bytes:
+    """Without the Termux:API app, a child of the script waits forever. It is in another process group, so the whole
+    tree is killed: Android stops an app that accumulates processes."""
+    with subprocess.Popen(
+        [program], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL
+    ) as run:
+        try:
+            return run.communicate(timeout=TERMUX_TIMEOUT_S)[0]
+        except subprocess.TimeoutExpired:
+            for pid in (*descendants(run.pid), run.pid):
+                with suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGKILL)
+            raise

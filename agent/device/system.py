@@ -61,7 +61,8 @@ class System:
         return self.root / path.lstrip("/")
 
     def exists(self, path: str) -> bool:
-        return self.path(path).exists()
+        """False also where the path may not be examined, as much of /dev and /sys on Android."""
+        return os.path.exists(self.path(path))
 
     def read(self, path: str) -> str:
         """The text without its last line end (device trees end theirs with NUL); "" where it cannot be read."""
