@@ -29,6 +29,7 @@ _CAPABILITIES = {"NET_BIND_SERVICE": 10}
 _FILES_MAX = 65_536
 _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _TERMUX_BIN = "/data/data/com.termux/files/usr/bin"
+_PROOT_CAVEAT = "; not against hostile programs: proot emulates some system calls outside of the sandbox"
 _PROFILES = ("", "RuntimeDefault")
 
 
@@ -48,6 +49,14 @@ class Abilities:
     @property
     def landlock_abi(self) -> int:
         return int(self.probes["landlock"].detail.removeprefix("ABI ")) if self.has("landlock") else 0
+
+    @property
+    def confines_reads(self) -> bool:
+        """Under proot every program starts through proot's loader. If no Landlock rule can name that file, reading and
+        executing have to stay unrestricted."""
+        return self.has("landlock") and (
+            not self.has("proot") or self.has("loader-by-path") or self.has("loader-by-exe")
+        )
 
     @property
     def private_tmp(self) -> bool:
@@ -70,7 +79,17 @@ class Abilities:
             why = self.cgroups.missing.get(controller)
             return Feature(name, why is None, "cgroup" if why is None else f"{why}; {otherwise}")
 
-        syscalls = probed("process.syscalls", "seccomp", "deny list; no_new_privs")
+        caveat = _PROOT_CAVEAT if self.has("proot") else ""
+        files = probed("process.files", "landlock", self.probes["landlock"].detail + caveat)
+        if files.available and not self.confines_reads:
+            directory = os.path.dirname(self.probes["proot"].detail)
+            files = Feature(
+                "process.files",
+                False,
+                "replicas can read every file of the agent's user, because proot's loader is hidden: "
+                f"start proot with --bind={directory}",
+            )
+        syscalls = probed("process.syscalls", "seccomp", "deny list; no_new_privs" + caveat)
         if syscalls.available and not self.filtered:
             syscalls = Feature("process.syscalls", False, f"no system call numbers for {self.arch}")
         shared = f"{SHARED} for all" if self.root else "the agent is not root: its own user"
@@ -80,7 +99,7 @@ class Abilities:
             shared += ": this device is a container with too few user ids for more"
         memory = "RLIMIT_DATA for each process, and what is seen over its limit is killed"
         return (
-            probed("process.files", "landlock", self.probes["landlock"].detail),
+            files,
             syscalls,
             Feature("process.user", self.root, "one of its own for each replica" if self.own_users else shared),
             Feature(
@@ -185,6 +204,11 @@ def _environment(container: Container, *, home: str, address: str, proxy: Mappin
     return [f"{name}={value}" for name, value in (own | asked).items()]
 
 
+def loader_rules(abilities: Abilities) -> list[str]:
+    """The Landlock rule for proot's loader, where the guest sees that at its path on the host."""
+    return [f"{landlock.RUN_FILE}:{abilities.probes['proot'].detail}"] if abilities.has("loader-by-path") else []
+
+
 def record(
     sandbox: Sandbox,
     container: Container,
@@ -219,10 +243,15 @@ def record(
     if abilities.private_terminals:
         fields["private_terminals"] = 1
     if abi := abilities.landlock_abi:
-        fields["landlock"] = ":".join(map(str, landlock.handled(abi)))
+        files, *others = landlock.handled(abi)
+        if not abilities.confines_reads:
+            files &= ~landlock.RUN_FILE
+        elif abilities.has("loader-by-exe"):
+            fields["landlock_loader"] = landlock.RUN_FILE
+        fields["landlock"] = ":".join(map(str, (files, *others)))
         own = (home, "/dev/shm") if abilities.private_tmp else (home,)  # noqa: S108
         terminals = landlock.to_use(*landlock.TERMINALS) if abilities.private_terminals else []
-        fields["landlock_rule"] = [*landlock.rules(abi, own=own), *terminals]
+        fields["landlock_rule"] = [*landlock.rules(abi, own=own), *terminals, *loader_rules(abilities)]
     if abilities.root:
         fields["uid"], fields["gid"] = uid, gid
         fields["capability"] = [str(number) for name, number in _CAPABILITIES.items() if name in _added(context)]

@@ -13,6 +13,7 @@ _SCOPE_ABSTRACT_UNIX, _SCOPE_SIGNAL = 1, 2
 
 _READ = _READ_FILE | _READ_DIR
 _RUN = _READ | _EXECUTE
+RUN_FILE = _READ_FILE | _EXECUTE  # the kernel needs both to execute a file
 _USE_DEVICE = _READ_FILE | _WRITE_FILE | _IOCTL_DEV | _READ_DIR
 
 _RULES: tuple[tuple[int, tuple[str, ...]], ...] = (

@@ -15,6 +15,7 @@ import ctypes
 import errno
 import os
 import resource
+import stat
 import struct
 import sys
 
@@ -34,6 +35,7 @@ _LANDLOCK_CREATE_RULESET, _LANDLOCK_ADD_RULE, _LANDLOCK_RESTRICT_SELF = 444, 445
 _LANDLOCK_RULE_PATH_BENEATH = 1
 _LANDLOCK_FILE_RIGHTS = 0x1 | 0x2 | 0x4 | 0x4000 | 0x8000  # execute, write, read, truncate, ioctl: all a file has
 _TIOCSCTTY = 0x540E
+_OPENAT2, _AT_FDCWD = 437, -100
 
 
 class Refused(Exception):
@@ -92,7 +94,27 @@ def _private_mounts(record: Record) -> None:
         _mount("devpts", "/dev/pts", "devpts", _MS_NOSUID | _MS_NOEXEC, "newinstance,ptmxmode=0666,mode=0600")
 
 
-def _landlock(record: Record) -> None:
+def _open_loader() -> int:
+    """The file that the kernel executed for this process. Under proot that is proot's loader, which may have no path in
+    the guest; proot redirects open(2) of /proc/self/exe to the program, but leaves openat2(2) to the kernel."""
+    how = struct.pack("=QQQ", os.O_PATH | os.O_CLOEXEC, 0, 0)
+    result = _libc.syscall(_OPENAT2, _AT_FDCWD, b"/proc/self/exe", how, ctypes.c_size_t(len(how)))
+    return _check("landlock", result, "proot's loader")
+
+
+def _allow(ruleset: int, *, beneath: int, rights: int, name: str) -> None:
+    """Closes `beneath`."""
+    if not stat.S_ISDIR(os.fstat(beneath).st_mode):
+        rights &= _LANDLOCK_FILE_RIGHTS
+    if rights:  # the kernel refuses an empty rule
+        argument = struct.pack("=Qi", rights, beneath)
+        result = _libc.syscall(_LANDLOCK_ADD_RULE, ruleset, _LANDLOCK_RULE_PATH_BENEATH, argument, 0)
+        _check("landlock", result, f"landlock rule for {name}")
+    os.close(beneath)
+
+
+def restrict_files(record: Record) -> None:
+    """Enforces the record's Landlock rules on this process. Raises Refused."""
     handled, network, scoped, size = map(int, one(record, "landlock").split(":"))
     attributes = struct.pack("=QQQ", handled, network, scoped)[:size]
     ruleset = _libc.syscall(_LANDLOCK_CREATE_RULESET, attributes, ctypes.c_size_t(size), 0)
@@ -103,13 +125,9 @@ def _landlock(record: Record) -> None:
             beneath = os.open(path, os.O_PATH | os.O_CLOEXEC)
         except OSError:
             continue  # a device lacks some of the usual folders, or this user may not see them anyway
-        rights = int(rights_text) & handled
-        if not os.path.isdir(f"/proc/self/fd/{beneath}"):
-            rights &= _LANDLOCK_FILE_RIGHTS
-        argument = struct.pack("=Qi", rights, beneath)
-        result = _libc.syscall(_LANDLOCK_ADD_RULE, ruleset, _LANDLOCK_RULE_PATH_BENEATH, argument, 0)
-        os.close(beneath)
-        _check("landlock", result, f"landlock rule for {path}")
+        _allow(ruleset, beneath=beneath, rights=int(rights_text) & handled, name=path)
+    if "landlock_loader" in record:
+        _allow(ruleset, beneath=_open_loader(), rights=number(record, "landlock_loader"), name="proot's loader")
     _check("landlock", _libc.syscall(_LANDLOCK_RESTRICT_SELF, ruleset, 0), "landlock")
     os.close(ruleset)
 
@@ -157,7 +175,7 @@ def confine(record: Record, *, parent: int) -> None:
     os.chdir(one(record, "home"))
     _check("no_new_privs", _prctl(_PR_SET_NO_NEW_PRIVS, 1), "no_new_privs")
     if "landlock" in record:
-        _landlock(record)
+        restrict_files(record)
     if "uid" in record:
         _become(record)
     _prctl(_PR_SET_PDEATHSIG, _signal.SIGKILL)  # after the identity: changing it clears this

@@ -7,9 +7,15 @@ Each attempt is made in a child of its own, because a filter above us may answer
 from __future__ import annotations
 
 import ctypes
+import functools
 import os
 import struct
 import sys
+from collections.abc import Callable
+
+sys.path.append(os.path.dirname(os.path.abspath(__file__)))  # at the end: the standard library wins
+
+import launch
 
 _PIDFD_OPEN, _LANDLOCK_CREATE_RULESET = 434, 444
 _CLONE_NEWNS, _CLONE_NEWUSER = 0x0002_0000, 0x1000_0000
@@ -68,7 +74,41 @@ def _pidfd() -> tuple[int, str]:
     return _result(_libc().syscall(_PIDFD_OPEN, os.getpid(), 0))  # not os.pidfd_open: see cloudless.linux
 
 
-PROBES = {
+def _proot() -> tuple[int, str]:
+    """proot has the kernel execute its loader in place of every program. The detail is the loader's path on the host:
+    the file that is mapped at this process's `startcode` (proc_pid_stat(5))."""
+    with open("/proc/self/status", "rb") as file:
+        if b"\nTracerPid:\t0\n" in file.read():
+            return -1, ""
+    with open("/proc/self/stat", "rb") as file:
+        code = int(file.read().rpartition(b")")[2].split()[23])
+    with open("/proc/self/maps", errors="replace") as file:
+        for line in file:
+            addresses, *_, path = line.rstrip("\n").split(maxsplit=5)
+            start, end = (int(address, 16) for address in addresses.split("-"))
+            if start <= code < end and path != os.readlink("/proc/self/exe"):
+                return 0, path
+    return -1, ""
+
+
+def _loader(*, by_exe: bool) -> tuple[int, str]:
+    """Whether a program starts under proot when Landlock allows executing only the loader, found in this way."""
+    value, path = _proot()
+    if value < 0:
+        return value, ""
+    child = os.fork()
+    if child == 0:
+        try:
+            rule = {"landlock_loader": ["1"]} if by_exe else {"landlock_rule": [f"1:{path}"]}
+            _no_new_privs()
+            launch.restrict_files({"landlock": ["1:0:0:8"], **rule})  # handles the right to execute, and no other
+            os.execv(sys.executable, [sys.executable, "-I", "-S", "-c", ""])  # noqa: S606
+        finally:
+            os._exit(1)
+    return -1 if os.waitpid(child, 0)[1] else 0, ""
+
+
+PROBES: dict[str, Callable[[], tuple[int, str]]] = {
     "landlock": _landlock,
     "no-new-privs": _no_new_privs,
     "seccomp": _seccomp,
@@ -77,6 +117,9 @@ PROBES = {
     "userns": _user_namespace,
     "subreaper": _subreaper,
     "pidfd": _pidfd,
+    "proot": _proot,
+    "loader-by-path": functools.partial(_loader, by_exe=False),
+    "loader-by-exe": functools.partial(_loader, by_exe=True),
 }
 
 

@@ -116,7 +116,7 @@ class ProcessRuntime:
         probes = await asyncio.to_thread(findings.run)
         cgroups = Cgroups.prepare(self._cgroup_prefix, root=self._root)
         arch = _ARCHITECTURES.get(platform.machine(), platform.machine())
-        root = os.geteuid() == 0
+        root = users.is_root()
         own_users = root and users.are_here(self.user_ids)
         return confine.Abilities(root, arch, probes, cgroups, own_users)
 

@@ -17,6 +17,14 @@ SHARED: Final = 65534  # nobody
 _TABLES: Final = Path("/proc/self")
 
 
+def is_root() -> bool:
+    """Whether the kernel takes this process for root. `proot -0` only pretends, and cannot keep users apart."""
+    if os.geteuid() != 0:
+        return False
+    lines = Path("/proc/self/status").read_bytes().splitlines()
+    return next(line for line in lines if line.startswith(b"Uid:")).split()[2] == b"0"
+
+
 def are_here(wanted: range) -> bool:
     """Whether this device has all of these user and group ids."""
     return all(_has(_TABLES / name, wanted) for name in ("uid_map", "gid_map"))

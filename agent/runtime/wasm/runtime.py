@@ -6,6 +6,7 @@ import asyncio
 import importlib.metadata
 import importlib.util
 import os
+import shutil
 import stat
 import sys
 import time
@@ -22,7 +23,7 @@ from cloudless.agent.images.trust import Trust
 from cloudless.agent.runtime import ids
 from cloudless.agent.runtime.base import ContainerView, ExecRequest, Image, Sandbox
 from cloudless.agent.runtime.process import landlock, records, state
-from cloudless.agent.runtime.process.confine import Abilities
+from cloudless.agent.runtime.process.confine import Abilities, loader_rules
 from cloudless.agent.runtime.process.runtime import ProcessRuntime
 from cloudless.agent.runtime.wasm.modules import HOST, Module, Modules
 from cloudless.agent.runtime.wasm.pull import ModulePuller
@@ -139,7 +140,11 @@ class WasmRuntime(ProcessRuntime):
         # Into the replica's own folder: nothing else of the agent's is seen from there.
         link = folder.work / MODULE
         link.unlink(missing_ok=True)
-        os.link(path, link)
+        if self._ready().has("proot"):
+            # Android forbids hard links, and proot emulates them with symbolic links that lead out of the sandbox.
+            shutil.copyfile(path, link)
+        else:
+            os.link(path, link)
         limits = container.resources.limits
         argv = [sys.executable, "-I", str(HOST), "run", MODULE, f"--name={container.module}"]
         if limits.memory_bytes:
@@ -170,6 +175,7 @@ class WasmRuntime(ProcessRuntime):
             fields["landlock_rule"] = [
                 *landlock.rules(abi, own=(str(folder.work),)),
                 *landlock.to_read(abi, _interpreter()),
+                *loader_rules(abilities),
             ]
         if abilities.root and not _everyone_reaches():
             # Root without a single capability, and Landlock around it: what it may read is as little.
