@@ -15,7 +15,7 @@ names the field: nothing is ignored.
 from __future__ import annotations
 
 from cloudless.manifest.foreign import compose, kubernetes
-from cloudless.manifest.foreign.reading import Translation
+from cloudless.manifest.foreign.reading import ExpansionExceeded, Translation
 from cloudless.manifest.loader import Mapping, Node
 from cloudless.manifest.problem import Problem
 
@@ -29,13 +29,16 @@ def translated(files: Files, namespace: str) -> Files:
     made: Files = []
     for name, roots, problems in files:
         translation, here = Translation(name), list[Node]()
-        for root in roots:
-            if isinstance(root, Mapping) and compose.is_one(root):
-                here += compose.translate(translation, root)
-            elif isinstance(root, Mapping) and kubernetes.is_one(root):
-                here += kubernetes.translate(translation, root, configs, namespace)
-            else:
-                here.append(root)
+        try:
+            for root in roots:
+                if isinstance(root, Mapping) and compose.is_one(root):
+                    here += compose.translate(translation, root)
+                elif isinstance(root, Mapping) and kubernetes.is_one(root):
+                    here += kubernetes.translate(translation, root, configs, namespace)
+                else:
+                    here.append(root)
+        except ExpansionExceeded as exceeded:
+            return [(name, [], [*problems, exceeded.problem])]
         made.append((name, here, problems + translation.problems))
     for key in sorted(configs.data.keys() - configs.used):
         file, line, column = configs.places[key]

@@ -65,6 +65,7 @@ def translate(translation: Translation, root: MappingNode) -> list[MappingNode]:
         here = [_workload(service, name, services.place(name), networks, ports[name])]
         here += service_of(service, name, ports[name], services.place(name))
         service.close()
+        translation.count(project[1], project[0])
         made += [_labelled(each, name, project) for each in here]
     for name, other, at in needs:
         if other in ports and not ports[other].places:
@@ -171,10 +172,12 @@ def _words(source: Reader, key: str) -> list[Node] | None:
         return node.items
     text = source.text_of(node, key)
     try:
-        return texts(shlex.split(text), at)
+        words = shlex.split(text)
     except ValueError as error:
         source.refuse(key, f"this cannot be split into words: {error}", "write a list")
         return None
+    source.translation.count(at, values=len(words))
+    return texts(words, at)
 
 
 def _pairs(source: Reader, key: str) -> Iterator[tuple[str, str, tuple[int, int]]]:

@@ -18,6 +18,7 @@ _FIELDS: Final[Mapping[str, str]] = {
     "metadata.namespace": "$(CLOUDLESS_NAMESPACE)",
     "spec.nodeName": "$(CLOUDLESS_NODE)",
 }
+_VALUES_PER_VARIABLE: Final = 5  # as a manifest has it: a mapping, two keys and two values
 _PROFILES: Final = ("seccompProfile", "appArmorProfile")
 
 
@@ -85,7 +86,9 @@ def _environment(source: Reader, configs: ConfigMaps, namespace: str) -> Environ
     for entry in source.items("envFrom"):
         prefix = entry.word("prefix")
         if reference := entry.inner("configMapRef"):
-            found |= {prefix + key: value for key, value in configs.of(reference, namespace).items()}
+            for key, given in configs.of(reference, namespace).items():
+                source.translation.count(entry.at, prefix, key, given.text, values=_VALUES_PER_VARIABLE)
+                found[prefix + key] = given
             reference.close()
         entry.hints({"secretRef": "name its keys under env, or mount it as a volume"})
         entry.close()
@@ -105,7 +108,7 @@ def _environment(source: Reader, configs: ConfigMaps, namespace: str) -> Environ
                 continue
         text = Scalar(*at, "str", "") if value is None else value
         if isinstance(text, Scalar):
-            found[name] = Scalar(text.line, text.column, text.kind, _expanded(text.text, found))
+            found[name] = Scalar(text.line, text.column, text.kind, _expanded(entry, text.text, found))
         else:
             entry.text_of(text, "value")
         entry.close()
@@ -140,13 +143,17 @@ def _from(origin: Reader, configs: ConfigMaps, namespace: str) -> Scalar | None:
     return None
 
 
-def _expanded(text: str, known: Mapping[str, Scalar | MappingNode]) -> str:
+def _expanded(source: Reader, text: str, known: Mapping[str, Scalar | MappingNode]) -> str:
     def value(found: re.Match[str]) -> str:
         if found[1]:
             return f"$({found[2]})"  # it was escaped
         value = known.get(found[2])
-        return value.text if isinstance(value, Scalar) else found[0]
+        if not isinstance(value, Scalar):
+            return found[0]
+        source.translation.count(source.at, value.text)
+        return value.text
 
+    source.translation.count(source.at, text)
     return _REFERENCE.sub(value, text)
 
 
@@ -154,7 +161,7 @@ def _filled(source: Reader, key: str, node: Node, known: Environment) -> Node:
     """A word of a command line. What only the runtime knows cannot stand there."""
     if not isinstance(node, Scalar):
         return node
-    text = _expanded(node.text, known)
+    text = _expanded(source, node.text, known)
     secret = [f"$({name})" for name, value in known.items() if isinstance(value, MappingNode)]
     if any(reference in text for reference in (*_FIELDS.values(), *secret)):
         remedy = "let a shell read the variable: [/bin/sh, -c, 'exec program --node=$NODE']"

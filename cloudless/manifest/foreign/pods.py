@@ -103,9 +103,8 @@ def _files(config: Reader, configs: ConfigMaps, namespace: str) -> Node:
     config.passes("defaultMode", ANYTHING)
     optional = config.peek("optional") == "true"
     data = configs.of(config, namespace)
-    chosen = dict(data)
+    chosen = {} if "items" in config else dict(data)
     if "items" in config:
-        chosen = {}
         for item in config.items("items"):
             key = item.word("key")
             if data and key not in data and not optional:
@@ -117,6 +116,7 @@ def _files(config: Reader, configs: ConfigMaps, namespace: str) -> Node:
             item.close()
     files = MappingNode(*config.at)
     for name, text in chosen.items():
+        config.translation.count(config.at, name, text.text, values=2)
         files.items[name], files.keys[name] = text, (text.line, text.column)
     return files
 

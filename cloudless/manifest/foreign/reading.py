@@ -6,8 +6,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from cloudless.manifest.decode import describe
+from cloudless.manifest.loader import EXPANDED_BYTES_MAX, NODES_MAX, Node, Scalar, plain_kind, utf8_length
 from cloudless.manifest.loader import Mapping as MappingNode
-from cloudless.manifest.loader import Node, Scalar, plain_kind
 from cloudless.manifest.loader import Sequence as SequenceNode
 from cloudless.manifest.problem import Problem
 
@@ -19,14 +19,33 @@ WRITTEN_BY_KUBERNETES: Final = (
 ANYTHING: Final = "*"  # in `passes`: whatever it says holds here
 
 
+class ExpansionExceeded(Exception):
+    """The translation of a file has grown beyond its limit and is abandoned."""
+
+    def __init__(self, problem: Problem) -> None:
+        self.problem = problem
+
+
 class Translation:
-    """One file's problems."""
+    """One file's problems, and how far it has expanded."""
 
     def __init__(self, file: str) -> None:
         self.file = file
         self.problems: list[Problem] = []
+        self._values = self._bytes = 0
+
+    def count(self, at: tuple[int, int], *texts: str, values: int = 0) -> None:
+        """Call before repeating texts or adding values. A ConfigMap or a variable can be referenced as often as an
+        anchor, so the limits for aliases apply. Raises ExpansionExceeded."""
+        self._values += values
+        self._bytes += sum(map(utf8_length, texts))
+        if self._values > NODES_MAX or self._bytes > EXPANDED_BYTES_MAX:
+            limit = f"{NODES_MAX} values" if self._values > NODES_MAX else f"{EXPANDED_BYTES_MAX // 2**20} MiB of text"
+            remedy = "repeat fewer long values, or split the file"
+            raise ExpansionExceeded(Problem(self.file, *at, "", f"the file expands to more than {limit}", remedy))
 
     def report(self, at: tuple[int, int], path: str, message: str, remedy: str = LEAVE_OUT) -> None:
+        self.count(at, path, message, remedy)
         self.problems.append(Problem(self.file, *at, path, message, remedy))
 
 
