@@ -151,7 +151,7 @@ class Effects:
             case m.OperationFailed() | m.ImageAwaited():
                 event = replace(event, message=redaction.redact(event.message, secrets))
             case m.ProbeFinished() | m.PreStopFinished():
-                event = replace(event, detail=redaction.redact(event.detail, secrets))
+                event = replace(event, detail="" if event.ok else redaction.redact(event.detail, secrets))
         self._post_event(replica_id, event)
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> None:

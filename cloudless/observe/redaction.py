@@ -21,9 +21,11 @@ REDACTED: Final = "[redacted]"
 FRAGMENT_BYTES: Final = 6
 # Shorter values occur in any text by chance, and the gaps in a known message would reveal them.
 VALUE_BYTES_MIN: Final = 4
-# Matching takes time in proportion to text times secrets. Longer text loses its middle.
-TEXT_LENGTH_MAX: Final = 8192
+TEXT_LENGTH_MAX: Final = 8192  # longer text loses its middle: redaction runs on the event loop
+BASE64_BYTES_MAX: Final = 4096  # of a value whose base64 form is looked for too
 
+_SEARCHES_MAX: Final = 64  # beyond this, one pass over all fragments is faster than a search for each
+_FRAGMENT: Final = re.compile(b"." * FRAGMENT_BYTES, re.DOTALL)
 _IGNORED: Final = bytes(range(0x21)) + b"\\\x7f"
 _REPLACEMENT: Final = "\ufffd"  # what a decoder leaves of invalid UTF-8
 _SEPARATORS: Final = re.compile(rb"[\0\r\n]+")
@@ -60,7 +62,9 @@ class SecretValues:
             if len(value) >= VALUE_BYTES_MIN:
                 readable = value.decode(errors="ignore").replace(_REPLACEMENT, "").encode()
                 latin_1 = _LATIN_1.sub(lambda found: found[0].decode().encode("latin-1"), readable)
-                forms |= {*map(_compact, (value, readable, latin_1)), base64.b64encode(value).rstrip(b"=")}
+                forms |= set(map(_compact, (value, readable, latin_1)))
+                if len(value) <= BASE64_BYTES_MAX:
+                    forms.add(base64.b64encode(value).rstrip(b"="))
                 lines |= set(map(_compact, _SEPARATORS.split(value)))
         if replica:
             self._fragments = b"\0".join(forms)
@@ -79,9 +83,17 @@ class SecretValues:
                 if data[start : start + length] in self._whole:
                     yield range(start, start + length)
         if self._fragments:
-            for start in range(len(data) - FRAGMENT_BYTES + 1):
-                if data[start : start + FRAGMENT_BYTES] in self._fragments:
-                    yield range(start, start + FRAGMENT_BYTES)
+            windows = [data[start : start + FRAGMENT_BYTES] for start in range(len(data) - FRAGMENT_BYTES + 1)]
+            found = self._fragments_among(set(windows))
+            yield from (range(start, start + FRAGMENT_BYTES) for start, each in enumerate(windows) if each in found)
+
+    def _fragments_among(self, windows: set[bytes]) -> set[bytes]:
+        if len(windows) <= _SEARCHES_MAX:
+            return {each for each in windows if each in self._fragments}
+        found: set[bytes] = set()
+        for offset in range(FRAGMENT_BYTES):
+            found |= windows.intersection(_FRAGMENT.findall(self._fragments, offset))
+        return found
 
 
 def known(*, replica: str | None = None, namespace: str | None = None) -> list[SecretValues]:

@@ -61,6 +61,13 @@ def test_a_truncated_or_split_value_is_removed():
     assert redact("unknown command: tail", secrets) == f"unknown command: {REDACTED}"
 
 
+@pytest.mark.parametrize("start", range(7))
+def test_a_fragment_is_found_at_any_offset_in_a_varied_text(start):
+    secrets = [SecretValues([b"ABCDEFGHIJKL"], replica="r1")]
+    numbers = " ".join(map(str, range(200)))
+    assert redact(f"{numbers} {'ABCDEFGHIJKL'[start : start + 6]}", secrets) == f"{numbers} {REDACTED}"
+
+
 def test_other_text_and_very_short_values_are_left_alone():
     secrets = [SecretValues([b"1", b"", b"QZJX7KWV9"], replica="r1")]
     text = "exit code 1: 100% of C:\\new \\ud800 \\U0011ffff \udcff"
