@@ -95,9 +95,11 @@ def test_a_mistake_is_refused_with_its_line(tmp_path, text, says):
     assert refused.value.message.startswith(f"{tmp_path}/settings.yaml{says}")
 
 
-def test_an_endless_file_is_refused():
+def test_an_oversized_file_is_refused(tmp_path):
+    with (tmp_path / "large.yaml").open("wb") as file:
+        file.truncate(17 * 2**20)
     with pytest.raises(InvalidArgument, match="larger than 16 MiB"):
-        config.load(AgentConfig, "p", ["--config", "/dev/zero"], {})
+        config.load(AgentConfig, "p", ["--config", str(tmp_path / "large.yaml")], {})
 
 
 def test_the_owners_file_may_not_set_a_key_twice(tmp_path):
