@@ -28,10 +28,13 @@ from cloudless.errors import (
     InvalidArgument,
     NotFound,
     ResourceExhausted,
+    Unavailable,
 )
 from cloudless.identity.channel import write_to
 
 MISMATCH: Final = "DigestMismatch"
+_UNLOCK_S: Final = 10.0  # the longest wait for containerd to release a cancelled write
+_UNLOCK_POLL_S: Final = 0.02
 # The bytes of a blob from an offset on.
 Pieces: TypeAlias = Callable[[int], AsyncGenerator[bytes, None]]
 
@@ -134,7 +137,17 @@ async def _write(
 
     stat = content_pb2.WriteContentRequest(action=content_pb2.STAT, ref=reference, total=size, expected=digest)
     try:
-        offset = (await exchange(stat)).offset
+        deadline = asyncio.get_running_loop().time() + _UNLOCK_S
+        while True:
+            try:
+                offset = (await exchange(stat)).offset
+                break
+            except Unavailable as error:
+                # A cancelled write keeps its lock for a moment. containerd 1.6 waits for it; 1.7 and 2.x refuse.
+                if " locked for " not in error.message or asyncio.get_running_loop().time() >= deadline:
+                    raise
+            await asyncio.sleep(_UNLOCK_POLL_S)
+            call = client.content.Write(metadata=client.metadata)
         async with contextlib.aclosing(pieces(offset)) as source:
             async for piece in source:
                 write = content_pb2.WriteContentRequest(
