@@ -12,6 +12,7 @@ import pytest
 SLOW = {
     "chaos/*.py",
     "integration/test_agent_adoption.py",
+    "integration/test_bounded_input.py",
     "integration/test_compose.py",
     "integration/test_container_environment.py",
     "integration/test_containerd_isolation.py",
@@ -38,6 +39,7 @@ SLOW = {
     "integration/test_overlay.py",
     "integration/test_owner_consent.py",
     "integration/test_planning.py",
+    "integration/test_proot.py",
     "integration/test_secret_canary.py",
     "integration/test_service_fabric.py",
     "integration/test_service_proxy.py",
