@@ -57,9 +57,10 @@ async def test_a_write_waits_a_limited_time_for_the_previous_writer(daemon, monk
             previous = client.content.Write(metadata=client.metadata)
             await previous.write(content_pb2.WriteContentRequest(action=content_pb2.STAT, ref=f"cloudless-{digest}"))
             await previous.read()
-            with monkeypatch.context() as patch, pytest.raises(Unavailable, match="locked"):
+            with monkeypatch.context() as patch:
                 patch.setattr(content, "_UNLOCK_S", 0)
-                await content.write_stream(client, digest, len(data), pieces, labels={})
+                with pytest.raises(Unavailable, match="locked"):
+                    await content.write_stream(client, digest, len(data), pieces, labels={})
             asyncio.get_running_loop().call_later(0.5, previous.cancel)
             await content.write_stream(client, digest, len(data), pieces, labels={})
             assert await content.read_blob(client, digest) == data
