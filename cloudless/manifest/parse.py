@@ -40,6 +40,24 @@ _UNITS: Final[tuple[tuple[str, Callable[[Any], str]], ...]] = (  # how attribute
     ("_bps", quantity.format_bitrate),
 )
 _HEADER: Final = ("apiVersion", "kind", "metadata", "spec", "status")
+_PROBLEMS_MAX: Final = 1000  # of one file. Aliases can repeat a mistake so often that explaining each takes minutes.
+
+
+class _TooManyProblems(Exception):
+    """The rest of a file is not read."""
+
+
+class _BoundedDecoder(Decoder):
+    """Raises _TooManyProblems instead of reporting more than `problems_max`."""
+
+    def __init__(self, file: str, problems_max: int) -> None:
+        super().__init__(file)
+        self._problems_max = problems_max
+
+    def report(self, path: str, message: str, remedy: str = "", *, at: tuple[int, int] | None = None) -> None:
+        if len(self.problems) >= self._problems_max:
+            raise _TooManyProblems
+        super().report(path, message, remedy, at=at)
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +86,13 @@ def parse(sources: Iterable[Source], *, namespace: str = defaults.NAMESPACE) -> 
         files = foreign.translated(files, namespace)
     for file, documents, found in files:
         for document in documents:
-            manifest, more = _document(document, file, namespace)
+            decoder = _BoundedDecoder(file, _PROBLEMS_MAX - len(found))
+            try:
+                manifest, more = _document(decoder, document, file, namespace)
+            except _TooManyProblems:
+                what = f"the file has more than {_PROBLEMS_MAX} problems, and the rest of it was not read"
+                found += [*decoder.problems, Problem(file, 0, 0, "", what, "correct these first")]
+                break
             found += more
             if manifest is None:
                 continue
@@ -100,8 +124,9 @@ def _is_foreign(root: Node) -> bool:
     return is_compose or schema.is_kubernetes(_word(root, "apiVersion"), _word(root, "kind"))
 
 
-def _document(root: Node, file: str, namespace: str) -> tuple[AnyManifest | NamespaceManifest | None, list[Problem]]:
-    decoder = Decoder(file)
+def _document(
+    decoder: Decoder, root: Node, file: str, namespace: str
+) -> tuple[AnyManifest | NamespaceManifest | None, list[Problem]]:
     decoder.positions[""] = (root.line, root.column)
     if not isinstance(root, Mapping):
         remedy = "write apiVersion, kind, metadata and spec"
