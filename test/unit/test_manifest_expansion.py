@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from cloudless.manifest import Source, parse
 from cloudless.manifest.loader import load
 
 LONG = "x" * 100_000
@@ -39,6 +40,15 @@ def test_aliases_may_expand_up_to_the_limit() -> None:
         return [each.message for each in load(f"[&a {'x' * 2**20}, {repeated('*a', 15)}, '{extra}']", "f.yaml")[1]]
 
     assert (problems(""), problems("x")) == ([], [TOO_MUCH])
+
+
+@pytest.mark.parametrize("documents", [1, 50])
+def test_reading_stops_after_a_thousand_problems(documents: int) -> None:
+    containers = f"[&a {{imag: 1}}, {repeated('*a', 2000 // documents)[1:]}"
+    text = f"apiVersion: cloudless.dev/v1\nkind: Workload\nspec: {{containers: {containers}}}\n---\n" * documents
+    first, *others = parse([Source("f.yaml", text)]).problems
+    assert first.message == "the file has more than 1000 problems, and the rest of it was not read"
+    assert len(others) == 1000
 
 
 def test_a_key_is_limited_however_it_is_written() -> None:
