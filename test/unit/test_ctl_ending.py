@@ -130,7 +130,8 @@ ending.prepare()
 while True:
     try:
         print("ready", flush=True)
-        time.sleep(600)
+        for _ in range(12_000):  # a signal that comes just before a sleep is handled only after it
+            time.sleep(0.05)
     except KeyboardInterrupt as heard:
         ending.keep(heard)
 """
