@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import difflib
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
@@ -11,6 +12,7 @@ import click
 from cloudless.ctl import manifests, namespaces, nodes, output, secrets, stored
 from cloudless.ctl.app import App
 from cloudless.ctl.cli import command
+from cloudless.errors import NotFound
 
 if TYPE_CHECKING:
     from cloudless.manifest.documents import AnyManifest
@@ -34,7 +36,7 @@ def diff(app: App, files: tuple[str, ...], recursive: bool) -> int:
     read = manifests.read_all(app, files, recursive=recursive)
     namespaces.told(app, read.namespaces)
     every: tuple[AnyManifest, ...] = (*read.policies, *read.services, *read.manifests)
-    pairs = [(stored.of(app, manifest), _filled(manifest), manifest) for manifest in every]
+    pairs = [(stored.of(app, manifest), _filled(app, manifest), manifest) for manifest in every]
     for change in nodes.changes(app, read.nodes):
         node = change.manifest
         pairs.append((node_manifest(*change.before()), node_manifest(node.metadata, node.spec), node))
@@ -59,13 +61,19 @@ def _lines(before: dict[str, Any], after: dict[str, Any], manifest: AnyManifest)
     return difflib.unified_diff(old, new, f"{name} now", f"{name} in {manifest.file}", lineterm="")
 
 
-def _filled(manifest: AnyManifest) -> dict[str, Any]:
+def _filled(app: App, manifest: AnyManifest) -> dict[str, Any]:
     """As it would be stored."""
-    from cloudless.core import defaults, service_rules
+    from cloudless.api.v1.convert import from_proto
+    from cloudless.core import defaults, service_rules, stored_defaults
+    from cloudless.core.spec import WorkloadSpec
     from cloudless.manifest import Manifest, PolicyManifest, ServiceManifest, encode
 
     if isinstance(manifest, Manifest):
-        return encode.manifest(*defaults.apply(manifest.metadata, manifest.spec))
+        metadata, spec = defaults.apply(manifest.metadata, manifest.spec)
+        with contextlib.suppress(NotFound):
+            before = from_proto(stored.KINDS["workload"].of(app, metadata.namespace, metadata.name).spec, WorkloadSpec)
+            spec = stored_defaults.kept(metadata, spec, asked=manifest.spec, stored=before)
+        return encode.manifest(metadata, spec)
     if isinstance(manifest, ServiceManifest):
         return encode.service_manifest(manifest.metadata, service_rules.with_defaults(manifest.spec))
     assert isinstance(manifest, PolicyManifest)

@@ -52,6 +52,12 @@ def test_diff_shows_what_an_apply_would_change(ctl: Ctl) -> None:
     assert all(line.startswith("+") for line in new.out.splitlines()[3:])
 
 
+def test_the_earlier_default_of_offline_grace_is_no_difference(ctl: Ctl, fabric: FakeControl) -> None:
+    fabric.workloads["default", "web"].spec.disruption.offline_grace_ms = 30_000
+    same = ctl("diff", "-f", "-", stdin=WEB.encode())
+    assert (same.code, same.out) == (0, "")
+
+
 def test_the_order_of_labels_is_no_difference(ctl: Ctl) -> None:
     for labels in ("app: web, tier: front", "tier: front, app: web"):
         text = WEB.replace("app: web", labels).encode()

@@ -127,7 +127,7 @@ def test_a_later_mass_disconnect_does_not_take_back_a_replacement():
     assert len(before) == 6
 
 
-def test_the_new_default_replaces_no_replica_of_a_stored_workload():
+def test_switching_to_auto_replaces_no_replica():
     fabric = Fabric()
     fabric.join("a")
     fabric.put("web", defaults.spec_of(service(disruption=Disruption(offline_grace_ms=30_000))))

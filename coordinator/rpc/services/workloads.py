@@ -22,10 +22,10 @@ from cloudless.coordinator.rpc.admission import Admissions
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.kinds import WORKLOADS
 from cloudless.coordinator.rpc.services.backend import Backend, refuse_violations, required
-from cloudless.core import defaults, validation
+from cloudless.core import defaults, stored_defaults, validation
 from cloudless.core.labels import NAME_LENGTH_MAX, is_dns_label
 from cloudless.core.model import Workload, WorkloadRecord
-from cloudless.core.quick import quick_frozen, replace
+from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Metadata, WorkloadSpec
 from cloudless.core.validation import Violation
 from cloudless.errors import AlreadyExists, CloudlessError, Conflict, InvalidArgument, NotFound, Unavailable, from_code
@@ -241,9 +241,11 @@ def _filled(
     spec, spec_violations = (_spec_kept if small else _spec)(data)
     if not asked.spec.disruption.offline_grace_ms and versions.schema_of_all(state) < schemas.AUTO_GRACE_SCHEMA:
         # During a rolling upgrade, a default that older coordinators do not know must not make the write fail.
-        grace_ms = defaults.DISRUPTION.offline_grace_ms
-        spec = replace(spec, disruption=replace(spec.disruption, offline_grace_ms=grace_ms))
-    if updating and (metadata.namespace, metadata.name) in state.workloads and not metadata.annotations:
+        spec = stored_defaults.with_fixed_grace(spec)
+    stored = state.workloads.get((metadata.namespace, metadata.name))
+    if stored is not None:
+        spec = stored_defaults.kept(metadata, spec, asked=asked.spec, stored=stored.spec)
+    if updating and stored is not None and not metadata.annotations:
         violations = validation.validate_labels(metadata.labels, "metadata.labels") + spec_violations
     else:
         violations = validation.validate_metadata(metadata) + spec_violations
