@@ -34,6 +34,7 @@ class Work:
             random.Random(rng.getrandbits(64)),
             agents=profile.agents,
             lease_ms=profile.lease_ms,
+            graces_ms=profile.offline_graces_ms,
             cpu_millis=profile.asked_millis,
         )
         self.wanted: dict[str, int] = {}

@@ -88,6 +88,7 @@ class Profile:
     twins: bool = False
     network: bool = False
     successors: bool = False
+    offline_graces_ms: tuple[int, ...] = (1_000, 3_000, 20_000)  # each workload gets one of them
 
     @property
     def jumps_ms(self) -> int:

@@ -19,7 +19,6 @@ from typing import Final
 from cloudless.core import defaults
 from cloudless.core.replacing import replace
 from cloudless.core.spec import (
-    AUTO,
     MANUAL,
     Affinity,
     AntiAffinity,
@@ -102,10 +101,13 @@ def is_broken(spec: WorkloadSpec) -> bool:
 class Author:
     """Writes specs and new versions of them; they validate, and their defaults are filled in."""
 
-    def __init__(self, rng: random.Random, *, agents: int, lease_ms: int, cpu_millis: tuple[int, ...]) -> None:
+    def __init__(
+        self, rng: random.Random, *, agents: int, lease_ms: int, cpu_millis: tuple[int, ...], graces_ms: tuple[int, ...]
+    ) -> None:
         self._rng = rng
         self._agents = agents
         self._lease_ms = lease_ms
+        self._graces_ms = graces_ms
         self._cpu_millis = cpu_millis
         self._version = 0
 
@@ -178,7 +180,7 @@ class Author:
 
     def _disruption(self) -> Disruption:
         return Disruption(
-            offline_grace_ms=self._rng.choice((1_000, 3_000, 20_000, AUTO)),
+            offline_grace_ms=self._rng.choice(self._graces_ms),
             on_reconnect=self._rng.choice(list(ReconnectRule)),
             lease_duration_ms=self._lease_ms,
         )
