@@ -14,7 +14,7 @@ COORDINATORS ?= 1
 CONTAINERD ?= $(CONTAINERD_SERIES)
 export CONTAINERD_SERIES := $(CONTAINERD)
 
-.PHONY: help demo demo-down test lint sim fuzz soak chaos bench docs proto clean setup-dev
+.PHONY: help demo demo-down test test-hosts lint sim fuzz soak chaos bench docs proto clean setup-dev
 
 help: ## Show this list
 	@grep -hE '^[a-z-]+:.*## ' Makefile | sort | awk -F':.*## ' '{printf "  \033[1m%-10s\033[0m %s\n", $$1, $$2}'
@@ -32,6 +32,9 @@ demo-down: ## Remove everything that `make demo` made
 
 test: setup-dev ## Lint, then the tests, the containerd ones included (root) [ALL=1: also the slow ones, as CI does] [CONTAINERD=1.6|1.7|2]
 	@ALL=$(ALL) scripts/test
+
+test-hosts: setup-dev ## A node on Debian's kernel under QEMU, and the unit tests on the newest Python (root) [ONLY="kernel no-memory python"]
+	@scripts/test-hosts $(ONLY)
 
 lint: setup-dev ## ruff, mypy, import contracts, buf, generated code, documentation
 	@scripts/lint
