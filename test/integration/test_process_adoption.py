@@ -178,6 +178,21 @@ async def test_an_agent_killed_while_it_starts_a_container_leaves_one_or_none(de
     await runtime.close()
 
 
+async def test_a_container_that_appears_during_a_start_is_not_waited_for(device, monkeypatch):
+    """The shim of a killed agent may write its status just after the next agent has found none."""
+    runtime = await device.open()
+    container = Container(name="main", process=(*SHELL, f"exec /bin/busybox sleep 1000.{device.mark}"))
+    sandbox = Sandbox("r1", "default", "web", 1, WorkloadSpec(containers=(container,)))
+    await runtime.ensure_sandbox(sandbox)
+    running = await runtime.start_container(sandbox, container, attempt=0)
+    monkeypatch.setattr(state.ReplicaFolder, "attempt", lambda *_: monkeypatch.undo())  # not found, once
+    async with asyncio.timeout(3):
+        with pytest.raises(Unavailable, match="has just started"):
+            await runtime.start_container(sandbox, container, attempt=0)
+    assert (await runtime.start_container(sandbox, container, attempt=0)).pid == running.pid
+    await runtime.close()
+
+
 async def test_a_killed_supervisor_takes_its_container_with_it(device):
     runtime = await device.open()
     container = Container(name="main", process=(*SHELL, f"exec /bin/busybox sleep 1000.{device.mark}"))

@@ -277,7 +277,9 @@ class ProcessRuntime:
         abilities = self._ready()
         replica_id, group = sandbox.replica_id, _group(sandbox.replica_id, container.name)
         run = folder.run(container.name)
-        if earlier := folder.attempt(container.name):
+        if earlier := self._settled(folder, container.name):
+            if earlier.exit is None:  # by the shim of an agent that was killed; the next call adopts it
+                raise Unavailable(f"container {container.name} has just started", reason="RuntimeUnavailable")
             await self._departed(earlier)
         if abilities.root and folder.user is None:
             await self._hand_over(folder)
