@@ -67,7 +67,7 @@ _WORDS: Final[Mapping[str, str]] = {
     "text": "text", "number": "whole number", "switch": "true or false", "map": "map of text to text",
     "cpu": "CPUs, as in 250m, 0.5 or 2", "bytes": "size, as in 128Mi or 2Gi", "bitrate": "bit rate, as in 5Mbps",
     "duration": "duration, as in 30s or 1m30s", "pause": "duration, as in 30s or 1m30s, or manual",
-    "grace": "duration, as in 30s or 1m30s, or auto",
+    "grace": "duration, as in 30s or 1m30s",
     "port": "port number or name", "seconds": "whole number of seconds",
     "scalar_string": "text or number",
 }  # fmt: skip
