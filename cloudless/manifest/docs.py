@@ -188,7 +188,8 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
     },
     spec.Disruption: {
         "offline_grace_ms": "Time for which a node may be away before its replicas are replaced. auto, the "
-        "default for services, waits only for a node that has a record of absences or during a mass disconnect.",
+        "default for services, is 1.5s for a stable node, and 30s or more for a node that is new, shut down "
+        "gracefully, has a record of short absences or is part of a mass disconnect.",
         "on_reconnect": "Which copy stays when a node returns whose replica was replaced.",
         "lease_duration_ms": "Time for which a node without a coordinator keeps its replicas running, and starts them "
         "again after a reboot; they stop when it is over.",
