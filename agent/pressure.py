@@ -13,8 +13,8 @@ from prometheus_client import Counter, Gauge
 from cloudless.agent.core import pressure
 from cloudless.agent.core.pressure import Candidate, Limits, Reading, Volume, Word
 from cloudless.agent.device import Conditions, System, UsageSampler
-from cloudless.agent.device.capacity import existing
 from cloudless.agent.logs import rotated
+from cloudless.agent.paths import nearest_existing
 from cloudless.agent.reports import ReportBook
 from cloudless.agent.runtime.base import ContainerStats
 from cloudless.clock import Clock
@@ -240,7 +240,7 @@ def volumes(folders: Sequence[Path], system: System) -> tuple[Volume, ...]:
     for at, folder in enumerate(folders):
         if at and not folder.exists():
             continue
-        place = existing(folder)
+        place = nearest_existing(folder)
         try:
             device, stat = place.stat().st_dev, system.statvfs(place)
         except OSError:

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final, Protocol, runtime_checkable
+from typing import Any, Protocol, runtime_checkable
 
 from cloudless.clock import Clock
 from cloudless.config import StoreConfig
@@ -22,14 +22,6 @@ from cloudless.errors import CloudlessError, FailedPrecondition
 
 RunBlocking = Callable[[Callable[[], Any]], Awaitable[Any]]
 """Runs a function that may block, outside the event loop, and returns its result."""
-
-# Entries of an engine's own (a term's first entry, a change of members) begin with this byte, which no command does:
-# no protobuf message begins with a zero. They move the applied index and nothing else.
-INTERNAL: Final = b"\x00"
-
-
-def is_internal(data: bytes) -> bool:
-    return data[:1] == INTERNAL
 
 
 @quick_frozen

@@ -39,7 +39,6 @@ from cloudless.coordinator.engine import (
     NotReplicated,
     OpenEngine,
     RunBlocking,
-    is_internal,
 )
 from cloudless.coordinator.feed import Batch, Feed, Watch
 from cloudless.coordinator.proposer import PROPOSE_TIMEOUT_S, Proposer
@@ -47,7 +46,7 @@ from cloudless.coordinator.snapshot_writer import Snapshot, SnapshotWriter
 from cloudless.coordinator.wal import collector
 from cloudless.coordinator.wal.files import DirectoryLock, Filesystem, OsFilesystem
 from cloudless.coordinator.wal.machine import Machine, S
-from cloudless.coordinator.wal.record import LogEntry
+from cloudless.coordinator.wal.record import LogEntry, is_internal
 from cloudless.coordinator.wal.single import open_single
 from cloudless.core.model import Event
 from cloudless.errors import CloudlessError, InvalidArgument, from_code

@@ -1,8 +1,8 @@
-"""What people type: `TYPE NAME`, `TYPE/NAME`, `key=value`, durations. All refusals are InvalidArgument: exit code 2."""
+"""Parses `key=value` pairs and durations. Every error is an InvalidArgument (exit status 2)."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 
 from cloudless.core import quantity
 from cloudless.errors import InvalidArgument
@@ -45,38 +45,3 @@ def label_changes(texts: Iterable[str]) -> tuple[dict[str, str], list[str]]:
         else:
             raise usage(f"{text!r} is not of the form KEY=VALUE or KEY-", "KEY=VALUE sets a label, KEY- removes it")
     return changed, removed
-
-
-def _bare(kind: str, name: str) -> str:
-    """`x` of `replica replica/x`: saying the type twice is no contradiction."""
-    again, slash, rest = name.partition("/")
-    if not slash:
-        return name
-    from cloudless.ctl.resources import find
-
-    if find(again) is not find(kind) or not rest:
-        raise usage(f"{name!r} is no {find(kind).singular}", "name it as TYPE NAME or TYPE/NAME")
-    return rest
-
-
-def targets(words: Sequence[str], *, default_type: str = "") -> list[tuple[str, str]]:
-    """(type, name) of each thing: `TYPE NAME...`, `TYPE/NAME...`, or `NAME...` where a type is implied."""
-    if not words:
-        raise usage("nothing is named", "name it as TYPE NAME or TYPE/NAME")
-    if "/" not in words[0] and any("/" in word for word in words[1:]) and not default_type:
-        words = [f"{words[0]}/{word}" for word in words[1:]]
-    if any("/" in word for word in words):
-        found = []
-        for word in words:
-            kind, slash, name = word.partition("/")
-            if not slash and default_type:
-                kind, name = default_type, word
-            elif not slash or not kind or not name:
-                raise usage(f"{word!r} is not of the form TYPE/NAME", "do not mix TYPE/NAME with TYPE NAME")
-            found.append((kind, _bare(kind, name)))
-        return found
-    if default_type:
-        return [(default_type, word) for word in words]
-    if len(words) == 1:
-        raise usage(f"{words[0]!r}: a name is missing", "name it as TYPE NAME or TYPE/NAME")
-    return [(words[0], name) for name in words[1:]]

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from cloudless.agent.device import network
 from cloudless.agent.device.system import System
+from cloudless.agent.paths import nearest_existing
 from cloudless.config import OwnerConfig
 from cloudless.core.spec import ResourceAmounts
 
@@ -74,18 +75,10 @@ def pids_max(system: System) -> int:
     return found
 
 
-def existing(path: Path) -> Path:
-    """The nearest folder above that exists: its file system is where `path` will be."""
-    path = path.absolute()
-    while not path.exists():
-        path = path.parent
-    return path
-
-
 def storage_free(system: System, data_dir: Path) -> int:
     """Bytes that were free for the agent's user on the file system of its data folder when it was first asked: what
     is offered must not shrink as workloads fill what was given to them. Remembered in the folder, per file system."""
-    place = existing(data_dir)
+    place = nearest_existing(data_dir)
     stat = system.statvfs(place)
     device, free = place.stat().st_dev, int(stat.f_bavail * stat.f_frsize)
     memory = data_dir / "storage.json"

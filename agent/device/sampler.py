@@ -8,6 +8,7 @@ from pathlib import Path
 from cloudless.agent.device import capacity
 from cloudless.agent.device.conditions import Conditions
 from cloudless.agent.device.system import System
+from cloudless.agent.paths import nearest_existing
 from cloudless.clock import Clock, SystemClock
 from cloudless.core.model import NodeUsage
 
@@ -79,7 +80,7 @@ class UsageSampler:
         """Use since the sample before (CPU) and now (the rest); takes well under a millisecond. Power and link are
         read at most every 5 s. `rtt_us` is passed through: the last heartbeat's round trip."""
         self._conditions.refresh()
-        stat = self._system.statvfs(capacity.existing(self._data_dir))
+        stat = self._system.statvfs(nearest_existing(self._data_dir))
         return NodeUsage(
             cpu_millis=self._cpu_millis(),
             memory_bytes=self.memory()[0],

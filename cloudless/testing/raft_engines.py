@@ -19,10 +19,10 @@ from typing import Any
 from structlog.testing import capture_logs
 
 from cloudless.config import RaftConfig, StoreConfig
-from cloudless.coordinator.engine import Committed, EngineParts, is_internal
+from cloudless.coordinator.engine import Committed, EngineParts
 from cloudless.coordinator.raft.engine import RaftEngine, RaftOptions, open_raft
 from cloudless.coordinator.wal.files import AppendFile, OsFilesystem
-from cloudless.coordinator.wal.record import LogEntry
+from cloudless.coordinator.wal.record import LogEntry, is_internal
 from cloudless.coordinator.wal.snapshots import StoredSnapshot
 from cloudless.errors import CloudlessError
 from cloudless.testing import simloop

@@ -17,14 +17,14 @@ from typing import Any, Final
 
 import structlog
 
-from cloudless.coordinator.engine import EngineParts, is_internal
+from cloudless.coordinator.engine import EngineParts
 from cloudless.coordinator.etcd.client import EtcdClient, get, if_created_at, put
 from cloudless.coordinator.etcd.layout import Head, Keys
 from cloudless.coordinator.etcd.replica import Replica
 from cloudless.coordinator.etcd.snapshots import begin_with
 from cloudless.coordinator.wal.files import Filesystem
 from cloudless.coordinator.wal.machine import Machine
-from cloudless.coordinator.wal.record import LogEntry
+from cloudless.coordinator.wal.record import LogEntry, is_internal
 from cloudless.coordinator.wal.snapshots import Snapshots, StoredSnapshot
 from cloudless.errors import Corrupt, InvalidArgument, Unavailable
 

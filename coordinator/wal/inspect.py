@@ -19,12 +19,11 @@ from typing import Any, Generic
 
 from cloudless.coordinator.core import log_entry
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.engine import is_internal
 from cloudless.coordinator.wal.files import AppendFile, DirectoryLock, Filesystem, OsFilesystem
 from cloudless.coordinator.wal.log import Log
 from cloudless.coordinator.wal.machine import FabricMachine, Machine, S
 from cloudless.coordinator.wal.reading import LogContent, read_log
-from cloudless.coordinator.wal.record import LogEntry
+from cloudless.coordinator.wal.record import LogEntry, is_internal
 from cloudless.coordinator.wal.recovery import check_continuity, load_newest, replay
 from cloudless.coordinator.wal.segment import Entries, file_name, read_segment, sequences
 from cloudless.coordinator.wal.snapshots import Snapshots, StoredSnapshot

@@ -32,6 +32,7 @@ import zlib
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
+from typing import Final
 
 from cloudless.core.quick import quick_frozen
 
@@ -47,6 +48,15 @@ FRAME = struct.Struct("<4sB3xIIIQQI")  # both at once: what precedes a payload
 HEADER_BYTES = FRAME.size
 SEGMENT_HEAD_BYTES = HEADER_BYTES + _SEGMENT.size
 assert _HEADER.size + _CRC.size == HEADER_BYTES
+
+
+# Entries of an engine's own (a term's first entry, a change of members) begin with this byte, which no command does:
+# no protobuf message begins with a zero. They move the applied index and nothing else.
+INTERNAL: Final = b"\x00"
+
+
+def is_internal(data: bytes) -> bool:
+    return data[:1] == INTERNAL
 
 
 class Kind(IntEnum):

@@ -24,10 +24,9 @@ from array import array
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from cloudless.coordinator.engine import INTERNAL
 from cloudless.coordinator.wal import record
 from cloudless.coordinator.wal.files import Filesystem
-from cloudless.coordinator.wal.record import BadRecord, Kind, LogEntry, Record, SegmentHead
+from cloudless.coordinator.wal.record import INTERNAL, BadRecord, Kind, LogEntry, Record, SegmentHead
 from cloudless.errors import Corrupt
 
 SUFFIX = ".wal"

@@ -10,9 +10,10 @@ import click
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl import composed, manifests, namespaces, options, policies, resources, secrets, services, waiting
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import duration_ms, targets, usage
+from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import command
 from cloudless.ctl.client import gather
+from cloudless.ctl.resources.targets import targets
 from cloudless.ctl.selecting import selected
 from cloudless.errors import CloudlessError, NotFound
 

@@ -11,10 +11,10 @@ from cloudless.api.v1 import control_pb2
 from cloudless.ctl import describe as text
 from cloudless.ctl import options, policies, resources, secrets, services
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import targets
 from cloudless.ctl.cli import command
 from cloudless.ctl.output import field_word
 from cloudless.ctl.resources import Query, Resource
+from cloudless.ctl.resources.targets import targets
 from cloudless.errors import NotFound
 
 EVENTS_SHOWN: Final = 20

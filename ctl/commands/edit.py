@@ -10,8 +10,9 @@ import click
 
 from cloudless.ctl import options, output, stored, terminal
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import targets, usage
+from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import command
+from cloudless.ctl.resources.targets import targets
 from cloudless.errors import CloudlessError, InvalidArgument
 
 

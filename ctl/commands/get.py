@@ -8,9 +8,10 @@ import click
 
 from cloudless.ctl import options, output, resources, table, watching
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import targets, usage
+from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import command
 from cloudless.ctl.resources import Moment, Query, Resource
+from cloudless.ctl.resources.targets import targets
 
 _TABLES: Final = ("table", "wide")
 

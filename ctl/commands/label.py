@@ -6,9 +6,10 @@ import click
 
 from cloudless.ctl import options, resources, stored
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import label_changes, targets, usage
+from cloudless.ctl.arguments import label_changes, usage
 from cloudless.ctl.cli import command
 from cloudless.ctl.commands.node import update
+from cloudless.ctl.resources.targets import targets
 
 
 @command("label")

@@ -9,9 +9,10 @@ import click
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl import options, output, resources, table, verdicts, waiting
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import duration_ms, targets, usage
+from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import Command, command, group
 from cloudless.ctl.output import field_word
+from cloudless.ctl.resources.targets import targets
 from cloudless.ctl.times import age
 from cloudless.errors import FailedPrecondition, NotFound
 

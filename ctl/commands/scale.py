@@ -7,8 +7,9 @@ import click
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl import options, resources, waiting
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import duration_ms, targets, usage
+from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import command
+from cloudless.ctl.resources.targets import targets
 
 
 @command("scale")

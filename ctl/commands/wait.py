@@ -6,8 +6,9 @@ import click
 
 from cloudless.ctl import options, resources, verdicts, waiting
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import duration_ms, targets, usage
+from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import command
+from cloudless.ctl.resources.targets import targets
 
 
 @command("wait")

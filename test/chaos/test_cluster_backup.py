@@ -20,10 +20,10 @@ from cloudless import backup
 from cloudless.api.v1 import control_pb2
 from cloudless.backup import BackupInfo
 from cloudless.coordinator.core import snapshot as states
-from cloudless.coordinator.engine import is_internal
 from cloudless.coordinator.restoring import REVISION_GAP
 from cloudless.coordinator.wal.inspect import Inspector
 from cloudless.coordinator.wal.machine import FabricMachine
+from cloudless.coordinator.wal.record import is_internal
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.testing.cluster_writers import Writers, tokens_by_pattern, wait_for_one_state
 from cloudless.testing.fabric import running_fabric

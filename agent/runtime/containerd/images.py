@@ -22,8 +22,8 @@ import structlog
 from prometheus_client import Counter
 
 from cloudless import linux
-from cloudless.agent.device.capacity import existing
 from cloudless.agent.images import reference as references
+from cloudless.agent.paths import nearest_existing
 from cloudless.agent.runtime.base import Image
 from cloudless.agent.runtime.containerd import archive, content, users
 from cloudless.agent.runtime.containerd.api import diff_pb2, images_pb2, snapshots_pb2, types_pb2
@@ -424,7 +424,7 @@ class ImageStore:
     async def folder(self) -> Path | None:
         """One on the disk that images are unpacked to; None: that is no folder of this machine."""
         folder = await self._pass_by()
-        return existing(Path(folder)) if folder else None
+        return nearest_existing(Path(folder)) if folder else None
 
     async def sweep(self) -> None:
         """Frees what containerd has forgotten and not removed, as where the disk was full: it looks for that whenever a

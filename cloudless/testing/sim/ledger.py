@@ -14,8 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 from cloudless.coordinator.core import commands, log_entry, snapshot
 from cloudless.coordinator.core.assignments import assignments_for
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.engine import is_internal
-from cloudless.coordinator.wal.record import LogEntry
+from cloudless.coordinator.wal.record import LogEntry, is_internal
 from cloudless.core.model import Assignment, Event, NodeState
 from cloudless.core.quick import quick_frozen
 from cloudless.testing.sim import checks

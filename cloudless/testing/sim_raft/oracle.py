@@ -16,12 +16,11 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from cloudless.coordinator.engine import is_internal
 from cloudless.coordinator.raft.core import effects as fx
 from cloudless.coordinator.raft.core import events as ev
 from cloudless.coordinator.raft.core import messages as msg
 from cloudless.coordinator.raft.core.model import Configuration, LogShape, Role, State
-from cloudless.coordinator.wal.record import LogEntry
+from cloudless.coordinator.wal.record import LogEntry, is_internal
 from cloudless.testing.sim_raft.processes import Process
 
 

@@ -1,0 +1,13 @@
+"""Paths that may not exist yet."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+
+def nearest_existing(path: Path) -> Path:
+    """`path` or its nearest existing parent: the file system that will hold `path`."""
+    path = path.absolute()
+    while not path.exists():
+        path = path.parent
+    return path
