@@ -16,25 +16,28 @@ import structlog
 from cloudless.backup import BackupInfo
 from cloudless.clock import Clock
 from cloudless.config import CoordinatorConfig, MetricsConfig
-from cloudless.coordinator import bootstrap, copies, engines, figures, joining, membership, restoring, scraping
+from cloudless.coordinator import bootstrap, engine_factory
+from cloudless.coordinator.backup import restore
+from cloudless.coordinator.backup.schedule import ScheduledBackups
 from cloudless.coordinator.bootstrap import Identity
+from cloudless.coordinator.cluster import clone_detection, join, membership
+from cloudless.coordinator.cluster.addresses import Directory
+from cloudless.coordinator.cluster.ca_renewal import IssuingKeeper
+from cloudless.coordinator.cluster.readiness import Presence
+from cloudless.coordinator.cluster.rejected_peers import MemberRefusals
+from cloudless.coordinator.cluster.trust_domain import with_trust_domain
+from cloudless.coordinator.controllers.workloads import workload_loop
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.directory import Directory
-from cloudless.coordinator.engines import Prepared, Wiring
-from cloudless.coordinator.issuing import IssuingKeeper
-from cloudless.coordinator.presence import Presence
-from cloudless.coordinator.reconciling import workload_loop
-from cloudless.coordinator.refusals import MemberRefusals
+from cloudless.coordinator.engine.members import one_of_several
+from cloudless.coordinator.engine_factory import Prepared, Wiring
+from cloudless.coordinator.metrics import collector, endpoint
 from cloudless.coordinator.relay import RelayPort
 from cloudless.coordinator.rpc.peers import GrpcPeers
 from cloudless.coordinator.rpc.server import RpcServer
 from cloudless.coordinator.rpc.services.backend import Backend
-from cloudless.coordinator.scheduled_backups import ScheduledBackups
-from cloudless.coordinator.sessions import SessionHub
-from cloudless.coordinator.store import Store
-from cloudless.coordinator.trust_domain import with_trust_domain
+from cloudless.coordinator.sessions.hub import SessionHub
+from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
-from cloudless.coordinator.wal.members import one_of_several
 from cloudless.errors import CloudlessError, FailedPrecondition, Internal
 from cloudless.identity.files import write_private
 from cloudless.identity.signing import Signer
@@ -94,20 +97,20 @@ class Coordinator:
         stack.callback(lock.release)
         listen_file = config.data_dir / LISTEN_FILE
         listen_file.unlink(missing_ok=True)
-        joining.check_id(config)
-        await copies.refuse_second(config)
-        restored = await asyncio.to_thread(restoring.restore_if_asked, config)
+        join.check_id(config)
+        await clone_detection.refuse_second(config)
+        restored = await asyncio.to_thread(restore.restore_if_asked, config)
         if restored is None:  # a restored fabric joins no other one, even if join_token_file is still set
-            await joining.join_if_asked(config, clock, jitter=self._random.random)
+            await join.join_if_asked(config, clock, jitter=self._random.random)
         self.config = config = await asyncio.to_thread(with_trust_domain, config, clock)
         self.identity = identity = bootstrap.open_identity(config, clock)
-        joining.claim_id(config)
+        join.claim_id(config)
         bootstrap.check_log(config)
         await self._open_store(restored)
         store = self.store
         self.metrics_address = await self._serve_metrics(config.metrics)
         if config.metrics.listen_tls:
-            guard = scraping.guard(
+            guard = endpoint.guard(
                 identity.certificate,
                 trust_domain=identity.authority.trust_domain,
                 state=lambda: store.snapshot.state,
@@ -129,7 +132,7 @@ class Coordinator:
             signer=Signer(identity.certificate),
             services_network=config.network.services,
         )
-        backups = ScheduledBackups(config, store, lambda: joining.read_identity(config.data_dir), clock)
+        backups = ScheduledBackups(config, store, lambda: join.read_identity(config.data_dir), clock)
         backend = Backend(
             config,
             store,
@@ -229,10 +232,12 @@ class Coordinator:
         config, trust_domain = self.config, self.identity.authority.trust_domain
         self._refusals = MemberRefusals(config.id, self.clock)
         self.machine = FabricMachine(trust_domain, member=config.id)
-        begin = not joining.joined(config)
+        begin = not join.joined(config)
         if config.store.engine == "single" and not begin:
             raise one_of_several(())
-        self.engine = await engines.prepare(Wiring(config, self.identity, self.clock, self._refusals, begin=begin))
+        self.engine = await engine_factory.prepare(
+            Wiring(config, self.identity, self.clock, self._refusals, begin=begin)
+        )
         try:
             self.store = await Store.open(
                 bootstrap.log_directory(config),
@@ -246,7 +251,7 @@ class Coordinator:
             await self.engine.close()
             raise
         self._stack.push_async_callback(self.store.close)
-        joining.mark_log_begun(config)
+        join.mark_log_begun(config)
         found = self.store.snapshot.state
         if found.trust_domain != trust_domain:
             raise FailedPrecondition(
@@ -262,7 +267,7 @@ class Coordinator:
     def _alone(self) -> bool:
         """Whether no other coordinator has a say in what is committed."""
         members = self.store.status().members
-        return joining.under_way(self.config) is None and all(
+        return join.under_way(self.config) is None and all(
             member.id == self.config.id for member in members if member.voter
         )
 
@@ -308,7 +313,7 @@ class Coordinator:
         """What a restored fabric has to say, however often that has to be tried; then nothing more."""
         while True:
             try:
-                await restoring.after_restore(self.store, info, self.config.id, data_dir=self.config.data_dir)
+                await restore.after_restore(self.store, info, self.config.id, data_dir=self.config.data_dir)
                 await asyncio.Event().wait()  # a task that ends, ends the process
             except CloudlessError as error:
                 if not error.retryable:
@@ -318,16 +323,16 @@ class Coordinator:
 
     async def _back_up(self, backups: ScheduledBackups) -> None:
         """Once it has caught up, or no leader is there who could tell it how far the others are."""
-        patience_s = None if joining.under_way(self.config) is not None else LEADER_PATIENCE_S
+        patience_s = None if join.under_way(self.config) is not None else LEADER_PATIENCE_S
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(patience_s):
                 await self.presence.wait_ready()
         await backups.run()
 
     async def _count(self) -> None:
-        await figures.measure_disk(bootstrap.log_directory(self.config))
+        await collector.measure_disk(bootstrap.log_directory(self.config))
         if self._serving:
-            await figures.count(self.store, self.hub.live)
+            await collector.count(self.store, self.hub.live)
 
     def healthy(self) -> bool:
         """Whether this process does what it is for."""

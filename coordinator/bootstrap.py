@@ -29,14 +29,14 @@ import structlog
 from cloudless import admin_context, contexts
 from cloudless.clock import Clock
 from cloudless.config import CoordinatorConfig
-from cloudless.coordinator import joining
-from cloudless.coordinator.core import roles
+from cloudless.coordinator.cluster import join
+from cloudless.coordinator.core import rbac
 from cloudless.coordinator.core.commands import PutPolicy, PutUser
 from cloudless.coordinator.core.policy.defaults import default_policies
-from cloudless.coordinator.core.roles import EVERYWHERE
+from cloudless.coordinator.core.rbac import EVERYWHERE
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc import addresses
-from cloudless.coordinator.store import Store
+from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.files import DirectoryLock, OsFilesystem
 from cloudless.core.model import Role, RoleBinding, User
 from cloudless.errors import Conflict, Corrupt, FailedPrecondition, InvalidArgument
@@ -115,7 +115,7 @@ def check_addresses(config: CoordinatorConfig) -> None:
 def check_log(config: CoordinatorConfig) -> None:
     """Raises Corrupt (LogMissing) where a coordinator that was a member finds no log: beginning with an empty one would
     forget what it acknowledged, and whom it voted for. Snapshots are no log: they hold neither."""
-    if config.store.engine == "etcd" or not joining.log_begun(config):  # etcd has the log
+    if config.store.engine == "etcd" or not join.log_begun(config):  # etcd has the log
         return
     files = log_directory(config) / "wal"
     if not any(files.glob("*.wal")):
@@ -228,7 +228,7 @@ async def first_admin(
         )
     path = config.admin_context if config.admin_context != Path() else config.data_dir / admin_context.CONTEXT_FILE
     # Of a restored fabric, the first admin may have been revoked.
-    admins = [name for name, user in store.snapshot.state.users.items() if roles.is_cluster_admin(user)]
+    admins = [name for name, user in store.snapshot.state.users.items() if rbac.is_cluster_admin(user)]
     who = ADMIN if ADMIN in admins else min(admins, default=ADMIN)
     context = admin_context.signed(
         identity.authority, who, coordinators=coordinators, ttl_ms=config.identity.user_certificate_ttl_ms
@@ -257,4 +257,4 @@ async def _first_policies(store: Store[State]) -> None:
 
 
 def _done(config: CoordinatorConfig) -> Path:
-    return config.data_dir / joining.DONE_FILE
+    return config.data_dir / join.DONE_FILE

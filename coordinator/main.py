@@ -37,7 +37,7 @@ with extras.required("coordinator"):
     from cloudless.coordinator.assembly import Coordinator
     from cloudless.coordinator.etcd.client import EtcdClient
     from cloudless.coordinator.etcd.layout import Keys
-    from cloudless.coordinator.wal import collector
+    from cloudless.coordinator.wal import gc_tuning
     from cloudless.errors import CloudlessError, Corrupt, Internal, InvalidArgument
     from cloudless.file_errors import explained
     from cloudless.observe import exporting
@@ -126,7 +126,7 @@ async def _serve(config: CoordinatorConfig, clock: Clock) -> None:
     if coordinator is None:
         log.info("coordinator.stopped")
         return
-    collector.prefer_latency()
+    gc_tuning.prefer_latency()
     try:
         if coordinator.new_admin_context is not None:
             _say(f"The first admin's context is in {coordinator.new_admin_context}")

@@ -1,7 +1,7 @@
 """Secrets as immutable domain objects: what is shown of them, and what is stored of their data.
 
 Field for field the shapes of `proto/cloudless/api/v1/secret.proto` and `log.proto`. Plain data is none of these: it is
-a `Mapping[str, bytes]` between who writes it and `cloudless.coordinator.envelope`, and again where it is used.
+a `Mapping[str, bytes]` between who writes it and `cloudless.coordinator.encryption`, and again where it is used.
 """
 
 from __future__ import annotations

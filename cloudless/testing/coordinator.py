@@ -31,8 +31,8 @@ from cloudless.clock import Clock, SystemClock
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.assembly import Coordinator
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.sessions import SessionHub
-from cloudless.coordinator.store import Store
+from cloudless.coordinator.sessions.hub import SessionHub
+from cloudless.coordinator.store.store import Store
 from cloudless.core.model import Role, RoleBinding
 from cloudless.errors import CloudlessError
 from cloudless.identity.channel import error_from_rpc, open_channel

@@ -24,13 +24,13 @@ from structlog.testing import capture_logs
 from cloudless.clock import Clock, SystemClock
 from cloudless.config import EtcdConfig, StoreConfig
 from cloudless.coordinator.core.outcome import ApplyResult
-from cloudless.coordinator.engine import OpenEngine
+from cloudless.coordinator.engine import single
+from cloudless.coordinator.engine.interface import OpenEngine
 from cloudless.coordinator.etcd import appender
 from cloudless.coordinator.etcd.engine import open_etcd
 from cloudless.coordinator.raft import proposals
 from cloudless.coordinator.raft.engine import RaftOptions, open_raft
-from cloudless.coordinator.store import Store
-from cloudless.coordinator.wal import single
+from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.files import Filesystem
 from cloudless.errors import CloudlessError
 from cloudless.testing import simloop

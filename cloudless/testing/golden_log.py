@@ -15,9 +15,10 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core import log_entry, machine, schemas
-from cloudless.coordinator.core.snapshot import state_hash
+from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.fsm import log_entry, machine
+from cloudless.coordinator.fsm.snapshot import state_hash
 from cloudless.core.model import (
     CandidateScore,
     ContainerStatus,

@@ -15,7 +15,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from cloudless.coordinator.core import log_entry
+from cloudless.coordinator.fsm import log_entry
 from cloudless.coordinator.wal.inspect import Report, fabric_inspector
 
 

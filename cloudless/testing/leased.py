@@ -16,7 +16,7 @@ from cloudless.agent.supervisor import Supervisor
 from cloudless.agent.tenure import Tenure
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.clock import Clock
-from cloudless.coordinator.assigning import Granting
+from cloudless.coordinator.sessions.assignment_signer import Granting
 from cloudless.core.model import Assignment
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Disruption

@@ -12,11 +12,11 @@ from contextlib import aclosing
 from typing import Any
 
 from cloudless.api.v1 import member_pb2
-from cloudless.coordinator import channels
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.feed import Watch
-from cloudless.coordinator.sessions import SessionHub
-from cloudless.coordinator.store import Snapshot, Store
+from cloudless.coordinator.sessions import channels
+from cloudless.coordinator.sessions.hub import SessionHub
+from cloudless.coordinator.store.store import Snapshot, Store
+from cloudless.coordinator.store.watch import Watch
 from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
 from cloudless.testing.streams import MemoryStream, pair
 

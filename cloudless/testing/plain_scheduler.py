@@ -10,15 +10,15 @@ from collections import Counter
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
-from cloudless.coordinator.core import amounts, port_sharing
-from cloudless.coordinator.core.scheduler import claims, facets, filters, score, topology
-from cloudless.coordinator.core.scheduler.company import Term, company
+from cloudless.coordinator.core.scheduler import attributes, filters, nominations, score, topology
+from cloudless.coordinator.core.scheduler.affinity import Term, company
 from cloudless.coordinator.core.scheduler.explain import obstacles
 from cloudless.coordinator.core.scheduler.plan import CANDIDATES_SHOWN
 from cloudless.coordinator.core.scheduler.relations import required_about_others, selects
 from cloudless.coordinator.core.scheduler.score import Weights
 from cloudless.coordinator.core.state import State, WorkloadKey
 from cloudless.coordinator.core.versions import schema_of_all
+from cloudless.coordinator.core.workloads import port_sharing, resources
 from cloudless.core.model import (
     CandidateScore,
     FilterRejection,
@@ -83,8 +83,8 @@ class PlainBoard:
         self._spec = record.spec
         self._weights = weights
         self._now_ms = now_ms
-        self._fragment = amounts.fragment_of(record.spec)
-        self._ports = amounts.host_ports_of(record.spec)
+        self._fragment = resources.fragment_of(record.spec)
+        self._ports = resources.host_ports_of(record.spec)
         self._all_know = schema_of_all(state) >= port_sharing.SCHEMA
         me = (record.metadata.namespace, record.metadata.name)
         around = company(state, record, Looked(state), ignoring=ignoring)
@@ -94,7 +94,7 @@ class PlainBoard:
             Candidate(
                 state.nodes[i],
                 usage.get(i),
-                state.reserved.get(i, amounts.NOTHING),
+                state.reserved.get(i, resources.NOTHING),
                 state.host_ports_on(i, sharing=me if self._shares(state.nodes[i]) else None),
                 around.own[i],
             )
@@ -164,7 +164,7 @@ class PlainBoard:
         if taken := self._ports & c.ports:
             found.append(("host_ports", filters.host_port_reason(sorted(taken))))
         if c.node.id in self._claimed:
-            found.append((claims.CLAIMED, claims.REASON))
+            found.append((nominations.CLAIMED, nominations.REASON))
         for name in ("affinity", "anti_affinity", "spread"):
             broken = [
                 term.reason
@@ -177,14 +177,14 @@ class PlainBoard:
 
     def _objection(self, each: filters.Filter, c: Candidate) -> str | None:
         for part in each.parts:
-            reason = part.check(facets.value(part.facet, c.node, c.usage))
+            reason = part.check(attributes.value(part.facet, c.node, c.usage))
             if reason is not None:
                 return reason
         return None
 
     def _rejections(self, failing: Mapping[str, Failing]) -> tuple[FilterRejection, ...]:
         order = [f.name for f in self._static] + [r.name for r in self._rooms]
-        order += ["host_ports", claims.CLAIMED, "affinity", "anti_affinity", "spread"]
+        order += ["host_ports", nominations.CLAIMED, "affinity", "anti_affinity", "spread"]
         groups: dict[tuple[str, str], list[Candidate]] = {}
         for c in self._candidates:
             for found in failing[c.node.id]:
@@ -216,7 +216,7 @@ class PlainBoard:
         return here
 
     def _take(self, chosen: Candidate) -> None:
-        chosen.used = amounts.plus(chosen.used, self._fragment)
+        chosen.used = resources.plus(chosen.used, self._fragment)
         if not self._shares(chosen.node):
             chosen.ports |= self._ports
         chosen.own += 1

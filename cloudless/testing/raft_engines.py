@@ -19,7 +19,7 @@ from typing import Any
 from structlog.testing import capture_logs
 
 from cloudless.config import RaftConfig, StoreConfig
-from cloudless.coordinator.engine import Committed, EngineParts
+from cloudless.coordinator.engine.interface import Committed, EngineParts
 from cloudless.coordinator.raft.engine import RaftEngine, RaftOptions, open_raft
 from cloudless.coordinator.wal.files import AppendFile, OsFilesystem
 from cloudless.coordinator.wal.record import LogEntry, is_internal

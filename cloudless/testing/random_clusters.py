@@ -5,9 +5,9 @@ from __future__ import annotations
 
 import random
 
-from cloudless.coordinator.core import amounts
-from cloudless.coordinator.core.port_sharing import FEATURE
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.workloads import resources
+from cloudless.coordinator.core.workloads.port_sharing import FEATURE
 from cloudless.core.model import (
     DeviceClass,
     DeviceInfo,
@@ -182,9 +182,9 @@ def with_replica(rng: random.Random, state: State, name: str, replica_id: str) -
     record = state.workloads[("default", name)]
     revision = rng.choice(record.history)
     node_id = rng.choice(sorted(state.nodes))
-    fragment = amounts.fragment_of(revision.spec)
-    used = amounts.plus(state.reserved.get(node_id, amounts.NOTHING), fragment)
-    if amounts.exceeded(used, state.nodes[node_id].device.capacity):
+    fragment = resources.fragment_of(revision.spec)
+    used = resources.plus(state.reserved.get(node_id, resources.NOTHING), fragment)
+    if resources.exceeded(used, state.nodes[node_id].device.capacity):
         return state
     phase = rng.choice([ReplicaPhase.READY] * 4 + [ReplicaPhase.FAILED, ReplicaPhase.LOST])
     lost = phase is ReplicaPhase.LOST
@@ -197,7 +197,7 @@ def with_replica(rng: random.Random, state: State, name: str, replica_id: str) -
             node_id,
             stopping=lost or rng.random() < 0.2,
             status=ReplicaStatus(phase),
-            fragment=amounts.NOTHING if lost else fragment,
+            fragment=resources.NOTHING if lost else fragment,
             assigned_at_ms=NOW_MS - rng.randrange(10**6),
         )
     )
@@ -233,7 +233,7 @@ def changed(rng: random.Random, state: State, step: int) -> State:
             if rng.random() < 0.5:
                 return state.with_replica(replace(replica, stopping=True))
             lost = replace(replica.status, phase=ReplicaPhase.LOST)
-            return state.with_replica(replace(replica, stopping=True, status=lost, fragment=amounts.NOTHING))
+            return state.with_replica(replace(replica, stopping=True, status=lost, fragment=resources.NOTHING))
         case 5:
             key = ("default", rng.choice(NAMES))
             record = workload(rng, key[1], state.workloads[key])

@@ -17,8 +17,8 @@ from pathlib import Path
 
 from cloudless import backup, recovery
 from cloudless.config import CoordinatorConfig, IdentityConfig
-from cloudless.coordinator import recovering, restoring
-from cloudless.coordinator.core import snapshot as states
+from cloudless.coordinator.backup import quorum_recovery, restore
+from cloudless.coordinator.fsm import snapshot as states
 from cloudless.coordinator.wal.files import OsFilesystem
 from cloudless.coordinator.wal.snapshots import Snapshots
 
@@ -56,15 +56,15 @@ def run(work: object, argument: CoordinatorConfig, *, kill_before: int = 0) -> i
 
 def check(config: CoordinatorConfig) -> None:
     """A start after the crash: everything is there, and nothing else."""
-    info = restoring.restore_if_asked(config)
+    info = restore.restore_if_asked(config)
     assert info is not None
-    found = sorted(path.name for path in config.data_dir.iterdir() if not path.name.startswith(recovering.LEFT))
+    found = sorted(path.name for path in config.data_dir.iterdir() if not path.name.startswith(quorum_recovery.LEFT))
     assert found == FOUND, found
     (stored,) = Snapshots(OsFilesystem(), config.data_dir / "log" / "snapshots").good()
     state, index, term = states.decode(stored.body)
-    assert (index, term) == (stored.index, stored.term) == (info.index + restoring.REVISION_GAP, info.term)
+    assert (index, term) == (stored.index, stored.term) == (info.index + restore.REVISION_GAP, info.term)
     assert states.state_hash(state) == info.state_hash
-    assert restoring.restore_if_asked(config) == info, "and again, until its last step is done"
+    assert restore.restore_if_asked(config) == info, "and again, until its last step is done"
 
 
 def main(source: Path, directory: Path) -> None:
@@ -76,7 +76,7 @@ def main(source: Path, directory: Path) -> None:
         else:
             backup.place(source, data_dir)
         config = CoordinatorConfig(data_dir=data_dir, identity=IdentityConfig(trust_domain=DOMAIN))
-        code = run(restoring.restore_if_asked, config, kill_before=step)
+        code = run(restore.restore_if_asked, config, kill_before=step)
         if code not in (0, KILLED) or run(check, dataclasses.replace(config)) != 0:
             raise SystemExit(1)
         if code == 0:

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 
 from cloudless.coordinator.core.outcome import Change
-from cloudless.coordinator.core.policy.placing import policies_of
+from cloudless.coordinator.core.policy.placement import policies_of
 from cloudless.coordinator.core.policy.signing import asks_for_signatures, signatures_of
-from cloudless.coordinator.core.runs import is_result
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.workloads.runs import is_result
 from cloudless.core.model import Assignment, Replica, SignatureDemand
 from cloudless.core.replacing import replace
 from cloudless.core.spec import (

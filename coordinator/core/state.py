@@ -10,14 +10,14 @@ from collections.abc import Iterable, Sequence
 from dataclasses import field
 from typing import Any, Final, TypeAlias, TypeVar
 
-from cloudless.coordinator.core import amounts
-from cloudless.coordinator.core.answers import Answers
-from cloudless.coordinator.core.bounded import BoundedLog
+from cloudless.coordinator.core.bounded_log import BoundedLog
+from cloudless.coordinator.core.dedup_cache import Answers
 from cloudless.coordinator.core.outcome import RememberedResult
 from cloudless.coordinator.core.persistent import Map
-from cloudless.coordinator.core.port_sharing import may_share
-from cloudless.coordinator.core.priority import PREEMPTED
-from cloudless.coordinator.core.runs import is_result
+from cloudless.coordinator.core.workloads import resources
+from cloudless.coordinator.core.workloads.port_sharing import may_share
+from cloudless.coordinator.core.workloads.priority import PREEMPTED
+from cloudless.coordinator.core.workloads.runs import is_result
 from cloudless.core.model import (
     Coordinator,
     Event,
@@ -182,7 +182,7 @@ class State:
             if spec is None or replica.status.phase is ReplicaPhase.LOST or is_result(replica):
                 continue
             if (replica.namespace, replica.workload) != sharing or not may_share(spec):
-                taken |= amounts.host_ports_of(spec)
+                taken |= resources.host_ports_of(spec)
         return taken
 
     @property
@@ -312,7 +312,7 @@ class State:
         if not replica.node_id:
             pending = self.pending.set(key, self.pending.get(key, 0) + 1)
             return replace(self, replicas_by_workload=by_workload, pending=pending)
-        used = amounts.plus(self.reserved.get(replica.node_id, amounts.NOTHING), replica.fragment)
+        used = resources.plus(self.reserved.get(replica.node_id, resources.NOTHING), replica.fragment)
         return replace(
             self,
             replicas_by_workload=by_workload,
@@ -336,9 +336,9 @@ class State:
         if others is None:
             reserved = self.reserved.delete(replica.node_id)
         else:
-            left_over = amounts.minus(self.reserved[replica.node_id], replica.fragment)
+            left_over = resources.minus(self.reserved[replica.node_id], replica.fragment)
             if left_over is None:
-                left_over = amounts.total(self.replicas[i].fragment for i in others)
+                left_over = resources.total(self.replicas[i].fragment for i in others)
             reserved = self.reserved.set(replica.node_id, left_over)
         return replace(
             self,
@@ -370,7 +370,7 @@ class State:
             assert here == there, f"index {index} is {here}, and should be {there}"
         for node in self.nodes.values():
             held = [r for r in self.replicas_on(node.id) if not r.stopping]
-            over = amounts.exceeded(amounts.total(r.fragment for r in held), node.device.capacity)
+            over = resources.exceeded(resources.total(r.fragment for r in held), node.device.capacity)
             assert not over, f"node {node.id} is over-committed in {over}: {[(r.id, r.fragment) for r in held]}"
         for key, record in self.workloads.items():
             assert key == (record.metadata.namespace, record.metadata.name), f"{key} holds {record.metadata}"
@@ -408,10 +408,10 @@ class State:
         else:
             assert replica.status.phase is ReplicaPhase.PENDING, f"placed nowhere, yet not pending: {replica}"
             assert not replica.stopping, f"placed nowhere and stopping: {replica}"
-            assert replica.fragment == amounts.NOTHING, f"placed nowhere, yet reserves: {replica}"
+            assert replica.fragment == resources.NOTHING, f"placed nowhere, yet reserves: {replica}"
         if replica.status.phase is ReplicaPhase.LOST:
             assert replica.stopping, f"lost and not stopping: {replica}"
-            assert replica.fragment == amounts.NOTHING, f"lost and still reserving: {replica}"
+            assert replica.fragment == resources.NOTHING, f"lost and still reserving: {replica}"
 
 
 def spec_of_generation(record: WorkloadRecord, generation: int) -> WorkloadSpec | None:

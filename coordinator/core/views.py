@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from cloudless.coordinator.core import amounts, run_views
-from cloudless.coordinator.core.runs import RUN_TYPES
-from cloudless.coordinator.core.scheduler.kinds import eligible_nodes, matching_nodes
+from cloudless.coordinator.core import run_views
+from cloudless.coordinator.core.scheduler.eligibility import eligible_nodes, matching_nodes
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.workloads import resources
+from cloudless.coordinator.core.workloads.runs import RUN_TYPES
 from cloudless.core.model import (
     NodeState,
     Replica,
@@ -41,7 +42,7 @@ def workload_view(state: State, record: WorkloadRecord) -> Workload:
 
 def node_reserved(state: State, node_id: str) -> ResourceAmounts:
     """The sum of the fragments that replicas hold on the node."""
-    return state.reserved.get(node_id, amounts.NOTHING)
+    return state.reserved.get(node_id, resources.NOTHING)
 
 
 def wanted(state: State, record: WorkloadRecord) -> int:

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import structlog
 
-from cloudless.coordinator.engine import Committed
+from cloudless.coordinator.engine.interface import Committed
 from cloudless.coordinator.etcd.client import EtcdClient, get, if_created_at, if_modified_at, put
 from cloudless.coordinator.etcd.layout import APPEND_BYTES_MAX, Head, Keys, encode_entries
 from cloudless.coordinator.etcd.leadership import Leadership

@@ -19,8 +19,8 @@ import structlog
 from cloudless.config import EtcdConfig
 from cloudless.coordinator.etcd.api import rpc_pb2 as pb
 from cloudless.coordinator.etcd.api import rpc_pb2_grpc
+from cloudless.coordinator.etcd.auth import Metadata, SignIn
 from cloudless.coordinator.etcd.metrics import NO_SPACE
-from cloudless.coordinator.etcd.signing_in import Metadata, SignIn
 from cloudless.errors import (
     CloudlessError,
     Compacted,

@@ -15,16 +15,16 @@ from typing import Any, Final
 
 import structlog
 
-from cloudless.coordinator.engine import Committed, EngineParts, EngineStatus, MemberStatus, StateHost
+from cloudless.coordinator.engine.interface import Committed, EngineParts, EngineStatus, MemberStatus, StateHost
+from cloudless.coordinator.engine.single import COMMIT_SECONDS, STATE
 from cloudless.coordinator.etcd.appender import Appender, no_longer_leads, store_closed
 from cloudless.coordinator.etcd.client import EtcdClient
-from cloudless.coordinator.etcd.compacting import Compactor
+from cloudless.coordinator.etcd.compaction import Compactor
+from cloudless.coordinator.etcd.consistency_check import Fabric, Note, settle
 from cloudless.coordinator.etcd.layout import APPEND_BYTES_MAX, Head, Keys
 from cloudless.coordinator.etcd.leadership import Leadership
-from cloudless.coordinator.etcd.past import Fabric, Note, settle
 from cloudless.coordinator.etcd.replica import Replica
 from cloudless.coordinator.etcd.snapshots import store_snapshot
-from cloudless.coordinator.wal.single import COMMIT_SECONDS, STATE
 from cloudless.coordinator.wal.snapshots import StoredSnapshot
 from cloudless.errors import CloudlessError, Internal, InvalidArgument
 from cloudless.waiting import outcome

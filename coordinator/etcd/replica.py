@@ -10,12 +10,12 @@ from typing import Any, Final
 
 import structlog
 
-from cloudless.coordinator.engine import StateHost
+from cloudless.coordinator.engine.interface import StateHost
+from cloudless.coordinator.engine.single import COMMIT_INDEX
 from cloudless.coordinator.etcd.client import EtcdClient, after_prefix, get
 from cloudless.coordinator.etcd.layout import Head, Keys, SnapshotPointer, decode_entries
-from cloudless.coordinator.etcd.telling import Seldom
+from cloudless.coordinator.etcd.log_throttle import Seldom
 from cloudless.coordinator.wal.record import LogEntry
-from cloudless.coordinator.wal.single import COMMIT_INDEX
 from cloudless.errors import (
     CloudlessError,
     Compacted,

@@ -15,22 +15,24 @@ from typing import Any, Final
 
 import structlog
 
-from cloudless.coordinator.engine import EngineParts, StateHost
+from cloudless.coordinator.engine.interface import EngineParts, StateHost
+from cloudless.coordinator.engine.single import LEADER_CHANGES, STATE, TERM
+from cloudless.coordinator.engine.storage import Storage
 from cloudless.coordinator.raft import metrics
-from cloudless.coordinator.raft.applying import Applying
+from cloudless.coordinator.raft.applier import Applying
+from cloudless.coordinator.raft.batching import Gathering
 from cloudless.coordinator.raft.cache import RecentEntries
-from cloudless.coordinator.raft.changes import Changes
 from cloudless.coordinator.raft.connections import INTRODUCTION, Connections
 from cloudless.coordinator.raft.core import effects, events
 from cloudless.coordinator.raft.core.messages import AppendResponse, VoteResponse
 from cloudless.coordinator.raft.core.model import Role, State, encode_configuration
 from cloudless.coordinator.raft.core.step import step
-from cloudless.coordinator.raft.duties import Duties
 from cloudless.coordinator.raft.forwarding import Forwarding
-from cloudless.coordinator.raft.gathering import Gathering
-from cloudless.coordinator.raft.intake import BOUNCED_S, Intake
+from cloudless.coordinator.raft.latency import RoundTrips, Slowness
 from cloudless.coordinator.raft.link import AnyMessage, ChangeRequest, ChangeResponse, Forward, Forwarded, Transport
-from cloudless.coordinator.raft.measuring import RoundTrips, Slowness
+from cloudless.coordinator.raft.maintenance import Duties
+from cloudless.coordinator.raft.membership_changes import Changes
+from cloudless.coordinator.raft.proposal_queue import BOUNCED_S, Intake
 from cloudless.coordinator.raft.proposals import Proposal, Proposals, outcome_unknown
 from cloudless.coordinator.raft.reads import Reads
 from cloudless.coordinator.raft.recovery import removed
@@ -39,8 +41,6 @@ from cloudless.coordinator.raft.roles import Leadership, role_name
 from cloudless.coordinator.raft.snapshots import Newest, Receiving, Serving
 from cloudless.coordinator.raft.timer import Timer
 from cloudless.coordinator.raft.writer import Writer
-from cloudless.coordinator.wal.single import LEADER_CHANGES, STATE, TERM
-from cloudless.coordinator.wal.storage import Storage
 from cloudless.coordinator.wal.syncer import Syncer
 from cloudless.errors import CloudlessError, DiskFull, Internal
 

@@ -19,12 +19,13 @@ from typing import Final
 
 import structlog
 
-from cloudless.coordinator.engine import Committed, EngineParts, EngineStatus, MemberStatus, StateHost
-from cloudless.coordinator.raft.changes import CHECK_REMOVAL
+from cloudless.coordinator.engine.interface import Committed, EngineParts, EngineStatus, MemberStatus, StateHost
+from cloudless.coordinator.engine.storage import Storage
 from cloudless.coordinator.raft.core.events import Compacted
 from cloudless.coordinator.raft.core.model import Role, State, encode_configuration
 from cloudless.coordinator.raft.driver import Driver
 from cloudless.coordinator.raft.link import Transport
+from cloudless.coordinator.raft.membership_changes import CHECK_REMOVAL
 from cloudless.coordinator.raft.options import RaftOptions
 from cloudless.coordinator.raft.proposals import Proposal, copy_of, leadership_lost, outcome_unknown
 from cloudless.coordinator.raft.recovery import recover
@@ -32,7 +33,6 @@ from cloudless.coordinator.raft.roles import role_name
 from cloudless.coordinator.raft.snapshots import Newest
 from cloudless.coordinator.wal.record import LogEntry
 from cloudless.coordinator.wal.snapshots import StoredSnapshot
-from cloudless.coordinator.wal.storage import Storage
 from cloudless.errors import CloudlessError, Unavailable
 
 __all__ = ["RaftEngine", "RaftOptions", "open_raft"]

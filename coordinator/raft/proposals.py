@@ -14,10 +14,10 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any, Final, Protocol
 
-from cloudless.coordinator.engine import Committed
+from cloudless.coordinator.engine.interface import Committed
+from cloudless.coordinator.engine.single import COMMIT_SECONDS
 from cloudless.coordinator.raft.link import ForwardResult
 from cloudless.coordinator.wal.record import PAYLOAD_BYTES_MAX, LogEntry
-from cloudless.coordinator.wal.single import COMMIT_SECONDS
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, ResourceExhausted, Unavailable
 
 # Bounds of what is on its way; behind them a caller is told to come back.

@@ -8,7 +8,8 @@ from typing import Final
 
 import structlog
 
-from cloudless.coordinator.engine import EngineParts
+from cloudless.coordinator.engine.interface import EngineParts
+from cloudless.coordinator.engine.storage import Storage
 from cloudless.coordinator.raft.core.model import (
     CONFIGURATION,
     Configuration,
@@ -23,7 +24,6 @@ from cloudless.coordinator.raft.core.start import initial
 from cloudless.coordinator.raft.options import RaftOptions
 from cloudless.coordinator.wal.record import HardState, LogEntry
 from cloudless.coordinator.wal.segment import REMEDY
-from cloudless.coordinator.wal.storage import Storage
 from cloudless.errors import Corrupt, FailedPrecondition
 
 log = structlog.get_logger(__name__)

@@ -12,14 +12,14 @@ from collections import deque
 from collections.abc import Callable, Coroutine
 from typing import Any, Final
 
-from cloudless.coordinator.engine import RunBlocking
+from cloudless.coordinator.engine.interface import RunBlocking
 from cloudless.coordinator.raft.cache import RecentEntries
 from cloudless.coordinator.raft.core.effects import Send
 from cloudless.coordinator.raft.core.events import Compacted as LogCompacted
 from cloudless.coordinator.raft.core.events import Event, Unreachable
 from cloudless.coordinator.raft.core.messages import AppendEntries, RequestVote
+from cloudless.coordinator.raft.latency import RoundTrips
 from cloudless.coordinator.raft.link import AnyMessage, Transport
-from cloudless.coordinator.raft.measuring import RoundTrips
 from cloudless.coordinator.wal.log import Log
 from cloudless.coordinator.wal.record import LogEntry
 from cloudless.errors import Compacted

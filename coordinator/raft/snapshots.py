@@ -14,16 +14,16 @@ from typing import Any, Final, Protocol
 
 import structlog
 
-from cloudless.coordinator.engine import RunBlocking
+from cloudless.coordinator.engine.interface import RunBlocking
+from cloudless.coordinator.engine.storage import Storage
+from cloudless.coordinator.raft.chunk_size import Pieces
 from cloudless.coordinator.raft.core.effects import SendSnapshot, StoreSnapshot
 from cloudless.coordinator.raft.core.events import Event, SnapshotStored, Unreachable
 from cloudless.coordinator.raft.core.messages import SnapshotChunk
 from cloudless.coordinator.raft.link import Transport
 from cloudless.coordinator.raft.metrics import SNAPSHOT_SENT_BYTES, SNAPSHOTS_INSTALLED
-from cloudless.coordinator.raft.pieces import Pieces
 from cloudless.coordinator.wal.incoming import Incoming
 from cloudless.coordinator.wal.snapshots import StoredSnapshot
-from cloudless.coordinator.wal.storage import Storage
 from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition
 
 log = structlog.get_logger(__name__)

@@ -27,7 +27,7 @@ from prometheus_client import Counter, Gauge
 from cloudless.clock import Clock
 from cloudless.coordinator.raft import wire
 from cloudless.coordinator.raft.frames import FrameConnection, FrameError
-from cloudless.coordinator.raft.greeting import (
+from cloudless.coordinator.raft.handshake import (
     Greeter,
     Refusal,
     Refused,
@@ -39,7 +39,7 @@ from cloudless.coordinator.raft.greeting import (
     tune,
 )
 from cloudless.coordinator.raft.link import AnyMessage
-from cloudless.coordinator.raft.lookup import Lookup
+from cloudless.coordinator.raft.name_resolution import Lookup
 from cloudless.errors import InvalidArgument
 from cloudless.identity.channel import ServerCertificate
 from cloudless.identity.csr import CertificateInfo

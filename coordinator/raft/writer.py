@@ -16,10 +16,10 @@ from typing import Any, Final
 
 import structlog
 
-from cloudless.coordinator.engine import RunBlocking
+from cloudless.coordinator.engine.interface import RunBlocking
 from cloudless.coordinator.wal.log import Log
-from cloudless.coordinator.wal.pace import Pace
 from cloudless.coordinator.wal.record import HEADER_BYTES, HardState, LogEntry
+from cloudless.coordinator.wal.sync_policy import Pace
 from cloudless.coordinator.wal.syncer import Syncer
 from cloudless.errors import DiskFull
 

@@ -12,8 +12,8 @@ import prometheus_client
 import structlog
 
 from cloudless.clock import Clock
-from cloudless.coordinator.core import roles
-from cloudless.coordinator.core.roles import EVERYWHERE
+from cloudless.coordinator.core import rbac
+from cloudless.coordinator.core.rbac import EVERYWHERE
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.access import TABLE, Rule, Scope, described
 from cloudless.coordinator.rpc.authentication import Authentication, expired
@@ -182,7 +182,7 @@ class Authorization:
             self._check_anywhere(call, rule, caller)
             return
         for namespace in sorted(namespaces):
-            if not roles.grants(caller.bindings, rule.role, namespace):
+            if not rbac.grants(caller.bindings, rule.role, namespace):
                 self._deny_role(call, rule, namespace)
 
     def _check_anywhere(self, call: Call, rule: Rule, caller: Principal) -> None:

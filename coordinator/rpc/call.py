@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from cloudless.coordinator.core import roles
+from cloudless.coordinator.core import rbac
 from cloudless.core.model import Role, RoleBinding
 from cloudless.errors import Internal
 from cloudless.observe.log import SERVED
@@ -34,10 +34,10 @@ class Principal:
 
     def may(self, role: Role, namespace: str) -> bool:
         """Whether a binding grants `role` or more in `namespace` (`*`: cluster-wide)."""
-        return roles.grants(self.bindings, role, namespace)
+        return rbac.grants(self.bindings, role, namespace)
 
     def may_anywhere(self, role: Role) -> bool:
-        return roles.grants_somewhere(self.bindings, role)
+        return rbac.grants_somewhere(self.bindings, role)
 
 
 class Method(NamedTuple):

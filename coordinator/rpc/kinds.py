@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
-from cloudless.coordinator.core.catalogue import services_touched
+from cloudless.coordinator.core.network.endpoints import services_touched
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.scheduler.topology import labels_of
 from cloudless.coordinator.core.state import State

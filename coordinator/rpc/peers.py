@@ -16,9 +16,9 @@ import structlog
 
 from cloudless.api.v1 import member_pb2, member_pb2_grpc
 from cloudless.clock import Clock
-from cloudless.coordinator.directory import Directory
-from cloudless.coordinator.observing import RelayStream
+from cloudless.coordinator.cluster.addresses import Directory
 from cloudless.coordinator.rpc.call import current_or_none
+from cloudless.coordinator.sessions.peer_sessions import RelayStream
 from cloudless.errors import CloudlessError, Unavailable
 from cloudless.identity.channel import REQUEST_ID_METADATA, ServerCertificate, error_from_rpc, open_channel, write_to
 from cloudless.identity.credentials import Credentials

@@ -30,17 +30,17 @@ from cloudless.api.v1 import (
     session_pb2,
     session_pb2_grpc,
 )
-from cloudless.coordinator.directory import Directory
+from cloudless.coordinator.cluster.addresses import Directory
 from cloudless.coordinator.rpc import access, addresses
 from cloudless.coordinator.rpc.authentication import Authentication
 from cloudless.coordinator.rpc.authorization import Authorization
 from cloudless.coordinator.rpc.consistency import Consistency
 from cloudless.coordinator.rpc.deadlines import Deadlines
-from cloudless.coordinator.rpc.fairness import Fairness
+from cloudless.coordinator.rpc.enrollment_limits import Fairness
 from cloudless.coordinator.rpc.grpcio_server import GrpcioServer
 from cloudless.coordinator.rpc.http2 import session
 from cloudless.coordinator.rpc.http2.server import Http2Server
-from cloudless.coordinator.rpc.learning import Learning
+from cloudless.coordinator.rpc.member_hints import Learning
 from cloudless.coordinator.rpc.observation import Observation
 from cloudless.coordinator.rpc.pipeline import Pipeline
 from cloudless.coordinator.rpc.services import workload_service

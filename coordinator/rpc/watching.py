@@ -10,7 +10,7 @@ from typing import Any, Generic, TypeVar
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.kinds import Collection, Key
 from cloudless.coordinator.rpc.listing import Query
-from cloudless.coordinator.store import Batch, Store
+from cloudless.coordinator.store.store import Batch, Store
 from cloudless.core.replacing import replace
 from cloudless.errors import InvalidArgument
 

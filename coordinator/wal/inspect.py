@@ -17,8 +17,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Generic
 
-from cloudless.coordinator.core import log_entry
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.fsm import log_entry
 from cloudless.coordinator.wal.files import AppendFile, DirectoryLock, Filesystem, OsFilesystem
 from cloudless.coordinator.wal.log import Log
 from cloudless.coordinator.wal.machine import FabricMachine, Machine, S

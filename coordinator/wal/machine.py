@@ -9,9 +9,10 @@ import time
 from collections.abc import Iterable
 from typing import Any, Protocol, TypeVar
 
-from cloudless.coordinator.core import log_entry, machine, schemas, snapshot, versions
+from cloudless.coordinator.core import schemas, versions
 from cloudless.coordinator.core.outcome import ApplyResult, Change
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.fsm import log_entry, machine, snapshot
 from cloudless.core.model import Event
 
 S = TypeVar("S")

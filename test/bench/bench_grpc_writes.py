@@ -46,7 +46,7 @@ from cloudless import contexts
 from cloudless.api.v1 import control_pb2
 from cloudless.clock import SystemClock
 from cloudless.coordinator.core.commands import PutWorkload
-from cloudless.coordinator.store import Store
+from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core import defaults
 from cloudless.core.spec import Container, Metadata, WorkloadSpec

@@ -31,11 +31,11 @@ from bench_scheduler import TYPICAL, fabric, record_of
 
 from cloudless.clock import SystemClock
 from cloudless.config import SchedulerConfig
+from cloudless.coordinator.controllers.workloads import workload_loop
 from cloudless.coordinator.core.commands import PutWorkload, ScaleWorkload
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.reconciling import workload_loop
-from cloudless.coordinator.store import Store
-from cloudless.coordinator.wal import collector
+from cloudless.coordinator.store.store import Store
+from cloudless.coordinator.wal import gc_tuning
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core import defaults
 from cloudless.core.model import NodeUsage
@@ -88,7 +88,7 @@ async def placed(store: Store[State], name: str, count: int) -> None:
 
 
 async def measure(directory: Path, state: State, usage: dict[str, NodeUsage], runs: int) -> dict[str, Any]:
-    collector.prefer_latency()
+    gc_tuning.prefer_latency()
     store = await Store.open(directory, machine=Prepared(state), clock=SystemClock())
     loop = workload_loop(store, usages=lambda: usage, scheduler=SchedulerConfig(), rng=random.Random(1))
     loop.start()

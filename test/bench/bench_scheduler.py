@@ -16,13 +16,13 @@ import tracemalloc
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
-from cloudless.coordinator.core import amounts
-from cloudless.coordinator.core.building import StateBuilder
 from cloudless.coordinator.core.scheduler import Weights, table
 from cloudless.coordinator.core.scheduler.plan import Board
 from cloudless.coordinator.core.scheduler.preemption import victims
-from cloudless.coordinator.core.scheduler.remedies import would_fit_if
+from cloudless.coordinator.core.scheduler.suggestions import would_fit_if
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.workloads import resources
+from cloudless.coordinator.fsm.snapshot_builder import StateBuilder
 from cloudless.core.model import (
     DeviceClass,
     Node,
@@ -136,7 +136,7 @@ def committed(state: State, record: WorkloadRecord, decision: PlacementDecision,
             1,
             decision.node_id,
             status=ReplicaStatus(ReplicaPhase.ASSIGNED),
-            fragment=amounts.fragment_of(record.spec),
+            fragment=resources.fragment_of(record.spec),
         )
     )
 

@@ -24,17 +24,17 @@ import uvloop
 
 from cloudless.clock import SystemClock
 from cloudless.config import StoreConfig
-from cloudless.coordinator.core import snapshot
 from cloudless.coordinator.core.commands import PutUser
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.engine import EngineParts
-from cloudless.coordinator.store import Store
-from cloudless.coordinator.wal import collector, record
+from cloudless.coordinator.engine.interface import EngineParts
+from cloudless.coordinator.engine.single import open_single
+from cloudless.coordinator.fsm import snapshot
+from cloudless.coordinator.store.store import Store
+from cloudless.coordinator.wal import gc_tuning, record
 from cloudless.coordinator.wal.files import OsFilesystem
 from cloudless.coordinator.wal.log import Log
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.coordinator.wal.record import LogEntry
-from cloudless.coordinator.wal.single import open_single
 from cloudless.core.model import (
     CandidateScore,
     ContainerStatus,
@@ -248,7 +248,7 @@ def large(directory: Path, replicas: int) -> dict[str, float]:
     body = snapshot.encode(state, index=0, term=0)
     encoded = time.perf_counter() - began
     began = time.perf_counter()
-    with collector.paused():
+    with gc_tuning.paused():
         snapshot.decode(body)
     decoded = time.perf_counter() - began
     del state
@@ -287,7 +287,7 @@ def main() -> None:
     parser.add_argument("--replicas", type=int, default=100_000, help="in the large state")
     options = parser.parse_args()
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.ERROR))
-    collector.prefer_latency()  # as the coordinator does
+    gc_tuning.prefer_latency()  # as the coordinator does
     options.directory.mkdir(parents=True, exist_ok=True)
     directory = Path(tempfile.mkdtemp(prefix="store-", dir=options.directory))
     rows: list[dict[str, object]] = []

@@ -24,8 +24,8 @@ from cloudless.clock import SystemClock
 from cloudless.config import StoreConfig
 from cloudless.coordinator.raft.engine import RaftOptions, open_raft
 from cloudless.coordinator.raft.transport import TlsTransport
-from cloudless.coordinator.store import Store
-from cloudless.coordinator.wal import collector
+from cloudless.coordinator.store.store import Store
+from cloudless.coordinator.wal import gc_tuning
 from cloudless.identity.ca import CertificateAuthority
 from cloudless.identity.channel import ServerCertificate
 from cloudless.identity.credentials import Credentials
@@ -174,7 +174,7 @@ async def main() -> None:
         member=options.id,
         engine=functools.partial(open_raft, transport=transport, options=raft, on_recovered=holder.append),
     )
-    collector.prefer_latency()
+    gc_tuning.prefer_latency()
     member = Member(store, round(time.perf_counter() - began, 3))
     print(json.dumps({"ready": True, "opened_s": member.opened_s}), flush=True)
     loop = asyncio.get_running_loop()

@@ -19,8 +19,8 @@ import pytest
 from cloudless import backup
 from cloudless.api.v1 import control_pb2
 from cloudless.backup import BackupInfo
-from cloudless.coordinator.core import snapshot as states
-from cloudless.coordinator.restoring import REVISION_GAP
+from cloudless.coordinator.backup.restore import REVISION_GAP
+from cloudless.coordinator.fsm import snapshot as states
 from cloudless.coordinator.wal.inspect import Inspector
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.coordinator.wal.record import is_internal

@@ -7,8 +7,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from cloudless.api.v1 import by_field, convert, log_pb2
-from cloudless.coordinator.core import log_entry
 from cloudless.coordinator.core.commands import BY_FIELD
+from cloudless.coordinator.fsm import log_entry
 from cloudless.testing import golden_log
 from cloudless.testing.missing import missing
 from cloudless.testing.strategies import instances

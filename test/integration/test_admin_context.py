@@ -12,7 +12,7 @@ from pathlib import Path
 from cloudless import admin_context, contexts
 from cloudless.api.v1 import control_pb2, control_pb2_grpc
 from cloudless.clock import SystemClock
-from cloudless.coordinator import joining
+from cloudless.coordinator.cluster import join
 from cloudless.core.model import Role
 from cloudless.testing.coordinator import RunningCoordinator, coordinator_config, running_coordinator
 from cloudless.testing.ctl import Outcome
@@ -110,7 +110,7 @@ async def test_a_folder_tells_where_the_coordinators_were(tmp_path: Path) -> Non
     assert admin_context.known_coordinators(config.data_dir) == ()
     async with running_coordinator(tmp_path) as c:
         assert admin_context.known_coordinators(config.data_dir) == (c.api_address,)
-        joining.remember_others(config, ["192.0.2.7:8443"])
+        join.remember_others(config, ["192.0.2.7:8443"])
         assert admin_context.known_coordinators(config.data_dir) == (c.api_address, "192.0.2.7:8443")
     (config.data_dir / "listen.json").write_text('{"api": "0.0.0.0:8443"}')
     (config.data_dir / "admin.yaml").write_text("damaged: [")

@@ -20,7 +20,7 @@ from cloudless import contexts
 from cloudless.api.v1 import control_pb2, control_pb2_grpc
 from cloudless.coordinator import bootstrap
 from cloudless.coordinator import main as program
-from cloudless.coordinator.core.snapshot import state_hash
+from cloudless.coordinator.fsm.snapshot import state_hash
 from cloudless.core.model import JoinToken, Role
 from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition, InvalidArgument
 from cloudless.identity.channel import open_channel

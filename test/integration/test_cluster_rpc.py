@@ -12,10 +12,10 @@ import pytest
 from cloudless import backup
 from cloudless.api.v1 import control_pb2, control_pb2_grpc
 from cloudless.backup import BackupInfo, BackupWriter
+from cloudless.coordinator.backup.restore import PENDING_FILE, REVISION_GAP
 from cloudless.coordinator.core.commands import AnnounceCoordinator, RemoveCoordinator
 from cloudless.coordinator.core.schemas import SCHEMA
-from cloudless.coordinator.core.snapshot import state_hash
-from cloudless.coordinator.restoring import PENDING_FILE, REVISION_GAP
+from cloudless.coordinator.fsm.snapshot import state_hash
 from cloudless.core.model import Role
 from cloudless.errors import (
     Conflict,

@@ -12,7 +12,8 @@ from typing import Any
 
 import pytest
 
-from cloudless.coordinator import assembly, joining, membership
+from cloudless.coordinator import assembly
+from cloudless.coordinator.cluster import join, membership
 from cloudless.testing.coordinator import coordinator_config, running_coordinator
 from cloudless.testing.simloop import SimClock, SimLoop, run
 
@@ -42,9 +43,9 @@ def test_a_member_goes_on_and_notes_the_others_once_there_is_room(tmp_path: Path
         )
         await asyncio.sleep(10)  # its folder is not there: nothing can be written
         assert not keeping.done()
-        joining.directory(config).mkdir(parents=True)
+        join.directory(config).mkdir(parents=True)
         await asyncio.sleep(120)
-        assert joining.remembered_others(config) == ("c2:8443",)
+        assert join.remembered_others(config) == ("c2:8443",)
         keeping.cancel()
 
     run(main, limit_s=200)

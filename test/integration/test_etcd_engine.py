@@ -16,7 +16,7 @@ from cloudless.coordinator.core.commands import PutUser
 from cloudless.coordinator.etcd.client import EtcdClient
 from cloudless.coordinator.etcd.engine import open_etcd
 from cloudless.coordinator.etcd.layout import decode_entries, encode_entries
-from cloudless.coordinator.store import Store
+from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.model import Role, RoleBinding, User
 from cloudless.errors import Compacted, Corrupt, DiskFull, FailedPrecondition, InvalidArgument, Unavailable

@@ -11,11 +11,11 @@ import pytest
 from cloudless.clock import SystemClock
 from cloudless.config import EtcdConfig, StoreConfig
 from cloudless.coordinator.core.commands import PutUser
-from cloudless.coordinator.etcd import compacting
+from cloudless.coordinator.etcd import compaction
 from cloudless.coordinator.etcd import engine as etcd_engine
 from cloudless.coordinator.etcd.client import EtcdClient, after_prefix
 from cloudless.coordinator.etcd.client import put as put_key
-from cloudless.coordinator.store import Store
+from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.coordinator.wal.snapshots import StoredSnapshot
 from cloudless.core.model import Role, RoleBinding, User
@@ -351,7 +351,7 @@ async def test_an_older_snapshot_never_replaces_a_newer_one(stores, monkeypatch)
 async def test_a_snapshot_leaves_the_history_to_others_for_a_while(stores, etcd, monkeypatch):
     """Compacting concerns all of etcd; and others may be faster."""
     compacted = asyncio.Event()
-    monkeypatch.setattr(compacting, "HISTORY_S", 0.0)
+    monkeypatch.setattr(compaction, "HISTORY_S", 0.0)
     store, client = await stores("c1")
     await until(lambda: store.leading)
     await put(store, "alice")
@@ -373,8 +373,8 @@ async def test_a_snapshot_leaves_the_history_to_others_for_a_while(stores, etcd,
         await client.range(b"/nothing", revision=revision)
     assert store.failure is None
 
-    monkeypatch.setattr(compacting, "HISTORY_S", 300.0)
-    monkeypatch.setattr(compacting, "SNAPSHOTS_MAX", 1)
+    monkeypatch.setattr(compaction, "HISTORY_S", 300.0)
+    monkeypatch.setattr(compaction, "SNAPSHOTS_MAX", 1)
     await put(store, "bob")
     revision = (await client.range(b"/nothing")).header.revision
     assert (await store._engine.save_snapshot(stored(store)))[0]

@@ -13,9 +13,9 @@ from cloudless.clock import SystemClock
 from cloudless.config import EtcdConfig, StoreConfig
 from cloudless.coordinator.core.commands import PutUser
 from cloudless.coordinator.etcd.client import EtcdClient, after_prefix
+from cloudless.coordinator.etcd.consistency_check import REVISION_GAP, Fabric
 from cloudless.coordinator.etcd.engine import open_etcd
-from cloudless.coordinator.etcd.past import REVISION_GAP, Fabric
-from cloudless.coordinator.store import Store
+from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.model import Role, RoleBinding, User
 from cloudless.errors import Corrupt, InvalidArgument

@@ -12,7 +12,7 @@ from cloudless.config import EtcdConfig, StoreConfig
 from cloudless.coordinator.core.commands import PutUser
 from cloudless.coordinator.etcd.api import rpc_pb2_grpc
 from cloudless.coordinator.etcd.client import EtcdClient, put
-from cloudless.coordinator.store import Store
+from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.model import Role, RoleBinding, User
 from cloudless.errors import CloudlessError, InvalidArgument, PermissionDenied, Unavailable
@@ -94,7 +94,7 @@ async def test_a_coordinator_works_while_authentication_begins_and_etcd_forgets_
 
 
 async def test_a_wrong_password_is_told_and_the_file_read_again(etcd, config, tmp_path, monkeypatch):
-    monkeypatch.setattr("cloudless.coordinator.etcd.signing_in._PAUSE_S", 0.1)
+    monkeypatch.setattr("cloudless.coordinator.etcd.auth._PAUSE_S", 0.1)
     await asyncio.to_thread(etcdctl, etcd, "auth", "enable")
     (tmp_path / "password").write_text("mistaken")
     client = EtcdClient(config)

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from cloudless.clock import SystemClock
-from cloudless.coordinator import issuing
+from cloudless.coordinator.cluster import ca_renewal
 from cloudless.identity import renewal
 from cloudless.identity.ca import ISSUING_TTL_MS, CertificateAuthority
 from cloudless.testing.coordinator import TRUST_DOMAIN, Cluster, eventually
@@ -21,7 +21,7 @@ class _Ago(SystemClock):
 async def test_one_coordinator_with_the_root_key_is_enough_for_all(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(issuing, "LOOK_INTERVAL_S", 0.05)
+    monkeypatch.setattr(ca_renewal, "LOOK_INTERVAL_S", 0.05)
     monkeypatch.setattr(renewal, "LOOK_INTERVAL_MS", 50)
     authority = tmp_path / "c1" / "ca"
     old = CertificateAuthority.create(authority, TRUST_DOMAIN, _Ago())

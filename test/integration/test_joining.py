@@ -11,11 +11,11 @@ from typing import Any
 import pytest
 
 from cloudless.api.v1 import control_pb2, control_pb2_grpc, member_pb2, member_pb2_grpc
-from cloudless.coordinator import joining
 from cloudless.coordinator.assembly import Coordinator
 from cloudless.coordinator.bootstrap import open_identity
+from cloudless.coordinator.cluster import join
+from cloudless.coordinator.cluster.trust_domain import with_trust_domain
 from cloudless.coordinator.core.commands import CreateToken, RemoveCoordinator
-from cloudless.coordinator.trust_domain import with_trust_domain
 from cloudless.core.model import JoinToken, Role
 from cloudless.errors import CloudlessError, InvalidArgument, TokenRefused
 from cloudless.identity.credentials import Credentials
@@ -62,8 +62,8 @@ def _config(tmp_path: Path, token: Path | None = None, **changes: Any) -> Any:
 
 async def _join(first: RunningCoordinator, config: Any) -> bool:
     config.data_dir.mkdir(mode=0o700, exist_ok=True)
-    joining.check_id(config)
-    return await joining.join_if_asked(config, first.coordinator.clock, jitter=lambda: 0.5)
+    join.check_id(config)
+    return await join.join_if_asked(config, first.coordinator.clock, jitter=lambda: 0.5)
 
 
 async def _refusal(first: RunningCoordinator, config: Any) -> CloudlessError:
@@ -75,14 +75,14 @@ async def _refusal(first: RunningCoordinator, config: Any) -> CloudlessError:
 async def test_a_join_brings_the_whole_identity(first: RunningCoordinator, tmp_path: Path) -> None:
     config = _config(tmp_path, await _token(first, tmp_path))
     assert await _join(first, config)
-    for name in joining.IDENTITY_FILES:
+    for name in join.IDENTITY_FILES:
         assert (config.data_dir / name).read_bytes() == (first.config.data_dir / name).read_bytes()
         assert stat.S_IMODE((config.data_dir / name).stat().st_mode) == 0o600
     assert stat.S_IMODE((config.data_dir / "ca").stat().st_mode) == 0o700
     identity = open_identity(config, first.coordinator.clock)
     assert identity.authority.root_sha256 == first.coordinator.identity.authority.root_sha256
     assert identity.signer.key_id == first.coordinator.identity.signer.key_id
-    assert joining.joined(config)
+    assert join.joined(config)
     known = first.state.coordinators["c2"]
     assert known.public_key_sha256
     assert not known.removed
@@ -99,7 +99,7 @@ async def test_each_step_may_be_repeated(first: RunningCoordinator, tmp_path: Pa
     """What a crash behind each step leaves behind."""
     config = _config(tmp_path, await _token(first, tmp_path))
     assert await _join(first, config)
-    data, member = config.data_dir, joining.directory(config)
+    data, member = config.data_dir, join.directory(config)
     key = (member / "key.pem").read_bytes()
     if left != "mark":
         (data / "bootstrap.done").unlink()
@@ -120,7 +120,7 @@ async def test_each_step_may_be_repeated(first: RunningCoordinator, tmp_path: Pa
     assert await _join(first, again) is (left != "mark")
     assert (member / "key.pem").read_bytes() == key
     assert (data / "ca" / "root.pem").read_bytes() == (first.config.data_dir / "ca" / "root.pem").read_bytes()
-    assert joining.joined(config)
+    assert join.joined(config)
     assert first.state.tokens["jt-c2"].uses == 1, "a repeat counts no second use"
     assert not (data / ".ca.fetched").exists()
 
@@ -128,7 +128,7 @@ async def test_each_step_may_be_repeated(first: RunningCoordinator, tmp_path: Pa
 async def test_an_interrupted_join_never_becomes_a_fabric_of_its_own(first: RunningCoordinator, tmp_path: Path) -> None:
     config = _config(tmp_path, await _token(first, tmp_path))
     config.data_dir.mkdir(mode=0o700)
-    member = joining.directory(config)
+    member = join.directory(config)
     member.mkdir(mode=0o700)
     (member / "key.pem").write_bytes(key_pem(new_private_key()))
     with pytest.raises(CloudlessError) as caught:
@@ -214,9 +214,9 @@ async def test_a_data_folder_keeps_its_id(first: RunningCoordinator, tmp_path: P
     assert caught.value.reason == "WrongCoordinatorId"
     assert "set id to c1" in caught.value.remedy
     # One from before ids were kept takes the configured one.
-    shutil.rmtree(joining.directory(first.config))
+    shutil.rmtree(join.directory(first.config))
     async with running_coordinator(tmp_path / "first", store__engine="single"):
-        assert (joining.directory(first.config) / "id").read_text() == "c1\n"
+        assert (join.directory(first.config) / "id").read_text() == "c1\n"
 
 
 async def _fetch(first: RunningCoordinator, credentials: Credentials) -> CloudlessError:

@@ -12,9 +12,10 @@ import pytest
 from cloudless import backup, recovery
 from cloudless.api.v1 import session_pb2, session_pb2_grpc, types_pb2
 from cloudless.api.v1.convert import to_proto
-from cloudless.coordinator import membership, recovering
+from cloudless.coordinator.backup import quorum_recovery
+from cloudless.coordinator.backup.restore import REVISION_GAP
+from cloudless.coordinator.cluster import membership
 from cloudless.coordinator.main import EXIT_DAMAGED, EXIT_DIRECTORY_IN_USE, EXIT_REMOVED, exit_code
-from cloudless.coordinator.restoring import REVISION_GAP
 from cloudless.core.model import DeviceInfo
 from cloudless.core.spec import ResourceAmounts
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
@@ -69,7 +70,7 @@ async def test_a_survivor_goes_on_alone_with_everything_that_its_log_has(cluster
         what="the lost ones to be removed",
     )
     await survivor.put_workload("after", replicas=0)
-    (left,) = data_dir.glob(f"{recovering.LEFT}*")
+    (left,) = data_dir.glob(f"{quorum_recovery.LEFT}*")
     assert (left / "log" / "wal").is_dir(), "what was there is kept"
 
     # The lost ones come back after all, and are a majority of what they know.

@@ -10,7 +10,8 @@ import pytest
 
 from cloudless.api.v1 import control_pb2, control_pb2_grpc
 from cloudless.clock import SystemClock
-from cloudless.coordinator.core import building, state
+from cloudless.coordinator.core import state
+from cloudless.coordinator.fsm import snapshot_builder
 from cloudless.testing.coordinator import RunningCoordinator, eventually, failure_of, running_coordinator
 
 REMEMBERED = 8
@@ -18,7 +19,7 @@ REMEMBERED = 8
 
 @pytest.fixture(autouse=True)
 def _forgetful(monkeypatch: pytest.MonkeyPatch) -> None:
-    for module in (state, building):
+    for module in (state, snapshot_builder):
         monkeypatch.setattr(module, "RESULTS_MAX", REMEMBERED)
 
 

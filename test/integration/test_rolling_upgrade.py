@@ -8,10 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.coordinator import assembly, joining
+from cloudless.coordinator import assembly
+from cloudless.coordinator.cluster import join
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.commands import RestartWorkload
-from cloudless.coordinator.core.snapshot import state_hash
+from cloudless.coordinator.fsm.snapshot import state_hash
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.policy import Admission
 from cloudless.errors import CloudlessError, FailedPrecondition
@@ -38,7 +39,7 @@ class Upgrading:
     def version(self, schema: int) -> None:
         """What is started from now on."""
         self._monkeypatch.setattr(assembly, "FabricMachine", functools.partial(FabricMachine, schema=schema))
-        self._monkeypatch.setattr(joining, "SCHEMA", schema)
+        self._monkeypatch.setattr(join, "SCHEMA", schema)
 
     async def restart(self, name: str, schema: int) -> RunningCoordinator:
         """Returns when it is ready again."""

@@ -11,7 +11,7 @@ import pytest
 from cloudless import backup
 from cloudless.api.v1 import control_pb2, control_pb2_grpc
 from cloudless.coordinator import assembly
-from cloudless.coordinator.core.snapshot import state_hash
+from cloudless.coordinator.fsm.snapshot import state_hash
 from cloudless.testing.coordinator import RunningCoordinator, eventually, running_coordinator, running_coordinators
 
 

@@ -11,9 +11,9 @@ from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1 import session_pb2_grpc
 from cloudless.api.v1.convert import to_proto
 from cloudless.api.v1.types_pb2 import DeviceInfo as DeviceMessage
-from cloudless.coordinator.agent_session import AgentSession
-from cloudless.coordinator.channels import NodeChannel
 from cloudless.coordinator.core.commands import PutWorkload, RemoveNode
+from cloudless.coordinator.sessions.channels import NodeChannel
+from cloudless.coordinator.sessions.session import AgentSession
 from cloudless.core.model import DeviceInfo, NodeState, RuntimeInfo
 from cloudless.core.policy import Admission
 from cloudless.core.spec import Container, EnvVar, Metadata, ResourceAmounts, Resources, WorkloadSpec

@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 from cloudless.api.v1 import control_pb2, control_pb2_grpc
-from cloudless.coordinator import joining
-from cloudless.coordinator.core.snapshot import state_hash
+from cloudless.coordinator.cluster import join
+from cloudless.coordinator.fsm.snapshot import state_hash
 from cloudless.coordinator.main import EXIT_REMOVED, exit_code
 from cloudless.coordinator.raft.transport import TlsTransport
 from cloudless.errors import CloudlessError, InvalidArgument
@@ -304,16 +304,16 @@ async def test_a_join_that_was_cut_off_behind_the_identity_is_completed(tmp_path
     async with running_coordinators(tmp_path, 1) as cluster:
         config = cluster.config("c2", join_token_file=await cluster.token("c2"))
         config.data_dir.mkdir(mode=0o700)
-        await joining.join_if_asked(config, cluster.clock, jitter=lambda: 0.5)
-        assert joining.under_way(config) is not None
+        await join.join_if_asked(config, cluster.clock, jitter=lambda: 0.5)
+        assert join.under_way(config) is not None
         # Now without a token, and once more before it was promoted.
         await cluster.start("c2")
         await cluster.kill("c2")
         await cluster.start("c2")
         await cluster.voters("c1", "c2")
         await asyncio.wait_for(cluster.members["c2"].coordinator.wait_ready(), 10)
-        await eventually(lambda: joining.under_way(config) is None, what="the join to be complete")
-        assert sorted(path.name for path in joining.directory(config).iterdir()) == [
+        await eventually(lambda: join.under_way(config) is None, what="the join to be complete")
+        assert sorted(path.name for path in join.directory(config).iterdir()) == [
             "coordinators.json",
             "id",
             "log-begun",
@@ -383,7 +383,7 @@ async def test_coordinators_on_an_etcd(tmp_path: Path, asked: str) -> None:
         await eventually(lambda: _names(first) == {"through-c2"}, what="one state")
         both = {first.api_address, second.api_address}
         await eventually(lambda: set(first.coordinator.directory.api_addresses()) == both, what="all addresses")
-        await eventually(lambda: joining.under_way(second.config) is None, what="the join to be complete")
+        await eventually(lambda: join.under_way(second.config) is None, what="the join to be complete")
         waiting = asyncio.create_task(second.coordinator.wait(asyncio.Event()))
         async with cluster.members[asked].channel() as channel:
             stub = control_pb2_grpc.ClusterServiceStub(channel)

@@ -10,7 +10,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from cloudless.api.v1 import by_field, convert, log_pb2, service_pb2, session_pb2, spec_pb2, types_pb2
-from cloudless.coordinator.core import commands, log_entry, outcome, snapshot
+from cloudless.coordinator.core import commands, outcome
+from cloudless.coordinator.fsm import log_entry, snapshot
 from cloudless.core import model, policy, secret, service, spec
 from cloudless.findings import Finding
 from cloudless.testing.missing import missing

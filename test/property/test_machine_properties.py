@@ -8,9 +8,10 @@ from hypothesis import strategies as st
 
 from cloudless.api.v1 import log_pb2
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core import log_entry, machine, schemas, snapshot, versions
-from cloudless.coordinator.core.bounded import BoundedLog
+from cloudless.coordinator.core import schemas, versions
+from cloudless.coordinator.core.bounded_log import BoundedLog
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.fsm import log_entry, machine, snapshot
 from cloudless.core.model import (
     JoinToken,
     NodeState,

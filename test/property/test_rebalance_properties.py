@@ -6,11 +6,11 @@ import itertools
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cloudless.coordinator.core import amounts
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.reconcile.rebalance import LOOK_EVERY_MS, STAYS_MS
 from cloudless.coordinator.core.scheduler import Weights
-from cloudless.coordinator.core.scheduler.better import MARGIN, better_place
+from cloudless.coordinator.core.scheduler.rebalance import MARGIN, better_place
+from cloudless.coordinator.core.workloads import resources
 from cloudless.core.annotation_rules import REBALANCE
 from cloudless.core.model import (
     DeviceClass,
@@ -75,7 +75,7 @@ def put_at(state, replica, record, node_id):
     """The replica on this node, whoever else is there."""
     return state.with_replica(
         dataclasses.replace(
-            replica, node_id=node_id, fragment=amounts.fragment_of(record.spec), assigned_at_ms=START_MS
+            replica, node_id=node_id, fragment=resources.fragment_of(record.spec), assigned_at_ms=START_MS
         )
     )
 

@@ -6,11 +6,11 @@ import random
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cloudless.coordinator.core import amounts
-from cloudless.coordinator.core.priority import PRIORITY_GAP
 from cloudless.coordinator.core.scheduler import Weights, place
 from cloudless.coordinator.core.scheduler.preemption import room_to_come, victims
-from cloudless.coordinator.core.scheduler.remedies import would_fit_if
+from cloudless.coordinator.core.scheduler.suggestions import would_fit_if
+from cloudless.coordinator.core.workloads import resources
+from cloudless.coordinator.core.workloads.priority import PRIORITY_GAP
 from cloudless.core.model import Node, NodeState, Replica, ReplicaPhase, ReplicaStatus, WorkloadRecord, WorkloadRevision
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata, Placement, Rollout, SpreadConstraint
@@ -144,7 +144,7 @@ def assigned(state, record, node_id, replica_id):
             1,
             node_id,
             status=ReplicaStatus(ReplicaPhase.READY),
-            fragment=amounts.fragment_of(record.spec),
+            fragment=resources.fragment_of(record.spec),
         )
     )
 

@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cloudless.coordinator.core import amounts
 from cloudless.coordinator.core.scheduler import Weights, place
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.workloads import resources
 from cloudless.core.model import (
     DeviceClass,
     DeviceInfo,
@@ -124,9 +124,9 @@ def clusters(draw):
         records.append(record)
         for index in range(draw(st.integers(0, 3)) if state.nodes else 0):
             node_id = draw(st.sampled_from(sorted(state.nodes)))
-            fragment = amounts.fragment_of(spec)
-            used = amounts.plus(state.reserved.get(node_id, amounts.NOTHING), fragment)
-            if not amounts.exceeded(used, state.nodes[node_id].device.capacity):
+            fragment = resources.fragment_of(spec)
+            used = resources.plus(state.reserved.get(node_id, resources.NOTHING), fragment)
+            if not resources.exceeded(used, state.nodes[node_id].device.capacity):
                 phase = draw(st.sampled_from([ReplicaPhase.READY, ReplicaPhase.FAILED]))
                 state = state.with_replica(
                     Replica(
@@ -159,12 +159,12 @@ def may_run(state, record, node):
     runtime = "process" if spec.containers[0].process else "containerd"
     if not any(r.name == runtime and r.available for r in node.device.runtimes):
         return False
-    used = amounts.plus(state.reserved.get(node.id, amounts.NOTHING), amounts.fragment_of(spec))
-    if amounts.exceeded(used, node.device.capacity):
+    used = resources.plus(state.reserved.get(node.id, resources.NOTHING), resources.fragment_of(spec))
+    if resources.exceeded(used, node.device.capacity):
         return False
     here = [r for r in state.replicas.values() if r.node_id == node.id]
-    ports = amounts.host_ports_of(spec)
-    if any(ports & amounts.host_ports_of(state.spec_of(r)) and not may_share(state, record, r, node) for r in here):
+    ports = resources.host_ports_of(spec)
+    if any(ports & resources.host_ports_of(state.spec_of(r)) and not may_share(state, record, r, node) for r in here):
         return False
     if kept_out(state, record, node):
         return False
@@ -253,7 +253,7 @@ def commit(state: State, record: WorkloadRecord, decision: PlacementDecision, nu
             1,
             decision.node_id,
             status=ReplicaStatus(ReplicaPhase.ASSIGNED),
-            fragment=amounts.fragment_of(record.spec),
+            fragment=resources.fragment_of(record.spec),
         )
     )
 

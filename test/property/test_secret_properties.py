@@ -10,13 +10,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cloudless.agent.journal import encode_assignments
-from cloudless.coordinator import sealing
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core import log_entry, machine, schemas
+from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.assignments import assignments_for
-from cloudless.coordinator.core.snapshot import encode
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.envelope import Envelope
+from cloudless.coordinator.encryption import Envelope
+from cloudless.coordinator.fsm import log_entry, machine
+from cloudless.coordinator.fsm.snapshot import encode
+from cloudless.coordinator.rpc.services import secret_proposals
 from cloudless.core.model import Node, Replica, ReplicaPhase, ReplicaStatus
 from cloudless.core.secret import REGISTRY
 from cloudless.core.spec import Metadata, SecretReference
@@ -56,7 +57,7 @@ def test_no_entry_no_snapshot_and_no_journal_has_a_value(writes: list) -> None:
     values: set[bytes] = set()
     for write in writes:
         if write == "rotate":
-            propose(sealing.rotate_master_key(state, ENVELOPE))
+            propose(secret_proposals.rotate_master_key(state, ENVELOPE))
             continue
         name, data = write
         if data is None:
@@ -65,7 +66,7 @@ def test_no_entry_no_snapshot_and_no_journal_has_a_value(writes: list) -> None:
             continue
         values |= set(data.values())
         model[name] = data
-        propose(sealing.put_secret(state, ENVELOPE, Metadata(name, "team"), REGISTRY, data))
+        propose(secret_proposals.put_secret(state, ENVELOPE, Metadata(name, "team"), REGISTRY, data))
     state.validate()
     assert {name: ENVELOPE.open(record) for (_, name), record in state.secrets.items()} == model, "it is all there"
     written.append(encode(state, index=1, term=1))

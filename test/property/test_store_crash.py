@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from structlog.testing import capture_logs
 
 from cloudless.config import StoreConfig
-from cloudless.coordinator.store import Store
+from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.inspect import inspect
 from cloudless.errors import CloudlessError, Conflict, DiskFull
 from cloudless.testing import simloop

@@ -14,12 +14,12 @@ from hypothesis import strategies as st
 
 from cloudless.clock import SystemClock
 from cloudless.config import StoreConfig
-from cloudless.coordinator.engine import EngineParts
+from cloudless.coordinator.engine.interface import EngineParts
+from cloudless.coordinator.engine.storage import Storage
 from cloudless.coordinator.wal import log as wal_log
 from cloudless.coordinator.wal.log import Log
 from cloudless.coordinator.wal.record import HardState, LogEntry
 from cloudless.coordinator.wal.snapshots import StoredSnapshot
-from cloudless.coordinator.wal.storage import Storage
 from cloudless.errors import DiskFull
 from cloudless.testing.disk import PowerCut, SimDisk
 

@@ -9,7 +9,9 @@ from collections import Counter
 
 import pytest
 
-from cloudless.coordinator import agent_session, leases, loops
+from cloudless.coordinator.controllers import runner
+from cloudless.coordinator.sessions import failure_detector
+from cloudless.coordinator.sessions import session as agent_session
 from cloudless.testing.sim import checks
 from cloudless.testing.sim.profile import Profile
 from cloudless.testing.sim.scenario import SimulationFailed, run_seed
@@ -82,13 +84,13 @@ def _found(seeds, profile=None):
 
 
 def test_plans_that_do_not_name_their_term_are_found(monkeypatch):
-    begin = loops._Term.__init__
+    begin = runner._Term.__init__
 
     def forgetful(term, owner):
         begin(term, owner)
         term._number = None
 
-    monkeypatch.setattr(loops._Term, "__init__", forgetful)
+    monkeypatch.setattr(runner._Term, "__init__", forgetful)
     assert "without a term" in _found(range(3))
 
 
@@ -104,14 +106,14 @@ def test_assignments_of_a_coordinator_that_lags_behind_are_found(monkeypatch):
 
 @pytest.mark.slow
 def test_nodes_that_are_given_up_at_the_first_break_are_found(monkeypatch):
-    begin = leases.Leases.__init__
+    begin = failure_detector.Leases.__init__
 
     def impatient(self, *arguments, **named):
         begin(self, *arguments, **named)
         for terms in ("_here", "_elsewhere"):
             setattr(self, terms, dataclasses.replace(getattr(self, terms), break_grace_ms=0))
 
-    monkeypatch.setattr(leases.Leases, "__init__", impatient)
+    monkeypatch.setattr(failure_detector.Leases, "__init__", impatient)
     assert "was judged Unreachable (its connection broke)" in _found(range(100, 110))
 
 

@@ -7,10 +7,10 @@ import random
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cloudless.coordinator.core import answers as module
-from cloudless.coordinator.core import bounded
-from cloudless.coordinator.core.answers import Answers
-from cloudless.coordinator.core.bounded import BoundedLog
+from cloudless.coordinator.core import bounded_log
+from cloudless.coordinator.core import dedup_cache as module
+from cloudless.coordinator.core.bounded_log import BoundedLog
+from cloudless.coordinator.core.dedup_cache import Answers
 from cloudless.coordinator.core.outcome import RememberedResult
 
 
@@ -18,8 +18,8 @@ from cloudless.coordinator.core.outcome import RememberedResult
 def test_every_version_keeps_its_own_answers_whatever_is_made_from_it(limit: int, seed: int) -> None:
     """Against plain dictionaries; parts are small, so that they begin and go often, and request ids come again."""
     rng = random.Random(seed)
-    with_small = (bounded._PART, module._KNOWN)
-    bounded._PART, module._KNOWN = 3, 4  # type: ignore[misc]
+    with_small = (bounded_log._PART, module._KNOWN)
+    bounded_log._PART, module._KNOWN = 3, 4  # type: ignore[misc]
     try:
         versions: list[tuple[Answers, dict[str, RememberedResult]]] = [(Answers(BoundedLog(limit)), {})]
         index = 0
@@ -40,7 +40,7 @@ def test_every_version_keeps_its_own_answers_whatever_is_made_from_it(limit: int
                 assert found.get(request_id) is model.get(request_id)
                 assert (request_id in found) is (request_id in model)
     finally:
-        bounded._PART, module._KNOWN = with_small  # type: ignore[misc]
+        bounded_log._PART, module._KNOWN = with_small  # type: ignore[misc]
 
 
 @given(st.integers(1, 9), st.integers(0, 2**32))

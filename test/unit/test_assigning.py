@@ -11,8 +11,8 @@ from cloudless.agent.link import Link, LinkServices
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.config import SessionConfig
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.sessions import SessionHub
-from cloudless.coordinator.store import Store
+from cloudless.coordinator.sessions.hub import SessionHub
+from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.model import (
     Assignment,

@@ -10,8 +10,8 @@ import pytest
 from cloudless.agent.network import catalogue as copied
 from cloudless.agent.network.catalogue import CatalogueCopy
 from cloudless.api.v1 import session_pb2
-from cloudless.coordinator import catalogue as told
 from cloudless.coordinator.core.commands import DeleteService, PutService
+from cloudless.coordinator.sessions import service_catalog as told
 from cloudless.core.service import ServicePort, ServiceSpec
 from cloudless.core.service_rules import with_defaults
 from cloudless.core.spec import Metadata

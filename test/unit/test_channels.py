@@ -6,8 +6,8 @@ import itertools
 import pytest
 
 from cloudless.api.v1 import session_pb2 as pb
-from cloudless.coordinator import channels as module
-from cloudless.coordinator.channels import ChannelTable
+from cloudless.coordinator.sessions import channels as module
+from cloudless.coordinator.sessions.channels import ChannelTable
 from cloudless.errors import FailedPrecondition, PermissionDenied, ResourceExhausted, Unavailable
 from cloudless.testing.simloop import run
 from cloudless.testing.streams import pair

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from cloudless.api.v1 import convert, log_pb2, spec_pb2
-from cloudless.coordinator.core import log_entry
+from cloudless.coordinator.fsm import log_entry
 from cloudless.coordinator.raft import wire
 from cloudless.coordinator.raft.core.messages import AppendEntries, AppendResponse
 from cloudless.coordinator.wal.record import LogEntry

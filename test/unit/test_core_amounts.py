@@ -1,6 +1,6 @@
 import pytest
 
-from cloudless.coordinator.core import amounts
+from cloudless.coordinator.core.workloads import resources
 from cloudless.core.spec import (
     Container,
     ContainerPort,
@@ -25,7 +25,7 @@ from cloudless.testing.fabric_model import service
     ],
 )
 def test_exceeded(wanted, capacity, over):
-    assert amounts.exceeded(wanted, capacity) == over
+    assert resources.exceeded(wanted, capacity) == over
 
 
 def test_a_fragment_is_the_sum_of_requests_and_of_limits_where_nothing_is_requested():
@@ -35,20 +35,20 @@ def test_a_fragment_is_the_sum_of_requests_and_of_limits_where_nothing_is_reques
             Container("b", resources=Resources(limits=ResourceAmounts(200, 20, 7, 3, pids=50))),
         )
     )
-    assert amounts.fragment_of(spec) == ResourceAmounts(300, 30, 7, 3, pids=5)
+    assert resources.fragment_of(spec) == ResourceAmounts(300, 30, 7, 3, pids=5)
 
 
 def test_sums_stop_where_the_log_can_no_longer_hold_them():
     huge = ResourceAmounts(2**63 - 1, 1)
-    assert amounts.plus(huge, huge) == ResourceAmounts(2**63 - 1, 2)
-    assert amounts.minus(amounts.plus(huge, huge), huge) is None
+    assert resources.plus(huge, huge) == ResourceAmounts(2**63 - 1, 2)
+    assert resources.minus(resources.plus(huge, huge), huge) is None
 
 
 def test_only_what_replicas_run_is_part_of_the_template():
     spec = service(replicas=3)
-    assert amounts.template_of(spec) == amounts.template_of(service(replicas=5, rollout=Rollout(max_surge=4)))
-    assert amounts.template_of(spec) != amounts.template_of(service(replicas=3, image="web:2"))
-    assert amounts.template_of(spec) != amounts.template_of(service(replicas=3, cpu_millis=101))
+    assert resources.template_of(spec) == resources.template_of(service(replicas=5, rollout=Rollout(max_surge=4)))
+    assert resources.template_of(spec) != resources.template_of(service(replicas=3, image="web:2"))
+    assert resources.template_of(spec) != resources.template_of(service(replicas=3, cpu_millis=101))
 
 
 def test_host_ports():
@@ -58,4 +58,4 @@ def test_host_ports():
         ContainerPort("c", 1, None, 9),
     )
     spec = WorkloadSpec(containers=(Container("a", ports=ports),))
-    assert amounts.host_ports_of(spec) == {(8080, "TCP"), (9, "TCP")}
+    assert resources.host_ports_of(spec) == {(8080, "TCP"), (9, "TCP")}

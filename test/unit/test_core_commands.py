@@ -1,9 +1,10 @@
 import pytest
 
 from cloudless.api.v1 import log_pb2
-from cloudless.coordinator.core import commands, machine, schemas
+from cloudless.coordinator.core import commands, schemas
 from cloudless.coordinator.core.commands import NoOp, PutWorkload, ScaleWorkload
-from cloudless.coordinator.core.log_entry import Entry, decode, encode
+from cloudless.coordinator.fsm import machine
+from cloudless.coordinator.fsm.log_entry import Entry, decode, encode
 from cloudless.core.spec import Metadata, SecurityContext, WorkloadSpec
 
 

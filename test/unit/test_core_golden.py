@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.coordinator.core import log_entry, machine
-from cloudless.coordinator.core.snapshot import state_hash
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.fsm import log_entry, machine
+from cloudless.coordinator.fsm.snapshot import state_hash
 from cloudless.testing import golden_log
 
 GOLDEN = Path(__file__).parents[1] / "golden" / "core"

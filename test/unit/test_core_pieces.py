@@ -7,9 +7,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cloudless.api.v1 import log_pb2
-from cloudless.coordinator.core import pieces, snapshot
 from cloudless.coordinator.core.outcome import ApplyResult, RememberedResult
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.fsm import chunks, snapshot
 from cloudless.core.model import Event, JoinToken, Node, Replica, ReplicaPhase, ReplicaStatus, WorkloadRecord
 from cloudless.core.spec import Metadata, ResourceAmounts, WorkloadSpec, WorkloadType
 
@@ -27,7 +27,7 @@ def message(users: int, text: int) -> log_pb2.StateSnapshot:
 def test_the_pieces_are_messages_that_make_up_the_whole(users, text, piece_bytes):
     whole = message(users, text)
     data = whole.SerializeToString()
-    found = list(pieces.split(data, piece_bytes=piece_bytes))
+    found = list(chunks.split(data, piece_bytes=piece_bytes))
     assert b"".join(found) == data
     assert all(len(piece) >= piece_bytes for piece in found[:-1])
     merged = log_pb2.StateSnapshot()
@@ -39,7 +39,7 @@ def test_the_pieces_are_messages_that_make_up_the_whole(users, text, piece_bytes
 def test_fields_of_a_later_version_are_passed_over():
     later = b"\x81\x01" + bytes(8) + b"\x8d\x01" + bytes(4) + b"\x92\x01\x03abc" + b"\x98\x01\xff\xff\x03"
     data = message(3, 3).SerializeToString() + later
-    found = list(pieces.split(data, piece_bytes=1))
+    found = list(chunks.split(data, piece_bytes=1))
     assert b"".join(found) == data
     assert found[-4:] == [later[:10], later[10:16], later[16:22], later[22:]]
 
@@ -47,7 +47,7 @@ def test_fields_of_a_later_version_are_passed_over():
 @given(st.binary(max_size=60), st.integers(1, 20))
 def test_whatever_the_bytes_they_are_split_or_refused(data, piece_bytes):
     try:
-        found = list(pieces.split(data, piece_bytes=piece_bytes))
+        found = list(chunks.split(data, piece_bytes=piece_bytes))
     except ValueError:
         return
     assert b"".join(found) == data
@@ -55,19 +55,19 @@ def test_whatever_the_bytes_they_are_split_or_refused(data, piece_bytes):
 
 def test_a_cut_message_is_refused():
     data = message(3, 200).SerializeToString()
-    ends = {sum(map(len, list(pieces.split(data, piece_bytes=1))[:count])) for count in range(100)}
+    ends = {sum(map(len, list(chunks.split(data, piece_bytes=1))[:count])) for count in range(100)}
     for end in range(len(data)):
         if end in ends:
             continue
         with pytest.raises(ValueError, match=r"ends inside|number"):
-            list(pieces.split(data[:end], piece_bytes=1))
+            list(chunks.split(data[:end], piece_bytes=1))
 
 
 @pytest.mark.parametrize("count", [0, 1, 1999, 2000, 2001, 9000])
 def test_keys_in_order(count):
     keys = [f"{number:x}" for number in range(count)]
     random.Random(count).shuffle(keys)
-    assert list(pieces.in_order(keys)) == sorted(keys)
+    assert list(chunks.in_order(keys)) == sorted(keys)
 
 
 def a_large_state() -> State:
@@ -95,7 +95,7 @@ def a_large_state() -> State:
 def test_a_state_of_many_pieces_keeps_its_bytes_and_its_indexes():
     state = a_large_state()
     data = snapshot.encode(state, index=8, term=3)
-    assert len(list(pieces.split(data, piece_bytes=64 * 2**10))) > 2
+    assert len(list(chunks.split(data, piece_bytes=64 * 2**10))) > 2
     whole = log_pb2.StateSnapshot.FromString(data)
     assert whole.SerializeToString(deterministic=True) == data, "as one message with everything is written"
     assert [len(whole.nodes), len(whole.replicas), len(whole.results)] == [90, 700, 500]

@@ -3,7 +3,7 @@
 import pytest
 
 from cloudless.coordinator.core.commands import UpdateNode
-from cloudless.coordinator.core.requests import (
+from cloudless.coordinator.rpc.validation import (
     TTL_MS_MAX,
     coordinator_violations,
     node_violations,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cloudless.coordinator.core import roles
+from cloudless.coordinator.core import rbac
 from cloudless.core.model import Role, RoleBinding, User
 
 VIEW, OPERATE, ADMIN = Role.VIEWER, Role.OPERATOR, Role.ADMIN
@@ -26,8 +26,8 @@ VIEW, OPERATE, ADMIN = Role.VIEWER, Role.OPERATOR, Role.ADMIN
 )
 def test_grants(bindings, role, namespace, granted, somewhere):
     held = [RoleBinding(*row) for row in bindings]
-    assert roles.grants(held, role, namespace) is granted
-    assert roles.grants_somewhere(held, role) is somewhere
+    assert rbac.grants(held, role, namespace) is granted
+    assert rbac.grants_somewhere(held, role) is somewhere
 
 
 @pytest.mark.parametrize(
@@ -40,4 +40,4 @@ def test_grants(bindings, role, namespace, granted, somewhere):
     ],
 )
 def test_cluster_admins(user, expected):
-    assert roles.is_cluster_admin(user) is expected
+    assert rbac.is_cluster_admin(user) is expected

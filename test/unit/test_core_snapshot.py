@@ -3,8 +3,9 @@ import dataclasses
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core import log_entry, machine, schemas, snapshot
+from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.fsm import log_entry, machine, snapshot
 from cloudless.core.spec import Metadata
 from cloudless.errors import Corrupt
 from cloudless.testing import golden_log

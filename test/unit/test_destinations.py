@@ -2,7 +2,7 @@
 
 import pytest
 
-from cloudless.coordinator.core import destinations
+from cloudless.coordinator.core.network import ping_targets
 from cloudless.coordinator.core.state import State
 from cloudless.core.model import Replica, ReplicaStatus, WorkloadRecord
 from cloudless.core.service import Service, ServicePort, ServiceSpec
@@ -26,22 +26,22 @@ def replica(address, *ports):
 
 
 def test_the_first_tcp_port_unless_another_is_named():
-    found = destinations.of_service(service(DNS, HTTP))
+    found = ping_targets.of_service(service(DNS, HTTP))
     assert (found.name, found.address, found.port) == ("service default/web", "10.192.0.7", 80)
-    assert destinations.of_service(service(DNS, HTTP, ServicePort(port=8080)), 8080).port == 8080
+    assert ping_targets.of_service(service(DNS, HTTP, ServicePort(port=8080)), 8080).port == 8080
     ports = (ContainerPort("dns", 53, protocol=Protocol.UDP), ContainerPort("http", 8080))
-    found = destinations.of_replica(*replica("10.160.0.9", *ports))
+    found = ping_targets.of_replica(*replica("10.160.0.9", *ports))
     assert (found.name, found.address, found.port) == ("replica default/web-1", "10.160.0.9", 8080)
 
 
 @pytest.mark.parametrize(
     ("tried", "reason"),
     [
-        (lambda: destinations.of_service(service(HTTP, address="")), "NoAddress"),
-        (lambda: destinations.of_service(service(DNS)), "NoPort"),
-        (lambda: destinations.of_service(service(HTTP), 22), "NoPort"),
-        (lambda: destinations.of_replica(*replica("")), "NoAddress"),
-        (lambda: destinations.of_replica(*replica("10.160.0.9")), "NoPort"),
+        (lambda: ping_targets.of_service(service(HTTP, address="")), "NoAddress"),
+        (lambda: ping_targets.of_service(service(DNS)), "NoPort"),
+        (lambda: ping_targets.of_service(service(HTTP), 22), "NoPort"),
+        (lambda: ping_targets.of_replica(*replica("")), "NoAddress"),
+        (lambda: ping_targets.of_replica(*replica("10.160.0.9")), "NoPort"),
     ],
 )
 def test_what_cannot_be_connected_to_says_why(tried, reason):

@@ -5,8 +5,8 @@ import statistics
 
 import pytest
 
-from cloudless.coordinator.core.arrivals import Arrivals, Backlog, Weather
-from cloudless.coordinator.core.liveness import Contact, Terms, judge
+from cloudless.coordinator.core.health.accrual_detector import Arrivals, Backlog, Weather
+from cloudless.coordinator.core.health.liveness import Contact, Terms, judge
 from cloudless.core.model import NodeState
 
 INTERVAL_MS = 1000

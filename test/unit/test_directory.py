@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import dataclasses
 
+from cloudless.coordinator.cluster.addresses import Directory
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.directory import Directory
 from cloudless.core.model import Coordinator
 
 

@@ -5,9 +5,9 @@ from types import SimpleNamespace
 import pytest
 from prometheus_client import REGISTRY, generate_latest
 
-from cloudless.coordinator import figures
 from cloudless.coordinator.core.commands import ReportNode
-from cloudless.coordinator.live_nodes import LiveNode
+from cloudless.coordinator.metrics import collector
+from cloudless.coordinator.sessions.connected_nodes import LiveNode
 from cloudless.core.model import NodeState, NodeUsage
 from cloudless.testing.fabric_model import Fabric, service
 
@@ -28,7 +28,7 @@ def store():
     fabric.settle()
     fabric.apply(ReportNode("n3", NodeState.UNREACHABLE, "silent"))
     yield SimpleNamespace(leading=True, snapshot=SimpleNamespace(state=fabric.state))
-    figures._latest.families = ()
+    collector._latest.families = ()
 
 
 def told(name, **labels):
@@ -36,7 +36,7 @@ def told(name, **labels):
 
 
 async def test_the_leader_counts_nodes_amounts_and_replicas(store):
-    await figures.count(store, live)
+    await collector.count(store, live)
     assert [told("cloudless_nodes", state=state) for state in ("Ready", "Unreachable", "Lost")] == [2, 1, 0]
     amounts = [told("cloudless_cpu_cores", amount=amount) for amount in ("offered", "reserved", "used")]
     assert amounts == [8, 1, 1.4]  # those of the ready nodes
@@ -52,16 +52,16 @@ async def test_the_leader_counts_nodes_amounts_and_replicas(store):
 
 
 async def test_others_than_the_leader_tell_nothing(store):
-    await figures.count(store, live)
+    await collector.count(store, live)
     store.leading = False
-    await figures.count(store, live)
+    await collector.count(store, live)
     assert told("cloudless_nodes", state="Ready") is None
 
 
 async def test_a_large_fabric_names_only_what_lacks_something(store, monkeypatch):
     """Else no alert would say there that a service or a steady node is down."""
-    monkeypatch.setattr(figures, "NAMED_MAX", 2)
-    await figures.count(store, live)
+    monkeypatch.setattr(collector, "NAMED_MAX", 2)
+    await collector.count(store, live)
     assert told("cloudless_nodes", state="Ready") == 2
     assert b'node="n1"' not in generate_latest()
     assert told("cloudless_node_ready", node="n3") == 0

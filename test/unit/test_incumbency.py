@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cloudless.coordinator.core.incumbency import Answer, Claim, ask, came_first
+from cloudless.coordinator.core.health.duplicate_identity import Answer, Claim, ask, came_first
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,7 @@ from cryptography import x509
 from structlog.testing import capture_logs
 
 from cloudless.clock import SystemClock
-from cloudless.coordinator.issuing import EXPIRES, IssuingKeeper
+from cloudless.coordinator.cluster.ca_renewal import EXPIRES, IssuingKeeper
 from cloudless.identity import ca
 from cloudless.identity.ca import ISSUING_TTL_MS, CertificateAuthority
 from cloudless.identity.spiffe import COORDINATOR, NODE, server_name

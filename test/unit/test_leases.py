@@ -5,8 +5,8 @@ from pathlib import Path
 
 from cloudless.config import SessionConfig
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.leases import HERE, Leases
-from cloudless.coordinator.store import Store
+from cloudless.coordinator.sessions.failure_detector import HERE, Leases
+from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.model import JoinToken, NodeState
 from cloudless.testing.disk import SimDisk

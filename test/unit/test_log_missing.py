@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from cloudless.config import CoordinatorConfig, StoreConfig
-from cloudless.coordinator import joining
 from cloudless.coordinator.bootstrap import check_log, log_directory
+from cloudless.coordinator.cluster import join
 from cloudless.errors import Corrupt
 
 SEGMENT, SNAPSHOT = "wal/0000000000000001.wal", "snapshots/00000000000000000020.snap"
@@ -16,9 +16,9 @@ SEGMENT, SNAPSHOT = "wal/0000000000000001.wal", "snapshots/00000000000000000020.
 
 def folder(tmp_path: Path, *files: str, begun: bool, engine: str = "raft") -> CoordinatorConfig:
     config = CoordinatorConfig(id="c1", data_dir=tmp_path, store=StoreConfig(engine=engine))
-    joining.claim_id(config)
+    join.claim_id(config)
     if begun:
-        joining.mark_log_begun(config)
+        join.mark_log_begun(config)
     for name in files:
         path = log_directory(config) / name
         path.parent.mkdir(parents=True, exist_ok=True)

@@ -9,9 +9,10 @@ from pathlib import Path
 import pytest
 
 from cloudless.clock import SystemClock
-from cloudless.coordinator import feed, loops
-from cloudless.coordinator.loops import ReconcileLoop
-from cloudless.coordinator.store import Store
+from cloudless.coordinator.controllers import runner
+from cloudless.coordinator.controllers.runner import ReconcileLoop
+from cloudless.coordinator.store import watch as feed
+from cloudless.coordinator.store.store import Store
 from cloudless.errors import FailedPrecondition, Unavailable
 from cloudless.testing import simloop
 from cloudless.testing.disk import SimDisk
@@ -184,7 +185,7 @@ def test_a_far_deadline_survives_a_clock_jump_and_a_past_one_does_not_spin():
         loop = f.loop(reconcile)
         loop.start()
         await asyncio.sleep(1)
-        assert len([1 for _, key, _ in f.calls if key == "past"]) <= 1000 / loops.WAKE_MS_MIN + 2
+        assert len([1 for _, key, _ in f.calls if key == "past"]) <= 1000 / runner.WAKE_MS_MIN + 2
         f.clock.skew_ms = 3_600_000
         await f.until(lambda state: state.values["far"] == 2)
         assert asyncio.get_running_loop().time() < 65
@@ -228,7 +229,7 @@ def test_a_refused_plan_is_repeated_with_growing_jittered_pauses():
         pauses = [b - a for a, b in itertools.pairwise(times)]
         assert len(times) == 7
         for n, pause in enumerate(pauses):
-            ceiling = loops.BACKOFF_MS_MIN / 1000 * 2**n
+            ceiling = runner.BACKOFF_MS_MIN / 1000 * 2**n
             assert ceiling * 0.49 <= pause <= ceiling * 1.01
         await loop.stop()
 
@@ -313,14 +314,14 @@ def test_a_plan_that_changes_nothing_backs_off():
 
 
 def test_a_plan_that_never_settles_is_slowed_down(monkeypatch):
-    monkeypatch.setattr(loops, "UNSETTLED_PLANS", 20)
+    monkeypatch.setattr(runner, "UNSETTLED_PLANS", 20)
 
     async def scenario(f):
         await f.put("x", 1)
         loop = f.loop(lambda state, key, *_: Plan((Put(key, state.values[key] + 1),)))
         loop.start()
         await asyncio.sleep(300)
-        assert loops.UNSETTLED_PLANS <= len(f.calls) < loops.UNSETTLED_PLANS * 2 + 40
+        assert runner.UNSETTLED_PLANS <= len(f.calls) < runner.UNSETTLED_PLANS * 2 + 40
         await loop.stop()
 
     simulate(scenario)

@@ -11,10 +11,11 @@ import pytest
 from cloudless.clock import SystemClock
 from cloudless.config import StoreConfig
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core import log_entry, snapshot, versions
-from cloudless.coordinator.core.machine import Applied
+from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.store import Store
+from cloudless.coordinator.fsm import log_entry, snapshot
+from cloudless.coordinator.fsm.machine import Applied
+from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.model import Coordinator, JoinToken, Severity
 from cloudless.errors import FailedPrecondition

@@ -5,9 +5,9 @@ import dataclasses
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core import snapshot
-from cloudless.coordinator.core.apply_tokens import RETENTION_MS, pattern_admits
 from cloudless.coordinator.core.scheduler import topology
+from cloudless.coordinator.fsm import snapshot
+from cloudless.coordinator.fsm.apply.tokens import RETENTION_MS, pattern_admits
 from cloudless.core.model import JoinToken, NodeState, Taint
 from cloudless.core.spec import TaintEffect
 from cloudless.testing.fabric_model import START_MS, Fabric, device, refusal, service

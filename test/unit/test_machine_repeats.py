@@ -7,11 +7,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core import log_entry, machine, schemas
-from cloudless.coordinator.core.answers import Answers
-from cloudless.coordinator.core.bounded import BoundedLog
-from cloudless.coordinator.core.reached import ON_ITS_WAY_S, Reached
+from cloudless.coordinator.core import schemas
+from cloudless.coordinator.core.bounded_log import BoundedLog
+from cloudless.coordinator.core.dedup_cache import Answers
+from cloudless.coordinator.core.dedup_horizon import ON_ITS_WAY_S, Reached
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.fsm import log_entry, machine
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.model import Coordinator, Event
 from cloudless.core.replacing import replace

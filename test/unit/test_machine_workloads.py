@@ -5,12 +5,13 @@ import dataclasses
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core import log_entry, machine, schemas
-from cloudless.coordinator.core.answers import Answers
-from cloudless.coordinator.core.apply_workloads import HISTORY_KEPT, REPLICAS_MAX
-from cloudless.coordinator.core.bounded import BoundedLog
-from cloudless.coordinator.core.snapshot import state_hash
+from cloudless.coordinator.core import schemas
+from cloudless.coordinator.core.bounded_log import BoundedLog
+from cloudless.coordinator.core.dedup_cache import Answers
 from cloudless.coordinator.core.state import State, spec_of_generation
+from cloudless.coordinator.fsm import log_entry, machine
+from cloudless.coordinator.fsm.apply.workloads import HISTORY_KEPT, REPLICAS_MAX
+from cloudless.coordinator.fsm.snapshot import state_hash
 from cloudless.core.model import Role, RoleBinding, User
 from cloudless.core.spec import Container, Metadata, ResourceAmounts, Resources, Rollout, WorkloadSpec, WorkloadType
 from cloudless.errors import Conflict

@@ -6,7 +6,7 @@ import pytest
 
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.scheduler import Weights
-from cloudless.coordinator.core.what_if import WhatIf
+from cloudless.coordinator.fsm.dry_run import WhatIf
 from cloudless.core.model import Feature, ReplicaPhase
 from cloudless.core.spec import (
     Affinity,

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
+from cloudless.coordinator.cluster.rejected_peers import EVENTS_PER_MINUTE_MAX, REFUSED, MemberRefusals
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.refusals import EVENTS_PER_MINUTE_MAX, REFUSED, MemberRefusals
-from cloudless.coordinator.store import Store
+from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.model import Event, Severity
 

@@ -6,9 +6,9 @@ import contextlib
 import pytest
 
 from cloudless.api.v1 import session_pb2 as pb
-from cloudless.coordinator import neighbours
-from cloudless.coordinator.core import sharing
-from cloudless.coordinator.neighbours import Neighbours
+from cloudless.coordinator.core.network import image_access
+from cloudless.coordinator.sessions import image_peers
+from cloudless.coordinator.sessions.image_peers import Neighbours
 from cloudless.core.model import NodeUsage
 from cloudless.errors import CloudlessError, Unavailable
 from cloudless.testing import simloop
@@ -106,8 +106,8 @@ def test_the_best_comes_first(state):
     usages = FakeHub().usages()
 
     def order(**options):
-        given = {"asker": "asker", "likely": sharing.running(state, APP), "without": (), "most": 9}
-        return sharing.candidates(state, usages, **{**given, **options})
+        given = {"asker": "asker", "likely": image_access.running(state, APP), "without": (), "most": 9}
+        return image_access.candidates(state, usages, **{**given, **options})
 
     assert order()[:2] == ["n1", "near"]  # it runs there; then the same zone
     assert order()[-1] == "far"
@@ -199,7 +199,7 @@ def test_nodes_that_say_nothing_hold_nobody_up_for_long(state):
     async def tell(found, hub):
         began_s = asyncio.get_running_loop().time()
         assert await refused(found.source("asker", wants())) == "NoNeighbour"
-        assert asyncio.get_running_loop().time() - began_s == neighbours.ASK_TIMEOUT_S
+        assert asyncio.get_running_loop().time() - began_s == image_peers.ASK_TIMEOUT_S
 
     story(tell, state, n1="silent", near="silent", there="silent", far="silent")
 
@@ -207,7 +207,7 @@ def test_nodes_that_say_nothing_hold_nobody_up_for_long(state):
 def test_no_more_than_a_few_at_a_time(state):
     async def tell(found, hub):
         async with contextlib.AsyncExitStack() as stack:
-            for _ in range(neighbours.PER_NODE_MAX):
+            for _ in range(image_peers.PER_NODE_MAX):
                 await stack.enter_async_context(found.source("asker", wants()))
             assert await refused(found.source("asker", wants())) == "NeighboursBusy"
             await stack.enter_async_context(found.source("n1", wants()))  # others have their places
@@ -215,7 +215,7 @@ def test_no_more_than_a_few_at_a_time(state):
         async with found.source("n1", wants()):
             pass
 
-    story(tell, state, at_once=neighbours.PER_NODE_MAX + 1, far="has")
+    story(tell, state, at_once=image_peers.PER_NODE_MAX + 1, far="has")
 
 
 def test_only_who_got_something_may_say_that_it_was_altered(state):

@@ -3,8 +3,8 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cloudless.coordinator import network_maps
-from cloudless.coordinator.network_maps import NetworkMaps
+from cloudless.coordinator.sessions import overlay_map
+from cloudless.coordinator.sessions.overlay_map import NetworkMaps
 from cloudless.core.model import Node, NodeNetwork
 
 names = st.sampled_from("abcd")
@@ -44,7 +44,7 @@ def test_a_node_that_hears_now_and_then_knows_what_one_knows_that_asks_anew(step
 
 
 def test_who_is_too_far_behind_is_told_everything(monkeypatch):
-    monkeypatch.setattr(network_maps, "_CHANGES_KEPT", 2)
+    monkeypatch.setattr(overlay_map, "_CHANGES_KEPT", 2)
     maps = NetworkMaps("10.160.0.0/11")
     maps._changes = type(maps._changes)(maxlen=2)
     for name in "abcd":

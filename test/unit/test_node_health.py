@@ -10,8 +10,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core import node_health, online_hours, reliability, schemas
-from cloudless.coordinator.health import HealthKeeper
+from cloudless.coordinator.core import schemas
+from cloudless.coordinator.core.health import online_hours, reliability
+from cloudless.coordinator.core.health import records as node_health
+from cloudless.coordinator.sessions.reliability import HealthKeeper
 from cloudless.core.model import (
     Node,
     NodePresence,

@@ -6,14 +6,15 @@ import pytest
 
 from cloudless.api.v1 import log_pb2
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core import log_entry, machine, schemas, snapshot
+from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.outcome import Change
-from cloudless.coordinator.core.policy.admitting import Denied, admitted
+from cloudless.coordinator.core.policy.admission import Denied, admitted
 from cloudless.coordinator.core.policy.evaluation import PolicySet
-from cloudless.coordinator.core.policy.placing import policies_of
+from cloudless.coordinator.core.policy.placement import policies_of
 from cloudless.coordinator.core.reconcile import dirty_keys, reconcile
 from cloudless.coordinator.core.scheduler import Weights
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.fsm import log_entry, machine, snapshot
 from cloudless.core.model import NodeState, RolloutAction
 from cloudless.core.policy import ImageCondition, Policy, PolicyEffect, PolicyMatch, PolicyRule, PolicySpec
 from cloudless.core.spec import Metadata

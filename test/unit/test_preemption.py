@@ -4,10 +4,10 @@ import dataclasses
 
 import pytest
 
-from cloudless.coordinator.core import amounts
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.scheduler import Weights, place
 from cloudless.coordinator.core.scheduler.preemption import Preemption, room_to_come, victims
+from cloudless.coordinator.core.workloads import resources
 from cloudless.core.model import Feature, WorkloadRecord, WorkloadRevision
 from cloudless.core.spec import ContainerPort, Metadata, Placement, Protocol, Rollout
 from cloudless.testing.fabric_model import NAMESPACE, START_MS, Fabric, device, service
@@ -154,4 +154,4 @@ def test_what_is_stopped_is_enough(full):
     record = WorkloadRecord(Metadata("web", NAMESPACE), spec, 1)
     (decision,) = place(state, record, 1, weights=Weights(), usage={}, now_ms=START_MS)
     assert decision.node_id == found.node_id
-    assert amounts.fragment_of(spec).cpu_millis == 1500
+    assert resources.fragment_of(spec).cpu_millis == 1500

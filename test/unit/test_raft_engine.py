@@ -5,8 +5,8 @@ import contextlib
 
 import pytest
 
+from cloudless.coordinator.raft import chunk_size, metrics, proposals, replication
 from cloudless.coordinator.raft import engine as raft_engine
-from cloudless.coordinator.raft import metrics, pieces, proposals, replication
 from cloudless.coordinator.wal.log import Log
 from cloudless.coordinator.wal.record import LogEntry
 from cloudless.errors import DiskFull, FailedPrecondition, InvalidArgument, ResourceExhausted, Unavailable
@@ -705,5 +705,5 @@ async def test_a_large_entry_goes_everywhere(members: Members):
 
 
 def test_pieces_of_snapshots_fit_into_messages():
-    assert pieces.BYTES_MAX <= replication.MESSAGE_BYTES_MAX
+    assert chunk_size.BYTES_MAX <= replication.MESSAGE_BYTES_MAX
     assert raft_engine.TRANSFER_S < proposals.PATIENCE_S

@@ -6,21 +6,21 @@ from types import SimpleNamespace
 
 import pytest
 
-from cloudless.coordinator.engine import Committed
-from cloudless.coordinator.proposer import PROPOSE_TIMEOUT_S
+from cloudless.coordinator.engine.interface import Committed
 from cloudless.coordinator.raft import forwarding
 from cloudless.coordinator.raft.cache import ENTRY_OVERHEAD_BYTES, RecentEntries
+from cloudless.coordinator.raft.chunk_size import BYTES_MAX, Pieces
 from cloudless.coordinator.raft.connections import INTRODUCTION, STRANGERS_MAX, Connections
 from cloudless.coordinator.raft.core.effects import StoreSnapshot
 from cloudless.coordinator.raft.core.messages import SnapshotChunk
 from cloudless.coordinator.raft.core.model import Configuration, LogShape, Member, State, Timing
 from cloudless.coordinator.raft.forwarding import Forwarding
+from cloudless.coordinator.raft.latency import RoundTrips, Slowness
 from cloudless.coordinator.raft.link import ChangeRequest, Forward, Forwarded, ForwardResult
-from cloudless.coordinator.raft.measuring import RoundTrips, Slowness
-from cloudless.coordinator.raft.pieces import BYTES_MAX, Pieces
 from cloudless.coordinator.raft.proposals import Proposal, Proposals
 from cloudless.coordinator.raft.snapshots import Receiving
 from cloudless.coordinator.raft.writer import Writer
+from cloudless.coordinator.store.proposer import PROPOSE_TIMEOUT_S
 from cloudless.coordinator.wal.files import OsFilesystem
 from cloudless.coordinator.wal.incoming import Incoming
 from cloudless.coordinator.wal.log import Log

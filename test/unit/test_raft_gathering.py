@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from cloudless.coordinator.raft.gathering import (
+from cloudless.coordinator.raft.batching import (
     BUSY_S,
     ENOUGH,
     PATIENCE,

@@ -13,7 +13,7 @@ from cloudless.coordinator.core.commands import (
     ReportNetwork,
     ReportReplicas,
 )
-from cloudless.coordinator.core.reaching import admit
+from cloudless.coordinator.core.network.tunnel_access import admit
 from cloudless.core.model import ReplicaPhase, ReplicaStatus
 from cloudless.core.service import ServicePort, ServiceSpec
 from cloudless.core.service_rules import with_defaults

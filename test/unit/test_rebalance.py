@@ -10,9 +10,9 @@ from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.reconcile import dirty_keys, reconcile
 from cloudless.coordinator.core.reconcile.rebalance import LOOK_EVERY_MS, STAYS_MS
 from cloudless.coordinator.core.scheduler import Weights
-from cloudless.coordinator.core.scheduler.better import MARGIN, better_place
+from cloudless.coordinator.core.scheduler.rebalance import MARGIN, better_place
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.what_if import WhatIf
+from cloudless.coordinator.fsm.dry_run import WhatIf
 from cloudless.core.annotation_rules import REBALANCE
 from cloudless.core.model import (
     Coordinator,

@@ -9,8 +9,8 @@ import pytest
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.reconcile import reconcile
 from cloudless.coordinator.core.reconcile.cron import ON_TIME_MS
-from cloudless.coordinator.core.runs import CLOCK_TOLERANCE_MS, UNFINISHED_MAX
 from cloudless.coordinator.core.scheduler import Weights
+from cloudless.coordinator.core.workloads.runs import CLOCK_TOLERANCE_MS, UNFINISHED_MAX
 from cloudless.core.model import JobRun, ReplicaPhase, RunPhase
 from cloudless.core.spec import ConcurrencyPolicy, MissedRuns, Schedule
 from cloudless.testing.fabric_model import NAMESPACE, refusal

@@ -4,7 +4,7 @@ import pytest
 
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas
-from cloudless.coordinator.core.node_health import with_health
+from cloudless.coordinator.core.health.records import with_health
 from cloudless.core import defaults
 from cloudless.core.model import NodeState
 from cloudless.core.spec import AUTO, Disruption, WorkloadType

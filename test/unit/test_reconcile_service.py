@@ -7,8 +7,8 @@ import pytest
 
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.reconcile import reconcile
-from cloudless.coordinator.core.reconcile.census import next_attempt, retry_at_ms
-from cloudless.coordinator.core.reconcile.draft import ENTRIES_MAX
+from cloudless.coordinator.core.reconcile.plan_builder import ENTRIES_MAX
+from cloudless.coordinator.core.reconcile.replica_groups import next_attempt, retry_at_ms
 from cloudless.coordinator.core.reconcile.service import DRAIN_PATIENCE_MS, bounds
 from cloudless.coordinator.core.scheduler import Weights
 from cloudless.core.model import NodeState, NodeUsage, Replica, ReplicaPhase, Taint, WorkloadRecord

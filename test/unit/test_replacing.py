@@ -5,7 +5,7 @@ import dataclasses
 import pytest
 
 from cloudless.coordinator.core import commands, outcome
-from cloudless.coordinator.core.answers import Answers
+from cloudless.coordinator.core.dedup_cache import Answers
 from cloudless.coordinator.core.state import State
 from cloudless.core import model, spec
 from cloudless.core.replacing import replace

@@ -20,15 +20,16 @@ from cloudless import backup, recovery
 from cloudless.backup import BackupInfo, BackupWriter
 from cloudless.clock import SystemClock
 from cloudless.config import CoordinatorConfig, IdentityConfig, StoreConfig
-from cloudless.coordinator import backup as backups
-from cloudless.coordinator import restoring, sealing
+from cloudless.coordinator.backup import create as backups
+from cloudless.coordinator.backup import restore
+from cloudless.coordinator.cluster.join import read_identity
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas
-from cloudless.coordinator.core.snapshot import state_hash
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.envelope import Envelope
-from cloudless.coordinator.joining import read_identity
-from cloudless.coordinator.store import Store
+from cloudless.coordinator.encryption import Envelope
+from cloudless.coordinator.fsm.snapshot import state_hash
+from cloudless.coordinator.rpc.services import secret_proposals
+from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.inspect import fabric_inspector
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.model import JoinToken, Role, RoleBinding, User
@@ -127,18 +128,18 @@ async def test_a_backup_under_load_is_restored_to_the_same_state(lost: Path, tmp
 
     for number, info in enumerate(infos):
         data_dir = tmp_path / f"restored-{number}"
-        assert restoring.restore_if_asked(asked(tmp_path / f"{number}.backup", data_dir)) == info
+        assert restore.restore_if_asked(asked(tmp_path / f"{number}.backup", data_dir)) == info
         report = fabric_inspector(data_dir / "log", trust_domain=DOMAIN).report()
         assert (report.damage, report.state_hash) == ("", info.state_hash)
         async with opened(data_dir) as store:
             restored = store.snapshot
-            assert (restored.index, restored.term) == (info.index + restoring.REVISION_GAP, info.term)
+            assert (restored.index, restored.term) == (info.index + restore.REVISION_GAP, info.term)
             assert state_hash(restored.state) == info.state_hash
             assert read_identity(data_dir) == read_identity(lost)
             # What agents and clients hold of the lost fabric is older than whatever the restored one says.
             await put(store, 1_000_000)
             revision = store.snapshot.state.users["u0"].revision
-            assert revision > info.index + restoring.REVISION_GAP > last.index
+            assert revision > info.index + restore.REVISION_GAP > last.index
             index = store.snapshot.index
         async with opened(data_dir) as store:
             assert store.snapshot.index == index, "it goes on after a restart"
@@ -151,13 +152,13 @@ async def test_secrets_can_be_read_after_a_restore(lost: Path, tmp_path: Path) -
         return Envelope(TokenSigner.load(folder).derive)
 
     async with opened(lost) as store:
-        command = sealing.put_secret(
+        command = secret_proposals.put_secret(
             store.snapshot.state, envelope(lost), Metadata("regcred", "default"), REGISTRY, data
         )
         await store.propose(command, actor="user/alice")
         await save(store, lost, path)
     assert data["password"] not in path.read_bytes()
-    assert restoring.restore_if_asked(asked(path, data_dir)) is not None
+    assert restore.restore_if_asked(asked(path, data_dir)) is not None
     async with opened(data_dir) as store:
         assert envelope(data_dir).open(store.snapshot.state.secrets["default", "regcred"]) == data
 
@@ -169,10 +170,10 @@ async def test_the_restored_fabric_forgets_the_lost_coordinators(lost: Path, tmp
         await store.propose(c.RemoveCoordinator("c3"), actor="user/alice")
         await save(store, lost, path)
     config = asked(path, data_dir)
-    info = restoring.restore_if_asked(config)
+    info = restore.restore_if_asked(config)
     assert info is not None
     async with opened(data_dir) as store:
-        finishing = asyncio.create_task(restoring.after_restore(store, info, "c9", data_dir=data_dir))
+        finishing = asyncio.create_task(restore.after_restore(store, info, "c9", data_dir=data_dir))
         await asyncio.sleep(0)
         assert not finishing.done(), "it waits for its own announcement"
         await announce(store, "c9")
@@ -183,9 +184,9 @@ async def test_the_restored_fabric_forgets_the_lost_coordinators(lost: Path, tmp
         }  # fmt: skip
         (event,) = [event for event in state.events if event.type == "cluster.restored"]
         assert (event.actor, event.metadata["index"]) == ("coordinator/c9", str(info.index))
-        assert restoring.restore_if_asked(config) is None
+        assert restore.restore_if_asked(config) is None
         before = store.snapshot.state
-        await restoring.after_restore(store, info, "c9", data_dir=data_dir)
+        await restore.after_restore(store, info, "c9", data_dir=data_dir)
         assert store.snapshot.state == before, "a repeat adds nothing"
 
 
@@ -195,13 +196,13 @@ async def test_what_was_cut_off_behind_the_restore_is_done_by_the_next_start(los
         await announce(store, "c1", "c2")
         await save(store, lost, path)
     config = asked(path, data_dir)
-    info = restoring.restore_if_asked(config)
+    info = restore.restore_if_asked(config)
     async with opened(data_dir) as store:
         await announce(store, "c1")
-    assert restoring.restore_if_asked(config) == info
+    assert restore.restore_if_asked(config) == info
     async with opened(data_dir) as store:
         assert info is not None
-        await restoring.after_restore(store, info, "c1", data_dir=data_dir)
+        await restore.after_restore(store, info, "c1", data_dir=data_dir)
         assert store.snapshot.state.coordinators["c2"].removed
 
 
@@ -245,7 +246,7 @@ def refused(config: CoordinatorConfig) -> CloudlessError:
     """What a restore fails with, having changed nothing."""
     before = tree(config.data_dir)
     with pytest.raises(CloudlessError) as caught:
-        restoring.restore_if_asked(config)
+        restore.restore_if_asked(config)
     assert tree(config.data_dir) == before
     assert caught.value.remedy
     return caught.value
@@ -253,7 +254,7 @@ def refused(config: CoordinatorConfig) -> CloudlessError:
 
 async def test_the_folder_is_private_and_whole(good: Path, tmp_path: Path) -> None:
     config = asked(good, tmp_path / "new")
-    restoring.restore_if_asked(config)
+    restore.restore_if_asked(config)
     assert sorted(p.name for p in config.data_dir.iterdir()) == ["ca", "log", "restored.json", "tokens.key"]
     for path in config.data_dir.rglob("*"):
         assert stat.S_IMODE(path.stat().st_mode) == (0o700 if path.is_dir() else 0o600), path
@@ -261,7 +262,7 @@ async def test_the_folder_is_private_and_whole(good: Path, tmp_path: Path) -> No
 
 
 async def test_without_a_request_nothing_happens(tmp_path: Path) -> None:
-    assert restoring.restore_if_asked(CoordinatorConfig(data_dir=tmp_path)) is None
+    assert restore.restore_if_asked(CoordinatorConfig(data_dir=tmp_path)) is None
     assert list(tmp_path.iterdir()) == []
 
 
@@ -269,13 +270,13 @@ async def test_a_survivor_that_went_on_after_all_loses_nothing_later(lost: Path,
     """A recovery was cut off before it changed anything, and given up."""
     config = CoordinatorConfig(data_dir=lost, identity=IdentityConfig(trust_domain=DOMAIN))
     (lost / "survivor.backup").write_bytes(good.read_bytes())
-    assert restoring.restore_if_asked(config) is None
+    assert restore.restore_if_asked(config) is None
     assert not (lost / "survivor.backup").exists()
     (lost / "survivor.backup").write_bytes(good.read_bytes())
     async with opened(lost) as store:
         await put(store, 7)
     recovery.ask(lost)
-    info = restoring.restore_if_asked(config)
+    info = restore.restore_if_asked(config)
     assert info is not None
     async with opened(lost) as store:
         assert "u7" in store.snapshot.state.users
@@ -290,7 +291,7 @@ async def test_a_folder_in_use_is_left_alone(good: Path, tmp_path: Path) -> None
     (config.data_dir / "log" / "something").unlink()
     (config.data_dir / "log").rmdir()
     (config.data_dir / "lock").write_bytes(b"17")  # of the coordinator that restores
-    assert restoring.restore_if_asked(config) is not None
+    assert restore.restore_if_asked(config) is not None
 
 
 async def test_a_damaged_request_is_refused(good: Path, tmp_path: Path) -> None:
@@ -323,7 +324,7 @@ async def test_nobody_comes_back_under_the_id_of_one_that_was_removed(lost: Path
     config = asked(tmp_path / "f.backup", tmp_path / "new", id="c3")
     error = refused(config)
     assert (type(error), error.reason) == (InvalidArgument, "CoordinatorIdUsed")
-    assert restoring.restore_if_asked(dataclasses.replace(config, id="c4")), "the folder is not spoilt by it"
+    assert restore.restore_if_asked(dataclasses.replace(config, id="c4")), "the folder is not spoilt by it"
 
 
 @pytest.mark.parametrize(
@@ -360,7 +361,7 @@ async def test_the_root_key_may_be_elsewhere(good: Path, tmp_path: Path) -> None
     del files["ca/root.key"]
     path = tmp_path / "without.backup"
     path.write_bytes(b"".join(backup.pieces(info, state, files)))
-    assert restoring.restore_if_asked(asked(path, tmp_path / "new")) == info
+    assert restore.restore_if_asked(asked(path, tmp_path / "new")) == info
 
 
 @pytest.mark.parametrize("source", ["backup", "survivor"])

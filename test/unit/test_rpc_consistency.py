@@ -11,7 +11,7 @@ import pytest
 from cloudless.coordinator.rpc.access import API, TABLE
 from cloudless.coordinator.rpc.call import Call, Method, Principal
 from cloudless.coordinator.rpc.consistency import READS, Consistency
-from cloudless.coordinator.rpc.learning import Learning
+from cloudless.coordinator.rpc.member_hints import Learning
 from cloudless.errors import (
     CloudlessError,
     Conflict,

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from cloudless.coordinator.rpc.call import Call, Method
-from cloudless.coordinator.rpc.fairness import Fairness, source_of
+from cloudless.coordinator.rpc.enrollment_limits import Fairness, source_of
 from cloudless.errors import Unavailable
 
 

@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from cloudless.api.v1 import spec_pb2
 from cloudless.api.v1.control_pb2 import ListOptions
 from cloudless.api.v1.convert import to_proto
-from cloudless.coordinator.core import log_entry, machine, schemas
+from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.commands import (
     ApplyPlan,
     CreateToken,
@@ -24,11 +24,12 @@ from cloudless.coordinator.core.commands import (
     PutWorkload,
 )
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.feed import Batch
+from cloudless.coordinator.fsm import log_entry, machine
 from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.call import Call, Principal
 from cloudless.coordinator.rpc.kinds import REPLICAS, TOKENS, WORKLOADS
 from cloudless.coordinator.rpc.listing import unfiltered
+from cloudless.coordinator.store.watch import Batch
 from cloudless.core import defaults
 from cloudless.core.model import JoinToken, Role, RoleBinding
 from cloudless.core.spec import Container, Metadata, WorkloadSpec

@@ -17,14 +17,14 @@ from prometheus_client import REGISTRY
 from cloudless import backup
 from cloudless.clock import SystemClock
 from cloudless.config import BackupConfig, CoordinatorConfig, StoreConfig
-from cloudless.coordinator import scheduled_backups
-from cloudless.coordinator.backup_folder import BackupFolder
+from cloudless.coordinator.backup import schedule
+from cloudless.coordinator.backup.directory import BackupFolder
+from cloudless.coordinator.backup.schedule import ScheduledBackups
+from cloudless.coordinator.cluster.join import read_identity
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.snapshot import state_hash
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.joining import read_identity
-from cloudless.coordinator.scheduled_backups import ScheduledBackups
-from cloudless.coordinator.store import Store
+from cloudless.coordinator.fsm.snapshot import state_hash
+from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.model import Role, RoleBinding, User
 from cloudless.identity.ca import CertificateAuthority
@@ -274,7 +274,7 @@ def test_none_are_made_where_they_are_off(data_dir: Path) -> None:
         async with c1.running():
             await asyncio.sleep(48 * 3600)
         assert not c1.folder.exists()
-        assert c1.backups.status == scheduled_backups.BackupStatus()
+        assert c1.backups.status == schedule.BackupStatus()
 
     simulate(data_dir, test, interval_ms=0)
 

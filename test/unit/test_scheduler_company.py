@@ -6,7 +6,7 @@ import pytest
 
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.scheduler import Weights, place
-from cloudless.coordinator.core.scheduler.kinds import eligible_nodes
+from cloudless.coordinator.core.scheduler.eligibility import eligible_nodes
 from cloudless.core.model import FilterRejection, NodeUsage, OwnerTerms, WorkloadRecord
 from cloudless.core.spec import Affinity, AntiAffinity, Metadata, Placement, SpreadConstraint
 from cloudless.testing.fabric_model import NAMESPACE, START_MS, Fabric, device, service

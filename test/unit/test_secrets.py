@@ -10,13 +10,14 @@ from typing import Any
 
 import pytest
 
-from cloudless.coordinator import sealing
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core import log_entry, machine, schemas
+from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.assignments import may_have_data, may_have_secrets
-from cloudless.coordinator.core.snapshot import decode, encode
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.envelope import Envelope
+from cloudless.coordinator.encryption import Envelope
+from cloudless.coordinator.fsm import log_entry, machine
+from cloudless.coordinator.fsm.snapshot import decode, encode
+from cloudless.coordinator.rpc.services import secret_proposals
 from cloudless.core.model import Node, NodeState, PlacementDecision, Replica, ReplicaPhase, ReplicaStatus
 from cloudless.core.secret import REGISTRY, SealedData, Secret, SecretRecord
 from cloudless.core.secret_rules import DATA_BYTES_MAX, validate_secret
@@ -64,7 +65,7 @@ class Log:
         return applied.result
 
     def put(self, data: dict[str, bytes] = DATA, metadata: Metadata = METADATA) -> str:
-        result = self.propose(sealing.put_secret(self.state, ENVELOPE, metadata, REGISTRY, data))
+        result = self.propose(secret_proposals.put_secret(self.state, ENVELOPE, metadata, REGISTRY, data))
         assert result.accepted, result
         return str(result.changed)
 
@@ -143,16 +144,16 @@ def test_the_same_again_is_unchanged_and_other_data_is_a_new_version() -> None:
 def test_who_sealed_for_a_state_that_has_moved_on_seals_again() -> None:
     log = Log()
     log.put()
-    late = sealing.put_secret(log.state, ENVELOPE, METADATA, REGISTRY, DATA | {"password": b"late"})
+    late = secret_proposals.put_secret(log.state, ENVELOPE, METADATA, REGISTRY, DATA | {"password": b"late"})
     log.put(DATA | {"password": b"faster"})
     assert log.propose(late).reason == "DecidedBefore"
 
-    early = sealing.put_secret(log.state, ENVELOPE, METADATA, REGISTRY, DATA)
-    rotation = sealing.rotate_master_key(log.state, ENVELOPE)
+    early = secret_proposals.put_secret(log.state, ENVELOPE, METADATA, REGISTRY, DATA)
+    rotation = secret_proposals.rotate_master_key(log.state, ENVELOPE)
     assert log.propose(rotation).accepted
     assert log.propose(early).reason == "DecidedBefore", "it is under the former master key"
 
-    rotation = sealing.rotate_master_key(log.state, ENVELOPE)
+    rotation = secret_proposals.rotate_master_key(log.state, ENVELOPE)
     log.propose(c.DeleteSecret("team", "regcred"))
     log.put()
     assert log.propose(rotation).reason == "DecidedBefore", "it has the key of a secret of that name that is gone"
@@ -164,7 +165,7 @@ def test_a_new_master_key_wraps_every_data_key_and_leaves_the_data() -> None:
     log.put()
     log.put({**DATA, "password": b"x"}, Metadata("second", "team"))
     before = log.state.secrets
-    assert log.propose(sealing.rotate_master_key(log.state, ENVELOPE)).accepted
+    assert log.propose(secret_proposals.rotate_master_key(log.state, ENVELOPE)).accepted
     for key, record in log.state.secrets.items():
         assert record.sealed.data == before[key].sealed.data
         assert record.sealed.data_key != before[key].sealed.data_key
@@ -178,9 +179,9 @@ def test_a_new_master_key_wraps_every_data_key_and_leaves_the_data() -> None:
 def test_a_secret_that_cannot_be_read_any_more_is_written_anew() -> None:
     log = Log()
     log.put()
-    stranger = sealing.put_secret(log.state, envelope("two"), METADATA, REGISTRY, DATA)
+    stranger = secret_proposals.put_secret(log.state, envelope("two"), METADATA, REGISTRY, DATA)
     assert stranger.secret.version == 2
-    assert sealing.change(log.state, stranger) == "updated"
+    assert secret_proposals.change(log.state, stranger) == "updated"
 
 
 def test_a_node_has_a_right_to_the_secrets_of_what_is_assigned_to_it() -> None:

@@ -8,7 +8,6 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cloudless.coordinator.core.catalogue import Selection, endpoints_of, entry_of, services_touched
 from cloudless.coordinator.core.commands import (
     Command,
     DeleteService,
@@ -19,8 +18,9 @@ from cloudless.coordinator.core.commands import (
     ReportNode,
     ReportReplicas,
 )
-from cloudless.coordinator.core.machine import Applied
-from cloudless.coordinator.core.residents import nodes_touched, residents_of
+from cloudless.coordinator.core.network.address_owners import nodes_touched, residents_of
+from cloudless.coordinator.core.network.endpoints import Selection, endpoints_of, entry_of, services_touched
+from cloudless.coordinator.fsm.machine import Applied
 from cloudless.core.model import NodeState, ReplicaPhase, ReplicaStatus
 from cloudless.core.service import ServiceBackend, ServiceEndpoint, ServicePort, ServiceSpec
 from cloudless.core.service_rules import with_defaults

@@ -10,8 +10,8 @@ from cloudless.api.v1.types_pb2 import DeviceInfo as DeviceMessage
 from cloudless.api.v1.types_pb2 import ReplicaStatus as StatusMessage
 from cloudless.config import SessionConfig
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.sessions import SessionHub
-from cloudless.coordinator.store import Store
+from cloudless.coordinator.sessions.hub import SessionHub
+from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core import defaults
 from cloudless.core.model import DeviceInfo, JoinToken, PlacementDecision, ReplicaPhase, ReplicaStatus

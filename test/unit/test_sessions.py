@@ -13,11 +13,12 @@ from cloudless.api.v1.types_pb2 import NodeUsage as UsageMessage
 from cloudless.api.v1.types_pb2 import ReplicaStatus as StatusMessage
 from cloudless.config import SessionConfig
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core import log_entry, schemas
-from cloudless.coordinator.egress_denials import EVERY_MS
+from cloudless.coordinator.core import schemas
 from cloudless.coordinator.etcd.layout import APPEND_BYTES_MAX
-from cloudless.coordinator.sessions import SessionHub
-from cloudless.coordinator.store import Store
+from cloudless.coordinator.fsm import log_entry
+from cloudless.coordinator.sessions.egress_events import EVERY_MS
+from cloudless.coordinator.sessions.hub import SessionHub
+from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.model import (
     Assignment,

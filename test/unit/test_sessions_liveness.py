@@ -4,7 +4,7 @@ import pytest
 
 from cloudless.agent import session
 from cloudless.config import SessionConfig
-from cloudless.coordinator.core.liveness import Contact, Judgement, Terms, is_heard, judge, leased
+from cloudless.coordinator.core.health.liveness import Contact, Judgement, Terms, is_heard, judge, leased
 from cloudless.core.model import NodeState
 
 TERMS = Terms.of(heartbeat_interval_ms=1000, heartbeat_misses=4, node_lease_ms=60_000)

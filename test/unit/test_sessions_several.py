@@ -15,12 +15,12 @@ from cloudless.api.v1.types_pb2 import DeviceInfo as DeviceMessage
 from cloudless.api.v1.types_pb2 import NodeUsage as UsageMessage
 from cloudless.api.v1.types_pb2 import ReplicaStatus as StatusMessage
 from cloudless.config import SessionConfig
-from cloudless.coordinator import following
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.schemas import SCHEMA
-from cloudless.coordinator.observing import Sighting
-from cloudless.coordinator.sessions import SessionHub
-from cloudless.coordinator.store import Store
+from cloudless.coordinator.sessions import dispatcher
+from cloudless.coordinator.sessions.hub import SessionHub
+from cloudless.coordinator.sessions.peer_sessions import Sighting
+from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.model import (
     DeviceInfo,
@@ -410,7 +410,7 @@ def test_what_the_former_self_had_sent_may_come_late(hub, late_s):
 @pytest.mark.parametrize("calls_per_turn", [1, 32])
 def test_nodes_that_are_removed_together_are_told_to_stop_what_they_run(monkeypatch, calls_per_turn):
     """Also where so many others are to be told of it that most of them have to wait."""
-    monkeypatch.setattr(following, "_CALLS_PER_TURN", calls_per_turn)
+    monkeypatch.setattr(dispatcher, "_CALLS_PER_TURN", calls_per_turn)
 
     @scenario
     async def story(rig):

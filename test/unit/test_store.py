@@ -9,9 +9,9 @@ import pytest
 
 from cloudless.clock import SystemClock
 from cloudless.config import StoreConfig
-from cloudless.coordinator import feed
-from cloudless.coordinator.store import Store
-from cloudless.coordinator.wal import single
+from cloudless.coordinator.engine import single
+from cloudless.coordinator.store import watch as feed
+from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.inspect import Inspector, inspect
 from cloudless.coordinator.wal.record import LogEntry
 from cloudless.coordinator.wal.snapshots import file_name as snapshot_name

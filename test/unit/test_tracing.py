@@ -17,10 +17,11 @@ from cloudless.agent import traces
 from cloudless.agent.reports import ReportBook
 from cloudless.clock import SystemClock
 from cloudless.config import CtlConfig, TracingConfig, from_environment
-from cloudless.coordinator.core import commands, log_entry, machine, schemas
-from cloudless.coordinator.core.snapshot import state_hash
+from cloudless.coordinator.core import commands, schemas
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.store import Store
+from cloudless.coordinator.fsm import log_entry, machine
+from cloudless.coordinator.fsm.snapshot import state_hash
+from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.model import Assignment, ReplicaPhase, ReplicaStatus, User
 from cloudless.errors import Conflict, InvalidArgument

@@ -4,14 +4,14 @@ import gc
 import sys
 import threading
 
-from cloudless.coordinator.wal import collector
+from cloudless.coordinator.wal import gc_tuning
 
 
 def test_the_collector_is_back_after_the_last_pause_ends():
     assert gc.isenabled()
-    with collector.paused():
+    with gc_tuning.paused():
         assert not gc.isenabled()
-        with collector.paused():
+        with gc_tuning.paused():
             assert not gc.isenabled()
         assert not gc.isenabled()
     assert gc.isenabled()
@@ -21,12 +21,12 @@ def test_pauses_of_two_threads_overlap():
     inside, leave = threading.Event(), threading.Event()
 
     def other() -> None:
-        with collector.paused():
+        with gc_tuning.paused():
             inside.set()
             leave.wait(10)
 
     thread = threading.Thread(target=other)
-    with collector.paused():
+    with gc_tuning.paused():
         thread.start()
         assert inside.wait(10)
     assert not gc.isenabled(), "the other thread is not done"
@@ -38,7 +38,7 @@ def test_pauses_of_two_threads_overlap():
 def test_a_collector_that_was_off_stays_off():
     gc.disable()
     try:
-        with collector.paused():
+        with gc_tuning.paused():
             pass
         assert not gc.isenabled()
     finally:
@@ -48,7 +48,7 @@ def test_a_collector_that_was_off_stays_off():
 def test_preferring_latency_freezes_what_exists():
     thresholds, interval = gc.get_threshold(), sys.getswitchinterval()
     try:
-        collector.prefer_latency()
+        gc_tuning.prefer_latency()
         assert gc.get_freeze_count() > 1000
     finally:
         gc.unfreeze()
@@ -60,7 +60,7 @@ def test_freezing_keeps_what_was_made_out_of_later_collections():
     made = []
     try:
         before = gc.get_freeze_count()
-        with collector.paused(freeze=True):
+        with gc_tuning.paused(freeze=True):
             made += [[number] for number in range(20_000)]
         assert gc.get_freeze_count() >= before + 20_000
         assert not any(each is made[5] for each in gc.get_objects())

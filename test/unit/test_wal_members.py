@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 
 from cloudless.config import StoreConfig
-from cloudless.coordinator.engine import EngineParts
+from cloudless.coordinator.engine.interface import EngineParts
+from cloudless.coordinator.engine.members import other_members
+from cloudless.coordinator.engine.single import SingleEngine, open_single
 from cloudless.coordinator.raft.core.model import Configuration, encode_configuration
 from cloudless.coordinator.raft.core.model import Member as Voter
 from cloudless.coordinator.wal.log import Log
-from cloudless.coordinator.wal.members import other_members
 from cloudless.coordinator.wal.record import HardState, LogEntry
-from cloudless.coordinator.wal.single import SingleEngine, open_single
 from cloudless.coordinator.wal.snapshots import Snapshots, StoredSnapshot
 from cloudless.errors import Corrupt, InvalidArgument
 from cloudless.testing import simloop

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cloudless.coordinator.wal.pace import STALL_S, Pace
+from cloudless.coordinator.wal.sync_policy import STALL_S, Pace
 
 LIMIT_S = 0.001
 

@@ -7,14 +7,14 @@ import pytest
 
 from cloudless.clock import SystemClock
 from cloudless.config import StoreConfig
-from cloudless.coordinator.engine import EngineParts
+from cloudless.coordinator.engine.interface import EngineParts
+from cloudless.coordinator.engine.storage import Storage
 from cloudless.coordinator.wal import snapshots as snapshot_files
 from cloudless.coordinator.wal.incoming import Incoming
 from cloudless.coordinator.wal.log import Log
 from cloudless.coordinator.wal.record import HardState, LogEntry
 from cloudless.coordinator.wal.segment import read_head
 from cloudless.coordinator.wal.snapshots import Snapshots, StoredSnapshot
-from cloudless.coordinator.wal.storage import Storage
 from cloudless.errors import Corrupt, DiskFull
 from cloudless.testing.disk import PowerCut, SimDisk
 

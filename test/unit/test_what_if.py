@@ -2,10 +2,10 @@
 
 import pytest
 
-from cloudless.coordinator.core import what_if
 from cloudless.coordinator.core.commands import PutWorkload, UpdateNode
 from cloudless.coordinator.core.scheduler.score import Weights
-from cloudless.coordinator.core.what_if import Outlook, WhatIf
+from cloudless.coordinator.fsm import dry_run
+from cloudless.coordinator.fsm.dry_run import Outlook, WhatIf
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata, Placement, Rollout, RolloutStrategy, SpreadConstraint
 from cloudless.errors import NotFound, ResourceExhausted
@@ -94,7 +94,7 @@ def test_below_min_available_is_said(fabric):
 def test_a_workload_that_nothing_happens_to_is_told_of_where_it_was_asked_for(fabric):
     asked = ask(fabric)
     asked.ask_for((NAMESPACE, "web"))
-    assert asked.forecast() == what_if.Forecast((), (Outlook(NAMESPACE, "web", 3, 3, 3, 0),))
+    assert asked.forecast() == dry_run.Forecast((), (Outlook(NAMESPACE, "web", 3, 3, 3, 0),))
 
 
 def test_a_refused_command_is_refused_here_too(fabric):
@@ -103,7 +103,7 @@ def test_a_refused_command_is_refused_here_too(fabric):
 
 
 def test_a_forecast_is_bounded(fabric, monkeypatch):
-    monkeypatch.setattr(what_if, "PLANS_MAX", 3)
+    monkeypatch.setattr(dry_run, "PLANS_MAX", 3)
     asked = ask(fabric)
     for number in range(5):
         asked.apply(put(f"w{number}", service()))

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from typing import Any
 
 from cloudless.api.v1 import control_pb2, convert, session_pb2
-from cloudless.coordinator.core.apply_nodes import update_node
 from cloudless.coordinator.core.commands import UpdateNode
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
+from cloudless.coordinator.fsm.apply.nodes import update_node
 from cloudless.core import selectors
 from cloudless.core.model import Node, Taint
 from cloudless.testing.fake_control.handlers import NOW_MS, Handlers, by_prefix, copy, exact

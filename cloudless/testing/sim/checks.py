@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 
 from cloudless.agent.runtime.base import ContainerState
 from cloudless.config import SchedulerConfig
-from cloudless.coordinator.core import amounts, rollouts, runs
-from cloudless.coordinator.core.scheduler.kinds import eligible_nodes
+from cloudless.coordinator.core.scheduler.eligibility import eligible_nodes
 from cloudless.coordinator.core.scheduler.plan import place
+from cloudless.coordinator.core.scheduler.weights import weights_of
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.weighing import weights_of
+from cloudless.coordinator.core.workloads import resources, rollouts, runs
 from cloudless.core.model import NodeState, ReplicaPhase, WorkloadRecord
 from cloudless.core.spec import WorkloadType
 from cloudless.testing.sim import workloads
@@ -47,11 +47,11 @@ def always(state: State, *, thoroughly: bool = True) -> None:
         assert record is not None, f"{replica.id} belongs to no workload"
         assert state.spec_of(replica) is not None, f"generation {replica.generation} of {replica.id} is not kept"
     for node_id in sorted(state.replicas_by_node):
-        capacity, used = state.nodes[node_id].device.capacity, state.reserved.get(node_id, amounts.NOTHING)
+        capacity, used = state.nodes[node_id].device.capacity, state.reserved.get(node_id, resources.NOTHING)
         # What stops may be more than a device that became smaller offers; what it shall run may not.
-        if amounts.exceeded(used, capacity):
+        if resources.exceeded(used, capacity):
             held = [r for r in state.replicas_on(node_id) if not r.stopping]
-            over = amounts.exceeded(amounts.total(r.fragment for r in held), capacity)
+            over = resources.exceeded(resources.total(r.fragment for r in held), capacity)
             assert not over, f"{node_id}: more {over} are reserved than it has"
 
 

@@ -10,7 +10,7 @@ from typing import Final
 
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.store import Store
+from cloudless.coordinator.store.store import Store
 from cloudless.core.model import Event, RolloutAction
 from cloudless.core.spec import WorkloadSpec, WorkloadType
 from cloudless.errors import CloudlessError, Compacted, WatchLagged

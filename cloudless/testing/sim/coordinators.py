@@ -10,21 +10,21 @@ from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api.v1 import member_pb2
 from cloudless.config import SchedulerConfig
+from cloudless.coordinator.cluster.addresses import Directory
+from cloudless.coordinator.cluster.readiness import Presence
+from cloudless.coordinator.controllers.runner import ReconcileLoop
+from cloudless.coordinator.controllers.workloads import workload_loop
 from cloudless.coordinator.core.state import State, WorkloadKey
-from cloudless.coordinator.directory import Directory
-from cloudless.coordinator.engine import Engine, EngineParts, StateHost
-from cloudless.coordinator.loops import ReconcileLoop
-from cloudless.coordinator.observing import RelayStream
-from cloudless.coordinator.presence import Presence
+from cloudless.coordinator.engine.interface import Engine, EngineParts, StateHost
 from cloudless.coordinator.raft.core.model import Configuration, Member, encode_configuration
 from cloudless.coordinator.raft.engine import open_raft
 from cloudless.coordinator.raft.options import RaftOptions
-from cloudless.coordinator.reconciling import workload_loop
 from cloudless.coordinator.rpc.authentication import Authentication, is_superseded
 from cloudless.coordinator.rpc.authorization import Authorization
 from cloudless.coordinator.rpc.call import Call, Method
-from cloudless.coordinator.sessions import SessionHub
-from cloudless.coordinator.store import Store
+from cloudless.coordinator.sessions.hub import SessionHub
+from cloudless.coordinator.sessions.peer_sessions import RelayStream
+from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.log import Log
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.coordinator.wal.record import HardState, LogEntry

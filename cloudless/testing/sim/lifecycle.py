@@ -16,14 +16,15 @@ from dataclasses import dataclass
 from typing import Final
 
 from cloudless.config import SchedulerConfig
-from cloudless.coordinator.core import amounts, commands, rollouts
-from cloudless.coordinator.core.reconcile.census import must_leave
+from cloudless.coordinator.core import commands
+from cloudless.coordinator.core.reconcile.replica_groups import must_leave
 from cloudless.coordinator.core.reconcile.rollout import step_of, stepwise, weighed
 from cloudless.coordinator.core.reconcile.targets import bounds
-from cloudless.coordinator.core.scheduler.kinds import eligible_nodes
+from cloudless.coordinator.core.scheduler.eligibility import eligible_nodes
 from cloudless.coordinator.core.scheduler.plan import place
+from cloudless.coordinator.core.scheduler.weights import weights_of
 from cloudless.coordinator.core.state import State, WorkloadKey, makes_room
-from cloudless.coordinator.weighing import weights_of
+from cloudless.coordinator.core.workloads import resources, rollouts
 from cloudless.core.model import NodeState, Replica, ReplicaPhase, RolloutPhase, WorkloadRecord
 from cloudless.core.spec import RolloutStrategy, WorkloadSpec, WorkloadType
 
@@ -114,7 +115,7 @@ class Lifecycle:
         given_up = self._given_up.get(key)
         if given_up is not None:
             _, template = given_up
-            assert amounts.template_of(record.spec) != template, f"{_name(key)}: what was rolled back is tried again"
+            assert resources.template_of(record.spec) != template, f"{_name(key)}: what was rolled back is tried again"
             fresh = [
                 r.id
                 for r in state.replicas_of(*key)
@@ -132,10 +133,10 @@ class Lifecycle:
         assert was.rollout is None or not was.rollout.paused, f"{_name(key)}: rolled back while it is paused"
         stable = rollouts.revision_of(was, record.rollout.stable_generation)
         assert stable is not None, f"{_name(key)}: rolled back to generation {record.rollout.stable_generation}"
-        same = amounts.template_of(stable.spec) == amounts.template_of(record.spec)
+        same = resources.template_of(stable.spec) == resources.template_of(record.spec)
         assert same, f"{_name(key)}: generation {record.generation} is not the stable one {stable.generation}"
-        template = amounts.template_of(was.spec)
-        if template != amounts.template_of(record.spec):  # a restart that failed has the template of the stable one
+        template = resources.template_of(was.spec)
+        if template != resources.template_of(record.spec):  # a restart that failed has the template of the stable one
             self._given_up[key] = (was.generation, template)
         return True
 

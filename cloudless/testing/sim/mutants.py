@@ -67,7 +67,7 @@ class Mutant:
 
 
 _SERVICE: Final = "coordinator.core.reconcile.service:"
-_RETIRING: Final = "coordinator.core.reconcile.retiring:"
+_RETIRING: Final = "coordinator.core.reconcile.scale_down:"
 _TARGETS: Final = "coordinator.core.reconcile.targets:"
 
 MUTANTS: Final = (
@@ -107,7 +107,7 @@ MUTANTS: Final = (
     Mutant(
         "a rollback goes to the version that failed",
         "is not the stable one",
-        "coordinator.core.apply_rollouts:roll_back",
+        "coordinator.fsm.apply.rollouts:roll_back",
         (("stable = rollouts.stable_revision(record, progress)", "stable = record.history[-1]"),),
     ),
     Mutant(
@@ -120,7 +120,7 @@ MUTANTS: Final = (
     Mutant(
         "what became ready since the plan is stopped as what serves nobody",
         "ready, and",
-        "coordinator.core.apply_plan:_serving_since",
+        "coordinator.fsm.apply.plan:_serving_since",
         (("replica.revision > command.planned_at_index", "replica.revision < 0"),),
         profile=draw(random.Random(1514)),
         first=1514,
@@ -161,28 +161,28 @@ MUTANTS: Final = (
         "makes room for",
         constants=(
             ("coordinator.core.scheduler.preemption_search", "PRIORITY_GAP", 0),
-            ("coordinator.core.scheduler.claims", "PRIORITY_GAP", 0),
-            ("coordinator.core.apply_plan", "PRIORITY_GAP", 0),
+            ("coordinator.core.scheduler.nominations", "PRIORITY_GAP", 0),
+            ("coordinator.fsm.apply.plan", "PRIORITY_GAP", 0),
         ),
         profile=_TIGHT,
     ),
     Mutant(
         "room is not looked at again when a plan is applied",
         "are reserved than it has",
-        "coordinator.core.apply_plan:_obstacle",
+        "coordinator.fsm.apply.plan:_obstacle",
         (("        if over:\n", "        if over and not node:\n"),),
         profile=_TIGHT,
     ),
     Mutant(
         "what was due is forgotten",
         "has two runs",
-        "coordinator.core.apply_runs:take_runs",
+        "coordinator.fsm.apply.runs:take_runs",
         (("max(record.scheduled_until_ms, until_ms)", "record.scheduled_until_ms"),),
     ),
     Mutant(
         "successes count twice",
         "replicas reported one",
-        "coordinator.core.runs:tally",
+        "coordinator.core.workloads.runs:tally",
         (("return run.succeeded + succeeded,", "return run.succeeded + 2 * succeeded,"),),
     ),
     Mutant(
@@ -194,14 +194,14 @@ MUTANTS: Final = (
     Mutant(
         "devices are not told that they were removed",
         "was removed, and still runs",
-        "coordinator.agent_session:AgentSession._write",
+        "coordinator.sessions.session:AgentSession._write",
         (("if self._assignments_due and", "if self._assignments_due and not self._dismissal and"),),
         profile=_LEAVING,
     ),
     Mutant(
         "nodes do not hear of the newest change of services",
         "does not know service",
-        "coordinator.catalogue:Catalogue.since",
+        "coordinator.sessions.service_catalog:Catalogue.since",
         (("> version,", "> version + 1,"),),
         profile=_SERVICES,
     ),

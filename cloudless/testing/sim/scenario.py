@@ -16,7 +16,7 @@ from typing import Any, Final
 
 import structlog
 
-from cloudless.coordinator.wal import collector
+from cloudless.coordinator.wal import gc_tuning
 from cloudless.errors import CloudlessError
 from cloudless.testing import simloop
 from cloudless.testing.sim import checks
@@ -171,14 +171,14 @@ def listening(world: World, level: int = logging.ERROR) -> Iterator[list[str]]:
         raise structlog.DropEvent
 
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(level), processors=[keep])
-    paused, collecting = collector.paused, gc.isenabled()
-    collector.paused = _nothing
+    paused, collecting = gc_tuning.paused, gc.isenabled()
+    gc_tuning.paused = _nothing
     gc.disable()
     try:
         yield bugs
     finally:
         structlog.configure(**before)
-        collector.paused = paused
+        gc_tuning.paused = paused
         if collecting:
             gc.enable()
 

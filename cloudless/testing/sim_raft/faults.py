@@ -8,7 +8,7 @@ from collections.abc import Callable, Coroutine
 from dataclasses import replace
 from typing import Any, TypeAlias
 
-from cloudless.coordinator.engine import Membership
+from cloudless.coordinator.engine.interface import Membership
 from cloudless.errors import CloudlessError
 from cloudless.testing.sim_raft.processes import Process
 from cloudless.testing.sim_raft.world import SimMember, World

@@ -136,7 +136,7 @@ CHANGES = Profile(
 )
 
 _ELECTION = "coordinator.raft.core.election"
-_FOLLOWING = "coordinator.raft.core.following"
+_FOLLOWING = "coordinator.raft.core.follower"
 _COMMIT = "coordinator.raft.core.commit"
 
 MUTANTS = (
@@ -293,7 +293,7 @@ MUTANTS = (
     ),
     Mutant(
         "a snapshot leaves the log as it is",
-        "coordinator.wal.storage:Storage.follow",
+        "coordinator.engine.storage:Storage.follow",
         (("kept = self.wal.follow(index, term)", "kept = True"),),
     ),
     Mutant(

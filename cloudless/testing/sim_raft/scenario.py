@@ -21,7 +21,7 @@ from typing import Any, Final
 import structlog
 
 from cloudless.coordinator.raft.core.step import step
-from cloudless.coordinator.wal import collector
+from cloudless.coordinator.wal import gc_tuning
 from cloudless.testing.linearizability import Journal, Register, Undecided, check, narrowed
 from cloudless.testing.sim_raft.clients import Client, History
 from cloudless.testing.sim_raft.faults import Nemesis
@@ -229,13 +229,13 @@ def _quiet() -> Iterator[None]:
     frozen either, as the store does with a large state: what is frozen is never collected."""
     before = structlog.get_config()
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL), processors=[_drop])
-    paused, collecting = collector.paused, gc.isenabled()
-    collector.paused = _nothing
+    paused, collecting = gc_tuning.paused, gc.isenabled()
+    gc_tuning.paused = _nothing
     gc.disable()
     try:
         yield
     finally:
-        collector.paused = paused
+        gc_tuning.paused = paused
         structlog.configure(**before)
         if collecting:
             gc.enable()

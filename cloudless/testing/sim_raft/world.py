@@ -14,12 +14,12 @@ from pathlib import Path
 from typing import Any, Final
 
 from cloudless.config import RaftConfig, StoreConfig
-from cloudless.coordinator.engine import Engine, EngineParts, StateHost
+from cloudless.coordinator.engine.interface import Engine, EngineParts, StateHost
 from cloudless.coordinator.raft.core.model import Configuration, Member, encode_configuration
 from cloudless.coordinator.raft.engine import open_raft
 from cloudless.coordinator.raft.link import Transport
 from cloudless.coordinator.raft.options import RaftOptions
-from cloudless.coordinator.store import Store
+from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.log import Log
 from cloudless.coordinator.wal.record import HardState, LogEntry
 from cloudless.errors import CloudlessError, Corrupt, Internal

@@ -12,11 +12,11 @@ from functools import lru_cache
 from typing import Any, Final, TypeAlias
 
 from cloudless.coordinator.core.policy import cel
-from cloudless.coordinator.core.policy.contexts import security_context
 from cloudless.coordinator.core.policy.destinations import Destinations
 from cloudless.coordinator.core.policy.facts import Item, volume_kind
 from cloudless.coordinator.core.policy.patterns import Patterns, Ranges
 from cloudless.coordinator.core.policy.resources import resources
+from cloudless.coordinator.core.policy.security_context import security_context
 from cloudless.core.policy import (
     CapabilityCondition,
     EgressCondition,

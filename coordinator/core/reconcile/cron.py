@@ -20,9 +20,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from cloudless.coordinator.core import runs
 from cloudless.coordinator.core.fabric_time import FAR_MS
-from cloudless.coordinator.core.reconcile.census import Deadlines
+from cloudless.coordinator.core.reconcile.replica_groups import Deadlines
+from cloudless.coordinator.core.workloads import runs
 from cloudless.core.cron import due_between, next_due
 from cloudless.core.model import JobRun, RunPhase, WorkloadRecord
 from cloudless.core.spec import ConcurrencyPolicy, MissedRuns, Schedule

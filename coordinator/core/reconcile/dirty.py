@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from cloudless.coordinator.core.outcome import Change
-from cloudless.coordinator.core.runs import is_result
 from cloudless.coordinator.core.scheduler.relations import selects
 from cloudless.coordinator.core.state import State, WorkloadKey
+from cloudless.coordinator.core.workloads.runs import is_result
 from cloudless.core.annotation_rules import rebalances
 from cloudless.core.model import ReplicaPhase
 

@@ -17,15 +17,21 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import Final
 
-from cloudless.coordinator.core import runs as of_runs
 from cloudless.coordinator.core import versions
-from cloudless.coordinator.core.reconcile.census import Deadlines, evicts, is_past_grace, may_retry, next_attempt
 from cloudless.coordinator.core.reconcile.cron import SURE_MS, due_runs
-from cloudless.coordinator.core.reconcile.draft import ENTRIES_MAX, Draft
-from cloudless.coordinator.core.rollouts import revision_of
+from cloudless.coordinator.core.reconcile.plan_builder import ENTRIES_MAX, Draft
+from cloudless.coordinator.core.reconcile.replica_groups import (
+    Deadlines,
+    evicts,
+    is_past_grace,
+    may_retry,
+    next_attempt,
+)
 from cloudless.coordinator.core.scheduler.plan import Board
 from cloudless.coordinator.core.schemas import SET_BACK_SCHEMA
 from cloudless.coordinator.core.state import spec_of_generation
+from cloudless.coordinator.core.workloads import runs as of_runs
+from cloudless.coordinator.core.workloads.rollouts import revision_of
 from cloudless.core.model import JobRun, Node, NodeState, Replica, ReplicaPhase, RunPhase
 from cloudless.core.replacing import replace
 from cloudless.core.spec import ConcurrencyPolicy, ReconnectRule, WorkloadType

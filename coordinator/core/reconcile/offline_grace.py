@@ -11,7 +11,7 @@ from bisect import bisect_left, bisect_right
 from dataclasses import dataclass
 from typing import Final
 
-from cloudless.coordinator.core.liveness import LEFT
+from cloudless.coordinator.core.health.liveness import LEFT
 from cloudless.coordinator.core.persistent import Map
 from cloudless.core.model import Node, NodeState
 from cloudless.core.remembered import remembered

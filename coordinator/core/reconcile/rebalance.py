@@ -11,10 +11,11 @@ from __future__ import annotations
 from typing import Final
 from zlib import crc32
 
-from cloudless.coordinator.core import rollouts, versions
-from cloudless.coordinator.core.reconcile.census import Census, Deadlines
-from cloudless.coordinator.core.reconcile.draft import Draft
+from cloudless.coordinator.core import versions
+from cloudless.coordinator.core.reconcile.plan_builder import Draft
+from cloudless.coordinator.core.reconcile.replica_groups import Census, Deadlines
 from cloudless.coordinator.core.reconcile.targets import bounds
+from cloudless.coordinator.core.workloads import rollouts
 from cloudless.core.annotation_rules import rebalances
 from cloudless.core.model import NodeState, Replica, RolloutProgress, WorkloadRecord
 from cloudless.core.replacing import replace

@@ -14,9 +14,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from cloudless.coordinator.core import rollouts, versions
-from cloudless.coordinator.core.reconcile.census import Deadlines
-from cloudless.coordinator.core.reconcile.draft import Draft
+from cloudless.coordinator.core import versions
+from cloudless.coordinator.core.reconcile.plan_builder import Draft
+from cloudless.coordinator.core.reconcile.replica_groups import Deadlines
+from cloudless.coordinator.core.workloads import rollouts
 from cloudless.core.model import ReplicaPhase, RolloutPhase, RolloutProgress, WorkloadRecord, WorkloadRevision
 from cloudless.core.replacing import replace
 from cloudless.core.spec import MANUAL, CanaryStep, Rollout, RolloutStrategy

@@ -13,11 +13,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from cloudless.coordinator.core.reconcile.census import Census, Deadlines, next_attempt
-from cloudless.coordinator.core.reconcile.draft import Draft
 from cloudless.coordinator.core.reconcile.offline_grace import grace_ms
+from cloudless.coordinator.core.reconcile.plan_builder import Draft
 from cloudless.coordinator.core.reconcile.rebalance import note_failures, rebalance
-from cloudless.coordinator.core.reconcile.retiring import (
+from cloudless.coordinator.core.reconcile.replica_groups import Census, Deadlines, next_attempt
+from cloudless.coordinator.core.reconcile.rollout import Course, follow
+from cloudless.coordinator.core.reconcile.scale_down import (
     DRAIN_PATIENCE_MS,
     Serving,
     let_go_of_what_crashes,
@@ -26,7 +27,6 @@ from cloudless.coordinator.core.reconcile.retiring import (
     retire,
     why,
 )
-from cloudless.coordinator.core.reconcile.rollout import Course, follow
 from cloudless.coordinator.core.reconcile.targets import Targets, bounds, targets
 from cloudless.core.model import Replica, ReplicaPhase
 from cloudless.core.replacing import replace

@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from cloudless.coordinator.core.reconcile.census import Deadlines, must_leave, next_attempt, owner_evicts
-from cloudless.coordinator.core.reconcile.draft import ENTRIES_MAX, Draft
+from cloudless.coordinator.core.reconcile.plan_builder import ENTRIES_MAX, Draft
+from cloudless.coordinator.core.reconcile.replica_groups import Deadlines, must_leave, next_attempt, owner_evicts
 from cloudless.coordinator.core.reconcile.rollout import Course, follow
-from cloudless.coordinator.core.scheduler.kinds import eligible_nodes, matching_nodes
+from cloudless.coordinator.core.scheduler.eligibility import eligible_nodes, matching_nodes
 from cloudless.core.model import Replica, ReplicaPhase, WorkloadRevision
 
 _ENDED = (ReplicaPhase.FAILED, ReplicaPhase.SUCCEEDED)

@@ -8,14 +8,14 @@ from typing import Final
 
 from cloudless.coordinator.core.commands import ApplyPlan, Command
 from cloudless.coordinator.core.fabric_time import Steadiness
-from cloudless.coordinator.core.reconcile import census as censuses
-from cloudless.coordinator.core.reconcile.draft import Draft
+from cloudless.coordinator.core.reconcile import replica_groups as censuses
 from cloudless.coordinator.core.reconcile.jobs import plan_runs
+from cloudless.coordinator.core.reconcile.plan_builder import Draft
 from cloudless.coordinator.core.reconcile.service import plan_service
 from cloudless.coordinator.core.reconcile.system import plan_system
-from cloudless.coordinator.core.runs import is_result
 from cloudless.coordinator.core.scheduler.score import Weights
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.workloads.runs import is_result
 from cloudless.core.model import NodeUsage
 from cloudless.core.spec import WorkloadType
 

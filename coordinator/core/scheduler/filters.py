@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from cloudless.coordinator.core import amounts
-from cloudless.coordinator.core.scheduler.facets import PRESSURE, VALUE
+from cloudless.coordinator.core.scheduler.attributes import PRESSURE, VALUE
+from cloudless.coordinator.core.workloads import resources
 from cloudless.core import quantity
 from cloudless.core.model import NodeState, Taint
 from cloudless.core.security_rules import (
@@ -323,7 +323,7 @@ class Room:
     @property
     def always(self) -> bool:
         """Whether a device that states none of it has none."""
-        return self.resource in amounts.ALWAYS_LIMITED
+        return self.resource in resources.ALWAYS_LIMITED
 
     def lacks(self, *, used: int, capacity: int) -> bool:
         return self.ask > capacity - used and (capacity > 0 or self.always)
@@ -337,7 +337,7 @@ class Room:
 
 def rooms(fragment: ResourceAmounts) -> tuple[Room, ...]:
     """One filter for each resource that a replica asks for."""
-    asked = ((name, row, getattr(fragment, name)) for row, name in enumerate(amounts.ACCOUNTED))
+    asked = ((name, row, getattr(fragment, name)) for row, name in enumerate(resources.ACCOUNTED))
     return tuple(Room(name, row, ask) for name, row, ask in asked if ask)
 
 

@@ -8,17 +8,17 @@ from typing import Final
 
 import numpy as np
 
-from cloudless.coordinator.core import amounts, port_sharing
-from cloudless.coordinator.core.policy.placing import why_not_placed
-from cloudless.coordinator.core.scheduler import claims, columns, explain, filters, neighbours, score
-from cloudless.coordinator.core.scheduler.company import Term, company
-from cloudless.coordinator.core.scheduler.neighbours import Neighbours
+from cloudless.coordinator.core.policy.placement import why_not_placed
+from cloudless.coordinator.core.scheduler import affinity_columns, columns, explain, filters, nominations, score
+from cloudless.coordinator.core.scheduler.affinity import Term, company
+from cloudless.coordinator.core.scheduler.affinity_columns import Neighbours
+from cloudless.coordinator.core.scheduler.rejections import Verdict, Verdicts, judge, judge_room
 from cloudless.coordinator.core.scheduler.relations import relations_of
 from cloudless.coordinator.core.scheduler.score import Weights
 from cloudless.coordinator.core.scheduler.table import COST, NETWORK, Bools, Floats, Ints, table_of
-from cloudless.coordinator.core.scheduler.verdicts import Verdict, Verdicts, judge, judge_room
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.versions import schema_of_all
+from cloudless.coordinator.core.workloads import port_sharing, resources
 from cloudless.core.model import CandidateScore, NodeUsage, PlacementDecision, Taint, WorkloadRecord
 from cloudless.core.spec import ResourceAmounts, TaintEffect
 
@@ -68,13 +68,13 @@ class Board:
         self._spec = record.spec
         self._weights = weights
         self._now_ms = now_ms
-        self._fragment = amounts.fragment_of(record.spec)
-        self._ports = amounts.host_ports_of(record.spec)
+        self._fragment = resources.fragment_of(record.spec)
+        self._ports = resources.host_ports_of(record.spec)
         self.table = table = table_of(state, usage)
         around = company(state, record, relations_of(state), ignoring=ignoring)
         static = judge(table, filters.static_filters(record.spec, record.metadata.namespace))
         self._terms = self._neighbours(around.terms, static)
-        companies = neighbours.verdicts(self._terms, nodes=len(table))
+        companies = affinity_columns.verdicts(self._terms, nodes=len(table))
         rooms = [judge_room(table, room) for room in filters.rooms(self._fragment)]
         self.me = (record.metadata.namespace, record.metadata.name)
         self._sharing = port_sharing.may_share(record.spec) and schema_of_all(state) >= port_sharing.SCHEMA
@@ -197,7 +197,7 @@ class Board:
             return []
         codes = np.zeros(len(self.table), np.int32)
         codes[[self.table.index[node_id] for node_id in claimed]] = 1
-        return [Verdict(claims.CLAIMED, codes, [claims.REASON])]
+        return [Verdict(nominations.CLAIMED, codes, [nominations.REASON])]
 
     def _set_scores(self, own: Mapping[str, int], failed_on: Collection[str]) -> None:
         table, weights = self.table, self._weights
@@ -260,7 +260,7 @@ class Board:
         used = self._used.get(row)
         if used is None:
             used = ResourceAmounts(*self.table.used[:, row].tolist())
-        self._used[row] = used = amounts.plus(used, self._fragment)
+        self._used[row] = used = resources.plus(used, self._fragment)
         self._own[row] += 1
         fits = self.verdicts.take(row)
         if self._port_verdict is not None and not self.shares_ports(self.table.ids[row]):
@@ -329,7 +329,7 @@ class Board:
         self._moved = False
         others = False
         for verdict, terms in self._moving_verdicts:
-            codes = neighbours.judge(terms, nodes=len(self.table))
+            codes = affinity_columns.judge(terms, nodes=len(self.table))
             if not np.array_equal(codes, verdict.codes):
                 self.verdicts.replaced(verdict, codes)
                 others = True

@@ -10,17 +10,17 @@ from typing import Final
 
 import numpy as np
 
-from cloudless.coordinator.core import amounts
-from cloudless.coordinator.core.port_sharing import may_share
-from cloudless.coordinator.core.priority import PRIORITY_GAP
-from cloudless.coordinator.core.runs import is_result
-from cloudless.coordinator.core.scheduler.claims import CLAIMED
 from cloudless.coordinator.core.scheduler.filters import rooms
+from cloudless.coordinator.core.scheduler.nominations import CLAIMED
 from cloudless.coordinator.core.scheduler.plan import Board
 from cloudless.coordinator.core.scheduler.relations import selects
 from cloudless.coordinator.core.scheduler.score import Weights
 from cloudless.coordinator.core.scheduler.table import CAPACITY, Ints
 from cloudless.coordinator.core.state import State, WorkloadKey, makes_room
+from cloudless.coordinator.core.workloads import resources
+from cloudless.coordinator.core.workloads.port_sharing import may_share
+from cloudless.coordinator.core.workloads.priority import PRIORITY_GAP
+from cloudless.coordinator.core.workloads.runs import is_result
 from cloudless.core.model import NodeState, NodeUsage, Replica, ReplicaPhase, WorkloadRecord
 from cloudless.core.spec import Affinity
 
@@ -58,8 +58,8 @@ class Search:
         self._record = record
         self._me = (record.metadata.namespace, record.metadata.name)
         self._stopping = frozenset(stopping)
-        self._fragment = amounts.fragment_of(record.spec)
-        self._ports = amounts.host_ports_of(record.spec)
+        self._fragment = resources.fragment_of(record.spec)
+        self._ports = resources.host_ports_of(record.spec)
         board = Board(state, record, weights=weights, usage=usage, now_ms=now_ms, ignoring=ignoring)
         self._shares = board.shares_ports
         self._table = board.table
@@ -184,7 +184,7 @@ class Search:
     def _free(self, row: int, without: Iterable[Replica]) -> list[int]:
         """What would be free of each resource asked for, in the order of `_rooms`; of those that are limited."""
         capacity, used = self._table.facts[CAPACITY][:, row].tolist(), self._table.used[:, row].tolist()
-        freed = amounts.total(replica.fragment for replica in without)
+        freed = resources.total(replica.fragment for replica in without)
         return [
             capacity[room.row] - used[room.row] + getattr(freed, room.resource)
             for room in self._rooms
@@ -224,7 +224,7 @@ class Search:
                 continue
             if sharing and _key(replica) == self._me and may_share(spec):
                 continue
-            if not self._ports.isdisjoint(amounts.host_ports_of(spec)):
+            if not self._ports.isdisjoint(resources.host_ports_of(spec)):
                 return False
         return True
 

@@ -15,11 +15,11 @@ from typing import Any, Final, TypeVar
 import numpy as np
 import numpy.typing as npt
 
-from cloudless.coordinator.core import amounts
 from cloudless.coordinator.core.persistent import Map
-from cloudless.coordinator.core.scheduler import facets, score
+from cloudless.coordinator.core.scheduler import attributes, score
 from cloudless.coordinator.core.scheduler.relations import relations_of
 from cloudless.coordinator.core.state import State, touched_since
+from cloudless.coordinator.core.workloads import resources
 from cloudless.core.model import Node, NodeState, NodeUsage
 from cloudless.core.spec import ResourceAmounts
 
@@ -30,7 +30,7 @@ Bools = npt.NDArray[np.bool_]
 Port = tuple[int, str]
 
 # Rows of `NodeTable.facts`.
-CAPACITY: Final = slice(0, len(amounts.ACCOUNTED))
+CAPACITY: Final = slice(0, len(resources.ACCOUNTED))
 READY, SINCE, KNOWN, AVAILABLE, LOSSES, FAILED, UPDATED, FIRST_READY, PRIOR = range(5, 14)
 # Rows of `NodeTable.judged`.
 COST, NETWORK, NEAR = range(3)
@@ -99,7 +99,7 @@ class NodeTable:
         self._reporting: list[list[str]] = []  # who told of its use, in the order of the last report, in stretches
         self._reports: list[list[NodeUsage]] = []
         self._reporting_rows: Ints | None = None  # the row of each; -1: no such node. None: rows have moved since
-        self.used: Ints = np.zeros((len(amounts.ACCOUNTED), 0), np.int64)
+        self.used: Ints = np.zeros((len(resources.ACCOUNTED), 0), np.int64)
         self.facts: Ints = np.zeros((PRIOR + 1, 0), np.int64)
         self.judged: Floats = np.zeros((NEAR + 1, 0), np.float64)
         self.weeks: npt.NDArray[np.uint16] | None = None  # presence per mille, hours by nodes; None: of no device
@@ -113,12 +113,12 @@ class NodeTable:
         """The facet's column, made when it is first asked for."""
         found = self._facets.get(name)
         if found is None:
-            if name == facets.PRESSURE:
-                found = Facet.of(map(facets.pressure, self.usages))
-            elif name in (facets.DOMAIN + "node", facets.DOMAIN + "hostname"):
+            if name == attributes.PRESSURE:
+                found = Facet.of(map(attributes.pressure, self.usages))
+            elif name in (attributes.DOMAIN + "node", attributes.DOMAIN + "hostname"):
                 found = Facet(np.arange(len(self.ids), dtype=np.int32), self.ids, self.index)
             else:
-                found = Facet.of(map(facets.reader(name), self.nodes))
+                found = Facet.of(map(attributes.reader(name), self.nodes))
             self._facets[name] = found
         return found
 
@@ -208,15 +208,15 @@ class NodeTable:
                 self.nodes.insert(position + shift, Node())
                 self.usages.insert(position + shift, None)
         self._renumber()
-        pressure = self._facets.get(facets.PRESSURE)
+        pressure = self._facets.get(attributes.PRESSURE)
         if pressure is not None:
-            self._facets[facets.PRESSURE] = pressure.with_rows(self._rows(ids), [()] * len(ids))
+            self._facets[attributes.PRESSURE] = pressure.with_rows(self._rows(ids), [()] * len(ids))
 
     def _move(self, change: Any) -> None:
         self.used, self.facts, self.judged = change(self.used), change(self.facts), change(self.judged)
         if self.weeks is not None:
             self.weeks = change(self.weeks)
-        for name in (facets.DOMAIN + "node", facets.DOMAIN + "hostname"):
+        for name in (attributes.DOMAIN + "node", attributes.DOMAIN + "hostname"):
             self._facets.pop(name, None)
         for name, facet in self._facets.items():
             self._facets[name] = Facet(change(facet.codes), facet.values, facet.lookup)
@@ -227,7 +227,7 @@ class NodeTable:
 
     def _reserve(self, ids: Sequence[str], reserved: Mapping[str, ResourceAmounts]) -> None:
         rows = self._rows(ids)
-        values = [_amounts(reserved.get(i, amounts.NOTHING)) for i in ids]
+        values = [_amounts(reserved.get(i, resources.NOTHING)) for i in ids]
         self.used = self.used.copy()
         self.used[:, rows] = np.array(values, np.int64).T
 
@@ -242,12 +242,12 @@ class NodeTable:
         self.facts[:, rows] = np.array([_facts(node) for node in found], np.int64).T
         self._remember_weeks(rows, found)
         for name, facet in list(self._facets.items()):
-            if name == facets.PRESSURE or facet.lookup is self.index:
+            if name == attributes.PRESSURE or facet.lookup is self.index:
                 continue
             if len(facet.values) > len(self.ids) + _VALUES_SPARE:
                 del self._facets[name]
             else:
-                self._facets[name] = facet.with_rows(rows, map(facets.reader(name), found))
+                self._facets[name] = facet.with_rows(rows, map(attributes.reader(name), found))
         self._judge(rows)
 
     def _remember_weeks(self, rows: Ints, nodes: Sequence[Node]) -> None:
@@ -302,9 +302,9 @@ class NodeTable:
             self.usages[row] = report
         rows = np.array([row for row, _ in changed], np.int64)
         self._judge(rows)
-        pressure = self._facets.get(facets.PRESSURE)
+        pressure = self._facets.get(attributes.PRESSURE)
         if pressure is not None:
-            self._facets[facets.PRESSURE] = pressure.with_rows(rows, (facets.pressure(u) for _, u in changed))
+            self._facets[attributes.PRESSURE] = pressure.with_rows(rows, (attributes.pressure(u) for _, u in changed))
 
 
 def _stretches(items: Iterable[T]) -> Iterator[list[T]]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from cloudless.coordinator.raft.core import hand_over, reads, snapshots
+from cloudless.coordinator.raft.core import leadership_transfer, reads, snapshots
 from cloudless.coordinator.raft.core.draft import Step
 from cloudless.coordinator.raft.core.messages import RequestVote, TimeoutNow, VoteResponse
 from cloudless.coordinator.raft.core.model import NO_OP, Progress, Role
@@ -25,7 +25,7 @@ def tick(step: Step) -> None:
     elif step.now_ms >= step.election_due_ms:
         _leader_lost(step)
     reads.expire(step)
-    hand_over.expire(step)
+    leadership_transfer.expire(step)
 
 
 def request_vote(step: Step, sender: str, message: RequestVote) -> None:
@@ -173,4 +173,4 @@ def _lead_on(step: Step) -> None:
     if step.reads.round:
         reads.confirm(step)  # fewer voters may be enough by now
     snapshots.resend(step)
-    hand_over.caught_up(step)
+    leadership_transfer.caught_up(step)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from cloudless.coordinator.raft.core import commit, hand_over, reads
+from cloudless.coordinator.raft.core import commit, leadership_transfer, reads
 from cloudless.coordinator.raft.core.draft import Step
 from cloudless.coordinator.raft.core.events import Propose, Unreachable
 from cloudless.coordinator.raft.core.messages import AppendResponse
@@ -93,7 +93,7 @@ def _agreed(step: Step, sender: str, progress: Progress, message: AppendResponse
     if not told and not in_flight and progress.sent_commit < step.commit_index:
         heartbeat(step, sender, step.progress[sender])
     if step.hand_over is not None:
-        hand_over.caught_up(step)
+        leadership_transfer.caught_up(step)
 
 
 def _refused(step: Step, sender: str, progress: Progress, message: AppendResponse) -> None:

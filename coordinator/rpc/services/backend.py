@@ -10,13 +10,13 @@ from typing import Any
 
 from cloudless.clock import Clock
 from cloudless.config import CoordinatorConfig
+from cloudless.coordinator.backup.schedule import BackupStatus
+from cloudless.coordinator.cluster.addresses import Directory
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.directory import Directory
-from cloudless.coordinator.envelope import Envelope
+from cloudless.coordinator.encryption import Envelope
 from cloudless.coordinator.rpc.call import Call, current
-from cloudless.coordinator.scheduled_backups import BackupStatus
-from cloudless.coordinator.sessions import SessionHub
-from cloudless.coordinator.store import Store
+from cloudless.coordinator.sessions.hub import SessionHub
+from cloudless.coordinator.store.store import Store
 from cloudless.core.validation import Violation
 from cloudless.errors import InvalidArgument
 from cloudless.identity.ca import CertificateAuthority

@@ -16,16 +16,16 @@ import structlog
 from cloudless.api.v1 import control_pb2, control_pb2_grpc, types_pb2
 from cloudless.api.v1.convert import to_proto
 from cloudless.build import version
-from cloudless.coordinator.backup import Backups
+from cloudless.coordinator.backup.create import Backups
+from cloudless.coordinator.cluster.join import read_identity
 from cloudless.coordinator.core.commands import CreateToken, RecordEvent, RemoveCoordinator
-from cloudless.coordinator.core.requests import coordinator_violations
-from cloudless.coordinator.core.snapshot import state_hash
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.views import workload_status
-from cloudless.coordinator.engine import EngineStatus, MemberStatus
-from cloudless.coordinator.joining import read_identity
+from cloudless.coordinator.engine.interface import EngineStatus, MemberStatus
+from cloudless.coordinator.fsm.snapshot import state_hash
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.services.backend import Backend, derived_id, refuse_violations, required
+from cloudless.coordinator.rpc.validation import coordinator_violations
 from cloudless.core.model import Coordinator, JoinToken, NodeState, Severity
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
 from cloudless.identity.channel import CONSISTENCY_METADATA, STALE

@@ -9,10 +9,12 @@ from typing import Any, Final
 
 from cloudless.api.v1 import discovery_pb2, discovery_pb2_grpc, service_pb2
 from cloudless.api.v1.convert import fill, from_proto, to_proto
-from cloudless.coordinator.core import amounts, commands, log_entry, machine, schemas
-from cloudless.coordinator.core.catalogue import Selection, endpoints_of
+from cloudless.coordinator.core import commands, schemas
 from cloudless.coordinator.core.commands import DeleteService, PutService
+from cloudless.coordinator.core.network.endpoints import Selection, endpoints_of
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.workloads import resources
+from cloudless.coordinator.fsm import log_entry, machine
 from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.call import current
@@ -99,8 +101,8 @@ def _check_node_ports(state: State, metadata: Metadata, spec: ServiceSpec) -> No
     """Ports of the nodes are opened by administrators of the namespace. Others may change the rest of the service."""
     stored = state.services.get((metadata.namespace, metadata.name))
     same_nodes = stored is not None and stored.spec.node_selector == spec.node_selector
-    before = amounts.node_ports_of(stored.spec) if stored is not None and same_nodes else frozenset()
-    if amounts.node_ports_of(spec) <= before or current().caller.may(Role.ADMIN, metadata.namespace):
+    before = resources.node_ports_of(stored.spec) if stored is not None and same_nodes else frozenset()
+    if resources.node_ports_of(spec) <= before or current().caller.may(Role.ADMIN, metadata.namespace):
         return
     raise PermissionDenied(
         f"opening ports of the nodes needs the role admin in namespace {metadata.namespace}",

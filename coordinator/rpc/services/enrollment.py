@@ -14,10 +14,10 @@ from opentelemetry import trace
 from prometheus_client import Counter
 
 from cloudless.api.v1 import control_pb2, control_pb2_grpc
-from cloudless.coordinator.core.apply_coordinators import admitting_coordinator_token, enrolled
-from cloudless.coordinator.core.apply_nodes import admitting_token
-from cloudless.coordinator.core.apply_tokens import approving_token
 from cloudless.coordinator.core.commands import EnrollCoordinator, EnrollNode, RecordEvent, RenewCertificate
+from cloudless.coordinator.fsm.apply.coordinators import admitting_coordinator_token, enrolled
+from cloudless.coordinator.fsm.apply.nodes import admitting_token
+from cloudless.coordinator.fsm.apply.tokens import approving_token
 from cloudless.coordinator.rpc.authentication import REFUSED
 from cloudless.coordinator.rpc.services.backend import Backend
 from cloudless.coordinator.rpc.services.users import ISSUED

@@ -10,13 +10,13 @@ from typing import Any, Final
 import structlog
 
 from cloudless.api.v1 import control_pb2, control_pb2_grpc, session_pb2
-from cloudless.coordinator.channels import Channel
 from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.kinds import NODES
 from cloudless.coordinator.rpc.services.backend import Backend, required
-from cloudless.coordinator.rpc.services.interactive import beside, raise_failure, received
+from cloudless.coordinator.rpc.services.logs_exec import beside, raise_failure, received
 from cloudless.coordinator.rpc.streams import GrpcMessageStream
+from cloudless.coordinator.sessions.channels import Channel
 from cloudless.errors import CloudlessError, InvalidArgument, ResourceExhausted
 
 PROGRESS_BYTES: Final = 4 * 2**20

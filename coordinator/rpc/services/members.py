@@ -10,8 +10,8 @@ from typing import Any
 import structlog
 
 from cloudless.api.v1 import member_pb2, member_pb2_grpc
+from cloudless.coordinator.cluster.join import read_identity
 from cloudless.coordinator.core.commands import RecordEvent
-from cloudless.coordinator.joining import read_identity
 from cloudless.coordinator.rpc.addresses import split
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.services.backend import Backend, required

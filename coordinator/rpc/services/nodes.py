@@ -10,14 +10,14 @@ from typing import Any
 from cloudless.api.v1 import control_pb2, control_pb2_grpc
 from cloudless.api.v1.convert import fill, from_proto
 from cloudless.coordinator.core.commands import RemoveNode, UpdateNode
-from cloudless.coordinator.core.requests import node_violations
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.views import node_reserved
 from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.kinds import NODES
 from cloudless.coordinator.rpc.services.backend import Backend, refuse_violations, required
-from cloudless.coordinator.rpc.services.between_nodes import BetweenNodes, find_node
+from cloudless.coordinator.rpc.services.network import BetweenNodes, find_node
+from cloudless.coordinator.rpc.validation import node_violations
 from cloudless.core.model import Node, Taint
 
 NOT_CONNECTED_MS = -1

@@ -12,19 +12,19 @@ from typing import Any, Final
 from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.core.commands import PutWorkload
-from cloudless.coordinator.core.online_hours import likely_online
+from cloudless.coordinator.core.health.online_hours import likely_online
 from cloudless.coordinator.core.scheduler.plan import place
-from cloudless.coordinator.core.scheduler.remedies import would_fit_if
 from cloudless.coordinator.core.scheduler.score import Weights
+from cloudless.coordinator.core.scheduler.suggestions import would_fit_if
+from cloudless.coordinator.core.scheduler.weights import weights_of
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.what_if import Forecast, WhatIf
+from cloudless.coordinator.fsm.dry_run import Forecast, WhatIf
 from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import namespace_or_default
-from cloudless.coordinator.rpc.admission import Admissions
 from cloudless.coordinator.rpc.kinds import REPLICAS
+from cloudless.coordinator.rpc.services.admission import Admissions
 from cloudless.coordinator.rpc.services.backend import Backend, required
 from cloudless.coordinator.rpc.services.workloads import puts_of
-from cloudless.coordinator.weighing import weights_of
 from cloudless.core.model import Node, NodeState, NodeUsage, Replica, WorkloadRecord
 from cloudless.errors import InvalidArgument, NotFound
 

@@ -13,16 +13,16 @@ from cloudless.api.v1 import policy_pb2, policy_pb2_grpc, types_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.core.commands import DeletePolicy, PutPolicy
 from cloudless.coordinator.core.policy.evaluation import PolicySet
-from cloudless.coordinator.core.policy.placing import policies_of
+from cloudless.coordinator.core.policy.placement import policies_of
 from cloudless.coordinator.core.policy.rules import policy_violations
 from cloudless.coordinator.core.policy.signing import signatures_of
-from cloudless.coordinator.core.roles import EVERYWHERE, highest
+from cloudless.coordinator.core.rbac import EVERYWHERE, highest
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import namespace_or_default
-from cloudless.coordinator.rpc.admission import role_in
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.kinds import POLICIES
+from cloudless.coordinator.rpc.services.admission import role_in
 from cloudless.coordinator.rpc.services.backend import Backend, refuse_violations, required
 from cloudless.core import defaults, selectors
 from cloudless.core.labels import NAME_LENGTH_MAX, is_dns_label

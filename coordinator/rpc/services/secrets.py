@@ -11,15 +11,15 @@ import structlog
 
 from cloudless.api.v1 import secret_pb2, secret_pb2_grpc
 from cloudless.api.v1.convert import from_proto, to_proto
-from cloudless.coordinator import sealing
-from cloudless.coordinator.core.apply_policies import DECIDED_BEFORE
 from cloudless.coordinator.core.commands import DeleteSecret
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.envelope import Envelope
+from cloudless.coordinator.encryption import Envelope
+from cloudless.coordinator.fsm.apply.policies import DECIDED_BEFORE
 from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.kinds import SECRETS
+from cloudless.coordinator.rpc.services import secret_proposals
 from cloudless.coordinator.rpc.services.backend import Backend, refuse_violations, required
 from cloudless.core import selectors
 from cloudless.core.labels import NAME_LENGTH_MAX, is_dns_label
@@ -46,12 +46,12 @@ class Secrets(secret_pb2_grpc.SecretServiceServicer):
         refuse_violations(validate_secret(metadata, request.type, data))
         if request.dry_run:
             state = self._backend.state
-            command = sealing.put_secret(state, self._backend.envelope, metadata, request.type, data)
+            command = secret_proposals.put_secret(state, self._backend.envelope, metadata, request.type, data)
             return secret_pb2.PutSecretResponse(
-                secret=_to_proto(command.secret), changed=sealing.change(state, command)
+                secret=_to_proto(command.secret), changed=secret_proposals.change(state, command)
             )
         result = await self._write(
-            lambda state, envelope: sealing.put_secret(state, envelope, metadata, request.type, data)
+            lambda state, envelope: secret_proposals.put_secret(state, envelope, metadata, request.type, data)
         )
         stored = self._backend.state.secrets.get((metadata.namespace, metadata.name))
         shown = stored.secret if stored is not None else Secret(metadata, request.type, revision=result.revision)
@@ -92,7 +92,7 @@ class Secrets(secret_pb2_grpc.SecretServiceServicer):
         return secret_pb2.DeleteSecretResponse()
 
     async def RotateMasterKey(self, request: Any, context: Any) -> Any:
-        await self._write(sealing.rotate_master_key)
+        await self._write(secret_proposals.rotate_master_key)
         state = self._backend.state
         log.warning("security.master_key_rotated", master_key=state.master_key, secrets=len(state.secrets))
         return secret_pb2.RotateMasterKeyResponse(master_key=state.master_key, secrets=len(state.secrets))

@@ -14,18 +14,18 @@ import structlog
 from prometheus_client import Counter
 
 from cloudless.api.v1 import session_pb2, session_pb2_grpc
-from cloudless.coordinator.channels import Channel
-from cloudless.coordinator.core import reaching
 from cloudless.coordinator.core.assignments import may_have_data, may_have_secrets
 from cloudless.coordinator.core.commands import RenewCertificate
-from cloudless.coordinator.neighbours import Neighbours
+from cloudless.coordinator.core.network import tunnel_access
 from cloudless.coordinator.rpc.authentication import is_superseded
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.services.backend import Backend
-from cloudless.coordinator.rpc.services.inside import carry_port, started
-from cloudless.coordinator.rpc.services.interactive import beside, raise_failure, received
+from cloudless.coordinator.rpc.services.logs_exec import beside, raise_failure, received
+from cloudless.coordinator.rpc.services.port_forward_cp import carry_port, started
 from cloudless.coordinator.rpc.services.users import ISSUED
 from cloudless.coordinator.rpc.streams import GrpcMessageStream
+from cloudless.coordinator.sessions.channels import Channel
+from cloudless.coordinator.sessions.image_peers import Neighbours
 from cloudless.core import registry_credentials
 from cloudless.core.secret import REGISTRY
 from cloudless.errors import (
@@ -99,7 +99,7 @@ class Sessions(session_pb2_grpc.SessionServiceServicer):
     async def ReachReplica(self, stream: ReachStream, context: Any) -> None:
         """Connects what runs on a node that has no way to others: where its namespace may connect, and nowhere else."""
         node_id, wanted = current().caller.name, await started(stream, "ReachReplica")
-        replica = reaching.admit(
+        replica = tunnel_access.admit(
             self._backend.state, node_id, namespace=wanted.namespace, replica_id=wanted.replica_id, port=wanted.port
         )
         if self._reaching[node_id] >= REACHED_MAX:

@@ -10,11 +10,11 @@ from typing import Any
 from cloudless.api.v1 import control_pb2, control_pb2_grpc, types_pb2
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.core.commands import CreateToken, RevokeToken
-from cloudless.coordinator.core.requests import token_violations
 from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.kinds import TOKENS
 from cloudless.coordinator.rpc.services.backend import Backend, derived_id, refuse_violations, required
+from cloudless.coordinator.rpc.validation import token_violations
 from cloudless.core.model import JoinToken
 
 

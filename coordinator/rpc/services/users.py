@@ -12,9 +12,9 @@ from prometheus_client import Counter
 from cloudless.api.v1 import control_pb2, control_pb2_grpc, types_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.core.commands import PutUser, RevokeUser
-from cloudless.coordinator.core.requests import user_violations
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.services.backend import Backend, refuse_violations, required
+from cloudless.coordinator.rpc.validation import user_violations
 from cloudless.core.model import RoleBinding, User
 from cloudless.core.validation import validate_name
 from cloudless.identity.ca import IssuedCertificate

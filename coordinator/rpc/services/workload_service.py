@@ -9,9 +9,9 @@ import grpc
 
 from cloudless.api.v1 import control_pb2, control_pb2_grpc
 from cloudless.api.v1.convert import decode, encode
-from cloudless.coordinator.rpc.admission import Admissions
+from cloudless.coordinator.rpc.services.admission import Admissions
 from cloudless.coordinator.rpc.services.backend import Backend
-from cloudless.coordinator.rpc.services.inside import Inside
+from cloudless.coordinator.rpc.services.port_forward_cp import Inside
 from cloudless.coordinator.rpc.services.rollouts import Rollouts
 from cloudless.coordinator.rpc.services.workloads import Update, Workloads
 

@@ -12,15 +12,16 @@ from typing import Any, Final
 
 from cloudless.api.v1 import control_pb2, spec_pb2, types_pb2
 from cloudless.api.v1.convert import decode, encode, fill, from_proto, to_proto
-from cloudless.coordinator.core import log_entry, machine, schemas, versions
+from cloudless.coordinator.core import schemas, versions
 from cloudless.coordinator.core.commands import EXISTS, DeleteWorkload, PutWorkload, RestartWorkload, ScaleWorkload
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.views import workload_view
+from cloudless.coordinator.fsm import log_entry, machine
 from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.access import namespace_or_default
-from cloudless.coordinator.rpc.admission import Admissions
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.kinds import WORKLOADS
+from cloudless.coordinator.rpc.services.admission import Admissions
 from cloudless.coordinator.rpc.services.backend import Backend, refuse_violations, required
 from cloudless.core import defaults, stored_defaults, validation
 from cloudless.core.labels import NAME_LENGTH_MAX, is_dns_label

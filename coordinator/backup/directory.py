@@ -1,0 +1,132 @@
+"""The folder of scheduled backups: files of one coordinator, which are named so that they sort by time.
+
+    fabric-20261120T093000Z-c1.backup
+
+Several coordinators may share a folder. Each one looks at its own files, and touches nothing else that is there.
+"""
+
+from __future__ import annotations
+
+import io
+import re
+import shutil
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Final
+
+from cloudless import backup, disk_room
+from cloudless.backup import BackupWriter
+from cloudless.coordinator.backup.create import Contents
+from cloudless.coordinator.wal.files import OsFilesystem
+from cloudless.errors import Corrupt, DiskFull
+
+_TIME: Final = "%Y%m%dT%H%M%SZ"
+_ROOT: Final = "ca/root.pem"
+
+
+@dataclass(frozen=True, slots=True)
+class StoredBackup:
+    """A whole file. `made_at_ms`: wall clock, to the second, as its name says."""
+
+    path: Path
+    made_at_ms: int
+
+
+class BackupFolder:
+    """Every method blocks, and raises OSError where the folder cannot be used.
+
+    `ahead_ms`: a file from further ahead than this was named under a wrong clock, and counts as the oldest."""
+
+    def __init__(self, directory: Path, coordinator_id: str, *, keep: int, ahead_ms: int) -> None:
+        self.directory = directory
+        self._id = coordinator_id
+        self._keep = keep
+        self._ahead_ms = ahead_ms
+        whole = rf"fabric-(\d{{8}}T\d{{6}}Z)-{re.escape(coordinator_id)}\.backup"
+        self._whole = re.compile(whole)
+        self._half = re.compile(rf"\.{whole}\.[a-z0-9_]+")  # as BackupWriter names them
+
+    def newest(self, *, now_ms: int) -> StoredBackup | None:
+        """None: there is none of this coordinator."""
+        return max(self._stored(), key=self._age_order(now_ms), default=None)
+
+    def write(self, pieces: Iterable[bytes], *, size_bytes: int, now_ms: int, stopped: Callable[[], bool]) -> Path:
+        """Stores a backup, then removes what is older than the newest `keep`. The file appears whole or not at all:
+        not, when `stopped` says so (InterruptedError).
+
+        Raises DiskFull where the log would have too little room beside it; Corrupt, where the disk gives back
+        something else than it got."""
+        OsFilesystem().make_dir(self.directory)
+        self._remove_halves()
+        self._check_room(size_bytes)
+        path = self.directory / f"fabric-{datetime.fromtimestamp(now_ms / 1000, UTC):{_TIME}}-{self._id}.backup"
+        with BackupWriter(path) as writer:
+            for piece in pieces:
+                if stopped():
+                    raise InterruptedError("the coordinator stops")
+                writer.write(piece)
+                writer.sync()  # piece by piece: the log's own syncs wait for what the disk still has to do
+            writer.finish()
+        self._remove_old(path, now_ms)
+        return path
+
+    def _stored(self) -> list[StoredBackup]:
+        found = []
+        for name in OsFilesystem().list_names(self.directory):
+            if (match := self._whole.fullmatch(name)) is None:
+                continue
+            try:
+                made_at = datetime.strptime(match[1], _TIME).replace(tzinfo=UTC)
+            except ValueError:
+                continue  # no time: the file is somebody else's
+            found.append(StoredBackup(self.directory / name, int(made_at.timestamp()) * 1000))
+        return found
+
+    def _age_order(self, now_ms: int) -> Callable[[StoredBackup], tuple[bool, int]]:
+        """Sorts the oldest first."""
+        return lambda stored: (stored.made_at_ms <= now_ms + self._ahead_ms, stored.made_at_ms)
+
+    def _check_room(self, size_bytes: int) -> None:
+        usage = shutil.disk_usage(self.directory)
+        if disk_room.nearly_full(free_bytes=usage.free - size_bytes, total_bytes=usage.total):
+            raise DiskFull(
+                f"the disk of {self.directory} is nearly full, and what is left is for the log",
+                remedy="free space, or set backup.directory to another disk",
+            )
+
+    def _remove_halves(self) -> None:
+        """Of a process that was killed: only one at a time writes here under this id."""
+        for name in OsFilesystem().list_names(self.directory):
+            if self._half.fullmatch(name):
+                (self.directory / name).unlink(missing_ok=True)
+
+    def _remove_old(self, written: Path, now_ms: int) -> None:
+        others = sorted((one for one in self._stored() if one.path != written), key=self._age_order(now_ms))
+        for old in others[: max(0, len(others) + 1 - self._keep)]:
+            old.path.unlink(missing_ok=True)
+
+
+def holds(path: Path, made: Contents, *, or_newer: bool) -> bool:
+    """Whether this file is whole and has exactly this state and identity; with `or_newer`, also whether it has later
+    entries of the same fabric. Blocks."""
+    found: dict[str, io.BytesIO] = {}
+
+    def open_section(name: str, length: int) -> backup.Sink:
+        return _Nowhere() if name == backup.STATE else found.setdefault(name, io.BytesIO())
+
+    try:
+        with path.open("rb") as file:
+            info = backup.read_backup(file, open_section, source=str(path))
+    except (Corrupt, OSError):
+        return False
+    identity = {name: kept.getvalue() for name, kept in found.items()}
+    if or_newer and info.index > made.info.index:
+        return identity.get(_ROOT) == made.identity.get(_ROOT)
+    return info.state_hash == made.info.state_hash and identity == made.identity
+
+
+class _Nowhere:
+    def write(self, data: bytes, /) -> None:
+        """Its hash is all that is asked for."""

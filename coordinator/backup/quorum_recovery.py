@@ -1,0 +1,127 @@
+"""A coordinator that survived the others for good: it begins a new cluster with all that its log has.
+
+Without the others it cannot know which of its last entries are committed, and serves only what its last snapshot says.
+Here every entry counts: what was acknowledged and has reached this member is among them. The log is made a backup, and
+that is restored where it was made. `cloudless.recovery` leaves the request; what comes of it, in this order:
+
+    DATA_DIR/
+      recover.request          the request
+      survivor.backup          all that this member has, whole
+      before-recovery-INDEX/   what was in the folder, but for its scheduled backups
+      restore.backup           survivor.backup under another name: from here on it is a restore (`restoring`)
+
+A start that was cut off anywhere is completed by the next one.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from pathlib import Path
+from typing import Final
+
+import structlog
+
+from cloudless import __version__, backup, recovery
+from cloudless.backup import BackupInfo, BackupWriter
+from cloudless.config import CoordinatorConfig
+from cloudless.coordinator.backup import schedule
+from cloudless.coordinator.cluster import join, stale_members
+from cloudless.coordinator.core import versions
+from cloudless.coordinator.fsm import snapshot as states
+from cloudless.coordinator.wal import gc_tuning
+from cloudless.coordinator.wal.inspect import fabric_inspector
+from cloudless.errors import Corrupt, FailedPrecondition
+from cloudless.identity.certificates import load_certificate, trust_domain_of
+from cloudless.identity.files import make_private_directory, sync_directory
+
+LEFT: Final = "before-recovery-"
+
+_SAVED: Final = "survivor.backup"
+_FOLDER: Final = "log"
+
+log = structlog.get_logger(__name__)
+
+
+def begin_if_asked(config: CoordinatorConfig) -> None:
+    """Turns a request for recovery into one for a restore. Blocks; call it with the folder locked.
+
+    Raises Corrupt, DiskFull, OSError; FailedPrecondition: NothingToRecover, OldCoordinatorsRun, MemberRemoved,
+    CoordinatorTooOld. The folder is as it was then."""
+    data_dir = config.data_dir
+    request, saved = data_dir / recovery.REQUEST_FILE, data_dir / _SAVED
+    info = backup.verify(saved) if saved.exists() else None
+    if info is not None and not (data_dir / f"{LEFT}{info.index}").exists():
+        saved.unlink()  # nothing was moved yet, and the log may have gone on since
+        info = None
+    if info is None and not request.exists():
+        return
+    if not (data_dir / backup.REQUEST_FILE).exists():
+        info = info or _save(config, saved)
+        _move_away(data_dir, data_dir / f"{LEFT}{info.index}")
+        saved.rename(data_dir / backup.REQUEST_FILE)
+        sync_directory(data_dir)
+        log.warning("recovery.begun", index=info.index, term=info.term, state_hash=info.state_hash)
+    request.unlink(missing_ok=True)  # once begun, it is completed
+    sync_directory(data_dir)
+
+
+def _save(config: CoordinatorConfig, path: Path) -> BackupInfo:
+    data_dir = config.data_dir
+    as_before = f"to start it as it was, remove {data_dir / recovery.REQUEST_FILE}"
+    identity = join.read_identity(data_dir)
+    if lacking := set(join.IDENTITY_FILES) - join.IDENTITY_OPTIONAL - set(identity):
+        raise Corrupt(
+            f"{data_dir} lacks {', '.join(sorted(lacking))}, without which no fabric can go on",
+            reason="IdentityMissing",
+            remedy=f"restore a backup; {as_before}",
+        )
+    root = data_dir / join.AUTHORITY / "root.pem"
+    trust_domain = trust_domain_of(load_certificate(root))
+    with gc_tuning.paused():
+        state, index, term = fabric_inspector(data_dir / _FOLDER, trust_domain=trust_domain).newest()
+        encoded = states.encode(state, index=0, term=0)
+    if not state.users:
+        raise FailedPrecondition(
+            f"the log in {data_dir / _FOLDER} holds no fabric yet",
+            reason="NothingToRecover",
+            remedy=f"recover another survivor, or restore a backup; {as_before}",
+        )
+    own = state.coordinators.get(config.id)
+    if own is not None and own.removed:
+        raise FailedPrecondition(
+            f"coordinator {config.id} was removed from the fabric, which has gone on without it",
+            reason="MemberRemoved",
+            remedy=f"recover another survivor, or restore a backup; {as_before}",
+        )
+    stale_members.refuse_running(state, data_dir, root=root, instead=as_before)
+    written = max(file.stat().st_mtime for file in (data_dir / _FOLDER / "wal").glob("*.wal"))
+    info = BackupInfo(
+        trust_domain=state.trust_domain,
+        index=index,
+        term=term,
+        state_hash=hashlib.sha256(encoded).hexdigest(),
+        created_at_ms=int(written * 1000),
+        version=__version__,
+        schema=versions.schema_of_all(state),
+        engine=config.store.engine,
+    )
+    with BackupWriter(path) as writer:
+        for piece in backup.pieces(info, encoded, identity):
+            writer.write(piece)
+        return writer.finish()
+
+
+def _move_away(data_dir: Path, target: Path) -> None:
+    """May be repeated from wherever it was cut off."""
+    make_private_directory(target)
+    stay = {backup.LOCK_FILE, backup.FORCE_FILE, recovery.REQUEST_FILE, _SAVED}
+    for path in sorted(data_dir.iterdir()):
+        if path.name not in stay and not may_stay(path.name):
+            path.rename(target / path.name)
+    sync_directory(target)
+    sync_directory(data_dir)
+
+
+def may_stay(name: str) -> bool:
+    """Whether a folder that is restored into may hold this: backups, and what a recovery left."""
+    return name == schedule.FOLDER or name.startswith(LEFT)

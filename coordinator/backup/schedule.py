@@ -1,0 +1,151 @@
+"""Backups that a coordinator makes by itself, of what it has applied: also without a leader, also as a follower.
+
+The time of the next one follows from the newest file, so that restarts make no more of them. Nothing is written while
+the newest one still says all that there is.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+import structlog
+from prometheus_client import Counter, Gauge
+
+from cloudless import backup
+from cloudless.clock import Clock
+from cloudless.config import CoordinatorConfig
+from cloudless.coordinator.backup.create import Contents, ReadIdentity, read_contents
+from cloudless.coordinator.backup.directory import BackupFolder, holds
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.store.store import Store
+from cloudless.errors import CloudlessError
+from cloudless.observe.counters import from_zero
+
+SCHEDULED: Final = from_zero(
+    Counter("cloudless_backup_scheduled_total", "Attempts at scheduled backups by result.", ["result"]),
+    "written", "unchanged", "failed",
+)  # fmt: skip
+CURRENT: Final = Gauge(
+    "cloudless_backup_current_timestamp_seconds", "When the newest scheduled backup was last known to be current."
+)
+
+FOLDER: Final = "backups"
+RETRY_DELAY_MS_MIN: Final = 60_000
+RETRY_DELAY_MS_MAX: Final = 30 * 60_000
+_LOOK_INTERVAL_MS: Final = 60_000
+
+log = structlog.get_logger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class BackupStatus:
+    """`interval_ms` 0: none are made. `last_at_ms`: when the newest one was last known to be current (wall clock); 0:
+    there is none. `failure`: why the last attempt failed; empty: it did not."""
+
+    interval_ms: int = 0
+    last_at_ms: int = 0
+    failure: str = ""
+
+
+class ScheduledBackups:
+    """Event loop only."""
+
+    def __init__(
+        self, config: CoordinatorConfig, store: Store[State], read_identity: ReadIdentity, clock: Clock
+    ) -> None:
+        settings = config.backup
+        directory = settings.directory if settings.directory != Path() else config.data_dir / FOLDER
+        self._folder = BackupFolder(directory, config.id, keep=settings.keep, ahead_ms=settings.interval_ms)
+        self._interval_ms = settings.interval_ms
+        self._store = store
+        self._read_identity = read_identity
+        self._clock = clock
+        self._last_at_ms = 0
+        self._failure = ""
+        self._failures = 0  # in a row
+        self._retry_at_ms = 0  # monotonic
+
+    @property
+    def status(self) -> BackupStatus:
+        return BackupStatus(self._interval_ms, self._last_at_ms, self._failure)
+
+    async def run(self) -> None:
+        """Makes one whenever it is due; never returns, whatever fails."""
+        if self._interval_ms == 0:
+            await asyncio.Event().wait()
+        self._current(await self._newest_at_ms())
+        while True:
+            delay_ms = self._delay_ms()
+            if delay_ms > 0:
+                # In steps: the wall clock may jump, and a sleeping machine's monotonic clock stands still.
+                await asyncio.sleep(min(delay_ms, _LOOK_INTERVAL_MS) / 1000)
+                continue
+            try:
+                await self._make()
+            except Exception as error:
+                self._failed(error)
+            else:
+                self._failure, self._failures = "", 0
+
+    async def _newest_at_ms(self) -> int:
+        try:
+            newest = await asyncio.to_thread(self._folder.newest, now_ms=self._clock.now_ms())
+        except OSError:
+            return 0  # then an attempt is due, and says why it fails
+        return newest.made_at_ms if newest is not None else 0
+
+    def _delay_ms(self) -> int:
+        if self._failures:
+            return self._retry_at_ms - self._clock.monotonic_ms()
+        due_ms = self._last_at_ms + self._interval_ms - self._clock.now_ms()
+        return due_ms if due_ms <= 2 * self._interval_ms else 0  # the wall clock was set back
+
+    async def _make(self) -> None:
+        """Raises CloudlessError, OSError."""
+        now_ms = self._clock.now_ms()
+        made = await read_contents(self._store, self._read_identity, self._clock)
+        newest = await asyncio.to_thread(self._folder.newest, now_ms=now_ms)
+        # Started anew without a leader, a coordinator does not know yet which of its last entries are committed.
+        uncertain = not self._store.leader_id
+        if newest is not None and await asyncio.to_thread(holds, newest.path, made, or_newer=uncertain):
+            SCHEDULED.labels("unchanged").inc()
+            log.debug("backup.unchanged", path=str(newest.path))
+        else:
+            await self._write(made, now_ms)
+            SCHEDULED.labels("written").inc()
+        self._current(now_ms)
+
+    async def _write(self, made: Contents, now_ms: int) -> None:
+        stopping = threading.Event()
+        try:
+            path = await asyncio.to_thread(
+                self._folder.write,
+                backup.pieces(made.info, made.state, made.identity),
+                size_bytes=backup.size_bytes(made.info, made.state, made.identity),
+                now_ms=now_ms,
+                stopped=stopping.is_set,
+            )
+        except asyncio.CancelledError:
+            stopping.set()  # the thread does not hear of it otherwise
+            raise
+        log.info("backup.scheduled", path=str(path), index=made.info.index, state_hash=made.info.state_hash)
+
+    def _current(self, at_ms: int) -> None:
+        self._last_at_ms = at_ms
+        CURRENT.set(at_ms / 1000)
+
+    def _failed(self, error: Exception) -> None:
+        retry_ms = min(RETRY_DELAY_MS_MIN * 2 ** min(self._failures, 16), RETRY_DELAY_MS_MAX, self._interval_ms)
+        self._retry_at_ms = self._clock.monotonic_ms() + retry_ms
+        self._failures += 1
+        cause = error.message if isinstance(error, CloudlessError) else str(error) or type(error).__name__
+        remedy = error.remedy if isinstance(error, CloudlessError) else ""
+        SCHEDULED.labels("failed").inc()
+        # Once for each cause: a disk may be full for days.
+        say = log.debug if cause == self._failure else log.warning
+        say("backup.failed", cause=cause, remedy=remedy, retry_in_ms=retry_ms)
+        self._failure = cause

@@ -1,0 +1,92 @@
+"""A data folder that is a copy: of one whose coordinator runs elsewhere, or an older one of itself.
+
+A machine that was cloned, or set back to a snapshot, has the id of a member and not what that member has promised
+since. Two with one id are counted as one voice, and an older log lacks entries that others believe to be in it: either
+can lose what was acknowledged.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+from collections.abc import Callable, Iterable, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+import grpc.aio
+
+from cloudless.api.v1 import control_pb2, control_pb2_grpc
+from cloudless.config import CoordinatorConfig
+from cloudless.coordinator.cluster import join
+from cloudless.coordinator.cluster.stale_members import who_listens
+from cloudless.errors import Corrupt, FailedPrecondition
+from cloudless.identity.certificates import load_certificate, trust_domain_of
+from cloudless.identity.channel import open_channel
+from cloudless.identity.credentials import Credentials
+from cloudless.identity.files import write_private
+
+_ADDRESSES_FILE: Final = "addresses.json"
+_ANSWER_S: Final = 3.0
+_PATIENCE_S: Final = 5.0
+
+
+def remember_own(config: CoordinatorConfig, addresses: Sequence[str]) -> None:
+    """Keeps where this coordinator is reached (host:port of its mTLS listener), for the next start. Blocks. Raises
+    OSError."""
+    path = _path(config)
+    wanted = json.dumps(list(addresses)).encode()
+    if not path.exists() or path.read_bytes() != wanted:
+        write_private(path, wanted)
+
+
+async def refuse_second(config: CoordinatorConfig) -> None:
+    """For a start, before anything listens: whoever answers where this coordinator was reached last is another process.
+    Raises FailedPrecondition (CoordinatorIdInUse) if it has this id; Corrupt (CaDamaged)."""
+    with contextlib.suppress(TimeoutError):  # names may not be known yet, after a power cut
+        async with asyncio.timeout(_PATIENCE_S):
+            await asyncio.to_thread(_look_for_second, config)
+
+
+def _look_for_second(config: CoordinatorConfig) -> None:
+    root = config.data_dir / join.AUTHORITY / "root.pem"
+    try:
+        addresses = [str(address) for address in json.loads(_path(config).read_bytes())]
+        trust_domain = trust_domain_of(load_certificate(root))
+    except (OSError, ValueError, TypeError):
+        return
+    for address in addresses:
+        if who_listens(root, trust_domain, address) == config.id:
+            raise FailedPrecondition(
+                f"coordinator {config.id} runs already, at {address}: {config.data_dir} is a copy of its data folder",
+                reason="CoordinatorIdInUse",
+                remedy="to move it here, stop it there for good first; for one more coordinator, empty this folder and "
+                "use a token of `cloudlessctl cluster add`",
+            )
+
+
+async def refuse_older(others: Iterable[str], credentials: Credentials, own_id: str, status: Callable[[], Any]) -> None:
+    """For a member that hears of a leader and does not catch up. `others`: host:port; `status`: the engine's, as of the
+    call. Raises Corrupt (LogOutdated) when the leader has had this member's word for more than its log holds."""
+    for address in others:
+        async with open_channel(address, credentials) as channel:
+            stub: Any = control_pb2_grpc.ClusterServiceStub(channel)  # type: ignore[no-untyped-call]
+            try:
+                answer = await stub.GetStatus(control_pb2.GetStatusRequest(), timeout=_ANSWER_S)
+            except grpc.aio.AioRpcError:
+                continue
+        promised = max((view.match_index for view in answer.coordinators if view.coordinator.id == own_id), default=0)
+        own = status()
+        # Only within one term: a new leader may have taken back what was never committed.
+        if answer.role == "leader" and answer.term == own.term and promised > own.last_index:
+            raise Corrupt(
+                f"the log of coordinator {own_id} ends at entry {own.last_index}, but it had all up to {promised}: the "
+                "data folder is an older copy",
+                reason="LogOutdated",
+                remedy=f"remove it with `cloudlessctl cluster remove {own_id}`, empty the data folder, and add it "
+                "under a new id with `cloudlessctl cluster add`",
+            )
+
+
+def _path(config: CoordinatorConfig) -> Path:
+    return join.directory(config) / _ADDRESSES_FILE

@@ -1,0 +1,103 @@
+"""A coordinator's place among the others: completes its join, finds them again when no leader is heard, and looks
+whether it still belongs to them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Any, Final
+
+import structlog
+
+from cloudless.clock import Clock
+from cloudless.config import CoordinatorConfig
+from cloudless.coordinator.cluster import clone_detection, join
+from cloudless.coordinator.cluster.addresses import Directory
+from cloudless.coordinator.cluster.readiness import Presence
+from cloudless.identity.credentials import Credentials
+
+# Without a leader for this long, a coordinator asks the others why.
+_ALONE_MS: Final = 1_500
+_LOOK_INTERVAL_S: Final = 0.5
+_NOTE_RETRY_MS: Final = 60_000
+_BEHIND_INTERVAL_S: Final = 2.0
+_STANDING_INTERVAL_S: Final = 60.0
+
+log = structlog.get_logger(__name__)
+
+
+async def keep(
+    config: CoordinatorConfig,
+    directory: Directory,
+    presence: Presence,
+    clock: Clock,
+    *,
+    credentials: Callable[[], Credentials],
+    jitter: Callable[[], float],
+) -> None:
+    """Completes a join, then never returns: while no leader is heard, tells the others where this coordinator is now,
+    and hears from them whether it was removed, for members do not talk to who was.
+
+    `credentials` returns those that are valid now; `jitter` a random number from 0 to 1. Raises as
+    `joining.become_learner` and `joining.find_others`."""
+
+    def elsewhere() -> list[str]:
+        return [address for other in directory.others() for address in other.api_addresses]
+
+    if (plan := join.under_way(config)) is not None:
+        if directory.own_member:  # else the engine has no members of its own
+            await join.become_learner(
+                lambda: [*elsewhere(), *plan.coordinators],
+                credentials,
+                member_address=directory.own_member,
+                jitter=jitter,
+            )
+        await presence.wait_ready()  # its own log says by now that it is one of them
+        await asyncio.to_thread(join.remember_others, config, elsewhere() or plan.coordinators)
+        join.completed(config)
+    kept = join.remembered_others(config)
+    asked_at_ms = note_at_ms = clock.monotonic_ms()
+    while True:
+        await asyncio.sleep(_LOOK_INTERVAL_S * (0.75 + 0.5 * jitter()))
+        others = tuple(elsewhere())
+        now_ms = clock.monotonic_ms()
+        if presence.ready and others != kept and now_ms >= note_at_ms:
+            try:
+                await asyncio.to_thread(join.remember_others, config, others)
+                kept = others
+            except OSError as error:  # a full disk must not end a coordinator that can still be read from
+                log.warning("member.others_not_noted", cause=str(error))
+                note_at_ms = now_ms + _NOTE_RETRY_MS
+        if min(presence.leaderless_ms, now_ms - asked_at_ms) >= _ALONE_MS:
+            await join.find_others(others or kept, credentials(), member_address=directory.own_member)
+            asked_at_ms = clock.monotonic_ms()
+
+
+async def examine(
+    config: CoordinatorConfig,
+    directory: Directory,
+    presence: Presence,
+    *,
+    status: Callable[[], Any],
+    credentials: Callable[[], Credentials],
+    jitter: Callable[[], float],
+) -> None:
+    """Never returns. That this coordinator hears of a leader does not say that it belongs to the fabric: it may have
+    come back together with others whom a restored one has left behind. So it asks each of them now and then.
+
+    `status`: the engine's, as of the call; the others as for `keep`. Raises as `joining.check_not_left_behind` and
+    `copies.refuse_older`."""
+    interval_s = _BEHIND_INTERVAL_S
+    while True:
+        await asyncio.sleep(interval_s * (0.75 + 0.5 * jitter()))
+        others = [address for other in directory.others() for address in other.api_addresses]
+        if presence.ready:
+            interval_s = _STANDING_INTERVAL_S
+            await join.check_not_left_behind(others, credentials())
+            try:
+                await asyncio.to_thread(clone_detection.remember_own, config, directory.own_api)
+            except OSError as error:
+                log.warning("member.addresses_not_noted", cause=str(error))
+        elif status().leader:
+            others = others or list(join.remembered_others(config))
+            await clone_detection.refuse_older(others, credentials(), config.id, status)

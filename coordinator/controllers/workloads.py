@@ -1,0 +1,108 @@
+"""Which reconcile loops a coordinator runs: the generic loop, tied to the pure decisions of the core. Counts them."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Iterable, Mapping
+from functools import cache
+from typing import Final
+
+from prometheus_client import Counter, Summary
+
+from cloudless.config import SchedulerConfig
+from cloudless.coordinator.controllers.runner import ReconcileLoop
+from cloudless.coordinator.core.commands import ApplyPlan
+from cloudless.coordinator.core.reconcile import workload
+from cloudless.coordinator.core.reconcile.dirty import dirty_keys, in_order
+from cloudless.coordinator.core.scheduler.weights import weights_of
+from cloudless.coordinator.core.state import State, WorkloadKey
+from cloudless.coordinator.store.store import Batch, Store
+from cloudless.core.model import NodeUsage, PlacementDecision
+
+_NODES_DESCRIBED: Final = 10
+
+DECISIONS = Counter(
+    "cloudless_scheduling_decisions_total", "Replicas that a node was looked for, by result.", ["result"]
+)
+_PLACED, _PENDING = DECISIONS.labels("placed"), DECISIONS.labels("pending")
+PREEMPTIONS = Counter("cloudless_scheduling_preemptions_total", "Replicas that were to make room for others.")
+SCORE = Summary(
+    "cloudless_scheduling_score", "Score of the nodes that were chosen, by term, before its weight.", ["term"]
+)
+
+
+def workload_loop(
+    store: Store[State],
+    *,
+    usages: Callable[[], Mapping[str, NodeUsage]],
+    scheduler: SchedulerConfig,
+    rng: random.Random,
+) -> ReconcileLoop[State, WorkloadKey]:
+    """Keeps every workload as its spec wants it. `usages` gives what nodes use now, by id."""
+    weights = weights_of(scheduler)
+
+    def reconcile(state: State, key: WorkloadKey, now_ms: int, seed: int) -> workload.Plan:
+        namespace, name = key
+        plan = workload.reconcile(
+            state,
+            namespace,
+            name,
+            now_ms=now_ms,
+            weights=weights,
+            usage=usages(),
+            id_seed=seed,
+            steadiness=store.steadiness,
+        )
+        for command in plan.commands:
+            if isinstance(command, ApplyPlan):
+                _count(command)
+        return plan
+
+    def dirty(batch: Batch[State]) -> Iterable[WorkloadKey]:
+        state = batch.state
+        keys = dirty_keys(batch.changes, state)
+        return in_order(keys, state) if keys else ()
+
+    return ReconcileLoop(
+        store,
+        name="workloads",
+        dirty=dirty,
+        all_keys=lambda state: in_order(state.workloads, state),
+        reconcile=reconcile,
+        rng=rng,
+        actor="system/reconciler",
+        describe=_described,
+    )
+
+
+def _described(plan: workload.Plan) -> Mapping[str, str | int]:
+    """What was decided, for whoever reads the trace."""
+    decided = [command for command in plan.commands if isinstance(command, ApplyPlan)]
+    nodes = [planned.placement.node_id for command in decided for planned in command.replicas]
+    return {
+        "placed": sum(map(bool, nodes)),
+        "pending": nodes.count(""),
+        "stopped": sum(len(command.stops) for command in decided),
+        "nodes": ",".join(sorted(set(nodes) - {""})[:_NODES_DESCRIBED]),
+    }
+
+
+def _count(plan: ApplyPlan) -> None:
+    PREEMPTIONS.inc(len(plan.preemptions))
+    for planned in plan.replicas:
+        if planned.placement.node_id:
+            _PLACED.inc()
+            _count_score(planned.placement)
+        else:
+            _PENDING.inc()
+
+
+def _count_score(placement: PlacementDecision) -> None:
+    chosen = next((each for each in placement.candidates if each.node_id == placement.node_id), None)
+    for term in chosen.terms if chosen is not None else ():
+        _score_of(term.name).observe(term.value)
+
+
+@cache  # there are six terms, and thousands of replicas may be placed at once
+def _score_of(term: str) -> Summary:
+    return SCORE.labels(term)

@@ -1,0 +1,216 @@
+"""Where services lead: the ready replicas of the workloads that they select.
+
+A function of the state. What is selected is found by one of the selector's labels, so that a thousand services among a
+thousand workloads are not a million comparisons.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from cloudless.coordinator.core.network.address_owners import has_address
+from cloudless.coordinator.core.outcome import Change
+from cloudless.coordinator.core.scheduler.topology import value_of
+from cloudless.coordinator.core.state import ServiceKey, State, Touched, WorkloadKey, touched_since
+from cloudless.core.model import NodeState, Replica, ReplicaPhase
+from cloudless.core.replacing import replace
+from cloudless.core.service import (
+    CatalogueService,
+    Service,
+    ServiceBackend,
+    ServiceEndpoint,
+    ServicePort,
+    is_reachable,
+)
+from cloudless.core.spec import Protocol, WorkloadSpec
+
+
+class Selection:
+    """Finds the workloads that services select, in the state that it followed last. The index is made when a selector
+    first needs it, and kept up by what changed since."""
+
+    def __init__(self, state: State) -> None:
+        self._state = state
+        self._labels: dict[WorkloadKey, Mapping[str, str]] = {}
+        self._by_label: dict[tuple[str, str, str], set[WorkloadKey]] = {}
+        self._followed: Touched | None = None
+
+    def follow(self, state: State) -> None:
+        self._state = state
+
+    def workloads_of(self, service: Service) -> Mapping[WorkloadKey, int]:
+        """Their keys, in order, and the backend that each belongs to: the first one that selects it."""
+        found: dict[WorkloadKey, int] = {}
+        for at, backend in enumerate(service.spec.parts):
+            for key in self._workloads_of(service.metadata.namespace, backend):
+                found.setdefault(key, at)
+        return found
+
+    def _workloads_of(self, namespace: str, backend: ServiceBackend) -> tuple[WorkloadKey, ...]:
+        if backend.workload:
+            key = (namespace, backend.workload)
+            return (key,) if key in self._state.workloads else ()
+        wanted = backend.selector
+        if not wanted:
+            return ()
+        self._catch_up()
+        label, value = min(wanted.items())
+        found = self._by_label.get((namespace, label, value), ())
+        return tuple(sorted(key for key in found if selects(wanted, self._labels[key])))
+
+    def _catch_up(self) -> None:
+        newest = self._state.touched_workloads
+        if newest is self._followed and newest is not None:
+            return
+        changed = touched_since(newest, self._followed)
+        if changed is None:
+            self._labels, self._by_label = {}, {}
+            changed = list(self._state.workloads)
+        for key in set(changed):
+            for pair in self._labels.pop(key, {}).items():
+                self._by_label[key[0], *pair].discard(key)
+            record = self._state.workloads.get(key)
+            if record is not None:
+                self._labels[key] = record.metadata.labels
+                for pair in record.metadata.labels.items():
+                    self._by_label.setdefault((key[0], *pair), set()).add(key)
+        self._followed = newest
+
+
+def selects(selector: Mapping[str, str], labels: Mapping[str, str]) -> bool:
+    return all(labels.get(label) == value for label, value in selector.items())
+
+
+def endpoints_of(state: State, service: Service, selection: Selection | None = None) -> tuple[ServiceEndpoint, ...]:
+    """The replicas that get new connections, by id, and the addresses that the service names.
+
+    A node that is out of reach of the coordinators may well be in reach of its peers: its replicas serve where there
+    are no others. A replica without an address of its own (`has_address`) is left out.
+    """
+    near: list[ServiceEndpoint] = []
+    far: list[ServiceEndpoint] = []
+    for key, backend in (selection or Selection(state)).workloads_of(service).items():
+        for replica in state.replicas_of(*key):
+            node = state.nodes.get(replica.node_id)
+            if node is None or not _serves(replica) or not has_address(node, replica):
+                continue
+            spec = state.spec_of(replica)
+            endpoint = ServiceEndpoint(
+                replica_id=replica.id,
+                node_id=node.id,
+                zone=node.zone,
+                address=replica.status.address,
+                ports=tuple(_target(port, spec) for port in service.spec.ports),
+                backend=backend,
+            )
+            (near if node.state is NodeState.READY else far).append(endpoint)
+    outside = (
+        ServiceEndpoint(address=address, ports=tuple(_target(port, None) for port in service.spec.ports), backend=at)
+        for at, backend in enumerate(service.spec.parts)
+        for address in backend.addresses
+    )
+    return (*outside, *sorted(near or far, key=lambda endpoint: endpoint.replica_id))
+
+
+def _serves(replica: Replica) -> bool:
+    return replica.status.phase is ReplicaPhase.READY and not replica.stopping
+
+
+def _target(port: ServicePort, spec: WorkloadSpec | None) -> int:
+    """The port of a replica; 0: its generation has none of that name."""
+    text = port.target_port
+    if text.isascii() and text.isdigit():
+        return int(text)
+    for container in spec.containers if spec is not None else ():
+        for candidate in container.ports:
+            same = (candidate.protocol or Protocol.TCP) is (port.protocol or Protocol.TCP)
+            if candidate.name == text and same:
+                return candidate.container_port
+    return 0
+
+
+def entrances_of(state: State, service: Service) -> tuple[str, ...]:
+    """The nodes that its selector chooses for the node ports; empty without one, which means all."""
+    wanted = service.spec.node_selector.items()
+    chosen = (id_ for id_, node in state.nodes.items() if all(value_of(node, key) == value for key, value in wanted))
+    return tuple(sorted(chosen)) if wanted else ()
+
+
+def entry_of(state: State, service: Service, selection: Selection | None = None) -> CatalogueService:
+    """What nodes are told of the service."""
+    ports, entrances = service.spec.ports, entrances_of(state, service)
+    if service.spec.node_selector and not entrances:
+        ports = tuple(replace(port, node_port=0) for port in ports)
+    return CatalogueService(
+        namespace=service.metadata.namespace,
+        name=service.metadata.name,
+        virtual_ip=service.virtual_ip,
+        ports=ports,
+        session_affinity=service.spec.session_affinity,
+        endpoints=endpoints_of(state, service, selection),
+        allow_from=service.spec.allow_from,
+        prefer_close=service.spec.prefer_close,
+        ip_families=service.spec.ip_families,
+        entrances=entrances,
+        weights=tuple(backend.weight or 0 for backend in service.spec.backends),
+    )
+
+
+def services_touched(before: State, after: State, changes: Iterable[Change]) -> frozenset[ServiceKey]:
+    """The services whose entries may differ between two states, those that are gone included."""
+    if not before.services and not after.services:
+        return frozenset()
+    touched: set[ServiceKey] = set()
+    workloads: set[WorkloadKey] = set()
+    for change in changes:
+        if change.kind == "service":
+            touched.add((change.namespace, change.key))
+        elif change.kind == "workload":
+            workloads.add((change.namespace, change.key))
+        elif change.kind == "replica" and _said(before, change.key) != _said(after, change.key):
+            workloads.add((change.namespace, change.workload))
+        elif change.kind == "node" and _reach(before, change.key) != _reach(after, change.key):
+            for state in (before, after):
+                ids = state.replicas_by_node.get(change.key, ())
+                workloads.update((state.replicas[i].namespace, state.replicas[i].workload) for i in ids)
+        if change.kind == "node" and _describes(before, change.key) != _describes(after, change.key):
+            touched.update(key for key, service in after.services.items() if service.spec.node_selector)
+    if workloads and after.services:
+        touched.update(_selecting(before, after, workloads))
+    return frozenset(touched)
+
+
+def _said(state: State, replica_id: str) -> tuple[object, ...] | None:
+    """What endpoints show of a replica; None: it is none."""
+    replica = state.replicas.get(replica_id)
+    if replica is None or not _serves(replica) or not is_reachable(replica.status.address):
+        return None
+    return replica.node_id, replica.status.address, replica.generation
+
+
+def _reach(state: State, node_id: str) -> tuple[object, ...] | None:
+    node = state.nodes.get(node_id)
+    return None if node is None else (node.state, node.zone, node.network.subnets if node.network else ())
+
+
+def _describes(state: State, node_id: str) -> tuple[object, ...] | None:
+    """What a node is chosen by."""
+    node = state.nodes.get(node_id)
+    return None if node is None else (node.labels, node.region, node.zone, node.device)
+
+
+def _selecting(before: State, after: State, workloads: set[WorkloadKey]) -> Iterable[ServiceKey]:
+    """The services that select one of these workloads, with the labels that it has or had."""
+    labels: dict[str, list[Mapping[str, str]]] = {}
+    for key in workloads:
+        records = [record for state in (before, after) if (record := state.workloads.get(key)) is not None]
+        labels.setdefault(key[0], []).extend(record.metadata.labels for record in records)
+    for service_key, service in after.services.items():
+        found = labels.get(service_key[0])
+        if found is None:
+            continue
+        for backend in service.spec.parts:
+            named = (service_key[0], backend.workload) in workloads
+            if named or (backend.selector and any(selects(backend.selector, each) for each in found)):
+                yield service_key
+                break

@@ -1,0 +1,57 @@
+"""Which replicas a node may be connected to through the coordinators: those that its own may connect to.
+
+Where a replica is on the network of its device, all that listens there would be reached with it, on the loopback too:
+only the ports that it declares are.
+"""
+
+from __future__ import annotations
+
+from cloudless.coordinator.core.network.address_owners import has_address
+from cloudless.coordinator.core.network.endpoints import entry_of
+from cloudless.coordinator.core.network.ping_targets import tcp_ports
+from cloudless.coordinator.core.state import State
+from cloudless.core.model import Replica
+from cloudless.core.service import EVERYBODY
+from cloudless.errors import NotFound, PermissionDenied
+
+
+def admit(state: State, node_id: str, *, namespace: str, replica_id: str, port: int) -> Replica:
+    """The replica, for one of `namespace` that runs on the node. Raises NotFound (`ReplicaNotFound`) and
+    PermissionDenied (`NamespaceNotHere`, `NamespaceKeptOut`, `PortNotDeclared`)."""
+    if not any(each.namespace == namespace and not each.stopping for each in state.replicas_on(node_id)):
+        raise PermissionDenied(f"nothing of namespace {namespace} runs on node {node_id}", reason="NamespaceNotHere")
+    replica = state.replicas.get(replica_id)
+    if replica is None or not replica.node_id:
+        raise NotFound(f"replica {replica_id} does not run", reason="ReplicaNotFound")
+    if replica.namespace != namespace and not _opened(state, replica, namespace, port):
+        raise PermissionDenied(
+            f"no service of namespace {replica.namespace} lets {namespace} in to port {port} of replica {replica_id}",
+            reason="NamespaceKeptOut",
+        )
+    if not _has_own_network(state, replica) and port not in tcp_ports(state.spec_of(replica)):
+        raise PermissionDenied(
+            f"replica {replica_id} is on the network of its device and does not declare TCP port {port}",
+            reason="PortNotDeclared",
+            remedy=f"add containerPort: {port} to the workload {replica.workload}, if it listens there",
+        )
+    return replica
+
+
+def _has_own_network(state: State, replica: Replica) -> bool:
+    spec, node = state.spec_of(replica), state.nodes.get(replica.node_id)
+    if spec is None or node is None or (spec.security_context is not None and spec.security_context.host_network):
+        return False
+    return has_address(node, replica) and all(container.image for container in spec.containers)
+
+
+def _opened(state: State, replica: Replica, namespace: str, port: int) -> bool:
+    opening = (
+        entry_of(state, service)
+        for (home, _), service in state.services.items()
+        if home == replica.namespace and not {namespace, EVERYBODY}.isdisjoint(service.spec.allow_from)
+    )
+    return any(
+        endpoint.replica_id == replica.id and service.shows(endpoint, port)
+        for service in opening
+        for endpoint in service.endpoints
+    )

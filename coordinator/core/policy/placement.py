@@ -1,0 +1,52 @@
+"""May more replicas of a workload be placed? Asked for each plan; what runs goes on, whatever the answer.
+
+A workload is let in when it is written, and policies change afterwards: one that they would now deny keeps its
+replicas, and gets no new ones until it or the policies change.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from cloudless.coordinator.core.policy.evaluation import PolicySet
+from cloudless.coordinator.core.policy.messages import told
+from cloudless.coordinator.core.state import State
+from cloudless.core.model import WorkloadRecord
+from cloudless.core.spec import Metadata, WorkloadSpec
+
+_SETS_KEPT: Final = 4
+_ANSWERS_KEPT: Final = 2048
+
+# The last few, newest first, by the identity of the map that they were made from: a state shares it with all that have
+# the same policies. What is kept follows from its key, so that nobody can tell it from what is made anew.
+_sets: list[tuple[Any, PolicySet]] = []
+_answers: dict[tuple[int, int], tuple[PolicySet, Metadata, WorkloadSpec, str]] = {}
+
+
+def policies_of(state: State) -> PolicySet:
+    """The state's policies, compiled once for each revision of theirs."""
+    for policies, made in _sets:
+        if policies is state.policies:
+            return made
+    before = _sets[0][1] if _sets else None
+    made = PolicySet(state.policies.values(), before=before)
+    _sets.insert(0, (state.policies, made))
+    del _sets[_SETS_KEPT:]
+    return made
+
+
+def why_not_placed(state: State, record: WorkloadRecord) -> str:
+    """Why no more replicas of the record's present spec may be placed; empty where they may."""
+    if not state.policies:
+        return ""
+    policies, metadata, spec = policies_of(state), record.metadata, record.spec
+    key = (id(metadata), id(spec))
+    known = _answers.get(key)
+    if known is not None and known[0] is policies and known[1] is metadata and known[2] is spec:
+        return known[3]
+    decision = policies.evaluate(metadata, spec, actor=None)
+    answer = "" if decision.allowed else f"denied by {told(decision.denials[0])}"
+    if len(_answers) >= _ANSWERS_KEPT:
+        _answers.clear()
+    _answers[key] = (policies, metadata, spec, answer)
+    return answer

@@ -1,0 +1,194 @@
+"""Is the log in etcd that of this fabric, and does it hold all that this coordinator has seen of it?
+
+PREFIX fabric says whose log it is. How far this coordinator has applied it, stands in a file of its own, so that its
+next start notices an etcd that was emptied, or put back to an older state. From an older state the fabric goes on far
+above all that agents and clients have seen, as it does from a restored backup (ADR 0012). Such a backup becomes the
+beginning of an empty log.
+"""
+
+from __future__ import annotations
+
+import functools
+import json
+import zlib
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+import structlog
+
+from cloudless.coordinator.engine.interface import EngineParts
+from cloudless.coordinator.etcd.client import EtcdClient, get, if_created_at, put
+from cloudless.coordinator.etcd.layout import Head, Keys
+from cloudless.coordinator.etcd.replica import Replica
+from cloudless.coordinator.etcd.snapshots import begin_with
+from cloudless.coordinator.wal.files import Filesystem
+from cloudless.coordinator.wal.machine import Machine
+from cloudless.coordinator.wal.record import LogEntry, is_internal
+from cloudless.coordinator.wal.snapshots import Snapshots, StoredSnapshot
+from cloudless.errors import Corrupt, InvalidArgument, Unavailable
+
+REVISION_GAP: Final = 1_000_000_000
+_ATTEMPTS: Final = 20
+_FILE: Final = "etcd.json"
+
+log = structlog.get_logger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class Fabric:
+    """`name` is the same for all coordinators of a fabric, and no other fabric has it. `begun`: as far as this
+    coordinator knows, the fabric has a log."""
+
+    name: str
+    machine: Machine[Any]
+    begun: bool
+
+
+class Note:
+    """How far this coordinator has applied the log, on its own disk. `index` is 0 where there is no note. Blocks."""
+
+    def __init__(self, filesystem: Filesystem, directory: Path) -> None:
+        self._filesystem = filesystem
+        self._path = directory / _FILE
+        self.index = 0
+        try:
+            self.index = int(json.loads(filesystem.read(self._path))["applied"])
+        except (OSError, ValueError, KeyError, TypeError) as error:
+            if not isinstance(error, FileNotFoundError):
+                log.warning("etcd.note_unreadable", file=str(self._path), cause=str(error))
+
+    def write(self, index: int) -> None:
+        """A disk that is full or broken keeps no coordinator from its work: its log is in etcd."""
+        if index <= self.index:
+            return
+        temporary = self._path.with_suffix(".tmp")
+        try:
+            file = self._filesystem.open_append(temporary)
+            try:
+                file.truncate(0)
+                file.append(json.dumps({"applied": index}).encode())
+                file.sync()
+            finally:
+                file.close()
+            self._filesystem.rename(temporary, self._path)
+            self._filesystem.fsync_dir(self._path.parent)
+        except OSError as error:
+            log.warning("etcd.note_not_written", file=str(self._path), cause=str(error))
+        else:
+            self.index = index
+
+
+async def settle(client: EtcdClient, keys: Keys, parts: EngineParts, fabric: Fabric, note: Note) -> None:
+    """Returns once etcd holds a log that this coordinator can follow.
+
+    Raises InvalidArgument: WrongFabric (another fabric's), WrongEngine (this one's log is on the disk),
+    PrefixNotEmpty (a backup was to be restored); Corrupt (LogMissing); DiskFull, Unavailable.
+    """
+    restored = None if fabric.begun or note.index else await parts.run_blocking(lambda: _restored(parts))
+    for _ in range(_ATTEMPTS):
+        answer = await client.txn([], [get(keys.fabric), get(keys.head)])
+        owners, heads = (response.response_range.kvs for response in answer.responses)
+        head = Head.decode(heads[0].value, heads[0].mod_revision) if heads else Head()
+        if owners and owners[0].value != fabric.name.encode():
+            raise InvalidArgument(
+                f"the keys below {keys.prefix.decode()} in etcd are those of another fabric",
+                reason="WrongFabric",
+                remedy="give each fabric a store.etcd.prefix of its own; a coordinator that lost its data folder comes "
+                "back with a token of `cloudlessctl cluster add`",
+            )
+        if not heads and (note.index or (fabric.begun and not owners)):
+            raise _missing(keys, parts)
+        if restored is not None and heads:
+            raise InvalidArgument(
+                f"a backup was to be restored, but there is a log below {keys.prefix.decode()} in etcd",
+                reason="PrefixNotEmpty",
+                remedy="set store.etcd.prefix to one that is not in use; or stop all coordinators and delete those "
+                f"keys (`etcdctl del --prefix {keys.prefix.decode()}`)",
+            )
+        if not owners:
+            await client.txn([if_created_at(keys.fabric, 0)], [put(keys.fabric, fabric.name.encode())])
+        elif restored is not None:
+            if await _begin(client, keys, parts, restored, head):
+                await parts.run_blocking(functools.partial(note.write, restored.index))
+                restored = None
+        elif head.index < note.index:
+            log.warning("etcd.put_back", index=head.index, seen=note.index, continues_at=note.index + REVISION_GAP)
+            await _begin(client, keys, parts, await _renumbered(client, keys, parts, fabric, note.index), head)
+        else:
+            return
+    raise Unavailable(
+        "other coordinators go on writing to a log that is older than what this one has seen",
+        reason="EtcdPutBack",
+        remedy="stop them until this one has started",
+    )
+
+
+def _missing(keys: Keys, parts: EngineParts) -> Corrupt | InvalidArgument:
+    if _has_log(parts):
+        return InvalidArgument(
+            f"store.engine is etcd, but the log of this coordinator is on its disk ({parts.directory})",
+            reason="WrongEngine",
+            remedy="set store.engine back to what it was; to move to etcd, make a backup (`cloudlessctl cluster "
+            "backup`) and restore it into an empty data folder",
+        )
+    return Corrupt(
+        f"etcd holds no log below {keys.prefix.decode()}, and this fabric had one",
+        reason="LogMissing",
+        remedy="check store.etcd.endpoints and store.etcd.prefix; if etcd lost its data, restore it from its backup",
+    )
+
+
+def _has_log(parts: EngineParts) -> bool:
+    return any(name.endswith(".wal") for name in parts.filesystem.list_names(parts.directory / "wal"))
+
+
+def _restored(parts: EngineParts) -> StoredSnapshot | None:
+    """What `coordinator.restoring` has made of a backup, for the first start."""
+    return next(Snapshots(parts.filesystem, parts.directory / "snapshots").good(), None)
+
+
+async def _begin(client: EtcdClient, keys: Keys, parts: EngineParts, snapshot: StoredSnapshot, head: Head) -> bool:
+    """False: another coordinator was faster."""
+    checksum = await parts.run_blocking(lambda: zlib.crc32(snapshot.body))
+    nonce = f"{parts.random_bits(32):08x}"
+    if not await begin_with(client, keys, snapshot, head=head, crc32=checksum, nonce=nonce):
+        return False
+    log.info("etcd.log_begun", index=snapshot.index, bytes=len(snapshot.body))
+    return True
+
+
+async def _renumbered(
+    client: EtcdClient, keys: Keys, parts: EngineParts, fabric: Fabric, seen_index: int
+) -> StoredSnapshot:
+    """The state that etcd holds, at an index that nobody has seen."""
+    host = _Reader(fabric.machine)
+    replica = Replica(
+        client, keys, host, on_leader=lambda *_: None, on_leader_gone=lambda _: None, on_applied=lambda: None
+    )
+    await replica.load()
+    index, state, term = seen_index + REVISION_GAP, host.state, host.applied_term
+    body = await parts.run_blocking(lambda: fabric.machine.encode(state, index=index, term=term))
+    return StoredSnapshot(index, term, body)
+
+
+class _Reader:
+    """A `StateHost` that has a state, and nothing else."""
+
+    def __init__(self, machine: Machine[Any]) -> None:
+        self._machine = machine
+        self.state = machine.empty()
+        self.applied_index = 0
+        self.applied_term = 0
+
+    def apply(self, entry: LogEntry) -> None:
+        if not is_internal(entry.data):
+            self.state = self._machine.apply(self.state, entry.data, index=entry.index, term=entry.term).state
+        self.applied_index, self.applied_term = entry.index, entry.term
+
+    def load(self, body: bytes) -> tuple[int, int]:
+        self.state, self.applied_index, self.applied_term = self._machine.decode(body)
+        return self.applied_index, self.applied_term
+
+    async def install(self, body: bytes) -> tuple[int, int]:
+        return self.load(body)

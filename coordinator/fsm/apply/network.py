@@ -1,0 +1,39 @@
+"""The nodes' places in the overlay network: subnets that never overlap, and where each node listens."""
+
+from __future__ import annotations
+
+from cloudless.coordinator.core.commands import ReportNetwork
+from cloudless.coordinator.core.network.subnets import ENDPOINTS_MAX, SUBNETS_MAX, placed
+from cloudless.coordinator.core.outcome import ApplyResult
+from cloudless.coordinator.core.transition import Transition
+from cloudless.core.model import NodeNetwork, Severity
+from cloudless.core.overlay import subnets
+from cloudless.core.replacing import replace
+from cloudless.errors import InvalidArgument, NotFound
+
+
+def report_network(t: Transition, command: ReportNetwork) -> ApplyResult:
+    node = t.state.nodes.get(command.node_id)
+    if node is None:
+        raise NotFound(f"node {command.node_id} does not exist", reason="NodeUnknown")
+    _check(command)
+    before, network = node.network or NodeNetwork(), placed(t.state, node, command)
+    if network == node.network:
+        return t.accepted("unchanged", revision=node.revision)
+    t.put_node(replace(node, network=network))
+    resource = f"node/{node.id}"
+    if network.subnets[:1] != before.subnets[:1]:
+        t.emit("network.subnet_given", resource, f"its new replicas get addresses of {', '.join(network.subnets[:1])}")
+    if network.refused and network.refused != before.refused:
+        t.emit("network.subnet_refused", resource, network.refused, severity=Severity.WARNING)
+    return t.accepted("updated")
+
+
+def _check(command: ReportNetwork) -> None:
+    try:
+        for endpoint in command.endpoints:
+            subnets.parse_endpoint(endpoint)
+    except ValueError as error:
+        raise InvalidArgument(f"a node's endpoint: {error}", reason="BadEndpoint") from None
+    if len(command.endpoints) > ENDPOINTS_MAX or len(command.held) > SUBNETS_MAX:
+        raise InvalidArgument("a node has fewer endpoints and subnets than that", reason="BadEndpoint")

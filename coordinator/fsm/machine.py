@@ -1,0 +1,165 @@
+"""The state machine: the only way in which the replicated state changes.
+
+`apply` is total and deterministic. It looks at nothing but the state and the entry: no clock, no randomness, no
+iteration order of a hash table. Every member that applies the same entries holds the same state, bit for bit.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any, Final, TypeAlias
+
+from cloudless.coordinator.core import commands as c
+from cloudless.coordinator.core import schemas, versions
+from cloudless.coordinator.core.outcome import ApplyResult, Change, RememberedResult
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.transition import Transition
+from cloudless.coordinator.fsm import log_entry
+from cloudless.coordinator.fsm.apply.coordinators import (
+    announce_coordinator,
+    enroll_coordinator,
+    record_event,
+    remove_coordinator,
+)
+from cloudless.coordinator.fsm.apply.network import report_network
+from cloudless.coordinator.fsm.apply.nodes import enroll_node, remove_node, renew_certificate, report_node, update_node
+from cloudless.coordinator.fsm.apply.plan import apply_plan
+from cloudless.coordinator.fsm.apply.policies import delete_policy, put_policy
+from cloudless.coordinator.fsm.apply.replicas import report_replicas
+from cloudless.coordinator.fsm.apply.rollouts import control_rollout
+from cloudless.coordinator.fsm.apply.runs import start_run
+from cloudless.coordinator.fsm.apply.secrets import delete_secret, put_secret, rotate_master_key
+from cloudless.coordinator.fsm.apply.services import delete_service, put_service
+from cloudless.coordinator.fsm.apply.tokens import create_token, revoke_token
+from cloudless.coordinator.fsm.apply.users import put_user, revoke_user
+from cloudless.coordinator.fsm.apply.workloads import (
+    delete_workload,
+    put_workload,
+    restart_workload,
+    scale_workload,
+)
+from cloudless.core.model import Event
+from cloudless.core.quick import quick_frozen
+from cloudless.errors import CloudlessError, FailedPrecondition
+
+__all__ = ["APPLY", "Applied", "ApplyResult", "Change", "apply"]
+
+_MESSAGE_MAX: Final = 2048  # characters
+_REMEDY_MAX: Final = 512
+
+ApplyFunction: TypeAlias = Callable[[Transition, Any], ApplyResult]
+
+
+def _no_op(t: Transition, command: c.NoOp) -> ApplyResult:
+    return t.accepted("unchanged")
+
+
+APPLY: Final[Mapping[type[Any], ApplyFunction]] = {
+    c.NoOp: _no_op,
+    c.CreateToken: create_token,
+    c.RevokeToken: revoke_token,
+    c.EnrollNode: enroll_node,
+    c.RenewCertificate: renew_certificate,
+    c.UpdateNode: update_node,
+    c.RemoveNode: remove_node,
+    c.ReportNode: report_node,
+    c.PutWorkload: put_workload,
+    c.ScaleWorkload: scale_workload,
+    c.DeleteWorkload: delete_workload,
+    c.RestartWorkload: restart_workload,
+    c.ApplyPlan: apply_plan,
+    c.ReportReplicas: report_replicas,
+    c.PutUser: put_user,
+    c.RevokeUser: revoke_user,
+    c.EnrollCoordinator: enroll_coordinator,
+    c.AnnounceCoordinator: announce_coordinator,
+    c.RemoveCoordinator: remove_coordinator,
+    c.RecordEvent: record_event,
+    c.ControlRollout: control_rollout,
+    c.StartRun: start_run,
+    c.PutPolicy: put_policy,
+    c.DeletePolicy: delete_policy,
+    c.PutSecret: put_secret,
+    c.DeleteSecret: delete_secret,
+    c.RotateMasterKey: rotate_master_key,
+    c.PutService: put_service,
+    c.DeleteService: delete_service,
+    c.ReportNetwork: report_network,
+}
+
+
+@quick_frozen
+class Applied:
+    """What one entry led to. `events` are those that it added, `changes` one per object that it touched; `traceparent`
+    is the entry's own."""
+
+    state: State
+    result: ApplyResult
+    changes: tuple[Change, ...] = ()
+    events: tuple[Event, ...] = ()
+    traceparent: str = ""
+
+
+def apply(
+    state: State, data: bytes, *, index: int, term: int, strict: bool = False, known: int = schemas.SCHEMA
+) -> Applied:
+    """Applies the entry `data`, which stands at `index` of the log.
+
+    An entry that cannot be read, or is of a schema above `known`, is refused with code `invalid_argument` (reason
+    BadEntry) and changes nothing. A refused command changes nothing but the memory of its request id. A repeated
+    request id gets the first answer and no second effect; where that answer may be forgotten, it is refused (reason
+    AnswerForgotten). A bug inside an apply function is refused with code `internal`; with `strict` it is raised
+    instead, for tests. Never raises otherwise, except MemoryError: a member that cannot hold the state must stop rather
+    than go on with another one than its peers.
+    """
+    try:
+        entry = log_entry.decode(data, known=known)
+    except ValueError as error:
+        return Applied(state, ApplyResult(code="invalid_argument", message=str(error), reason="BadEntry"))
+    if entry.request_id:
+        remembered = state.results.get(entry.request_id)
+        if remembered is not None:
+            return Applied(state, remembered.result)
+    t = Transition(state, index=index, now_ms=entry.issued_at_ms, actor=entry.actor, request_id=entry.request_id)
+    try:
+        if 0 < entry.since_index < state.answers_since:
+            raise _forgotten()
+        result = APPLY[type(entry.command)](t, entry.command)
+    except CloudlessError as refusal:
+        t, result = _refused(state, t, refusal)
+    except MemoryError:
+        raise
+    except Exception as bug:
+        if strict:
+            raise
+        t, result = _refused(state, t, bug)
+    # Plans are committed in the term that they were made in, or never: their answers would only take the place of
+    # others. Software of schema 11 remembers them all the same.
+    remembered = None
+    if entry.request_id and not (type(entry.command) is c.ApplyPlan and versions.forget_plans(state)):
+        remembered = RememberedResult(entry.request_id, index, result)
+    after = t.state.with_outcome(t.events, remembered)
+    return Applied(after, result, t.changes, tuple(t.events), entry.traceparent)
+
+
+def _forgotten() -> FailedPrecondition:
+    return FailedPrecondition(
+        "this request was sent before, and its answer would be forgotten by now: whether it was done is not known",
+        reason="AnswerForgotten",
+        remedy="look whether it was done; if not, do it again as a new request, with another request id",
+    )
+
+
+def _refused(state: State, t: Transition, error: Exception) -> tuple[Transition, ApplyResult]:
+    """The answer to a refused command, and a transition in which nothing happened."""
+    untouched = Transition(state, index=t.index, now_ms=t.now_ms, actor=t.actor, request_id=t.request_id)
+    if isinstance(error, CloudlessError):
+        # Kept for repeats, tens of thousands of them: a refusal that quotes a long text must not fill the memory.
+        return untouched, ApplyResult(
+            code=error.code,
+            message=error.message[:_MESSAGE_MAX],
+            reason=error.reason,
+            remedy=error.remedy[:_REMEDY_MAX],
+        )
+    # The type alone: a bug's text may differ between members (an address, an order).
+    return untouched, ApplyResult(code="internal", message=f"bug in apply: {type(error).__name__}", reason="Internal")

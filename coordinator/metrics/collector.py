@@ -1,0 +1,191 @@
+"""The fabric in figures: its nodes, what they have and use, how many replicas are wanted and how many are ready.
+
+Counted when somebody asks for the metrics, on a snapshot and in turns: it costs nothing in between and holds nobody up.
+Only the leader tells them, so that sums over all coordinators are right.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import heapq
+import math
+import shutil
+from collections import Counter
+from collections.abc import Callable, Container, Iterable, Mapping
+from pathlib import Path
+from typing import Final
+
+from prometheus_client import REGISTRY, Gauge
+from prometheus_client.metrics_core import GaugeMetricFamily
+from prometheus_client.registry import Collector
+
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.views import node_reserved, workload_status
+from cloudless.coordinator.core.workloads import resources
+from cloudless.coordinator.core.workloads.runs import RUN_TYPES
+from cloudless.coordinator.sessions.connected_nodes import LiveNode
+from cloudless.coordinator.store.store import Store
+from cloudless.core.model import Node, NodeState, ReplicaPhase, WorkloadPhase
+from cloudless.core.spec import ResourceAmounts
+
+# Nodes, and workloads, with figures of their own. Where there are more, only those that are away, or lack replicas.
+NAMED_MAX: Final = 250
+_PER_TURN: Final = 100
+
+_GAUGES: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
+    "cloudless_nodes": ("Nodes by state.", ("state",)),
+    "cloudless_nodes_cordoned": ("Nodes that are cordoned or draining.", ()),
+    "cloudless_cpu_cores": ("CPU of all ready nodes: offered, reserved by replicas, used by anything.", ("amount",)),
+    "cloudless_memory_bytes": ("Memory of all ready nodes, as for CPU.", ("amount",)),
+    "cloudless_storage_bytes": ("Storage of all ready nodes: offered, reserved by replicas.", ("amount",)),
+    "cloudless_workloads": ("Workloads by phase.", ("phase",)),
+    "cloudless_replicas": ("Replicas by phase.", ("phase",)),
+    "cloudless_policies": ("Policies in force.", ()),
+    # of single nodes and workloads
+    "cloudless_node_info": ("1; what the node is.", ("node", "region", "zone", "device_class", "arch", "version")),
+    "cloudless_node_ready": ("1 while the node is ready.", ("node",)),
+    "cloudless_node_heartbeat_age_seconds": ("Time since the connected node was heard.", ("node",)),
+    "cloudless_node_rtt_seconds": ("Round trip between the connected node and its coordinator.", ("node",)),
+    "cloudless_node_available_ratio": ("Share of time that the node is there, the newest weighing most.", ("node",)),
+    "cloudless_node_battery_ratio": ("Charge of the device's battery, where it has one.", ("node",)),
+    "cloudless_node_cpu_cores": ("CPU: offered, reserved by replicas, used by anything.", ("node", "amount")),
+    "cloudless_node_memory_bytes": ("Memory, as for CPU.", ("node", "amount")),
+    "cloudless_workload_replicas_desired": ("Replicas that the service should have.", ("namespace", "workload")),
+    "cloudless_workload_replicas_ready": ("Replicas of the service that are ready.", ("namespace", "workload")),
+}
+
+
+DISK_FREE_BYTES: Final = Gauge("cloudless_raft_disk_free_bytes", "Free space of the log's file system.")
+DISK_FREE_BYTES.set(math.nan)  # not looked at yet, or there is no log here: 0 would be a full disk
+
+
+async def measure_disk(log_directory: Path) -> None:
+    """Looks anew at how much room the log has: others fill the disk, too, while nothing is written."""
+    try:
+        DISK_FREE_BYTES.set((await asyncio.to_thread(shutil.disk_usage, log_directory)).free)
+    except OSError:
+        DISK_FREE_BYTES.set(math.nan)
+
+
+class _Latest(Collector):
+    """What was counted last; nothing while another coordinator leads."""
+
+    families: Iterable[GaugeMetricFamily] = ()
+
+    def describe(self) -> Iterable[GaugeMetricFamily]:
+        return ()
+
+    def collect(self) -> Iterable[GaugeMetricFamily]:
+        return self.families
+
+
+_latest = _Latest()
+REGISTRY.register(_latest)
+
+
+async def count(store: Store[State], live: Callable[[str], LiveNode | None]) -> None:
+    """Counts anew what `/metrics` tells. `live`: what a connected node last said of itself."""
+    families: Iterable[GaugeMetricFamily] = ()
+    if store.leading:
+        sheet = _Sheet()
+        state = store.snapshot.state
+        await _count_nodes(sheet, state, live)
+        await _count_workloads(sheet, state)
+        sheet.put("cloudless_policies", len(state.policies))
+        families = tuple(sheet.families.values())
+    _latest.families = families if store.leading else ()
+
+
+class _Sheet:
+    def __init__(self) -> None:
+        self.families = {name: GaugeMetricFamily(name, text, labels=labels) for name, (text, labels) in _GAUGES.items()}
+
+    def put(self, name: str, value: float, *labels: str) -> None:
+        self.families[name].add_metric(labels, value)
+
+
+async def _count_nodes(sheet: _Sheet, state: State, live: Callable[[str], LiveNode | None]) -> None:
+    states: Counter[NodeState | None] = Counter()
+    offered = reserved = used = resources.NOTHING
+    closed = 0
+    named = _named(state.nodes)
+    for number, node in enumerate(state.nodes.values(), 1):
+        states[node.state] += 1
+        closed += node.cordoned or node.draining
+        said = live(node.id)
+        holds, uses = node_reserved(state, node.id), _used(said)
+        if node.state is NodeState.READY:
+            offered = resources.plus(offered, node.device.capacity)
+            reserved, used = resources.plus(reserved, holds), resources.plus(used, uses)
+        if node.id in named:
+            _tell_node(sheet, node, said, {"offered": node.device.capacity, "reserved": holds, "used": uses})
+        if number % _PER_TURN == 0:
+            await asyncio.sleep(0)
+    for each in NodeState:
+        sheet.put("cloudless_nodes", states[each], each)
+    sheet.put("cloudless_nodes_cordoned", closed)
+    for amount, of in (("offered", offered), ("reserved", reserved), ("used", used)):
+        sheet.put("cloudless_cpu_cores", of.cpu_millis / 1000, amount)
+        sheet.put("cloudless_memory_bytes", of.memory_bytes, amount)
+        if of is not used:  # what a device stores is not told apart from what its owner does
+            sheet.put("cloudless_storage_bytes", of.storage_bytes, amount)
+
+
+def _named(nodes: Mapping[str, Node]) -> Container[str]:
+    """Ids of the nodes that have figures of their own: of many that are away, the steadiest, who should not be."""
+    if len(nodes) <= NAMED_MAX:
+        return nodes
+    away = [node for node in nodes.values() if node.state is not NodeState.READY]
+    return {node.id for node in heapq.nlargest(NAMED_MAX, away, key=_steadiness)}
+
+
+def _steadiness(node: Node) -> int:
+    return node.reliability.available_permille if node.reliability is not None else 0
+
+
+def _used(said: LiveNode | None) -> ResourceAmounts:
+    if said is None or said.usage is None:
+        return resources.NOTHING
+    return ResourceAmounts(cpu_millis=said.usage.cpu_millis, memory_bytes=said.usage.memory_bytes)
+
+
+def _tell_node(sheet: _Sheet, node: Node, said: LiveNode | None, of: Mapping[str, ResourceAmounts]) -> None:
+    device = node.device
+    kind = str(device.device_class or "")
+    sheet.put("cloudless_node_info", 1, node.id, node.region, node.zone, kind, device.arch, device.agent_version)
+    sheet.put("cloudless_node_ready", node.state is NodeState.READY, node.id)
+    if node.reliability is not None:
+        sheet.put("cloudless_node_available_ratio", node.reliability.available_permille / 1000, node.id)
+    if said is not None:
+        sheet.put("cloudless_node_heartbeat_age_seconds", said.heartbeat_age_ms / 1000, node.id)
+        if said.usage is not None:
+            sheet.put("cloudless_node_rtt_seconds", said.usage.rtt_us / 1e6, node.id)
+            if said.usage.battery_percent > 0:
+                sheet.put("cloudless_node_battery_ratio", said.usage.battery_percent / 100, node.id)
+    for amount, value in of.items():
+        sheet.put("cloudless_node_cpu_cores", value.cpu_millis / 1000, node.id, amount)
+        sheet.put("cloudless_node_memory_bytes", value.memory_bytes, node.id, amount)
+
+
+async def _count_workloads(sheet: _Sheet, state: State) -> None:
+    phases: Counter[WorkloadPhase | None] = Counter()
+    replicas: Counter[ReplicaPhase | None] = Counter()
+    looked_at = named = 0
+    for (namespace, name), record in state.workloads.items():
+        status = workload_status(state, record)
+        phases[status.phase] += 1
+        told = len(state.workloads) <= NAMED_MAX or (status.ready < status.desired and named < NAMED_MAX)
+        if told and record.spec.type not in RUN_TYPES:
+            named += 1
+            sheet.put("cloudless_workload_replicas_desired", status.desired, namespace, name)
+            sheet.put("cloudless_workload_replicas_ready", status.ready, namespace, name)
+        ids = state.replicas_by_workload.get((namespace, name), ())
+        replicas.update(state.replicas[replica_id].status.phase for replica_id in ids)
+        looked_at += 1 + len(ids)
+        if looked_at >= _PER_TURN:
+            looked_at = 0
+            await asyncio.sleep(0)
+    for phase in WorkloadPhase:
+        sheet.put("cloudless_workloads", phases[phase], phase)
+    for each in ReplicaPhase:
+        sheet.put("cloudless_replicas", replicas[each], each)

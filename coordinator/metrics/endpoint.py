@@ -1,0 +1,31 @@
+"""`/metrics` for a Prometheus on another machine: over mutual TLS, to people who may read everything."""
+
+from __future__ import annotations
+
+import ssl
+from collections.abc import Callable
+
+from cloudless.clock import Clock
+from cloudless.coordinator.core.rbac import EVERYWHERE
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.rpc.authentication import Authentication
+from cloudless.core.model import Role
+from cloudless.errors import CloudlessError
+from cloudless.identity.channel import ServerCertificate
+from cloudless.identity.csr import read_certificate
+from cloudless.identity.tls import accepting
+from cloudless.observe.metrics import Guard
+
+
+def guard(certificate: ServerCertificate, *, trust_domain: str, state: Callable[[], State], clock: Clock) -> Guard:
+    """Lets in who is a viewer of all namespaces at that moment. Raises ssl.SSLError, OSError."""
+    authentication = Authentication(trust_domain=trust_domain, state=state, clock=clock)
+
+    def refusal(certificate_der: bytes) -> str:
+        try:
+            caller = authentication.principal(read_certificate(ssl.DER_cert_to_PEM_cert(certificate_der).encode()))
+        except CloudlessError as error:
+            return str(error)
+        return "" if caller.may(Role.VIEWER, EVERYWHERE) else f"{caller.actor} is not a viewer of all namespaces"
+
+    return Guard(accepting(lambda: certificate.current), refusal)

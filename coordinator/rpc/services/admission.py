@@ -1,0 +1,121 @@
+"""Writes that policies are asked about first.
+
+The decision is made here, on the state as it is, and the entry says which policies it rests on. Where these, or the
+workload, changed before the entry was applied, it is refused and decided again; a repeat of a call whose write was
+accepted gets the first answer, whatever policies say by then.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from functools import partial
+from typing import Any, Final
+
+import structlog
+
+from cloudless.coordinator.core.commands import RecordEvent
+from cloudless.coordinator.core.policy.admission import Denied, admitted
+from cloudless.coordinator.core.rbac import EVERYWHERE, highest
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.fsm.apply.policies import DECIDED_BEFORE
+from cloudless.coordinator.rpc.call import Principal, current
+from cloudless.coordinator.rpc.services.backend import Backend, write_id
+from cloudless.core.model import Severity
+from cloudless.core.policy import PolicyFinding
+from cloudless.errors import CloudlessError, Conflict
+from cloudless.observe.counters import LoopCounter
+
+EVALUATIONS = LoopCounter(
+    "cloudless_policy_evaluations_total",
+    "Writes that policies were asked about.",
+    ["result"],
+    zeros=("allowed", "audited", "denied"),
+)
+
+log = structlog.get_logger(__name__)
+
+_ATTEMPTS: Final = 5
+_TELL_S: Final = 1.0  # that a refusal waits for its event at most
+_QUIET_MS: Final = 60_000  # between two events about the same refusal
+_TOLD_MAX: Final = 1024
+
+
+class Admissions:
+    """Of one coordinator. `told` bounds how often the same refusal becomes an event."""
+
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+        self._told: dict[tuple[str, str], int] = {}
+
+    async def write(self, command: Any, namespace: str, *, suffix: str = "") -> Any:
+        """As `Backend.write`. Raises PermissionDenied (PolicyDenied) where policies deny it."""
+        call, store = current(), self._backend.store
+        actor, first_id = call.caller.actor, write_id(call, suffix)
+        for attempt in range(_ATTEMPTS):
+            request_id = f"{first_id}#{attempt}" if attempt else first_id
+            state, decided = store.snapshot.state, command
+            if state.results.get(request_id) is None:
+                try:
+                    decided = self.decided(state, command, namespace)
+                except Denied as denial:
+                    await self._tell(denial, namespace)
+                    raise
+            try:
+                return await store.propose(decided, actor=actor, request_id=request_id, sent_s=call.sent_s)
+            except Conflict as error:
+                if error.reason != DECIDED_BEFORE or attempt == _ATTEMPTS - 1:
+                    raise
+        raise AssertionError("unreachable")
+
+    def decided(self, state: State, command: Any, namespace: str) -> Any:
+        """The command with what it was let through on by the state's policies, for the present caller. Raises
+        Denied."""
+        caller = current().caller
+        try:
+            role, now_ms = partial(role_in, caller, namespace), self._backend.store.now_ms
+            done = admitted(state, command, caller.actor, role, now_ms)
+        except Denied:
+            EVALUATIONS.inc("denied")
+            raise
+        if (admission := getattr(done, "admission", None)) is not None:
+            EVALUATIONS.inc("audited" if admission.audits else "allowed")
+        return done
+
+    async def _tell(self, denial: Denied, namespace: str) -> None:
+        """Best effort: the refusal itself must not wait for a leader."""
+        caller, first = current().caller, denial.findings[0]
+        log.warning("policy.denied", caller=caller.actor, workload=denial.what, policy=first.policy, rule=first.rule)
+        now_ms = self._backend.clock.monotonic_ms()
+        key = (caller.actor, denial.what)
+        before = self._told.get(key)
+        if before is not None and now_ms - before < _QUIET_MS:
+            return
+        if len(self._told) >= _TOLD_MAX:
+            self._told.clear()
+        self._told[key] = now_ms
+        event = violation(denial.what, namespace, denial.findings, denial.message)
+        try:
+            async with asyncio.timeout(_TELL_S):
+                await self._backend.store.propose(event, actor=caller.actor)
+        except (CloudlessError, TimeoutError) as error:
+            log.warning("policy.denial_not_recorded", cause=str(error) or "it took too long")
+
+
+def violation(what: str, namespace: str, findings: Sequence[PolicyFinding], text: str) -> RecordEvent:
+    """The event of a refusal."""
+    first = findings[0]
+    return RecordEvent(
+        type="security.policy_violation",
+        severity=Severity.WARNING,
+        resource=what[:200],
+        namespace=namespace,
+        description=text[:900],
+        metadata={"policy": first.policy, "rule": first.rule, "field": first.field[:200]},
+    )
+
+
+def role_in(caller: Principal, namespace: str) -> str:
+    """The highest role of the caller in the namespace; empty for none."""
+    role = highest(caller.bindings, namespace or EVERYWHERE)
+    return "" if role is None else str(role)

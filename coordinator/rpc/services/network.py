@@ -1,0 +1,134 @@
+"""NodeService: how nodes reach each other, asked of the nodes themselves over a channel."""
+
+# ruff: noqa: N802 (gRPC names the handlers)
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from typing import Any, Final
+
+from cloudless.api.v1 import control_pb2, session_pb2
+from cloudless.api.v1.convert import to_proto
+from cloudless.coordinator.core.network import ping_targets
+from cloudless.coordinator.core.network.ping_targets import Destination
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.rpc import listing
+from cloudless.coordinator.rpc.access import namespace_or_default
+from cloudless.coordinator.rpc.kinds import NODES, REPLICAS, SERVICES
+from cloudless.coordinator.rpc.services.backend import Backend, required
+from cloudless.coordinator.rpc.services.logs_exec import raise_failure, received
+from cloudless.core.model import Node, NodeState
+from cloudless.core.overlay import diagnosis
+from cloudless.errors import CloudlessError, DeadlineExceeded, InvalidArgument, NotFound
+
+PORT_MAX: Final = 65_535
+PINGS: Final = 4
+INTERVAL_MS: Final = 1_000
+DIAGNOSIS_TIMEOUT_S: Final = 30.0
+NODES_AT_ONCE: Final = 64
+
+
+def find_node(state: State, text: str) -> Node:
+    return listing.by_prefix(NODES, state, required(text, "id"))
+
+
+class BetweenNodes:
+    """Handlers of NodeService that ask one node for its way to others."""
+
+    _backend: Backend
+
+    async def GetPath(self, request: Any, context: Any) -> Any:
+        source, target = self._pair(request.source, request.target)
+        opening = session_pb2.OpenChannel(path=session_pb2.PathOpen(node_id=target))
+        answer = control_pb2.GetPathResponse(source=source, target=target)
+        async for frame in self._asked(source, opening):
+            if frame.WhichOneof("frame") == "path":
+                answer.path.CopyFrom(frame.path)
+        return answer
+
+    async def Ping(self, request: Any, context: Any) -> AsyncIterator[Any]:
+        ping = session_pb2.PingOpen(
+            count=request.count or PINGS,
+            interval_ms=request.interval_ms or INTERVAL_MS,
+            size_bytes=request.size_bytes,
+        )
+        if request.WhichOneof("target") in ("node", None):
+            source, target = self._pair(request.source, request.node)
+            ping.node_id = target
+        else:
+            source = find_node(self._backend.state, request.source).id
+            destination = self._destination(request)
+            target = f"{destination.name} ({destination.address}:{destination.port})"
+            ping.address, ping.port = destination.address, destination.port
+        async for frame in self._asked(source, session_pb2.OpenChannel(ping=ping)):
+            if frame.WhichOneof("frame") == "pong":
+                yield control_pb2.PingResponse(source=source, target=target, pong=frame.pong)
+
+    async def DiagnoseNetwork(self, request: Any, context: Any) -> AsyncIterator[Any]:
+        state = self._backend.state
+        nodes = [find_node(state, request.id)] if request.id else [state.nodes[name] for name in sorted(state.nodes)]
+        away = [node.id for node in state.nodes.values() if node.state is not NodeState.READY]
+        turns = asyncio.Semaphore(NODES_AT_ONCE)
+        asked = [
+            asyncio.create_task(self._diagnosis(node, away, turns, expected=bool(request.id) or node.id not in away))
+            for node in nodes
+        ]
+        try:
+            for answer in asked:
+                yield await answer
+        finally:
+            for task in asked:
+                task.cancel()
+            await asyncio.gather(*asked, return_exceptions=True)
+
+    async def _diagnosis(self, node: Node, away: list[str], turns: asyncio.Semaphore, *, expected: bool) -> Any:
+        answer = control_pb2.DiagnoseNetworkResponse(node_id=node.id)
+        opening = session_pb2.OpenChannel(diagnose=session_pb2.DiagnoseOpen(away=away))
+        try:
+            async with turns, asyncio.timeout(DIAGNOSIS_TIMEOUT_S):
+                async for frame in self._asked(node.id, opening):
+                    if frame.WhichOneof("frame") == "finding":
+                        answer.findings.append(frame.finding)
+        except (CloudlessError, TimeoutError) as error:
+            failure = error if isinstance(error, CloudlessError) else DeadlineExceeded("it does not answer in time")
+            remedy = failure.remedy or f"see `cloudlessctl describe node {node.id}`"
+            found = diagnosis.of_silence(failure.message, remedy, expected=expected)
+            answer.findings.append(to_proto(found, session_pb2.NetworkFinding))
+        if (live := self._backend.hub.live(node.id)) is not None:
+            answer.findings.append(to_proto(diagnosis.of_clock(live.clock_skew_ms), session_pb2.NetworkFinding))
+        return answer
+
+    async def _asked(self, node_id: str, opening: session_pb2.OpenChannel) -> AsyncIterator[session_pb2.ChannelRequest]:
+        """The frames that a node answers with. Raises what it fails with."""
+        async with await self._backend.hub.open_channel(node_id, opening) as channel:
+            while (frame := await received(channel)).WhichOneof("frame") != "end":
+                yield frame
+            raise_failure(frame.end)
+
+    def _pair(self, one: str, other: str) -> tuple[str, str]:
+        source, target = (find_node(self._backend.state, text).id for text in (one, other))
+        if source == target:
+            raise InvalidArgument(f"{source} is both ends of this path", reason="SameNode")
+        return source, target
+
+    def _destination(self, request: Any) -> Destination:
+        """Of a service or a replica. Raises NotFound, InvalidArgument, FailedPrecondition."""
+        state, namespace = self._backend.state, namespace_or_default(request.namespace)
+        kind = request.WhichOneof("target")
+        name = required(getattr(request, kind), kind)
+        if not 0 <= request.port <= PORT_MAX:
+            raise InvalidArgument(f"a port is 1 to {PORT_MAX}, not {request.port}", reason="BadPort")
+        if request.size_bytes:
+            raise InvalidArgument("a connection has no size: that is for messages to nodes", reason="BadPing")
+        service = SERVICES.table(state).get((namespace, name)) if kind != "replica" else None
+        if service is not None:
+            return ping_targets.of_service(service, request.port)
+        try:
+            if kind == "service":
+                raise NotFound("")
+            replica = listing.by_prefix(REPLICAS, state, name, namespace=namespace)
+        except NotFound:
+            what = "service or replica" if kind == "name" else kind
+            raise NotFound(f"{what} {name!r} was not found in namespace {namespace}", reason="TargetNotFound") from None
+        return ping_targets.of_replica(state, replica, request.port)

@@ -1,0 +1,200 @@
+"""WorkloadService: connections to a replica's ports, files in and out of it, and what it uses now.
+
+All of it goes over channels, as logs and exec do: what one side sends is handed on before more is taken, so that the
+slowest of client, coordinator and node sets the pace and nothing piles up here.
+"""
+
+# ruff: noqa: N802 (gRPC names the handlers)
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections import defaultdict
+from collections.abc import Callable
+from typing import Any, Final
+
+import structlog
+
+from cloudless.api.v1 import control_pb2, session_pb2
+from cloudless.coordinator.rpc import listing
+from cloudless.coordinator.rpc.call import current
+from cloudless.coordinator.rpc.kinds import REPLICAS
+from cloudless.coordinator.rpc.services.logs_exec import Interactive, beside, raise_failure, received
+from cloudless.coordinator.rpc.streams import GrpcMessageStream
+from cloudless.coordinator.sessions.channels import Channel
+from cloudless.core.model import ReplicaPhase
+from cloudless.errors import CloudlessError, InvalidArgument, ResourceExhausted
+
+PORT_MAX: Final = 65_535
+PATH_BYTES_MAX: Final = 4096
+USAGE_INTERVAL_MS: Final = 500
+USAGE_TIMEOUT_S: Final = 5.0
+NODES_AT_ONCE: Final = 256
+CONTAINERS_MAX: Final = 20_000
+
+_RUNNING: Final = frozenset({ReplicaPhase.STARTING, ReplicaPhase.RUNNING, ReplicaPhase.READY, ReplicaPhase.STOPPING})
+
+PortStream = GrpcMessageStream[control_pb2.PortForwardResponse, control_pb2.PortForwardRequest]
+CopyStream = GrpcMessageStream[control_pb2.CopyResponse, control_pb2.CopyRequest]
+
+log = structlog.get_logger(__name__)
+
+
+class Inside(Interactive):
+    """Handlers of WorkloadService that reach into replicas, beside logs and exec."""
+
+    async def PortForward(self, stream: PortStream, context: Any) -> None:
+        start = await started(stream, "PortForward")
+        if not 0 < start.port <= PORT_MAX:
+            raise InvalidArgument(f"a port is 1 to {PORT_MAX}, not {start.port}", reason="BadPort")
+        replica = self._placed(self._exact_replica(start.namespace, start.replica_id))
+        opening = session_pb2.OpenChannel(port=session_pb2.PortOpen(replica_id=replica.id, port=start.port))
+        log.info("port.opened", caller=current().caller.actor, replica=replica.id, port=start.port)
+        channel = await self._backend.hub.open_channel(replica.node_id, opening)
+        await carry_port(stream, channel, "PortForward", control_pb2.PortForwardResponse)
+
+    async def Copy(self, stream: CopyStream, context: Any) -> None:
+        start = await started(stream, "Copy")
+        if not start.path or len(start.path.encode()) > PATH_BYTES_MAX or "\0" in start.path:
+            raise InvalidArgument(f"a path of 1 to {PATH_BYTES_MAX} bytes is required", reason="FieldRequired")
+        replica = self._placed(self._exact_replica(start.namespace, start.replica_id))
+        opening = session_pb2.OpenChannel(
+            copy=session_pb2.CopyOpen(
+                replica_id=replica.id,
+                container=start.container,
+                path=start.path,
+                upload=start.upload,
+                contents=start.contents,
+            )
+        )
+        log.info("copy.started", caller=current().caller.actor, replica=replica.id, upload=start.upload)
+        async with (
+            await self._backend.hub.open_channel(replica.node_id, opening) as channel,
+            beside(_to_node(stream, channel, "Copy", whole=start.upload)),
+        ):
+            while True:
+                frame = await received(channel)
+                kind = frame.WhichOneof("frame")
+                if kind == "data":
+                    await stream.send(control_pb2.CopyResponse(data=frame.data))
+                elif kind == "data_end":
+                    await stream.send(control_pb2.CopyResponse(data_end=True))
+                elif kind == "received_bytes":
+                    await stream.send(control_pb2.CopyResponse(received_bytes=frame.received_bytes))
+                elif kind == "ready":
+                    await stream.send(control_pb2.CopyResponse(started=True))
+                elif kind == "copied":
+                    await stream.send(control_pb2.CopyResponse(report=frame.copied))
+                elif kind == "end":
+                    raise_failure(frame.end)
+                    return
+
+    async def GetUsage(self, request: Any, context: Any) -> Any:
+        wanted = frozenset(request.replica_ids)
+        query = listing.query(
+            current(),
+            request.options,
+            where=lambda replica: (
+                bool(replica.node_id)
+                and (not wanted or replica.id in wanted)
+                and (not request.workload or replica.workload == request.workload)
+                and (not request.node_id or replica.node_id == request.node_id)
+            ),
+            asked=json.dumps([request.workload, request.node_id]),
+        )
+        state = self._backend.state
+        by_node: defaultdict[str, list[str]] = defaultdict(list)
+        for replica in REPLICAS.table(state).values():
+            if query.matches(REPLICAS, state, replica) and replica.status.phase in _RUNNING:
+                by_node[replica.node_id].append(replica.id)
+        turns = asyncio.Semaphore(NODES_AT_ONCE)
+        nodes = sorted(by_node)
+        answers = await asyncio.gather(*(self._usage_of(node, sorted(by_node[node]), turns) for node in nodes))
+        response = control_pb2.GetUsageResponse()
+        for node, answer in zip(nodes, answers, strict=True):
+            if isinstance(answer, CloudlessError):
+                response.unreached.add(node_id=node, message=answer.message, replica_ids=sorted(by_node[node]))
+                continue
+            response.containers.extend(answer)
+            if len(response.containers) > CONTAINERS_MAX:
+                raise ResourceExhausted(
+                    f"more than {CONTAINERS_MAX} containers", reason="TooManyContainers", remedy="select some of them"
+                )
+        return response
+
+    async def _usage_of(
+        self, node_id: str, replica_ids: list[str], turns: asyncio.Semaphore
+    ) -> list[session_pb2.ContainerUsage] | CloudlessError:
+        """What the node says of its replicas, or why it says nothing."""
+        opening = session_pb2.OpenChannel(
+            usage=session_pb2.UsageOpen(replica_ids=replica_ids, interval_ms=USAGE_INTERVAL_MS)
+        )
+        found: list[session_pb2.ContainerUsage] = []
+        try:
+            async with (
+                turns,
+                asyncio.timeout(USAGE_TIMEOUT_S),
+                await self._backend.hub.open_channel(node_id, opening) as channel,
+            ):
+                while (frame := await received(channel)).WhichOneof("frame") != "end":
+                    if frame.WhichOneof("frame") == "usage":
+                        found.append(frame.usage)
+                    if len(found) > CONTAINERS_MAX:
+                        raise ResourceExhausted(f"node {node_id} names too many containers")
+                raise_failure(frame.end)
+        except TimeoutError:
+            return ResourceExhausted(f"node {node_id} did not answer within {USAGE_TIMEOUT_S:g} s")
+        except CloudlessError as error:
+            return error
+        return found
+
+
+async def carry_port(stream: Any, channel: Channel, method: str, answer: Callable[..., Any]) -> None:
+    """A connection to a replica's port, from the call's stream to the node's channel, until both sides have ended."""
+    async with channel, beside(_to_node(stream, channel, method)):
+        while True:
+            frame = await received(channel)
+            kind = frame.WhichOneof("frame")
+            if kind == "data":
+                await stream.send(answer(data=frame.data))
+            elif kind == "data_end":
+                await stream.send(answer(data_end=True))
+            elif kind == "received_bytes":
+                await stream.send(answer(received_bytes=frame.received_bytes))
+            elif kind == "ready":
+                await stream.send(answer(connected=True))
+            elif kind == "end":
+                raise_failure(frame.end)
+                return
+
+
+async def started(stream: Any, method: str) -> Any:
+    first = await stream.receive()
+    if first is None or first.WhichOneof("message") != "start":
+        raise InvalidArgument(f"the first message of {method} must be `start`", reason="FirstMessageMissing")
+    return first.start
+
+
+async def _to_node(stream: Any, channel: Channel, method: str, *, whole: bool = False) -> None:
+    """Forwards bytes until the client ends its side. Closes the channel on a message that has no place here, and,
+    where the bytes count only as a `whole`, on an end that was not said."""
+    ended = False
+    async for message in stream:
+        kind = message.WhichOneof("message")
+        if kind == "received_bytes":
+            await channel.send(session_pb2.ChannelResponse(received_bytes=message.received_bytes))
+        elif kind == "data" and not ended:
+            await channel.send(session_pb2.ChannelResponse(data=message.data))
+        elif kind == "data_end" and not ended:
+            ended = True
+            await channel.send(session_pb2.ChannelResponse(data_end=True))
+        else:
+            await channel.close()
+            raise InvalidArgument(f"after `start`, {method} takes `data` and `data_end`", reason="BadMessage")
+    if ended:
+        return
+    if whole:
+        await channel.close()
+        raise InvalidArgument("the archive ended without `data_end`", reason="ArchiveIncomplete")
+    await channel.send(session_pb2.ChannelResponse(data_end=True))

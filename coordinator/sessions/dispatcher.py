@@ -1,0 +1,171 @@
+"""What the log says, told to whom it concerns: the sessions of the nodes that are connected here, and who judges them.
+
+Thousands of sessions may have to hear of one entry: they are told a few at a time.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from collections.abc import Callable, Mapping, Sequence
+
+import structlog
+
+from cloudless.coordinator.core.assignments import nodes_to_tell
+from cloudless.coordinator.core.outcome import Change
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.sessions.overlay_map import NetworkMaps
+from cloudless.coordinator.sessions.reliability import HealthKeeper
+from cloudless.coordinator.sessions.service_catalog import Catalogue
+from cloudless.coordinator.sessions.session import AgentSession
+from cloudless.coordinator.store.store import Store
+from cloudless.core.model import NodeState
+from cloudless.errors import Compacted, Unavailable, WatchLagged
+
+log = structlog.get_logger(__name__)
+
+# About a thousand sessions a second are told what many have to be told at once: what that makes them say, and the
+# log write, takes as long as the telling, and heartbeats are to be answered meanwhile.
+_CALLS_PER_TURN = 32
+_BETWEEN_CALLS_S = 0.03
+
+
+class Follower:
+    """`sessions`: by node, as they are at each moment. `node_ready` and `node_removed` are told of nodes that are so by
+    the log, `coordinators_changed` that there may be others."""
+
+    def __init__(
+        self,
+        store: Store[State],
+        sessions: Mapping[str, AgentSession],
+        *,
+        catalogue: Catalogue,
+        maps: NetworkMaps,
+        health: HealthKeeper,
+        node_ready: Callable[[str], None],
+        node_removed: Callable[[str], None],
+        coordinators_changed: Callable[[], None],
+    ) -> None:
+        self._store = store
+        self._sessions = sessions
+        self._catalogue = catalogue
+        self._maps = maps
+        self._health = health
+        self._node_ready = node_ready
+        self._node_removed = node_removed
+        self._tell_observer = coordinators_changed
+        self._to_call: dict[Callable[[], None], None] = {}  # what sessions have still to be told, in this order
+        self._call_due = asyncio.Event()
+
+    async def run(self) -> None:
+        """Until the store is closed."""
+        while True:
+            snapshot = self._store.snapshot
+            state = snapshot.state
+            self._coordinators_changed()
+            self._catalogue.restart(state)
+            self._nodes_changed(state)
+            for session in list(self._sessions.values()):
+                self._after_gap(session, state)
+            try:
+                watch = self._store.watch(snapshot.index)
+                try:
+                    while batches := await watch.several():
+                        for batch in batches:
+                            before, state = state, batch.state
+                            if not _tells_nobody(batch.changes, state):
+                                self._on_batch(before, state, batch.changes)
+                finally:
+                    watch.close()
+            except (WatchLagged, Compacted) as error:
+                log.info("sessions.watch_restarted", cause=error.message)
+            except Unavailable:
+                return  # the store is closed; whoever closed it ends this coordinator
+
+    def _after_gap(self, session: AgentSession, state: State) -> None:
+        if session.node_id in state.nodes:
+            session.assignments_changed()
+            session.replicas_changed()
+        else:
+            self._node_removed(session.node_id)
+
+    def _on_batch(self, before: State, after: State, changes: Sequence[Change]) -> None:
+        self._catalogue.note(before, after, changes)
+        told = nodes_to_tell(before, after, changes)
+        self._to_each([s.assignments_changed for node_id in told if (s := self._sessions.get(node_id)) is not None])
+        nodes = [change.key for change in changes if change.kind == "node"]
+        if nodes:
+            self._nodes_changed(after, nodes)
+        for change in changes:
+            if change.kind == "node":
+                self._node_changed(change, before, after)
+            elif change.kind == "replica":
+                self._health.replica_changed(change, before, after)
+                replica = after.replicas.get(change.key)
+                session = self._sessions.get(replica.node_id) if replica is not None else None
+                if session is not None:
+                    session.replicas_changed()
+            elif change.kind == "coordinator":
+                self._coordinators_changed()
+
+    def _node_changed(self, change: Change, before: State, after: State) -> None:
+        if change.deleted:
+            self._node_removed(change.key)
+            return
+        was, node = before.nodes.get(change.key), after.nodes.get(change.key)
+        returned = was is not None and was.state is not NodeState.READY
+        if node is not None and node.state is NodeState.READY and returned:
+            self._node_ready(change.key)
+
+    def _nodes_changed(self, state: State, changed: Sequence[str] | None = None) -> None:
+        """Tells every node who came into the overlay network, moved or went."""
+        if self._maps.follow(state.nodes, changed):
+            self._to_each([session.network_changed for session in self._sessions.values()])
+
+    def _coordinators_changed(self) -> None:
+        self._tell_observer()
+        self._to_each([session.coordinators_changed for session in self._sessions.values()])
+
+    async def keep_catalogue(self) -> None:
+        """Tells sessions where services lead now. Ends by cancellation."""
+
+        def present() -> tuple[State, int]:
+            snapshot = self._store.snapshot
+            return snapshot.state, snapshot.index
+
+        await self._catalogue.run(
+            present, lambda: self._to_each([session.catalogue_changed for session in self._sessions.values()])
+        )
+
+    def _to_each(self, calls: Sequence[Callable[[], None]]) -> None:
+        """Makes all sessions that a batch concerns do something; where they are many, a few at a time: thousands at
+        once, each of which signs and writes, would be seconds in which no heartbeat is read."""
+        if self._to_call or len(calls) > _CALLS_PER_TURN:
+            self._to_call.update(dict.fromkeys(calls))
+            self._call_due.set()
+            return
+        for call in calls:
+            call()
+
+    async def call_in_turns(self) -> None:
+        """Makes the calls that were put off. Ends by cancellation."""
+        while True:
+            await self._call_due.wait()
+            self._call_due.clear()
+            while self._to_call:
+                for call in list(itertools.islice(self._to_call, _CALLS_PER_TURN)):
+                    del self._to_call[call]
+                    call()
+                await asyncio.sleep(_BETWEEN_CALLS_S)
+
+
+def _tells_nobody(changes: Sequence[Change], state: State) -> bool:
+    """Whether a batch concerns no session, as most do that are about workloads alone: services choose those by their
+    labels, and what runs of them hears of other labels only where policies may look at them."""
+    if state.services:
+        return False
+    for change in changes:
+        runs = (change.namespace, change.key) in state.replicas_by_workload
+        if change.kind != "workload" or (runs and (state.policies or not change.metadata_only)):
+            return False
+    return True

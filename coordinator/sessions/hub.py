@@ -1,0 +1,483 @@
+"""The session hub: every node's session on this coordinator, and what their silence means.
+
+gRPC-free: it serves any MessageStream, so that the simulator runs it as it is. `start` begins its loops: one tells
+sessions what the log says (`following`); one records nodes that fell silent (`leases`); where there are other
+coordinators, one hears from them of the nodes that are connected there (`observing`), so that reads here and the
+leader's decisions know of every node.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+import secrets
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
+
+import structlog
+from prometheus_client import Counter, Gauge
+
+from cloudless.api.v1 import member_pb2, session_pb2
+from cloudless.clock import Clock
+from cloudless.config import NetworkConfig, SessionConfig
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.sessions.channels import (
+    Channel,
+    ChannelStream,
+    ChannelTable,
+    RelayClientStream,
+    RemoteChannel,
+    not_connected,
+)
+from cloudless.coordinator.sessions.connected_nodes import LiveNode, LiveNodes
+from cloudless.coordinator.sessions.dispatcher import Follower
+from cloudless.coordinator.sessions.duplicate_identity import Contests, replaced
+from cloudless.coordinator.sessions.failure_detector import Leases
+from cloudless.coordinator.sessions.overlay_map import NetworkMaps
+from cloudless.coordinator.sessions.peer_sessions import Announcer, Observations, Observer, Peers, Sighting
+from cloudless.coordinator.sessions.reliability import HealthKeeper
+from cloudless.coordinator.sessions.service_catalog import Catalogue
+from cloudless.coordinator.sessions.session import AgentSession, SessionStream, broke
+from cloudless.coordinator.sessions.status_recorder import ID_LENGTH_MAX, removed
+from cloudless.coordinator.store.store import Store
+from cloudless.core.model import Node, NodeUsage
+from cloudless.errors import (
+    CloudlessError,
+    DeadlineExceeded,
+    InvalidArgument,
+    Unavailable,
+)
+from cloudless.identity.signing import Signer
+
+log = structlog.get_logger(__name__)
+
+HELLO_TIMEOUT_MS = 10_000
+_ADDRESS_LENGTH_MAX = 128
+_LOOP_RESTART_DELAY_S = 1.0
+_LEADER_KEPT_MS = 100
+_CALLS_MAX = 256  # of nodes that are asked at a time to begin a session with another one
+_STALE_MS_MIN = 5_000  # coordinators may pause where heartbeats are quick
+
+SESSIONS = Gauge("cloudless_sessions", "Agents connected to this coordinator.")
+SESSIONS_ENDED = Counter("cloudless_sessions_ended_total", "Sessions that ended, by cause.", ["cause"])
+
+
+class _Alone:
+    """The peers of a coordinator that has none."""
+
+    def ids(self) -> Sequence[str]:
+        return ()
+
+    async def observe(self, coordinator_id: str) -> AsyncGenerator[member_pb2.ObserveResponse, None]:
+        raise Unavailable(f"there is no coordinator {coordinator_id}", reason="CoordinatorUnknown")
+        yield  # an async generator
+
+    def relay(self, coordinator_id: str) -> RelayClientStream:
+        raise Unavailable(f"there is no coordinator {coordinator_id}", reason="CoordinatorUnknown")
+
+
+class SessionHub:
+    """All sessions of one coordinator. `coordinator_addresses` is asked at each Welcome and whenever the log says
+    something new of the coordinators; `peers` reaches the others; `signer` signs what nodes keep (None: they get it
+    unsigned); `services_network` is that of virtual IPs; `new_channel_id` gives ids that cannot be guessed, `jitter`
+    numbers in [0, 1)."""
+
+    def __init__(
+        self,
+        store: Store[State],
+        clock: Clock,
+        config: SessionConfig,
+        coordinator_addresses: Callable[[], Sequence[str]] | Sequence[str],
+        *,
+        coordinator_id: str = "",
+        peers: Peers | None = None,
+        signer: Signer | None = None,
+        services_network: str = "",
+        network: NetworkConfig = NetworkConfig(),  # noqa: B008 (frozen)
+        new_channel_id: Callable[[], str] = lambda: secrets.token_urlsafe(24),
+        jitter: Callable[[], float] = random.random,
+    ) -> None:
+        self._store = store
+        self._clock = clock
+        self._config = config
+        self._addresses = (
+            coordinator_addresses if callable(coordinator_addresses) else lambda: tuple(coordinator_addresses)
+        )
+        self._coordinator_id = coordinator_id
+        self._peers: Peers = peers if peers is not None else _Alone()
+        self._signer = signer
+        self._maps = NetworkMaps(network.replicas, network.own_subnets)
+        self._sessions: dict[str, AgentSession] = {}
+        interval_ms = config.heartbeat_interval_ms
+        self._observations = Observations(
+            clock, self, stale_ms=max(interval_ms * (config.heartbeat_misses + 1), _STALE_MS_MIN)
+        )
+        self._live_nodes = LiveNodes(
+            self._sessions,
+            self._observations,
+            clock,
+            coordinator_id=coordinator_id,
+            heartbeat_interval_ms=interval_ms,
+        )
+        self._leases = Leases(
+            store,
+            clock,
+            config,
+            actor=f"coordinator/{coordinator_id}",
+            shared=lambda: bool(self._peers.ids()),
+            on_silent=lambda node_id: self._announcer.connected(node_id),
+        )
+        self._health = HealthKeeper(store, clock, actor=f"coordinator/{coordinator_id}")
+        self._contests = Contests(
+            clock,
+            config,
+            incumbent=self._live_nodes.incumbent,
+            propose=lambda event: store.propose(event, actor=f"coordinator/{coordinator_id}"),
+        )
+        self._channels = ChannelTable(new_channel_id)
+        self._catalogue = Catalogue(services_network)
+        self._announcer = Announcer(
+            self._sessions, clock, interval_ms=interval_ms, patience_ms=self._leases.patience_ms
+        )
+        self._observer = Observer(self._observations, self._peers, interval_ms=interval_ms, jitter=jitter)
+        self._leader, self._leader_known_until_ms = "", 0
+        self._follower = Follower(
+            store,
+            self._sessions,
+            catalogue=self._catalogue,
+            maps=self._maps,
+            health=self._health,
+            node_ready=self._leases.recorded_ready,
+            node_removed=self._removed,
+            coordinators_changed=self._observer.members_changed,
+        )
+        self._tasks: list[asyncio.Task[None]] = []
+        self._calls: set[asyncio.Task[None]] = set()
+        self._closing = False
+
+    # Life
+
+    async def start(self) -> None:
+        """Begins to follow the store and to judge the silent. Nodes recorded as ready get the return grace from
+        here."""
+        self._store.on_leadership(self._on_leadership)
+        self._tasks = [
+            asyncio.create_task(self._keep(self._follower.run), name="sessions-follow"),
+            asyncio.create_task(self._keep(self._leases.run), name="sessions-judge"),
+            asyncio.create_task(self._keep(self._observer.run), name="sessions-observe"),
+            asyncio.create_task(self._keep(self._health.run), name="sessions-health"),
+            asyncio.create_task(self._keep(self._follower.call_in_turns), name="sessions-call"),
+            asyncio.create_task(self._keep(self._follower.keep_catalogue), name="sessions-catalogue"),
+        ]
+
+    async def close(self) -> None:
+        """Ends every session and channel with Unavailable: the agents dial again. Records nothing of it."""
+        self._closing = True
+        self._announcer.close()
+        for task in self._tasks:
+            task.cancel()
+        for session in list(self._sessions.values()):
+            session.end(Unavailable("the coordinator is shutting down", reason="ShuttingDown"))
+        self._channels.end_all()
+        self._contests.close()
+        for call in self._calls:
+            call.cancel()
+        await asyncio.gather(*self._tasks, *self._calls, return_exceptions=True)
+        self._tasks = []
+
+    # Sessions
+
+    async def serve(
+        self,
+        node_id: str,
+        stream: SessionStream,
+        *,
+        address: str = "",
+        is_other: Callable[[Node], bool] = lambda node: False,
+    ) -> None:
+        """Runs one agent's session; `node_id` comes from its certificate, `address` is where it is, for people.
+        `is_other`: whether the node of that name, as the log has it, is another device by now.
+
+        Returns when the node ended it, it broke, or the same agent has a newer one. Raises PermissionDenied
+        (`NodeRemoved`), InvalidArgument (`HelloExpected`), DeadlineExceeded (no Hello), FailedPrecondition
+        (`IdentityInUse`: another agent with this identity is connected; `SessionReplaced`: this one was silent, and
+        another connected), Unavailable (`ShuttingDown`, `NoLeader`: the
+        agent wants a coordinator that knows a leader).
+        """
+        if self._closing:
+            raise Unavailable("the coordinator is shutting down", reason="ShuttingDown")
+        await self._admit(node_id)
+        hello = await self._hello(stream)
+        if hello is None:
+            return
+        if hello.only_with_leader and self._leaderless():
+            raise Unavailable("this coordinator knows no leader either", reason="NoLeader")
+        address = address[:_ADDRESS_LENGTH_MAX]
+        await self._contests.settle(
+            node_id,
+            instance_id=hello.instance_id[:ID_LENGTH_MAX],
+            boot_id=hello.boot_id[:ID_LENGTH_MAX],
+            address=address,
+        )
+        if self._closing:
+            raise Unavailable("the coordinator is shutting down", reason="ShuttingDown")
+        session = AgentSession(
+            node_id,
+            stream,
+            hello,
+            store=self._store,
+            clock=self._clock,
+            config=self._config,
+            coordinator_id=self._coordinator_id,
+            addresses=self._addresses,
+            leaderless=self._leaderless,
+            signer=self._signer,
+            catalogue=self._catalogue,
+            maps=self._maps,
+            call=lambda other: self._call_back(other, node_id),
+            address=address,
+            is_other=is_other,
+        )
+        self._replace(node_id, session)
+        cause = "failed"
+        try:
+            await session.run(lambda: self._heard(session))
+            cause = "left" if session.left else "closed"
+        except asyncio.CancelledError:
+            cause = "broke"
+            raise
+        except CloudlessError as error:
+            cause = "broke" if broke(error) and error.reason != "ShuttingDown" else error.reason
+            if cause != "broke":
+                raise
+        finally:
+            self._ended(session, cause)
+            await stream.close()
+
+    # Every node, wherever it is connected
+
+    def live(self, node_id: str) -> LiveNode | None:
+        """What the node last said of itself; None while it is connected nowhere."""
+        return self._live_nodes.get(node_id)
+
+    def usages(self) -> Mapping[str, NodeUsage]:
+        """The live use of every connected node that has sent a heartbeat, by node id; for the scheduler."""
+        return self._live_nodes.usages()
+
+    def connected(self) -> frozenset[str]:
+        """Ids of the nodes that have a session, here or with another coordinator."""
+        return self._live_nodes.ids()
+
+    def sessions(self) -> frozenset[str]:
+        """Ids of the nodes that have a session here."""
+        return frozenset(self._sessions)
+
+    def observe(self) -> AsyncGenerator[member_pb2.ObserveResponse, None]:
+        """What the nodes connected here say, for another coordinator that asks, for as long as it does."""
+        return self._announcer.observe()
+
+    # Channels
+
+    async def open_channel(self, node_id: str, request: session_pb2.OpenChannel) -> Channel:
+        """Opens a channel to a node, wherever it is connected; `request` says what for, its id is filled in. Close
+        what you get.
+
+        Raises FailedPrecondition with reason `NodeNotConnected`, Unavailable with reason `ChannelNotOpened` when the
+        node does not dial in time, ResourceExhausted with reason `TooManyChannels`.
+        """
+        sighting = self._live_nodes.elsewhere(node_id)
+        if sighting is not None:
+            return await RemoteChannel.open(node_id, request, self._peers.relay(sighting.coordinator_id))
+        return await self.open_channel_here(node_id, request)
+
+    async def open_channel_here(self, node_id: str, request: session_pb2.OpenChannel) -> Channel:
+        """As `open_channel`, for a node that is connected here: what another coordinator asks for goes no further."""
+        session = self._sessions.get(node_id)
+        if session is None:
+            raise not_connected(node_id)
+        return await self._channels.open(node_id, request, session.open_channel)
+
+    def pulled_by_hand(self, node_id: str) -> list[str]:
+        """Images that somebody has a node pull just now, which is connected here."""
+        return [each.pull_image.reference for each in self._channels.requests(node_id) if each.HasField("pull_image")]
+
+    def _call_back(self, node_id: str, wanted: str) -> None:
+        """Has a node begin a session of the overlay with the one that is `wanted`, if it can be asked now."""
+        if len(self._calls) >= _CALLS_MAX:
+            return
+
+        async def call() -> None:
+            try:
+                request = session_pb2.OpenChannel(meet=session_pb2.MeetOpen(node_id=wanted))
+                async with await self.open_channel(node_id, request) as channel:
+                    while await channel.receive() is not None:
+                        pass
+            except CloudlessError as error:
+                log.debug("sessions.not_called", node=node_id, wanted=wanted, reason=error.reason, cause=error.message)
+
+        task = asyncio.create_task(call())
+        self._calls.add(task)
+        task.add_done_callback(self._calls.discard)
+
+    async def accept_channel(self, node_id: str, stream: ChannelStream) -> None:
+        """Serves one Channel call of a node until it ends. Raises PermissionDenied (`ChannelUnknown`,
+        `NodeRemoved`)."""
+        await self._admit(node_id)
+        await self._channels.accept(node_id, stream)
+
+    # One session's begin and end
+
+    async def _admit(self, node_id: str) -> None:
+        if node_id in self._store.snapshot.state.nodes:
+            return
+        await self._store.read_barrier()  # another coordinator may have enrolled it just now
+        if node_id not in self._store.snapshot.state.nodes:
+            raise removed(node_id)
+
+    def _leaderless(self) -> bool:
+        """Whether no leader is known here. Asked at each heartbeat of each node, so it may be a moment old."""
+        if self._store.leading:
+            return False
+        now_ms = self._clock.monotonic_ms()
+        if now_ms >= self._leader_known_until_ms:
+            self._leader = self._store.leader_id
+            self._leader_known_until_ms = now_ms + _LEADER_KEPT_MS
+        return not self._leader
+
+    async def _hello(self, stream: SessionStream) -> session_pb2.Hello | None:
+        try:
+            async with asyncio.timeout(HELLO_TIMEOUT_MS / 1000):
+                first = await stream.receive()
+        except TimeoutError:
+            raise DeadlineExceeded("no hello came", reason="HelloExpected") from None
+        except Unavailable:
+            return None
+        if first is None:
+            return None
+        if first.WhichOneof("message") != "hello":
+            raise InvalidArgument("a session begins with a hello", reason="HelloExpected")
+        return first.hello
+
+    def _replace(self, node_id: str, session: AgentSession) -> None:
+        older = self._sessions.get(node_id)
+        self._sessions[node_id] = session
+        self._leases.connected(node_id, at_ms=session.heard_at_ms)
+        self._announcer.connected(node_id)
+        SESSIONS.set(len(self._sessions))
+        log.info(
+            "session.connected",
+            node=node_id,
+            instance=session.instance_id,
+            boot=session.boot_id,
+            clock_skew_ms=session.clock_skew_ms,
+        )
+        if older is None:
+            return
+        if older.instance_id == session.instance_id:
+            older.end()  # the agent itself moved to a new connection
+            return
+        self._give_way(older, session.instance_id, replaced(node_id))
+
+    def _give_way(self, older: AgentSession, other_instance: str, error: CloudlessError) -> None:
+        log.warning(
+            "session.replaced",
+            node=older.node_id,
+            instance=older.instance_id,
+            other_instance=other_instance,
+            reason=error.reason,
+        )
+        older.end(error)
+
+    def _heard(self, session: AgentSession) -> None:
+        if session.pressed_anew:
+            session.pressed_anew = False
+            self._live_nodes.usages_changed()
+        if self._sessions.get(session.node_id) is session:
+            self._leases.heard(session.node_id, at_ms=session.heard_at_ms, late_ms=session.late_ms)
+
+    def _ended(self, session: AgentSession, cause: str) -> None:
+        node_id = session.node_id
+        SESSIONS_ENDED.labels(cause).inc()
+        log.info("session.ended", node=node_id, instance=session.instance_id, cause=cause)
+        if self._sessions.get(node_id) is not session:
+            return
+        del self._sessions[node_id]
+        self._live_nodes.usages_changed()
+        SESSIONS.set(len(self._sessions))
+        self._channels.session_ended(node_id)
+        if self._leases.disconnected(node_id, left=session.left):
+            self._goes_on(session)
+        self._announcer.departed(node_id, session.left)
+        self._contests.ended(node_id)
+
+    # What other coordinators say (`observing.Listener`)
+
+    def observed(self, sighting: Sighting, *, new: bool) -> None:
+        tell = self._leases.connected if new else self._leases.heard
+        tell(
+            sighting.node_id,
+            at_ms=sighting.heard_at_ms,
+            holder=sighting.coordinator_id,
+            patience_ms=sighting.patience_ms,
+        )
+        session = self._sessions.get(sighting.node_id)
+        if session is None:
+            return
+        if sighting.instance_id == session.instance_id:
+            if sighting.began_at_ms > session.began_at_ms:
+                session.end()  # its agent moved, and the connection here was not given up yet
+            return
+        error = self._contests.yields(session, sighting)
+        if error is not None:
+            self._give_way(session, sighting.instance_id, error)
+
+    def departed(self, sighting: Sighting, left: str) -> None:
+        if self._leases.disconnected(sighting.node_id, left=left, holder=sighting.coordinator_id):
+            self._goes_on(sighting)
+        self._contests.ended(sighting.node_id)
+
+    def _goes_on(self, ended: AgentSession | Sighting) -> None:
+        """A session that ended may have been an old one, which a coordinator that had stood still took for fresh: where
+        the same agent has a newer one, nothing broke, and that one's word counts as before."""
+        session, sighting = self._sessions.get(ended.node_id), self._observations.get(ended.node_id)
+        if session is not None and _is_newer(session, ended):
+            self._leases.connected(ended.node_id, at_ms=session.heard_at_ms)
+        elif (
+            sighting is not None
+            and _is_newer(sighting, ended)
+            and not self._observations.is_lost(sighting.coordinator_id)
+        ):
+            self._leases.connected(
+                ended.node_id,
+                at_ms=sighting.heard_at_ms,
+                holder=sighting.coordinator_id,
+                patience_ms=sighting.patience_ms,
+            )
+
+    def coordinator_lost(self, coordinator_id: str) -> None:
+        self._leases.holder_lost(coordinator_id)
+
+    def _on_leadership(self, leading: bool) -> None:
+        if leading:
+            self._leases.began_to_lead(self._live_nodes.heard())
+        else:
+            self._leases.ceased_to_lead()
+
+    async def _keep(self, job: Callable[[], Awaitable[None]]) -> None:
+        """A bug in a loop is said aloud and must not silence the loop: it begins anew from the present state."""
+        while True:
+            try:
+                return await job()
+            except Exception:
+                log.error("sessions.loop_failed", exc_info=True)
+                await asyncio.sleep(_LOOP_RESTART_DELAY_S)
+
+    def _removed(self, node_id: str) -> None:
+        self._leases.forget(node_id)
+        self._channels.end_all(node_id)
+        session = self._sessions.get(node_id)
+        if session is not None:
+            session.dismiss(removed(node_id))
+
+
+def _is_newer(session: AgentSession | Sighting, ended: AgentSession | Sighting) -> bool:
+    return session.instance_id == ended.instance_id and session.began_at_ms > ended.began_at_ms

@@ -1,0 +1,253 @@
+"""Finds, for a node that cannot get a blob of an image from its registry, another node that gives it.
+
+Nobody keeps an account of who has what: connected nodes are asked, the likely and the near ones first, a few at a time,
+and what they say is remembered for a short while. gRPC-free, over the channels of the session hub.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import re
+from collections import Counter as Count
+from collections import OrderedDict
+from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Final, Protocol
+
+import structlog
+from prometheus_client import Counter
+
+from cloudless.api.v1 import session_pb2
+from cloudless.clock import Clock
+from cloudless.coordinator.core.commands import RecordEvent
+from cloudless.coordinator.core.network import image_access
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.sessions.channels import Channel
+from cloudless.core.model import NodeUsage, Severity
+from cloudless.errors import (
+    CloudlessError,
+    InvalidArgument,
+    NotFound,
+    PermissionDenied,
+    ResourceExhausted,
+    Unavailable,
+)
+
+log = structlog.get_logger(__name__)
+FETCHES = Counter("cloudless_image_fetches_total", "Blobs that nodes wanted from each other, by outcome.", ["result"])
+
+BUSY: Final = "NeighboursBusy"
+_NODE_BUSY: Final = "NeighbourBusy"  # of one node
+NO_NEIGHBOUR: Final = "NoNeighbour"
+ASKED_MAX: Final = 24  # nodes, for one blob
+_ASKED_AT_ONCE: Final = 4
+ASK_TIMEOUT_S: Final = 15.0
+PER_NODE_MAX: Final = 4  # transfers to one node, so that none keeps all others waiting
+_LACKING_MS: Final = 30_000
+_HAVING_MS: Final = 3_600_000
+_REMEMBERED_MAX: Final = 512  # images, and blobs
+_NODES_MAX: Final = 64  # that are remembered of each
+_EXCLUDED_MAX: Final = 1024
+_IMAGE_LENGTH_MAX: Final = 512
+_METADATA_MAX: Final = 256  # characters, as the log admits them
+_DIGEST: Final = re.compile(r"sha256:[0-9a-f]{64}")
+
+
+class Hub(Protocol):
+    """What this needs of the session hub."""
+
+    async def open_channel(self, node_id: str, request: session_pb2.OpenChannel) -> Channel: ...
+    def usages(self) -> Mapping[str, NodeUsage]: ...
+    def pulled_by_hand(self, node_id: str) -> Collection[str]: ...
+
+
+@dataclass(frozen=True, slots=True)
+class Source:
+    """An open channel whose next frames are the blob's data."""
+
+    node_id: str
+    blob_bytes: int
+    channel: Channel
+
+
+class Neighbours:
+    """Event loop only. `at_once`: transfers at a time, which is what they take here: 4 MiB each."""
+
+    def __init__(self, hub: Hub, state: Callable[[], State], clock: Clock, *, at_once: int) -> None:
+        self._hub = hub
+        self._state = state
+        self._clock = clock
+        self._at_once = at_once
+        self._transfers: Count[str] = Count()  # by the node that gets them
+        self._having = _Remembered()  # by repository: nodes that gave something of it
+        self._lacking = _Remembered()  # by repository and digest: nodes that do not give it
+        self._given = _Remembered()  # by who got it and digest: nodes that gave it
+
+    @contextlib.asynccontextmanager
+    async def source(self, node_id: str, wanted: session_pb2.FetchBlobStart) -> AsyncIterator[Source]:
+        """Somebody who gives the blob to this node, for as long as the block runs. Raises InvalidArgument
+        (`BadDigest`), PermissionDenied (`ImageNotAssigned`), NotFound (`NoNeighbour`), ResourceExhausted
+        (`NeighboursBusy`: there may be one later)."""
+        with _counted():
+            self._check(node_id, wanted)
+            if self._transfers.total() >= self._at_once or self._transfers[node_id] >= PER_NODE_MAX:
+                raise ResourceExhausted(
+                    "this coordinator hands on as many parts of images as it may",
+                    reason=BUSY,
+                    remedy="it is asked again soon; session.image_transfers_at_once raises the limit",
+                )
+            self._transfers[node_id] += 1
+        try:
+            with _counted("found"):
+                source = await self._find(node_id, wanted)
+            log.info("image.blob_found", node=node_id, from_node=source.node_id, image=wanted.image, blob=wanted.digest)
+            async with source.channel:
+                yield source
+        finally:
+            self._transfers[node_id] -= 1
+            if not self._transfers[node_id]:
+                del self._transfers[node_id]
+
+    def altered(self, node_id: str, wanted: session_pb2.FetchBlobStart) -> RecordEvent | None:
+        """What is to be recorded where a node says that it got wrong bytes; None: it says nothing of the kind, or got
+        none from there."""
+        by, digest = wanted.altered_by, wanted.digest
+        if not by or by not in self._given.of(f"{node_id} {digest}", self._clock.monotonic_ms()):
+            return None
+        return RecordEvent(
+            type="security.image_altered",
+            severity=Severity.WARNING,
+            resource=f"node/{by}",
+            description=f"node {node_id} got other bytes from {by} than {digest} of {wanted.image}; they were not used",
+            metadata={"node": by, "to": node_id, "digest": digest, "image": wanted.image[:_METADATA_MAX]},
+        )
+
+    def _check(self, node_id: str, wanted: session_pb2.FetchBlobStart) -> None:
+        if not _DIGEST.fullmatch(wanted.digest) or wanted.offset < 0 or len(wanted.image) > _IMAGE_LENGTH_MAX:
+            raise InvalidArgument("a blob is named by its image and sha256 digest", reason="BadDigest")
+        if len(wanted.not_from) > _EXCLUDED_MAX:
+            raise InvalidArgument(f"more than {_EXCLUDED_MAX} nodes are ruled out", reason="TooManyNodes")
+        repository = image_access.repository(wanted.image)
+        by_hand = any(image_access.repository(image) == repository for image in self._hub.pulled_by_hand(node_id))
+        if not by_hand and not image_access.is_assigned(self._state(), node_id, wanted.image):
+            log.warning("image.fetch_refused", node=node_id, image=wanted.image, blob=wanted.digest)
+            raise PermissionDenied(
+                f"node {node_id} was not told to run or to pull {wanted.image}", reason="ImageNotAssigned"
+            )
+
+    async def _find(self, node_id: str, wanted: session_pb2.FetchBlobStart) -> Source:
+        state, now_ms = self._state(), self._clock.monotonic_ms()
+        repository = "/".join(image_access.repository(wanted.image))
+        blob = f"{repository} {wanted.digest}"
+        asked = image_access.candidates(
+            state,
+            self._hub.usages(),
+            asker=node_id,
+            likely=image_access.running(state, wanted.image) | self._having.of(repository, now_ms),
+            without={*wanted.not_from, *self._lacking.of(blob, now_ms)},
+            most=ASKED_MAX,
+        )
+        search = _Search(self._hub, repository, wanted)
+        try:
+            async with asyncio.timeout(ASK_TIMEOUT_S):
+                source = await search.run(asked)
+        except TimeoutError:
+            source = None
+        for each in search.lacking:
+            self._lacking.add(blob, each, until_ms=now_ms + _LACKING_MS)
+        if source is None and search.busy:
+            raise ResourceExhausted(
+                f"{', '.join(sorted(search.busy)[:3])} may have {wanted.digest}, and serves others", reason=BUSY
+            )
+        if source is None:
+            raise NotFound(
+                f"none of {len(asked)} other nodes gives {wanted.digest} of {wanted.image}", reason=NO_NEIGHBOUR
+            )
+        self._having.add(repository, source.node_id, until_ms=now_ms + _HAVING_MS)
+        self._given.add(f"{node_id} {wanted.digest}", source.node_id, until_ms=now_ms + _HAVING_MS)
+        return source
+
+
+class _Search:
+    """Asks one node after the other, a few at a time, until one is ready to send."""
+
+    def __init__(self, hub: Hub, repository: str, wanted: session_pb2.FetchBlobStart) -> None:
+        self._hub = hub
+        self._opening = session_pb2.OpenChannel(
+            serve_blob=session_pb2.ServeBlobOpen(repository=repository, digest=wanted.digest, offset=wanted.offset)
+        )
+        self.lacking: list[str] = []
+        self.busy: list[str] = []
+
+    async def run(self, nodes: list[str]) -> Source | None:
+        """None: nobody gives it."""
+        waiting = iter(nodes)
+        asking: dict[asyncio.Task[Source | None], str] = {}
+        found: Source | None = None
+        try:
+            while found is None:
+                while len(asking) < _ASKED_AT_ONCE and (node_id := next(waiting, "")):
+                    asking[asyncio.create_task(self._ask(node_id))] = node_id
+                if not asking:
+                    return None
+                done, _ = await asyncio.wait(asking, return_when=asyncio.FIRST_COMPLETED)
+                for task in done:
+                    if found is None:
+                        del asking[task]
+                        found = task.result()
+            return found
+        finally:
+            for task in asking:
+                task.cancel()
+            for other in await asyncio.gather(*asking, return_exceptions=True):
+                if isinstance(other, Source):  # it was ready as well
+                    await other.channel.close()
+
+    async def _ask(self, node_id: str) -> Source | None:
+        try:
+            channel = await self._hub.open_channel(node_id, self._opening)
+        except CloudlessError:
+            return None  # it went, or is too slow
+        frame = None
+        try:
+            with contextlib.suppress(Unavailable):
+                frame = await channel.receive()
+        except BaseException:
+            await channel.close()
+            raise
+        if frame is not None and frame.WhichOneof("frame") == "ready":
+            return Source(node_id, frame.ready.blob_bytes, channel)
+        await channel.close()
+        if frame is not None:
+            (self.busy if frame.end.error_reason == _NODE_BUSY else self.lacking).append(node_id)
+        return None
+
+
+class _Remembered:
+    """Nodes by key, each until its time; the oldest key goes first."""
+
+    def __init__(self) -> None:
+        self._nodes: OrderedDict[str, dict[str, int]] = OrderedDict()
+
+    def of(self, key: str, now_ms: int) -> set[str]:
+        return {node for node, until_ms in self._nodes.get(key, {}).items() if now_ms < until_ms}
+
+    def add(self, key: str, node: str, *, until_ms: int) -> None:
+        if key not in self._nodes and len(self._nodes) >= _REMEMBERED_MAX:
+            self._nodes.popitem(last=False)
+        nodes = self._nodes.setdefault(key, {})
+        if len(nodes) >= _NODES_MAX:
+            nodes.clear()
+        nodes[node] = until_ms
+
+
+@contextlib.contextmanager
+def _counted(success: str = "") -> Iterator[None]:
+    try:
+        yield
+    except CloudlessError as error:
+        FETCHES.labels(error.reason).inc()
+        raise
+    if success:
+        FETCHES.labels(success).inc()

@@ -1,0 +1,413 @@
+"""One agent's session: what it says becomes entries of the log, what it shall run goes down to it.
+
+Three tasks share the stream. The reader takes messages and never waits for the log; the writer sends whatever is
+due (the newest acknowledgement, the newest assignments, channels to open); the recorder (`recorder`) brings the log up
+to what the node said. Between them stand slots, so that nothing grows when one of them is slow.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import deque
+from collections.abc import Callable, Coroutine, Sequence
+from typing import Any
+
+import structlog
+from prometheus_client import Counter
+
+from cloudless.api.v1 import session_pb2, types_pb2
+from cloudless.api.v1.convert import fill, from_proto
+from cloudless.clock import Clock
+from cloudless.config import SessionConfig
+from cloudless.coordinator.core.assignments import assignments_for
+from cloudless.coordinator.core.health.liveness import LEFT
+from cloudless.coordinator.sessions.assignment_signer import Granting
+from cloudless.coordinator.sessions.overlay_map import NetworkMaps
+from cloudless.coordinator.sessions.service_catalog import Catalogue
+from cloudless.coordinator.sessions.status_recorder import (
+    ID_LENGTH_MAX,
+    LEADERLESS_DELAY_MS_MAX,
+    RETRY_DELAY_MS_MIN,
+    Recorder,
+    ReplicatedStore,
+)
+from cloudless.coordinator.sessions.tracing import assigning
+from cloudless.core.model import Assignment, Node, NodeUsage
+from cloudless.errors import CloudlessError, InvalidArgument, PermissionDenied, ResourceExhausted, Unavailable
+from cloudless.identity.signing import Signer
+from cloudless.streams import MessageStream
+
+log = structlog.get_logger(__name__)
+
+CHANNELS_WAITING_MAX = 64
+HELD_REPORTS_MAX = 8
+_SKEWS_KEPT = 16
+_LAST_WORD_MS = 5_000  # so long a node that was removed is tried to be told to stop what it runs
+FIRST_ASSIGNMENTS_MS = 250  # they come before all else but the Welcome, unless it takes longer to be sure of them
+
+HEARTBEATS = Counter("cloudless_heartbeats_total", "Heartbeats received.")
+ASSIGNMENT_SETS = Counter("cloudless_assignment_sets_total", "Assignment sets sent to nodes.")
+
+SessionStream = MessageStream[session_pb2.ConnectResponse, session_pb2.ConnectRequest]
+
+
+class AgentSession:
+    """The session of one node from its Hello on. `run` lasts as long as it does."""
+
+    def __init__(
+        self,
+        node_id: str,
+        stream: SessionStream,
+        hello: session_pb2.Hello,
+        *,
+        store: ReplicatedStore,
+        clock: Clock,
+        config: SessionConfig,
+        coordinator_id: str,
+        addresses: Callable[[], Sequence[str]],
+        leaderless: Callable[[], bool],
+        signer: Signer | None = None,
+        catalogue: Catalogue | None = None,
+        maps: NetworkMaps | None = None,
+        call: Callable[[str], None] = lambda node_id: None,
+        address: str = "",
+        is_other: Callable[[Node], bool] = lambda node: False,
+    ) -> None:
+        self.node_id = node_id
+        self._is_other = is_other  # whether the node of this name, as the log has it, is another device
+        self.address = address
+        self.instance_id = hello.instance_id[:ID_LENGTH_MAX]
+        self.boot_id = hello.boot_id[:ID_LENGTH_MAX]
+        self.usage: NodeUsage | None = None
+        self.reported: types_pb2.NodeUsage | None = None  # the same, as it came
+        self.pressed_anew = False  # the newest use is the first, or of another pressure than the one before
+        self._skews_ms: deque[int] = deque(maxlen=_SKEWS_KEPT)
+        self.clock_skew_ms = 0
+        self.late_ms: int | None = None  # how long the newest heartbeat took, beyond the quickest; None: it says not
+        self._measure_skew(hello.wall_clock_ms, clock.now_ms())
+        self.began_at_ms = self.heard_at_ms = self.spoke_at_ms = clock.monotonic_ms()  # the last: it sent a heartbeat
+        self.left = ""
+        self._stream = stream
+        self._store = store
+        self._clock = clock
+        self._config = config
+        self._silence_ms = config.heartbeat_interval_ms * config.heartbeat_misses
+        self._coordinator_id = coordinator_id
+        self._addresses = addresses
+        self._leaderless = leaderless
+        self._held_reports: list[session_pb2.ReplicaReport] = []  # until the state here is current
+        self._recorder = Recorder(
+            node_id,
+            hello,
+            store=store,
+            clock=clock,
+            silence_ms=self._silence_ms,
+            address=address,
+            maps=maps,
+            skew_ms=lambda: self.clock_skew_ms,
+            is_silent=lambda: self._clock.monotonic_ms() - self.heard_at_ms >= self._silence_ms,
+            recorded=self._acknowledge_report,
+        )
+        # What the writer has still to send. Welcome and the first assignments come before all else.
+        self._heartbeat_ack: int | None = None
+        self._report_ack: int | None = None
+        self._channels: deque[session_pb2.OpenChannel] = deque()
+        self._assignments_due = True
+        self._assignments: tuple[Assignment, ...] | None = None
+        self._granting: Granting | None = None  # None: an agent of an earlier version
+        if signer is not None and hello.signed_assignments:
+            self._granting = Granting(signer, node_id, clock)
+        self._catalogue = catalogue if hello.catalogue else None  # None: it was not asked for
+        self._catalogue_version = 0  # that the node has
+        self._current = asyncio.Event()  # the state here is as new as any that the node has been shown
+        self._maps = maps
+        self._call = call  # asks a node to begin a session of the overlay with this one
+        self._endpoints: session_pb2.NodeEndpoints | None = None  # None: it takes no part in the overlay network
+        self._map_version: int | None = None  # that the node was told; None: none yet
+        self._network_due = False
+        self._dismissal: CloudlessError | None = None  # the node was removed: why the session ends, once it was told
+        self._told_addresses: tuple[str, ...] = ()
+        self._addresses_due = False
+        self._write_due = asyncio.Event()
+        self._write_due.set()
+        self._ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+
+    # From the hub
+
+    def assignments_changed(self) -> None:
+        """Looks at the node's assignments again and sends them if they changed."""
+        self._assignments_due = True
+        self._write_due.set()
+
+    def coordinators_changed(self) -> None:
+        """Looks at the coordinators' addresses again and sends them if they changed."""
+        self._addresses_due = True
+        self._write_due.set()
+        self._recorder.look_again()
+
+    def catalogue_changed(self) -> None:
+        """Tells the node where services lead now, if it wants to know."""
+        if self._catalogue is not None:
+            self._write_due.set()
+
+    def network_changed(self) -> None:
+        """Looks at the overlay network's map again and sends what the node does not know of it."""
+        self._network_due = True
+        self._write_due.set()
+
+    def replicas_changed(self) -> None:
+        """Looks again whether the log has the node's newest word on its replicas."""
+        self._recorder.replicas_changed()
+
+    def open_channel(self, message: session_pb2.OpenChannel) -> None:
+        """Queues a request to dial. Raises ResourceExhausted with reason `TooManyChannels`."""
+        if len(self._channels) >= CHANNELS_WAITING_MAX:
+            raise ResourceExhausted(
+                f"{CHANNELS_WAITING_MAX} channels to node {self.node_id} wait to be opened", reason="TooManyChannels"
+            )
+        self._channels.append(message)
+        self._write_due.set()
+
+    def dismiss(self, error: CloudlessError) -> None:
+        """Ends the session of a node that was removed, as `end` does; but first tells the node that nothing is assigned
+        to it any more: what it ran is started elsewhere now."""
+        if self._dismissal is None:
+            self._dismissal = error
+            asyncio.get_running_loop().call_later(_LAST_WORD_MS / 1000, self.end, error)
+        self.assignments_changed()
+
+    def end(self, error: CloudlessError | None = None) -> None:
+        """Ends the session; `run` raises the error, where one is given."""
+        if self._ended.done():
+            return
+        if error is None:
+            self._ended.set_result(None)
+        else:
+            self._ended.set_exception(error)
+
+    async def run(self, on_heard: Callable[[], None]) -> None:
+        """Serves until the node says goodbye or ends the stream, it breaks, or `end` is called. `on_heard` is called
+        at each message. Raises Unavailable when the stream broke, InvalidArgument for a breach of the protocol,
+        and what `end` was given."""
+        jobs: list[Coroutine[Any, Any, None]] = [self._read(on_heard), self._write(), self._record()]
+        tasks = [asyncio.ensure_future(job) for job in jobs]
+        catching_up = asyncio.ensure_future(self._catch_up())
+        ending = (self._ended, *tasks)
+        tasks.append(catching_up)
+        try:
+            await asyncio.wait(ending, return_when=asyncio.FIRST_COMPLETED)
+            for finished in ending:
+                if finished.done():
+                    _raise_failure(finished)
+        finally:
+            if self._ended.done():
+                self._ended.exception()  # retrieved, also where another error came first
+            self._ended.cancel()
+            for task in tasks:
+                task.cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
+            self._recorder.close()
+
+    async def _record(self) -> None:
+        try:
+            await self._recorder.run()
+        except PermissionDenied as error:  # the log does not know the node any more
+            self.dismiss(error)
+            await asyncio.wait((self._ended,))
+
+    # Reader
+
+    async def _read(self, on_heard: Callable[[], None]) -> None:
+        while (message := await self._stream.receive()) is not None:
+            self.heard_at_ms = self._clock.monotonic_ms()
+            kind = message.WhichOneof("message")
+            self.late_ms = None
+            if kind == "heartbeat":
+                self._measure_skew(message.heartbeat.wall_clock_ms, self._clock.now_ms())
+                self.spoke_at_ms = self.heard_at_ms - (self.late_ms or 0)
+                self._on_heartbeat(message.heartbeat)
+            on_heard()
+            if kind == "report":
+                self._on_report(message.report)
+            elif kind == "device":
+                self._recorder.take_device(message.device)
+            elif kind == "endpoints":
+                self._on_endpoints(message.endpoints)
+            elif kind == "call_back":
+                self._call(message.call_back.node_id)
+            elif kind == "egress_denial":
+                self._recorder.take_denial(message.egress_denial)
+            elif kind == "goodbye":
+                self.left = f"{LEFT}: {message.goodbye.reason[:200]}" if message.goodbye.reason else LEFT
+                return
+            elif kind == "hello":
+                raise InvalidArgument("a session has one hello", reason="UnexpectedHello")
+            # A message of a later version has no kind here: it is ignored.
+
+    def _measure_skew(self, wall_clock_ms: int, now_ms: int) -> None:
+        """A message that was long on its way makes the node's clock look late: the one that was quickest counts."""
+        if wall_clock_ms:
+            skew_ms = wall_clock_ms - now_ms
+            self._skews_ms.append(skew_ms)
+            self.clock_skew_ms = max(self._skews_ms)
+            self.late_ms = self.clock_skew_ms - skew_ms
+
+    def _on_heartbeat(self, heartbeat: session_pb2.Heartbeat) -> None:
+        HEARTBEATS.inc()
+        if heartbeat.HasField("usage"):
+            before, self.usage = self.usage, from_proto(heartbeat.usage, NodeUsage)
+            self.pressed_anew = self.pressed_anew or before is None or before.pressure != self.usage.pressure
+            self.reported = heartbeat.usage
+        self._heartbeat_ack = heartbeat.sequence
+        self._write_due.set()
+        self._recorder.take_heartbeat()
+
+    def _on_endpoints(self, endpoints: session_pb2.NodeEndpoints) -> None:
+        if self._endpoints is None and self._maps is not None and endpoints.known == self._maps.digest:
+            self._map_version = self._maps.version
+        self._endpoints = endpoints
+        self._recorder.take_endpoints(endpoints)
+        self.network_changed()
+
+    def _on_report(self, report: session_pb2.ReplicaReport) -> None:
+        if not self._current.is_set():
+            # Replicas that this coordinator does not know yet would be taken for strangers. What finds no room here is
+            # not acknowledged, so that it is repeated.
+            if len(self._held_reports) < HELD_REPORTS_MAX:
+                self._held_reports.append(report)
+            return
+        self._recorder.take_report(report)
+
+    def _acknowledge_report(self, sequence: int) -> None:
+        self._report_ack = sequence
+        self._write_due.set()
+
+    # Writer
+
+    async def _catch_up(self) -> None:
+        """Until the state here is known to be current. A coordinator that lags behind must not tell a node what it
+        shall run: the node would stop what another coordinator has assigned to it. Without a leader it waits; the
+        node runs meanwhile what it knows."""
+        failures = 0
+        while not self._current.is_set():
+            try:
+                await self._store.read_barrier()
+                self._current.set()
+            except CloudlessError as error:
+                log.debug("session.not_current", node=self.node_id, reason=error.reason, cause=error.message)
+                await asyncio.sleep(min(RETRY_DELAY_MS_MIN * 2 ** min(failures, 10), LEADERLESS_DELAY_MS_MAX) / 1000)
+                failures += 1
+        self._write_due.set()
+        held, self._held_reports = self._held_reports, []
+        for report in held:
+            self._on_report(report)
+
+    async def _write(self) -> None:
+        self._told_addresses = tuple(self._addresses())
+        await self._send(
+            welcome=session_pb2.Welcome(
+                coordinator_id=self._coordinator_id,
+                heartbeat_interval_ms=self._config.heartbeat_interval_ms,
+                wall_clock_ms=self._clock.now_ms(),
+                coordinators=self._told_addresses,
+                leaderless=self._leaderless(),
+            )
+        )
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(FIRST_ASSIGNMENTS_MS / 1000):
+                await self._current.wait()
+        while True:
+            await self._write_due.wait()
+            self._write_due.clear()
+            if self._assignments_due and self._current.is_set():
+                await self._send_assignments()
+                if self._dismissal is not None:
+                    self.end(self._dismissal)
+                    return
+            if self._catalogue is not None and self._current.is_set():
+                await self._send_catalogue(self._catalogue)
+            if self._addresses_due:
+                await self._send_addresses()
+            if self._network_due and self._current.is_set():
+                await self._send_network()
+            if (sequence := self._heartbeat_ack) is not None:
+                self._heartbeat_ack = None
+                ack = session_pb2.HeartbeatAck(sequence=sequence, leaderless=self._leaderless())
+                await self._send(heartbeat_ack=ack)
+                if self._granting is not None and self._granting.renewal_due() and not ack.leaderless:
+                    await self._send(lease_renewal=self._granting.renewal())
+            if (sequence := self._report_ack) is not None:
+                self._report_ack = None
+                await self._send(report_ack=session_pb2.ReportAck(sequence=sequence))
+            while self._channels:
+                await self._send(open_channel=self._channels.popleft())
+
+    async def _send_assignments(self) -> None:
+        self._assignments_due = False
+        snapshot = self._store.snapshot
+        node = snapshot.state.nodes.get(self.node_id)
+        # A device that was removed runs nothing: neither what it did, nor what its successor under this name does.
+        theirs = node is None or self._is_other(node)
+        assignments = () if theirs else assignments_for(snapshot.state, self.node_id)
+        if assignments == self._assignments:
+            return
+        with assigning(
+            snapshot.state,
+            self.node_id,
+            before=self._assignments or (),
+            now=assignments,
+            traceparent_at=self._store.traceparent,
+        ) as traceparents:
+            if self._granting is not None:
+                granted = self._granting.grant(snapshot.index, assignments)
+                await self._send(signed_assignments=granted, traceparents=traceparents)
+            else:
+                message = session_pb2.AssignmentSet(revision=snapshot.index)
+                for assignment in assignments:
+                    fill(assignment, message.assignments.add())
+                await self._send(assignments=message, traceparents=traceparents)
+        self._assignments = assignments
+        ASSIGNMENT_SETS.inc()
+        log.debug("session.assigned", node=self.node_id, revision=snapshot.index, replicas=len(assignments))
+
+    async def _send_catalogue(self, catalogue: Catalogue) -> None:
+        version = catalogue.version
+        if version != self._catalogue_version:
+            for message in list(catalogue.since(self._catalogue_version)):
+                await self._send(catalogue=message)
+            self._catalogue_version = version
+
+    async def _send_addresses(self) -> None:
+        self._addresses_due = False
+        addresses = tuple(self._addresses())
+        if addresses != self._told_addresses:
+            self._told_addresses = addresses
+            await self._send(coordinators=session_pb2.CoordinatorList(addresses=addresses))
+
+    async def _send_network(self) -> None:
+        self._network_due = False
+        if self._maps is None or self._endpoints is None or self._map_version == self._maps.version:
+            return
+        node = self._store.snapshot.state.nodes.get(self.node_id)
+        if node is None or node.network is None:
+            return  # the map without this node would say that it has no subnet
+        version, message = self._maps.version, self._maps.since(self._map_version)
+        await self._send(network=message)
+        self._map_version = version
+
+    async def _send(self, **message: Any) -> None:
+        await self._stream.send(session_pb2.ConnectResponse(**message))
+
+
+def _raise_failure(work: asyncio.Future[None]) -> None:
+    """As `work.result()`; but its error is kept there, and may not keep the frames that it is raised through: they have
+    the session, see `Recorder.close`."""
+    if isinstance(error := work.exception(), CloudlessError):
+        raise error.copy()
+    work.result()
+
+
+def broke(error: BaseException) -> bool:
+    """Whether a session ended because its stream did, which there is nobody to tell of."""
+    return isinstance(error, Unavailable)

@@ -1,0 +1,395 @@
+"""What a node said becomes entries of the log.
+
+Level-triggered: the node's newest word is compared with the state, and the difference proposed until there is none. The
+reader of its session never waits for that. What is held here is kept by replica, so that nothing grows while the log is
+slow.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, Protocol
+
+import structlog
+from prometheus_client import Counter
+
+from cloudless.api.v1 import session_pb2, types_pb2
+from cloudless.api.v1.convert import from_proto
+from cloudless.clock import Clock
+from cloudless.coordinator.core.commands import RecordEvent, ReportedReplica, ReportNode, ReportReplicas
+from cloudless.coordinator.core.health.liveness import news
+from cloudless.coordinator.core.health.records import SKEW_STEP_MS, recordable, skew_to_record, with_health
+from cloudless.coordinator.core.network import subnets
+from cloudless.coordinator.core.policy.signing import refusals
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.sessions.egress_events import EgressDenials
+from cloudless.coordinator.sessions.overlay_map import NetworkMaps
+from cloudless.coordinator.sessions.tracing import reporting
+from cloudless.core.model import DeviceInfo, NodeState, ReplicaStatus, Severity
+from cloudless.errors import CloudlessError, InvalidArgument, NotFound, PermissionDenied, Unavailable
+
+log = structlog.get_logger(__name__)
+
+REPORTS_PER_ENTRY_MAX = 500
+REPORT_BYTES_PER_ENTRY_MAX = 512 * 1024  # an engine may take no more than 1 MiB at once
+# What a node says goes into the log: no node may fill it with one message.
+DEVICE_BYTES_MAX = 64 * 1024
+STATUS_BYTES_MAX = 64 * 1024
+ID_LENGTH_MAX = 128
+_UNSIGNED_KEPT = 256
+RETRY_DELAY_MS_MIN = 100
+RETRY_DELAY_MS_MAX = 5_000
+LEADERLESS_DELAY_MS_MAX = 1_000  # there is a new leader soon, or there is nothing else to do
+
+REPORTS = Counter("cloudless_replica_reports_total", "Reports of replicas received, by what they led to.", ["result"])
+
+
+class Snapshot(Protocol):
+    @property
+    def state(self) -> State: ...
+    @property
+    def index(self) -> int: ...
+
+
+class ReplicatedStore(Protocol):
+    """What sessions need of the store; `coordinator.store.Store` is one."""
+
+    @property
+    def snapshot(self) -> Snapshot: ...
+
+    async def propose(self, command: Any, *, actor: str, request_id: str | None = None) -> Any: ...
+
+    async def read_barrier(self) -> int: ...
+
+    def traceparent(self, index: int) -> str: ...
+
+
+class Recorder:
+    """Of one session, from its `hello` on. `address`: where it comes from. `skew_ms` gives how far the node's clock is
+    off, `is_silent` whether nothing was heard of it for too long; `recorded` is told the sequence of the newest report
+    that the log has."""
+
+    def __init__(
+        self,
+        node_id: str,
+        hello: session_pb2.Hello,
+        *,
+        store: ReplicatedStore,
+        clock: Clock,
+        silence_ms: int,
+        address: str,
+        maps: NetworkMaps | None,
+        skew_ms: Callable[[], int],
+        is_silent: Callable[[], bool],
+        recorded: Callable[[int], None],
+    ) -> None:
+        self._node_id = node_id
+        self._instance_id = hello.instance_id[:ID_LENGTH_MAX]
+        self._store = store
+        self._clock = clock
+        self._silence_ms = silence_ms
+        self._address = address
+        self._maps = maps
+        self._skew_ms = skew_ms
+        self._is_silent = is_silent
+        self._recorded = recorded
+        self._device = _device(hello.device) if hello.HasField("device") else None
+        self._device_refused = False
+        self._reports: dict[str, ReportedReplica] = {}
+        self._traceparents: dict[str, str] = {}  # of what the node said of replicas, where it knows
+        self._said: dict[str, ReportedReplica] = {}  # its newest word on each replica
+        self._sizes: dict[str, int] = {}  # of these, in bytes
+        self._compare_due = False  # the log may say otherwise by now
+        self._unsigned: deque[str] = deque(maxlen=_UNSIGNED_KEPT)  # refusals of images that were told
+        self._journal_refused = hello.journal_refused[:ID_LENGTH_MAX]
+        self._known_revision = hello.assignments_revision
+        self._denials = EgressDenials(node_id, clock)
+        self._endpoints: session_pb2.NodeEndpoints | None = None  # None: it takes no part in the overlay network
+        self._was_silent = False  # reports were held back because nothing was heard of the node
+        self._report_sequence = 0
+        self._due = asyncio.Event()
+        self._due.set()
+
+    def close(self) -> None:
+        """Lets go of the session, which has ended: the two would keep each other, and its gRPC call, until the garbage
+        collector runs."""
+        self._skew_ms, self._is_silent, self._recorded = int, bool, _nothing
+
+    # What the node says
+
+    def take_device(self, message: types_pb2.DeviceInfo) -> None:
+        """Raises InvalidArgument for one that is too long."""
+        self._device, self._device_refused = _device(message), False
+        self._due.set()
+
+    def take_endpoints(self, endpoints: session_pb2.NodeEndpoints) -> None:
+        self._endpoints = endpoints
+        self._due.set()
+
+    def take_denial(self, denial: session_pb2.EgressDenial) -> None:
+        if self._denials.take(denial, self._store.snapshot.state):
+            self._due.set()
+
+    def take_report(self, report: session_pb2.ReplicaReport) -> None:
+        """The state here has to be current: replicas that it does not know would be taken for strangers."""
+        replicas = self._store.snapshot.state.replicas
+        for observation in report.replicas:
+            replica = replicas.get(observation.replica_id)
+            if replica is None or replica.node_id != self._node_id:  # bounds what waits here
+                REPORTS.labels("unknown").inc()
+            elif observation.ByteSize() > STATUS_BYTES_MAX:
+                REPORTS.labels("refused").inc()
+                log.warning("session.report_refused", node=self._node_id, reason="StatusTooLarge", replica=replica.id)
+            else:
+                self._said[replica.id] = self._reports[replica.id] = ReportedReplica(
+                    replica.id, from_proto(observation.status, ReplicaStatus), observation.gone
+                )
+                self._sizes[replica.id] = observation.ByteSize()
+                if observation.HasField("traceparent"):
+                    self._traceparents[replica.id] = observation.traceparent
+        self._report_sequence = max(self._report_sequence, report.sequence)
+        self._due.set()
+
+    def take_heartbeat(self) -> None:
+        """The node is there, and its clock was measured anew."""
+        node = self._store.snapshot.state.nodes.get(self._node_id)
+        if node is None or node.state is not NodeState.READY:
+            self._due.set()  # it was given up while it was silent
+        elif abs(self._skew_ms() - node.clock_skew_ms) > SKEW_STEP_MS:
+            self._due.set()
+        elif self._reports and self._was_silent:
+            self._was_silent = False
+            self._due.set()
+        if self._compare_due:
+            self._compare()
+
+    # What the log says
+
+    def look_again(self) -> None:
+        """The log may take more of what the node said than it did."""
+        self._due.set()
+
+    def replicas_changed(self) -> None:
+        """Looks again whether the log has the node's newest word on its replicas. An older one can come behind it: what
+        the node said to a coordinator that stood still, before it moved here."""
+        self._compare_due = True
+
+    def _compare(self) -> None:
+        """Once per heartbeat at most, so that a session that the node has left does not repeat its old words."""
+        self._compare_due = False
+        replicas = self._store.snapshot.state.replicas
+        for replica_id, said in list(self._said.items()):
+            replica = replicas.get(replica_id)
+            if replica is None or replica.node_id != self._node_id:
+                del self._said[replica_id]
+                self._sizes.pop(replica_id, None)
+            elif replica.status != said.status or said.gone:
+                self._reports.setdefault(replica_id, said)
+                self._due.set()
+
+    async def run(self) -> None:
+        """What the log cannot take now is tried again; the node goes on meanwhile. Raises PermissionDenied for a node
+        that was removed."""
+        failures = 0
+        while True:
+            await self._due.wait()
+            self._due.clear()
+            try:
+                await self._record_network()  # first: once it is ready, it gets replicas, which need addresses
+                await self._record_node()
+                await self._record_journal()
+                await self._record_set_back()
+                await self._record_replicas()
+                await self._record_denials()
+                failures = 0
+            except NotFound:
+                raise removed(self._node_id) from None
+            except CloudlessError as error:
+                longest_ms = LEADERLESS_DELAY_MS_MAX if error.reason == "NoLeader" else RETRY_DELAY_MS_MAX
+                delay_ms = min(RETRY_DELAY_MS_MIN * 2 ** min(failures, 10), longest_ms)
+                failures += 1
+                log.warning(
+                    "session.report_not_recorded",
+                    node=self._node_id,
+                    reason=error.reason,
+                    cause=error.message,
+                    retry_in_ms=delay_ms,
+                )
+                await asyncio.sleep(delay_ms / 1000)
+                self._due.set()
+
+    async def _record_node(self) -> None:
+        node = self._store.snapshot.state.nodes.get(self._node_id)
+        if node is None:
+            raise removed(self._node_id)
+        state = self._store.snapshot.state
+        told, device = self._device, self._device
+        if device is not None:
+            device = recordable(device, state)
+        changed = device is not None and device != node.device and not self._device_refused
+        skew_ms = skew_to_record(node, self._skew_ms(), state)
+        if node.state is NodeState.READY and not changed and skew_ms is None:
+            return
+        command = ReportNode(
+            self._node_id, NodeState.READY, "connected", device if changed else None, clock_skew_ms=skew_ms
+        )
+        command = with_health(command, state, now_ms=self._clock.now_ms())
+        try:
+            await self._store.propose(command, actor=f"node/{self._node_id}")
+        except InvalidArgument as error:
+            if not changed:
+                raise
+            log.warning("session.device_refused", node=self._node_id, reason=error.reason, cause=error.message)
+            self._device_refused = told is self._device
+            self._due.set()
+            return
+        if node.state is not NodeState.READY:
+            log.info(
+                "node.ready", node=self._node_id, transition=f"{node.state or 'Enrolling'}->Ready", cause="connected"
+            )
+
+    async def _record_network(self) -> None:
+        state, told = self._store.snapshot.state, self._endpoints
+        if told is None or self._maps is None or not subnets.is_understood(state):
+            return
+        node = state.nodes.get(self._node_id)
+        if node is None:
+            raise removed(self._node_id)
+        command = subnets.report(
+            state,
+            self._node_id,
+            told,
+            replicas=self._maps.replicas,
+            own_subnets=self._maps.own_subnets,
+            seen=self._address,
+        )
+        if subnets.placed(state, node, command) != node.network:
+            await self._store.propose(command, actor=f"node/{self._node_id}")
+
+    async def _record_journal(self) -> None:
+        if not self._journal_refused:
+            return
+        event = RecordEvent(
+            type="security.journal_refused",
+            severity=Severity.WARNING,
+            resource=f"node/{self._node_id}",
+            description=f"the node's stored assignments were not a coordinator's word ({self._journal_refused}); "
+            "nothing was started from them",
+            metadata={"node": self._node_id, "reason": self._journal_refused},
+        )
+        # The agent says so in each session: once for each of its lives is enough.
+        said_once = f"journal-refused/{self._node_id}/{self._instance_id}"
+        await self._store.propose(event, actor=f"node/{self._node_id}", request_id=said_once)
+        self._journal_refused = ""
+
+    async def _record_set_back(self) -> None:
+        """An agent ignores assignments that are older than those that it has. A log that was set back, with a snapshot
+        of its machine or a backup of its files, reaches nobody, and everything else looks well."""
+        known = self._known_revision
+        if known > self._store.snapshot.index and known > (index := await self._store.read_barrier()):
+            event = RecordEvent(
+                type="cluster.set_back",
+                severity=Severity.ERROR,
+                resource=f"node/{self._node_id}",
+                description=f"has work of entry {known}, the log ends at {index}: the coordinators' disk was set back, "
+                "and the node takes no changes from them until `cloudlessctl cluster recover`",
+                metadata={"known": str(known), "index": str(index)},
+            )
+            said_once = f"set-back/{self._node_id}/{self._instance_id}/{known}"
+            await self._store.propose(event, actor=f"node/{self._node_id}", request_id=said_once)
+            log.error("cluster.set_back", node=self._node_id, known=known, index=index)
+        self._known_revision = 0
+
+    async def _record_denials(self) -> None:
+        while (event := self._denials.next()) is not None:
+            await self._store.propose(event, actor=f"node/{self._node_id}")
+            self._denials.recorded()
+
+    async def _record_replicas(self) -> None:
+        if self._reports and self._is_silent():
+            # The agent may be with another coordinator by now, and its word there is the newer one.
+            self._was_silent = True
+            return
+        reports, self._reports = self._reports, {}
+        traceparents, self._traceparents = self._traceparents, {}
+        sequence = self._report_sequence
+        try:
+            worthwhile = news(self._store.snapshot.state, self._node_id, reports.values())
+            REPORTS.labels("unchanged").inc(len(reports) - len(worthwhile))
+            await self._record_unsigned(worthwhile)
+            for batch in self._entries(worthwhile):
+                with reporting(self._node_id, batch, traceparents):
+                    await self._propose_report(ReportReplicas(self._node_id, batch))
+                REPORTS.labels("recorded").inc(len(batch))
+                for report in batch:
+                    _log_transition(self._node_id, report)
+        except InvalidArgument as error:
+            # Repeating it would not help, and would hold back all later reports.
+            REPORTS.labels("refused").inc(len(reports))
+            log.warning("session.report_refused", node=self._node_id, reason=error.reason, cause=error.message)
+        except CloudlessError:
+            # What came meanwhile is newer.
+            self._reports = {**reports, **self._reports}
+            raise
+        if sequence > 0:
+            self._recorded(sequence)
+
+    def _entries(self, reports: Sequence[ReportedReplica]) -> Iterator[tuple[ReportedReplica, ...]]:
+        """The reports in this order, as many to an entry as it may have."""
+        start = size = 0
+        for position, report in enumerate(reports):
+            adds = self._sizes.get(report.replica_id, STATUS_BYTES_MAX)
+            if position - start >= REPORTS_PER_ENTRY_MAX or (size and size + adds > REPORT_BYTES_PER_ENTRY_MAX):
+                yield tuple(reports[start:position])
+                start, size = position, 0
+            size += adds
+        if reports:
+            yield tuple(reports[start:])
+
+    async def _record_unsigned(self, reports: Sequence[ReportedReplica]) -> None:
+        for name, event in refusals(self._store.snapshot.state, self._node_id, reports):
+            if name not in self._unsigned:
+                await self._store.propose(event, actor=f"node/{self._node_id}", request_id=name)
+                self._unsigned.append(name)
+
+    async def _propose_report(self, command: ReportReplicas) -> None:
+        """Gives up after a while, so that what is repeated is the newest word, and only where the node still speaks."""
+        try:
+            async with asyncio.timeout(max(self._silence_ms, RETRY_DELAY_MS_MAX) / 1000):
+                await self._store.propose(command, actor=f"node/{self._node_id}")
+        except TimeoutError:
+            raise Unavailable("the log did not take the report in time", reason="NotRecordedInTime") from None
+
+
+def _nothing(sequence: int) -> None:
+    pass
+
+
+def _device(message: types_pb2.DeviceInfo) -> DeviceInfo:
+    if message.ByteSize() > DEVICE_BYTES_MAX:
+        raise InvalidArgument(
+            f"the device's description is longer than {DEVICE_BYTES_MAX} bytes", reason="DeviceTooLarge"
+        )
+    return from_proto(message, DeviceInfo)
+
+
+def _log_transition(node_id: str, report: ReportedReplica) -> None:
+    log.info(
+        "replica.reported",
+        replica=report.replica_id,
+        node=node_id,
+        phase="gone" if report.gone else report.status.phase,
+        reason=report.status.reason,
+        restarts=report.status.restart_count,
+    )
+
+
+def removed(node_id: str) -> PermissionDenied:
+    """The refusal of a node that the fabric does not know (any more)."""
+    return PermissionDenied(
+        f"node {node_id} is not a member of this fabric",
+        reason="NodeRemoved",
+        remedy="to enrol it again, remove identity/ from its data folder and start it with a new join token",
+    )

@@ -1,0 +1,68 @@
+"""Proposes entries to the engine, again and again while there is no leader or the outcome is unknown.
+
+The bytes stay the same, and with them the request id: however often they are committed, the state machine applies them
+once and returns the first answer.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+from prometheus_client import Counter
+
+from cloudless.coordinator.engine.interface import Committed, Engine
+from cloudless.errors import CloudlessError, DiskFull, ResourceExhausted, Unavailable
+
+PROPOSALS_REPEATED = Counter("cloudless_store_proposals_repeated_total", "Proposals repeated by the store itself.")
+
+PROPOSE_TIMEOUT_S: Final = 10.0
+# Pauses before a proposal of unknown outcome is repeated: the first, and the longest. An election takes longer.
+_BACKOFF_S, _BACKOFF_S_MAX = 0.01, 0.2
+
+
+class Proposer:
+    """One per store. Nothing is repeated for longer than `timeout_s`. Event loop only."""
+
+    def __init__(self, engine: Engine, *, timeout_s: float) -> None:
+        self._engine = engine
+        self._timeout_s = timeout_s
+        self._loop = asyncio.get_running_loop()
+        self._closed = False
+
+    async def propose(self, data: bytes, *, term: int | None) -> Committed:
+        """As `Engine.propose`, and raises what that does. With a `term` nothing is repeated."""
+        loop = self._loop
+        give_up_at, pause_s = loop.time() + self._timeout_s, _BACKOFF_S
+        unknown = False  # an earlier attempt may have been accepted: no refusal of a later one is certain any more
+        while True:
+            if self._closed:
+                raise Unavailable("the store is closed", reason="StoreClosed")
+            try:
+                return await self._engine.propose(data, term=term)
+            except Unavailable as error:
+                final = term is not None or error.reason == "StoreClosed" or self._engine.failure is not None
+                if final or loop.time() + pause_s > give_up_at:
+                    if unknown and error.reason == "NoLeader":
+                        raise _repetition_refused(error) from error
+                    raise
+                unknown = unknown or error.reason != "NoLeader"
+            except (DiskFull, ResourceExhausted) as error:
+                if unknown:
+                    raise _repetition_refused(error) from error
+                raise
+            PROPOSALS_REPEATED.inc()
+            await asyncio.sleep(pause_s)
+            pause_s = min(2 * pause_s, _BACKOFF_S_MAX)
+
+    def close(self) -> None:
+        """Takes no more, and repeats none; what the engine has already may still be committed."""
+        self._closed = True
+
+
+def _repetition_refused(error: CloudlessError) -> Unavailable:
+    return Unavailable(
+        f"the outcome of this write is unknown; its repetition was refused: {error.message}",
+        reason="OutcomeUnknown",
+        remedy="repeat it with the same request id",
+    )

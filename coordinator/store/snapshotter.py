@@ -1,0 +1,138 @@
+"""Writes snapshots of the state, so that the log before them can go.
+
+One is due when enough entries were applied after the last. They are written one at a time, while the store goes on: the
+state is immutable, and encoded in a thread. One that fails is tried again a little later; the log is whole without it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Generic
+
+import structlog
+from prometheus_client import Counter, Gauge, Histogram
+
+from cloudless.coordinator.engine.interface import Engine, RunBlocking
+from cloudless.coordinator.wal.machine import Machine, S
+from cloudless.coordinator.wal.snapshots import StoredSnapshot
+from cloudless.core.quick import quick_frozen
+from cloudless.errors import DiskFull, Unavailable
+from cloudless.observe.counters import from_zero
+
+log = structlog.get_logger(__name__)
+
+SNAPSHOTS = from_zero(Counter("cloudless_raft_snapshot_total", "Snapshots written.", ["result"]), "written", "failed")
+SNAPSHOT_SECONDS = Histogram("cloudless_raft_snapshot_duration_seconds", "Time to encode and write a snapshot.")
+SNAPSHOT_BYTES = Gauge("cloudless_raft_snapshot_size_bytes", "Size of the newest snapshot.")
+
+
+@quick_frozen
+class Snapshot(Generic[S]):
+    """The state as of one entry of the log. Immutable: keep it as long as you like."""
+
+    state: S
+    index: int
+    term: int
+
+
+class SnapshotWriter(Generic[S]):
+    """One per store. `newest` returns the state as it is now; `entries` lie between two snapshots. `seconds` is a
+    monotonic timer. Event loop only."""
+
+    def __init__(
+        self,
+        machine: Machine[S],
+        newest: Callable[[], Snapshot[S]],
+        *,
+        entries: int,
+        run_blocking: RunBlocking,
+        seconds: Callable[[], float],
+    ) -> None:
+        self._machine = machine
+        self._newest = newest
+        self._entries = entries
+        self._run_blocking = run_blocking
+        self._seconds = seconds
+        self.stored_index = 0  # of the newest snapshot that is stored
+        self.task: asyncio.Task[None] | None = None  # writes one; None: none is being written
+        self._due_index = entries
+        self._pauses = 0
+        self._closed = False
+        self._engine: Engine | None = None  # stores them; None: not started
+
+    def start(self, engine: Engine) -> None:
+        """Before this, none is written, however many entries are applied."""
+        self._engine = engine
+        self._write_when_due()
+
+    def applied(self, index: int) -> None:
+        """The newest state is that of this entry now."""
+        if index >= self._due_index:
+            self._write_when_due()
+
+    def loaded(self, index: int) -> None:
+        """The newest state is that of a stored snapshot now."""
+        self.stored_index = index
+        self._due_index = index + self._entries
+
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        """None is begun inside. May be nested."""
+        self._pauses += 1
+        try:
+            yield
+        finally:
+            self._pauses -= 1
+
+    def close(self) -> asyncio.Task[None] | None:
+        """Begins no more; returns the task that still writes one, if there is one."""
+        self._closed = True
+        return self.task
+
+    def _write_when_due(self) -> None:
+        if self.task is not None or self._pauses or self._closed or self._engine is None:
+            return
+        snapshot = self._newest()
+        if snapshot.index < self._due_index:
+            return
+        self.task = asyncio.get_running_loop().create_task(self._write(snapshot, self._engine))
+        self.task.add_done_callback(self._ended)
+
+    async def _write(self, snapshot: Snapshot[S], engine: Engine) -> None:
+        began = self._seconds()
+        try:
+            body = await self._run_blocking(
+                lambda: self._machine.encode(snapshot.state, index=snapshot.index, term=snapshot.term)
+            )
+            size, removed = await engine.save_snapshot(StoredSnapshot(snapshot.index, snapshot.term, body))
+        except (DiskFull, OSError, Unavailable) as error:
+            SNAPSHOTS.labels("failed").inc()
+            log.warning("snapshot.failed", index=snapshot.index, cause=str(error))
+            self._due_index = self._newest().index + max(1, self._entries // 4)
+            return
+        seconds = self._seconds() - began
+        SNAPSHOTS.labels("written").inc()
+        SNAPSHOT_SECONDS.observe(seconds)
+        SNAPSHOT_BYTES.set(size)
+        if snapshot.index > self.stored_index:  # else one that was installed meanwhile is newer
+            self.loaded(snapshot.index)
+        log.info(
+            "snapshot.written",
+            index=snapshot.index,
+            term=snapshot.term,
+            bytes=size,
+            segments_removed=removed,
+            seconds=round(seconds, 3),
+        )
+
+    def _ended(self, task: asyncio.Task[None]) -> None:
+        self.task = None
+        if task.cancelled():
+            return
+        if (error := task.exception()) is not None:
+            SNAPSHOTS.labels("failed").inc()
+            log.error("snapshot.bug", exc_info=error)
+            self._due_index = self._newest().index + self._entries
+        self._write_when_due()  # writes may have come faster than it was written
