@@ -14,30 +14,32 @@ from typing import Any, Final, TypeVar
 
 import structlog
 
-from cloudless.agent import enrolling, keptlogs, memory, renewing
-from cloudless.agent.channels import ChannelServer
-from cloudless.agent.device_watch import DeviceWatch
-from cloudless.agent.grants import Grants
-from cloudless.agent.grpc_stream import Connection, GrpcStream
+from cloudless.agent import malloc_tuning
+from cloudless.agent.channels.image_blobs import BlobServer, unwilling
+from cloudless.agent.channels.server import ChannelServer
+from cloudless.agent.identity import enrollment, renewal
+from cloudless.agent.images.archive_import import empty_spool
 from cloudless.agent.images.credentials import SECRETS_AWAY
-from cloudless.agent.images.neighbours import Neighbours
-from cloudless.agent.images.neighbours import Stream as BlobStream
+from cloudless.agent.images.peers import Neighbours
+from cloudless.agent.images.peers import Stream as BlobStream
 from cloudless.agent.images.reference import PullSecrets
-from cloudless.agent.imports import empty_spool
-from cloudless.agent.journal import Journal, fabric_of
-from cloudless.agent.keptlogs import KeptLogs
-from cloudless.agent.link import LinkServices
-from cloudless.agent.logbook import LogBook
-from cloudless.agent.logwatch import LogWatcher
+from cloudless.agent.logs import retention
+from cloudless.agent.logs.recorder import LogBook
+from cloudless.agent.logs.retention import KeptLogs
+from cloudless.agent.logs.watcher import LogWatcher
 from cloudless.agent.node_network import NodeNetwork
-from cloudless.agent.owner_rules import OwnerRules
-from cloudless.agent.owner_watch import OwnerWatch
-from cloudless.agent.probing import NetworkProber
-from cloudless.agent.runtimes import Runtimes
-from cloudless.agent.session import Session
-from cloudless.agent.sharing import BlobServer, unwilling
-from cloudless.agent.supervisor import Supervisor
-from cloudless.agent.tenure import Tenure, boottime_ms
+from cloudless.agent.owner.enforcer import OwnerRules
+from cloudless.agent.owner.watcher import OwnerWatch
+from cloudless.agent.runtime_discovery import Runtimes
+from cloudless.agent.session.client import Session
+from cloudless.agent.session.fingerprint import DeviceWatch
+from cloudless.agent.session.stream import LinkServices
+from cloudless.agent.session.transport import Connection, GrpcStream
+from cloudless.agent.state.journal import Journal, fabric_of
+from cloudless.agent.state.signed_assignments import Grants
+from cloudless.agent.supervisor.leases import Tenure, boottime_ms
+from cloudless.agent.supervisor.probes import NetworkProber
+from cloudless.agent.supervisor.supervisor import Supervisor
 from cloudless.build import version
 from cloudless.clock import SystemClock
 from cloudless.config import AgentConfig
@@ -83,7 +85,7 @@ class Agent:
         serving = await metrics_server.serve(config.metrics, health=lambda: not self._stopping.is_set())
         try:
             credentials, learnt = await self._until_stopped(
-                enrolling.obtain(config, self._clock, jitter=self._random.random)
+                enrollment.obtain(config, self._clock, jitter=self._random.random)
             )
             name = credentials.spiffe_id.name
             structlog.contextvars.bind_contextvars(node=name)
@@ -137,8 +139,8 @@ class Agent:
         metrics: str,
     ) -> None:
         from cloudless.agent.device import Conditions, System, UsageSampler
-        from cloudless.agent.pressure import PressureWatch
-        from cloudless.agent.storage_watch import StorageWatch
+        from cloudless.agent.supervisor.eviction import PressureWatch
+        from cloudless.agent.supervisor.storage_limits import StorageWatch
         from cloudless.identity.renewal import Renewer
 
         config, clock, jitter, device = self._config, self._clock, self._random.random, self._device
@@ -148,7 +150,7 @@ class Agent:
         prober = NetworkProber(router)
         tenure = Tenure(clock, boottime=boottime_ms, boot_id=_boot_id())
         kept = KeptLogs(
-            config.data_dir / keptlogs.FOLDER,
+            config.data_dir / retention.FOLDER,
             bytes_max=config.runtime.log_kept_bytes,
             hours=config.runtime.log_kept_hours,
         )
@@ -265,10 +267,10 @@ class Agent:
         if config.registries.neighbours:
             neighbours.dial = fetch_blob
 
-        reentry = renewing.Reentry(config)
+        reentry = renewal.Reentry(config)
 
         async def renew(csr_der: bytes) -> tuple[bytes, int]:
-            return await renewing.renewed(
+            return await renewal.renewed(
                 config,
                 holder.credentials,
                 csr_der,
@@ -286,7 +288,7 @@ class Agent:
         renewer = Renewer(
             credentials,
             renew=renew,
-            save=lambda fresh: fresh.save(enrolling.identity_directory(config)),
+            save=lambda fresh: fresh.save(enrollment.identity_directory(config)),
             on_renewed=renewed,
             clock=clock,
             jitter=jitter,
@@ -295,7 +297,7 @@ class Agent:
             write_private(config.data_dir / LISTEN_FILE, json.dumps({"metrics": metrics}).encode())
         except OSError as error:  # on a full disk the agent must run: it is what makes room
             log.warning("agent.address_not_noted", file=str(config.data_dir / LISTEN_FILE), cause=str(error))
-        memory.give_back_later()
+        malloc_tuning.give_back_later()
         log.info(
             "agent.started",
             version=version(),
@@ -306,7 +308,7 @@ class Agent:
             supervisor.run(),
             session.run(),
             renewer.run(),
-            renewing.keep_young(renewer, clock, connected=lambda: session.connected, jitter=jitter),
+            renewal.keep_young(renewer, clock, connected=lambda: session.connected, jitter=jitter),
             watcher.run(),
             logbook.prune(),
             network.membership.run(),

@@ -28,8 +28,10 @@ from typing import Final, TextIO
 from cloudless import extras
 
 with extras.required("agent"):
-    from cloudless.agent import enrolling, memory, owner_file
+    from cloudless.agent import malloc_tuning
     from cloudless.agent.assembly import Agent
+    from cloudless.agent.identity import enrollment
+    from cloudless.agent.owner import terms_file
     from cloudless.config import AgentConfig, load
     from cloudless.errors import (
         AlreadyExists,
@@ -60,9 +62,9 @@ EXIT_NOT_ADMITTED: Final = 6
 
 def _check(config: AgentConfig) -> None:
     """For --check-config: the rules that span settings, and the owner's file. Raises InvalidArgument."""
-    owner_file.check(config.owner)
-    owner_file.read_terms(config.owner, owner_file.terms_file(config))
-    enrolling.node_name(config)
+    terms_file.check(config.owner)
+    terms_file.read_terms(config.owner, terms_file.terms_file(config))
+    enrollment.node_name(config)
 
 
 def _prepare(config: AgentConfig) -> TextIO:
@@ -123,18 +125,18 @@ def main(argv: Sequence[str] | None = None) -> int:
     """Runs the agent with these arguments (default: the command line's) and returns the exit code."""
     arguments = sys.argv[1:] if argv is None else list(argv)
     if arguments[:1] == ["owner"]:
-        from cloudless.agent import owner_cli
+        from cloudless.agent.cli import owner
 
-        return owner_cli.main(arguments[1:])
+        return owner.main(arguments[1:])
     if arguments[:1] == ["doctor"]:
-        from cloudless.agent import doctor
+        from cloudless.agent.cli import doctor
 
         return doctor.main(arguments[1:])
     try:
         config = load(AgentConfig, PROGRAM, arguments, os.environ, about=ABOUT, check=_check)
-        owner_file.check(config.owner)
+        terms_file.check(config.owner)
         logging_setup.configure(config.log, "agent")
-        memory.share_heaps()
+        malloc_tuning.share_heaps()
         flush_traces = exporting.configure(config.tracing, PROGRAM, os.environ, instance=config.node_name)
         try:
             with _prepare(config):

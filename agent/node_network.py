@@ -9,10 +9,10 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from cloudless.agent.device.system import System
-from cloudless.agent.journal import fabric_of
 from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.overlay.membership import Membership
 from cloudless.agent.overlay.service import Overlay
+from cloudless.agent.state.journal import fabric_of
 from cloudless.config import AgentConfig
 from cloudless.core.overlay.embedded import IPV6_MTU_MIN, Embedding
 from cloudless.identity.credentials import Credentials
@@ -84,9 +84,9 @@ class NodeNetwork:
     ) -> None:
         """Makes the `overlay`, where replicas may have networks of their own. Arguments: as `Overlay` has them."""
         if has_replica_networks(self._config):
-            from cloudless.agent.overlay import needed
+            from cloudless.agent.overlay import reserved_routes
 
-            self.membership.keep_clear(lambda: needed.networks(System.here(), coordinators()))
+            self.membership.keep_clear(lambda: reserved_routes.networks(System.here(), coordinators()))
             self.overlay = Overlay(
                 self._config.mesh,
                 self.membership,

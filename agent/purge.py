@@ -15,14 +15,14 @@ import shutil
 import sys
 from collections.abc import Sequence
 
-from cloudless.agent import keptlogs
-from cloudless.agent.imports import empty_spool
+from cloudless.agent.images.archive_import import empty_spool
+from cloudless.agent.logs import retention
 from cloudless.agent.network.bridge import ReplicaNetworks
 from cloudless.agent.runtime.containerd import cgroups
 from cloudless.agent.runtime.containerd.client import Client
-from cloudless.agent.runtime.containerd.folders import Folders
 from cloudless.agent.runtime.containerd.pipes import AbandonedFifos
 from cloudless.agent.runtime.containerd.purge import purge_namespace, remove_runtime_state
+from cloudless.agent.runtime.containerd.sandbox_files import Folders
 from cloudless.agent.runtime.containerd.storage import Storage
 from cloudless.agent.runtime.process.runtime import ProcessRuntime
 from cloudless.agent.runtime.wasm.runtime import WasmRuntime
@@ -65,7 +65,7 @@ async def remove_all(config: AgentConfig) -> list[str]:
     if await asyncio.to_thread(modules.is_dir):
         await WasmRuntime(modules, clock=SystemClock(), cgroup_prefix=runtime.cgroup_prefix).purge()
     await asyncio.to_thread(cgroups.remove, runtime.cgroup_prefix)
-    await asyncio.to_thread(shutil.rmtree, config.data_dir / keptlogs.FOLDER, ignore_errors=True)
+    await asyncio.to_thread(shutil.rmtree, config.data_dir / retention.FOLDER, ignore_errors=True)
     await asyncio.to_thread(empty_spool, config.data_dir / "spool")
     # an agent waits for a runtime that it has used before; there is nothing of it to wait for any more
     await asyncio.to_thread((config.data_dir / "runtimes").unlink, missing_ok=True)

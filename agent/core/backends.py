@@ -9,8 +9,8 @@ from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TypeAlias
 
-from cloudless.agent.core.closeness import Distance, closest
-from cloudless.agent.core.turns import turns
+from cloudless.agent.core.locality import Distance, closest
+from cloudless.agent.core.weighted_round_robin import turns
 from cloudless.core.service import CatalogueService, ServiceEndpoint, SessionAffinity
 from cloudless.core.spec import Protocol
 

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from cloudless.agent.core import backoff, probes
 from cloudless.agent.core.model import ContainerFacts, ContainerTrack, Stage
-from cloudless.agent.runtime.base import ContainerState, ContainerView
+from cloudless.agent.runtime_api import ContainerState, ContainerView
 from cloudless.core.quantity import format_bytes
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Container, RestartPolicy, RestartPolicyKind, WorkloadSpec, WorkloadType

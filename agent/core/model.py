@@ -11,7 +11,7 @@ from enum import StrEnum
 from typing import Final, TypeAlias
 
 from cloudless.agent.core.probes import ContainerProbes, ProbeKind
-from cloudless.agent.runtime.base import ContainerView, SandboxView
+from cloudless.agent.runtime_api import ContainerView, SandboxView
 from cloudless.core.model import Assignment, PortBinding, ReplicaPhase, ReplicaStatus
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Probe

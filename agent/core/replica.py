@@ -18,10 +18,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from cloudless.agent.core import backoff, containers, lifecycle, probes, stopping
+from cloudless.agent.core import backoff, containers, lifecycle, probes, termination
 from cloudless.agent.core import model as m
-from cloudless.agent.core.fold import any_busy, container_of, fold, follow, is_evicted, note_failure, with_track
 from cloudless.agent.core.model import ContainerTrack, Effect, Event, ReplicaState, SandboxStage, Stage
+from cloudless.agent.core.reducer import any_busy, container_of, fold, follow, is_evicted, note_failure, with_track
 from cloudless.agent.core.status import phase_of, status_of
 from cloudless.core.model import Assignment
 from cloudless.core.replacing import replace
@@ -37,7 +37,7 @@ def assigned(
     """A replica as its assignment and the facts of earlier lives describe it; not looked at yet. `rebooted`: the device
     was restarted since then."""
     delays = backoff.from_spec(assignment.spec.restart_policy.backoff)
-    grace = stopping.grace_ms(assignment)
+    grace = termination.grace_ms(assignment)
     known = {f.name: containers.recalled(f, delays, grace_ms=grace, now_ms=now_ms, wall_ms=wall_ms) for f in facts}
     tracks = tuple(
         replace(known.get(c.name, ContainerTrack(c.name)), rebooted=rebooted) for c in assignment.spec.containers
@@ -207,7 +207,7 @@ def _stop(
     state: ReplicaState, track: ContainerTrack, cause: str, *, now_ms: int, wall_ms: int
 ) -> tuple[ReplicaState, list[Effect]]:
     held = bool(state.held) and not state.failed and not state.stopping
-    track, effect = stopping.advance(state, track, cause, held=held, now_ms=now_ms, wall_ms=wall_ms)
+    track, effect = termination.advance(state, track, cause, held=held, now_ms=now_ms, wall_ms=wall_ms)
     return with_track(state, track), [effect] if effect is not None else []
 
 

@@ -17,7 +17,7 @@ from typing import Final, TypeAlias
 from urllib.parse import urlencode, urlsplit
 from weakref import WeakValueDictionary
 
-from cloudless.agent.images import refusals
+from cloudless.agent.images import registry_errors
 from cloudless.agent.images.challenge import Challenge
 from cloudless.agent.images.credentials import Credentials
 from cloudless.agent.images.reference import PullSecrets, Reference
@@ -139,10 +139,10 @@ class Login:
         async with request as response:
             status = response.status_code
             if status != 200:
-                text = await refusals.explanation(host, response, _secrets(credential))
+                text = await registry_errors.explanation(host, response, _secrets(credential))
                 if status in (400, 401, 403, 404):
                     raise _unauthorized(host, repository, credential, text)
-                raise refusals.busy(
+                raise registry_errors.busy(
                     f"{urlsplit(realm).netloc}, which gives tokens for {host.address}, answers {status}{text}", response
                 )
             data = await read_all(host, response, limit=_ANSWER_BYTES_MAX)

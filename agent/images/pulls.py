@@ -19,7 +19,7 @@ from prometheus_client import Counter, Histogram
 
 from cloudless.agent.images.progress import PULLING, Progress
 from cloudless.agent.images.reference import Reference
-from cloudless.agent.runtime.base import Image
+from cloudless.agent.runtime_api import Image
 from cloudless.errors import CloudlessError, Internal
 from cloudless.observe.counters import from_zero
 

@@ -14,7 +14,7 @@ from typing import Any, Final, TypeVar
 import structlog
 from prometheus_client import Counter
 
-from cloudless.agent.images import challenge, refusals
+from cloudless.agent.images import challenge, registry_errors
 from cloudless.agent.images.credentials import (
     SECRET_MISSING,
     SECRETS_AWAY,
@@ -26,9 +26,9 @@ from cloudless.agent.images.credentials import (
 )
 from cloudless.agent.images.documents import DOCUMENT_BYTES_MAX, INDEXES, MANIFESTS, BadDocument, check_digest
 from cloudless.agent.images.login import UNAUTHORIZED, Login
-from cloudless.agent.images.pace import Pace
 from cloudless.agent.images.reference import PullSecrets, Reference
 from cloudless.agent.images.settings import Host, hosts_of
+from cloudless.agent.images.slow_source import Pace
 from cloudless.agent.images.transport import UNAVAILABLE, Transport, read_all, unreachable
 from cloudless.config import RegistriesConfig
 from cloudless.core.signatures import SIGNATURE_INVALID, SIGNATURE_MISSING
@@ -257,7 +257,7 @@ class Registry:
     async def _wait(self, failures: int, error: CloudlessError) -> None:
         asked_s = getattr(error, "retry_after_s", 0.0)
         delay_s = min(_DELAY_S_MAX, _DELAY_S * 2 ** (failures - 1)) * (0.75 + 0.5 * self._jitter())
-        await asyncio.sleep(max(delay_s, min(asked_s, refusals.WAIT_S_MAX)))
+        await asyncio.sleep(max(delay_s, min(asked_s, registry_errors.WAIT_S_MAX)))
 
     def _pause(self, host: Host, reference: Reference) -> CloudlessError | None:
         """The error whose Retry-After has not passed yet; None: the host may be asked."""
@@ -271,8 +271,8 @@ class Registry:
             raise why.copy()
         try:
             yield
-        except refusals.Busy as error:
-            if error.retry_after_s > refusals.WAIT_S_MAX:
+        except registry_errors.Busy as error:
+            if error.retry_after_s > registry_errors.WAIT_S_MAX:
                 if len(self._paused) >= _AVOIDED_MAX:
                     del self._paused[min(self._paused, key=lambda key: self._paused[key][0])]
                 self._paused[host.url, reference.secrets] = self._now_s() + error.retry_after_s, error.copy()
@@ -299,7 +299,7 @@ class Registry:
                         continue
                     if response.status_code != 401 or attempt == 2:
                         if response.status_code not in (200, _PARTIAL):
-                            text = await refusals.explanation(host, response, secrets)
+                            text = await registry_errors.explanation(host, response, secrets)
                             raise _refusal(host, reference, what, response, text)
                         yield response
                         return
@@ -332,7 +332,7 @@ def _refusal(host: Host, reference: Reference, what: str, response: Any, text: s
             remedy="check imagePullSecrets of the workload, or registries.credentials_file of the node",
         )
     if status == _TOO_MANY or status >= 500 or status == 408:
-        return refusals.busy(f"the registry {host.address} answers {status}{text}", response)
+        return registry_errors.busy(f"the registry {host.address} answers {status}{text}", response)
     return FailedPrecondition(
         f"the registry {host.address} answers {status} for {what} of {reference.repository}"
         + (": it does not have that much of it" if status == _RANGE_REFUSED else text),

@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from typing import Final, TypeVar
 
-from cloudless.agent.images.neighbours import NO_NEIGHBOUR, Neighbours
+from cloudless.agent.images.peers import NO_NEIGHBOUR, Neighbours
 from cloudless.agent.images.progress import MIRROR, NEIGHBOUR, REGISTRY, Progress
 from cloudless.agent.images.reference import Reference
 from cloudless.agent.images.registry import ELSEWHERE, MISMATCH, Document, Registry

@@ -25,13 +25,13 @@ from prometheus_client import Gauge, Histogram
 
 from cloudless.agent.network import (
     addresses,
-    balancing,
     forwarding,
+    host_firewall,
     isolation,
+    load_balancer,
     namespaces,
     netfilter,
     nft,
-    passage,
     ports,
     shaping,
 )
@@ -228,10 +228,10 @@ class ReplicaNetworks:
         await self._run(self._remove_bridge)
         async with self._table.writing:
             await self._run(ports.remove_table, self.bridge)
-            await self._run(balancing.remove_table, self.bridge)
+            await self._run(load_balancer.remove_table, self.bridge)
             await self._run(isolation.remove_tables, self.bridge)
             with contextlib.suppress(OSError):  # there is no packet filter
-                await self._run(passage.close_ways, self.bridge)
+                await self._run(host_firewall.close_ways, self.bridge)
             self._table.lost()
 
     async def close(self) -> None:
@@ -304,7 +304,7 @@ class ReplicaNetworks:
             await self._table.write()
         if self.isolation.is_lost(there) or anew:
             await self.isolation.write()
-        await nft.to_its_end(self._run(passage.open_ways, self.bridge))
+        await nft.to_its_end(self._run(host_firewall.open_ways, self.bridge))
 
     def _make_bridge(self) -> None:
         with Netlink() as kernel:

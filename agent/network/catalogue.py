@@ -13,7 +13,7 @@ from typing import Final
 import structlog
 from google.protobuf.message import DecodeError
 
-from cloudless.agent.journal import frame, unframe
+from cloudless.agent.state.journal import frame, unframe
 from cloudless.api.v1 import service_pb2, session_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.core.labels import is_dns_label

@@ -9,9 +9,9 @@ from ipaddress import IPv4Interface, IPv6Interface
 from pathlib import PurePath
 from typing import Final
 
-from cloudless.agent.network import verdicts
+from cloudless.agent.network import rule_evaluation
 from cloudless.agent.network.addresses import mesh_link
-from cloudless.agent.network.verdicts import BaseChain, Drop, Packet, Ruleset
+from cloudless.agent.network.rule_evaluation import BaseChain, Drop, Packet, Ruleset
 from cloudless.core.overlay.diagnosis import Blockage
 
 _RULE_CHARS_MAX: Final = 200
@@ -57,7 +57,7 @@ def blockages(rulesets: Iterable[Ruleset], needed: Sequence[Flow]) -> tuple[Bloc
         for base in ruleset.bases:
             for flow in needed:
                 applies = flow.hook == base.hook and family in (None, flow.packet["family"])
-                if applies and (drop := verdicts.dropped(ruleset, base, flow.packet)) is not None:
+                if applies and (drop := rule_evaluation.dropped(ruleset, base, flow.packet)) is not None:
                     found.setdefault(_manager(ruleset, drop), []).append((ruleset, base, flow, drop))
     return tuple(
         Blockage(

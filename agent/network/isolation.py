@@ -26,8 +26,8 @@ from typing import Any
 
 import structlog
 
-from cloudless.agent.core import dns, named
-from cloudless.agent.core.named import NamedAddresses
+from cloudless.agent.core import dns, egress_hosts
+from cloudless.agent.core.egress_hosts import NamedAddresses
 from cloudless.agent.network import egress, nft, ports
 from cloudless.agent.network.addresses import gateway, hardware_address
 from cloudless.agent.network.families import IPV4, Family, families
@@ -224,7 +224,7 @@ class Isolation:
             name, addresses = dns.read_addresses(answer)
         except ValueError:  # nobody can do anything with it
             return None
-        meant = [host for host in egress.hosts([allowed]) if named.is_meant(host, name)]
+        meant = [host for host in egress.hosts([allowed]) if egress_hosts.is_meant(host, name)]
         new = [self._named.learn(host, addresses) for host in meant]
         # Who asks at the same time as another is not answered before that one is.
         if not any(new) and not (meant and self._opening):

@@ -19,7 +19,7 @@ import structlog
 from prometheus_client import Counter
 
 from cloudless.agent.core import dns
-from cloudless.agent.core.names import Names
+from cloudless.agent.core.service_dns import Names
 from cloudless.agent.network.addresses import gateway
 from cloudless.agent.network.upstream import Upstream
 from cloudless.errors import FailedPrecondition

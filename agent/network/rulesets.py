@@ -15,8 +15,19 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from cloudless.agent.network import legacy
-from cloudless.agent.network.verdicts import ACCEPT, DROP, GOTO, JUMP, RETURN, UNKNOWN, BaseChain, Match, Rule, Ruleset
+from cloudless.agent.network import iptables_legacy
+from cloudless.agent.network.rule_evaluation import (
+    ACCEPT,
+    DROP,
+    GOTO,
+    JUMP,
+    RETURN,
+    UNKNOWN,
+    BaseChain,
+    Match,
+    Rule,
+    Ruleset,
+)
 from cloudless.errors import Internal
 
 _TIMEOUT_S: Final = 5
@@ -51,7 +62,7 @@ def read() -> list[Ruleset]:
                 found.append(of_iptables(f"{name}-nft", _run(f"{name}-nft", "-S")))
             else:
                 found.append(ruleset)
-        return found + [of_iptables(program, _run(program, "-w", "2", "-S")) for program in legacy.programs()]
+        return found + [of_iptables(program, _run(program, "-w", "2", "-S")) for program in iptables_legacy.programs()]
     except (ValueError, LookupError, TypeError) as error:
         raise Internal(f"cannot parse the firewall's rules: {error!r}") from None
 

@@ -21,19 +21,19 @@ import structlog
 from prometheus_client import Histogram
 
 from cloudless.agent.core.backends import Backends, Key, backends_of, entrances_on, within, without
-from cloudless.agent.core.closeness import distance_from
-from cloudless.agent.core.names import Names
-from cloudless.agent.network import balancing, conntrack, denials, netfilter, nft
+from cloudless.agent.core.locality import distance_from
+from cloudless.agent.core.service_dns import Names
+from cloudless.agent.network import conntrack, denials, load_balancer, netfilter, nft
 from cloudless.agent.network.addresses import gateway
 from cloudless.agent.network.catalogue import CatalogueCopy
-from cloudless.agent.network.entrances import Entrances
 from cloudless.agent.network.families import families
 from cloudless.agent.network.isolation import Isolation, elsewhere
 from cloudless.agent.network.netlink import Netlink
+from cloudless.agent.network.node_ports import Entrances
+from cloudless.agent.network.outlier_detection import Silent
 from cloudless.agent.network.resolver import Resolver
-from cloudless.agent.network.silent import Silent
 from cloudless.agent.network.upstream import HostServers, Upstream
-from cloudless.agent.reports import ReportBook
+from cloudless.agent.state.status import ReportBook
 from cloudless.api.v1.session_pb2 import EgressDenial
 from cloudless.core.model import ReplicaPhase
 from cloudless.core.overlay.embedded import Embedding
@@ -153,7 +153,7 @@ class ServiceNetwork:
 
     async def _keep_tables(self) -> None:
         """Others may remove them, as `nft flush ruleset` does."""
-        own = {f"{family.name} {balancing.table_name(self._bridge)}" for family in self._families}
+        own = {f"{family.name} {load_balancer.table_name(self._bridge)}" for family in self._families}
         async with contextlib.aclosing(netfilter.changes()) as turns:
             async for _ in turns:
                 try:
@@ -246,21 +246,21 @@ class ServiceNetwork:
         whole = (network, sender) != self._written_as
         if whole:
             script = "".join(
-                balancing.ruleset(self._bridge, network, each, sender=sender, family=family)
+                load_balancer.ruleset(self._bridge, network, each, sender=sender, family=family)
                 for family, each in zip(self._families, wanted, strict=True)
             )
         else:
             script = "".join(
-                balancing.changes(self._bridge, old, new, family=family)
+                load_balancer.changes(self._bridge, old, new, family=family)
                 for family, old, new in zip(self._families, before, wanted, strict=True)
             )
         if not script:
             return False
         await nft.to_its_end(asyncio.to_thread(self._apply, script, network))
-        if whole or balancing.of_datagrams(before[0]) != balancing.of_datagrams(wanted[0]):
+        if whole or load_balancer.of_datagrams(before[0]) != load_balancer.of_datagrams(wanted[0]):
             # After the table, so that what is sent from now on goes to somebody who serves.
             try:
-                misled = balancing.misled(network, wanted[0], before[0] if before else {}, is_own=conntrack.is_own)
+                misled = load_balancer.misled(network, wanted[0], before[0] if before else {}, is_own=conntrack.is_own)
                 await asyncio.to_thread(conntrack.forget_datagrams, misled, self._ipv6)
             except OSError as error:
                 log.warning("services.flows_kept", cause=error.strerror)

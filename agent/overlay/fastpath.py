@@ -17,7 +17,7 @@ from types import SimpleNamespace
 from typing import Any, Final
 
 from cloudless.agent.overlay import quic
-from cloudless.agent.overlay.neighbour import Session
+from cloudless.agent.overlay.peer_state import Session
 from cloudless.core.overlay.embedded import Embedding
 from cloudless.core.overlay.packets import CONNECTION_ID_BYTES
 from cloudless.core.overlay.paths import Endpoint, Path

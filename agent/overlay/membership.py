@@ -14,8 +14,8 @@ from typing import Final
 import structlog
 from google.protobuf.message import DecodeError
 
-from cloudless.agent.journal import frame, unframe
 from cloudless.agent.network.subnets import Subnets
+from cloudless.agent.state.journal import frame, unframe
 from cloudless.api.v1.session_pb2 import NetworkMap, NetworkPeer, NodeEndpoints
 from cloudless.core.overlay.paths import Endpoint
 from cloudless.core.overlay.routing import Peer, beside

@@ -27,14 +27,14 @@ from aioquic.quic.events import (
 from aioquic.quic.packet import QuicErrorCode
 
 from cloudless.agent.overlay import metrics, quic
-from cloudless.agent.overlay.dialling import Dialler
-from cloudless.agent.overlay.echoes import BYTES_MIN, Echoes
+from cloudless.agent.overlay.dialer import Dialler
 from cloudless.agent.overlay.fastpath import FastPath, why_slow
-from cloudless.agent.overlay.figures import Figures
-from cloudless.agent.overlay.neighbour import Neighbour, Session
-from cloudless.agent.overlay.outside import Outside
+from cloudless.agent.overlay.nat_discovery import Outside
+from cloudless.agent.overlay.peer_metrics import Figures
+from cloudless.agent.overlay.peer_state import Neighbour, Session
+from cloudless.agent.overlay.peers import Roster
+from cloudless.agent.overlay.ping import BYTES_MIN, Echoes
 from cloudless.agent.overlay.relaying import NodeRelay
-from cloudless.agent.overlay.roster import Roster
 from cloudless.agent.overlay.wire import Wire
 from cloudless.api.v1.session_pb2 import NetworkPath
 from cloudless.core.overlay import packets, paths

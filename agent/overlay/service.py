@@ -21,7 +21,7 @@ from cloudless.agent.network.addresses import gateway, mesh_link
 from cloudless.agent.overlay import device
 from cloudless.agent.overlay.device import Tun
 from cloudless.agent.overlay.membership import Membership
-from cloudless.agent.overlay.opening import Opening
+from cloudless.agent.overlay.port_mapping import Opening
 from cloudless.api.v1.session_pb2 import NetworkPath
 from cloudless.config import MeshConfig
 from cloudless.core.model import Feature
@@ -34,7 +34,7 @@ from cloudless.identity.credentials import Credentials
 if TYPE_CHECKING:
     from cloudless.agent.overlay.fastpath import FastPath
     from cloudless.agent.overlay.mesh import Mesh
-    from cloudless.agent.overlay.outside import Outside
+    from cloudless.agent.overlay.nat_discovery import Outside
     from cloudless.agent.overlay.relaying import NodeRelay
 
 log = structlog.get_logger(__name__)
@@ -123,11 +123,11 @@ class Overlay:
     async def facts(self, away: Collection[str]) -> Facts:
         """What a diagnosis needs to know. It takes some seconds where there are nodes that cannot be reached. `away`:
         nodes that the coordinators do not hear."""
-        from cloudless.agent.overlay import survey
+        from cloudless.agent.overlay import diagnostics
 
         links = (self._bridge, self._name)
-        facts = await survey.of_node(self._config, self._membership, links=links, why_not=self._why_not, away=away)
-        return facts if self._mesh is None else await survey.of_mesh(facts, self._mesh)
+        facts = await diagnostics.of_node(self._config, self._membership, links=links, why_not=self._why_not, away=away)
+        return facts if self._mesh is None else await diagnostics.of_mesh(facts, self._mesh)
 
     def moved(self) -> None:
         """This device has other addresses than before."""

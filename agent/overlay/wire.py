@@ -10,7 +10,7 @@ from typing import Final
 from aioquic.quic.packet import QuicErrorCode
 
 from cloudless.agent.overlay import quic
-from cloudless.agent.overlay.neighbour import Session
+from cloudless.agent.overlay.peer_state import Session
 from cloudless.core.overlay import relay
 from cloudless.datagrams import UdpSocket
 

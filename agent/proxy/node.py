@@ -9,10 +9,10 @@ from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from cloudless.agent.core.closeness import distance_from
-from cloudless.agent.core.reach import Reach
+from cloudless.agent.core.locality import distance_from
+from cloudless.agent.core.proxy_routing import Reach
 from cloudless.agent.network.catalogue import CatalogueCopy
-from cloudless.agent.proxy.roads import Address, Relay, Roads
+from cloudless.agent.proxy.dialer import Address, Relay, Roads
 from cloudless.agent.proxy.server import ServiceProxy
 
 if TYPE_CHECKING:

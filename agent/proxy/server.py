@@ -13,10 +13,10 @@ from typing import Final
 import structlog
 from prometheus_client import Counter, Gauge
 
-from cloudless.agent.core.reach import Reach
-from cloudless.agent.proxy import speech
-from cloudless.agent.proxy.passes import Passes
-from cloudless.agent.proxy.roads import Road, Roads
+from cloudless.agent.core.proxy_routing import Reach
+from cloudless.agent.proxy import protocol
+from cloudless.agent.proxy.credentials import Passes
+from cloudless.agent.proxy.dialer import Road, Roads
 from cloudless.agent.runtime.variables import HTTP_PROXY, SOCKS_PROXY
 from cloudless.errors import CloudlessError, FailedPrecondition, ResourceExhausted
 
@@ -67,7 +67,7 @@ class ServiceProxy:
         """`home`: the namespace of a replica of this node; empty for others. Ends by cancellation."""
         assert self._listening is not None
         self._home, self._reach, self._roads = home, reach, roads
-        server = await asyncio.start_server(self._connection, sock=self._listening, limit=speech.HEAD_BYTES_MAX)
+        server = await asyncio.start_server(self._connection, sock=self._listening, limit=protocol.HEAD_BYTES_MAX)
         try:
             await asyncio.Event().wait()
         finally:
@@ -118,7 +118,7 @@ class ServiceProxy:
             if not self._open[request.caller]:
                 del self._open[request.caller]
 
-    async def _request(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> speech.Request | None:
+    async def _request(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> protocol.Request | None:
         """None: it was told why not."""
         if self._strangers >= _STRANGERS_MAX:
             writer.transport.abort()
@@ -126,8 +126,8 @@ class ServiceProxy:
         self._strangers += 1
         try:
             async with asyncio.timeout(_ASKING_S):
-                return await speech.listen(reader, writer, self._admits)
-        except speech.Refused as refused:
+                return await protocol.listen(reader, writer, self._admits)
+        except protocol.Refused as refused:
             ASKED.labels("refused").inc()
             await _refuse(reader, writer, refused.answer)
             return None
@@ -137,7 +137,7 @@ class ServiceProxy:
     def _admits(self, replica_id: str, password: str) -> bool:
         return self._passes.fits(replica_id, password) and bool(self._home(replica_id))
 
-    async def _road(self, request: speech.Request) -> Road:
+    async def _road(self, request: protocol.Request) -> Road:
         if self._open[request.caller] > PER_REPLICA_MAX:
             raise ResourceExhausted(
                 f"{request.caller} has {PER_REPLICA_MAX} connections through the proxy", reason="TooManyConnections"
@@ -159,7 +159,7 @@ async def _refuse(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, an
     writer.write_eof()
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(_LEAVING_S):
-            while await reader.read(speech.HEAD_BYTES_MAX):
+            while await reader.read(protocol.HEAD_BYTES_MAX):
                 pass
 
 

@@ -12,7 +12,8 @@ import contextlib
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from pathlib import Path
 
-from cloudless.agent.runtime.base import (
+from cloudless.agent.runtime.wasm.modules import is_module
+from cloudless.agent.runtime_api import (
     BLOB_NOT_FOUND,
     ContainerStats,
     ContainerView,
@@ -27,7 +28,6 @@ from cloudless.agent.runtime.base import (
     Sandbox,
     SandboxView,
 )
-from cloudless.agent.runtime.wasm.modules import is_module
 from cloudless.core.model import Feature, RuntimeInfo
 from cloudless.core.replacing import replace
 from cloudless.core.sources import Source, narrowed, sources_for

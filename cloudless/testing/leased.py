@@ -10,10 +10,10 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.grants import Grants
-from cloudless.agent.journal import Journal
-from cloudless.agent.supervisor import Supervisor
-from cloudless.agent.tenure import Tenure
+from cloudless.agent.state.journal import Journal
+from cloudless.agent.state.signed_assignments import Grants
+from cloudless.agent.supervisor.leases import Tenure
+from cloudless.agent.supervisor.supervisor import Supervisor
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.clock import Clock
 from cloudless.coordinator.sessions.assignment_signer import Granting

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from cloudless.agent.overlay.fastpath import FastPath
 from cloudless.agent.overlay.mesh import Mesh
-from cloudless.agent.overlay.outside import Outside
+from cloudless.agent.overlay.nat_discovery import Outside
 from cloudless.agent.overlay.relaying import NodeRelay
 from cloudless.core.overlay.routing import Peer
 from cloudless.datagrams import UdpSocket

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from cloudless.agent.core import model as m
 from cloudless.agent.core import replica
 from cloudless.agent.core.status import status_of
-from cloudless.agent.runtime.base import ContainerState, ContainerView, SandboxView
+from cloudless.agent.runtime_api import ContainerState, ContainerView, SandboxView
 from cloudless.core.model import Assignment, ReplicaPhase
 
 

@@ -7,8 +7,8 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from cloudless.agent.runtime.base import ContainerState, ExecRequest, Sandbox
 from cloudless.agent.runtime.containerd import ContainerdRuntime
+from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
 from cloudless.clock import SystemClock
 from cloudless.testing.containerd import AgentPlace
 

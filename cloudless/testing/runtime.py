@@ -15,7 +15,8 @@ from contextvars import Context
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from cloudless.agent.runtime.base import (
+from cloudless.agent.runtime.process.events import EventHub
+from cloudless.agent.runtime_api import (
     BLOB_NOT_FOUND,
     ContainerState,
     ContainerStats,
@@ -28,7 +29,6 @@ from cloudless.agent.runtime.base import (
     Sandbox,
     SandboxView,
 )
-from cloudless.agent.runtime.process.events import EventHub
 from cloudless.clock import Clock
 from cloudless.core.model import Feature, PortBinding, RuntimeInfo
 from cloudless.core.replacing import replace

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from cloudless.agent.runtime.base import Runtime
+from cloudless.agent.runtime_api import Runtime
 from cloudless.core.spec import Container, ContainerPort, EnvVar, ResourceAmounts, Resources
 
 

@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any
 
 from cloudless.agent.core.model import Check
-from cloudless.agent.journal import Journal
-from cloudless.agent.supervisor import Supervisor
+from cloudless.agent.state.journal import Journal
+from cloudless.agent.supervisor.supervisor import Supervisor
 from cloudless.core.model import Assignment, ReplicaPhase, ReplicaStatus
 from cloudless.core.spec import (
     Container,

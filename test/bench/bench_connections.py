@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.core.backends import backends_of
-from cloudless.agent.network import balancing, nft
+from cloudless.agent.network import load_balancer, nft
 from cloudless.agent.network.bridge import ReplicaNetworks
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort
 from cloudless.dev.bench import Report, sample
@@ -74,7 +74,7 @@ def main() -> None:
         finally:
             stack.close()
             nft.run("add table ip clbench_plain\ndelete table ip clbench_plain\n")
-            balancing.remove_table(network.bridge)
+            load_balancer.remove_table(network.bridge)
             asyncio.run(_remove(network))
     report.write()
 
@@ -96,7 +96,7 @@ async def _prepare(network: ReplicaNetworks) -> Mapping[str, tuple[str, int]]:
         )
         for n in range(SERVICES)
     ]
-    nft.run(balancing.ruleset(network.bridge, NETWORK, backends_of(services)))
+    nft.run(load_balancer.ruleset(network.bridge, NETWORK, backends_of(services)))
     nft.run(
         "add table ip clbench_plain\n"
         "add chain ip clbench_plain to { type nat hook prerouting priority dstnat; }\n"

@@ -14,8 +14,8 @@ from typing import Any
 
 from cloudless.agent.core import dns
 from cloudless.agent.core.backends import backends_of
-from cloudless.agent.core.names import Names
-from cloudless.agent.network import balancing, nft
+from cloudless.agent.core.service_dns import Names
+from cloudless.agent.network import load_balancer, nft
 from cloudless.agent.network.resolver import Resolver
 from cloudless.agent.network.upstream import Upstream
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort
@@ -60,19 +60,19 @@ def _kernel(report: Report, services: dict[tuple[str, str], CatalogueService]) -
     bridge = nft.probe_name()
     before = backends_of(services.values())
     try:
-        whole = timed_ms(lambda: nft.run(balancing.ruleset(bridge, NETWORK, before)), runs=RUNS)
+        whole = timed_ms(lambda: nft.run(load_balancer.ruleset(bridge, NETWORK, before)), runs=RUNS)
         report.row("all of them programmed", whole, bar="< 1 s", met=whole.median < 1000)
         times = []
         for turn in range(RUNS):
             after = backends_of([*services.values(), service(7, replicas=turn % 2 + 1)])
             began = time.perf_counter()
-            nft.run(balancing.changes(bridge, before, after))
+            nft.run(load_balancer.changes(bridge, before, after))
             times.append((time.perf_counter() - began) * 1000)
             before = after
         change = sample(times)
         report.row("one change among them", change, bar="< 0.5 s", met=change.median < 500)
     finally:
-        balancing.remove_table(bridge)
+        load_balancer.remove_table(bridge)
 
 
 async def _over_udp(names: Names, question: bytes) -> float:

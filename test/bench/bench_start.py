@@ -15,8 +15,8 @@ from pathlib import Path
 
 import structlog
 
-from cloudless.agent.runtime.base import Sandbox
 from cloudless.agent.runtime.containerd import ContainerdRuntime
+from cloudless.agent.runtime_api import Sandbox
 from cloudless.clock import SystemClock
 from cloudless.core.spec import Container, ResourceAmounts, Resources, WorkloadSpec
 from cloudless.dev import containerd

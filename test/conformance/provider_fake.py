@@ -2,7 +2,7 @@
 
 import asyncio
 
-from cloudless.agent.runtime.base import ExecRequest
+from cloudless.agent.runtime_api import ExecRequest
 from cloudless.clock import SystemClock
 from cloudless.core.spec import Container
 from cloudless.errors import InvalidArgument

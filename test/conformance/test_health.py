@@ -8,8 +8,8 @@ import pytest
 
 from cloudless.agent.core.model import RunPreStop, RunProbe
 from cloudless.agent.core.probes import ProbeKind
-from cloudless.agent.probing import NetworkProber
-from cloudless.agent.runtime.base import Sandbox
+from cloudless.agent.runtime_api import Sandbox
+from cloudless.agent.supervisor.probes import NetworkProber
 from cloudless.core.model import Assignment
 from cloudless.core.spec import ContainerPort, EnvVar, ExecProbe, HttpProbe, Probe, Protocol, TcpProbe, WorkloadSpec
 from cloudless.testing.runtime_provider import IgnoreSigterm, Print, RunForever, ServeHttp, Spin

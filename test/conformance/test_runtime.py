@@ -1,4 +1,4 @@
-"""The contract of `agent/runtime/base.py`, for every runtime. A container's behaviour is a program of
+"""The contract of `agent/runtime_api.py`, for every runtime. A container's behaviour is a program of
 `cloudless.testing.runtime_provider`; what is real about it is the provider's matter."""
 
 import asyncio
@@ -12,7 +12,7 @@ import uuid
 
 import pytest
 
-from cloudless.agent.runtime.base import (
+from cloudless.agent.runtime_api import (
     COMMAND_NOT_EXECUTABLE,
     COMMAND_NOT_FOUND,
     ContainerState,

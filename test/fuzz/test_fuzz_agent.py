@@ -12,12 +12,12 @@ from google.protobuf.message import DecodeError
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from cloudless.agent.channels import ChannelServer
+from cloudless.agent.channels.server import ChannelServer
 from cloudless.agent.core import model as m
-from cloudless.agent.journal import ASSIGNMENTS, FACTS, Journal, decode_facts, frame
-from cloudless.agent.link import Link, LinkServices
-from cloudless.agent.logwatch import LogWatcher
-from cloudless.agent.supervisor import Supervisor
+from cloudless.agent.logs.watcher import LogWatcher
+from cloudless.agent.session.stream import Link, LinkServices
+from cloudless.agent.state.journal import ASSIGNMENTS, FACTS, Journal, decode_facts, frame
+from cloudless.agent.supervisor.supervisor import Supervisor
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.core.model import DeviceInfo, NodeUsage
 from cloudless.errors import CloudlessError, Corrupt

@@ -9,7 +9,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from cloudless.agent.core import dns
-from cloudless.agent.core.names import Names
+from cloudless.agent.core.service_dns import Names
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort
 from cloudless.core.spec import Protocol
 from cloudless.testing.dns import ask, read_answer

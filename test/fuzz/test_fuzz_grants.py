@@ -10,10 +10,10 @@ from pathlib import Path
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cloudless.agent import journal as j
-from cloudless.agent.core import tenure
-from cloudless.agent.core.tenure import Lease, TimePoint
-from cloudless.agent.grants import Granted, Grants
+from cloudless.agent.core import leases
+from cloudless.agent.core.leases import Lease, TimePoint
+from cloudless.agent.state import journal as j
+from cloudless.agent.state.signed_assignments import Granted, Grants
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.core.leases import LEASE_MS_MAX, lease_ms, renewal_ms
 from cloudless.core.model import Assignment
@@ -130,12 +130,12 @@ def test_every_lease_ends_and_is_renewed_well_before(
 ) -> None:
     lease = Lease(1, b"", issued, issued + longest)
     now_ms = issued + later
-    ends = tenure.next_end_ms(lease, assignments, now_ms=now_ms)
+    ends = leases.next_end_ms(lease, assignments, now_ms=now_ms)
     assert ends is None or now_ms < ends <= issued + LEASE_MS_MAX
     for each in assignments:
-        expired = tenure.expired(lease, each, now_ms=now_ms)
+        expired = leases.expired(lease, each, now_ms=now_ms)
         assert expired == (not each.stopping and later >= min(longest, lease_ms(each.spec)))
-        assert tenure.expired(lease, each, now_ms=now_ms + LEASE_MS_MAX) == (not each.stopping)
+        assert leases.expired(lease, each, now_ms=now_ms + LEASE_MS_MAX) == (not each.stopping)
     interval = renewal_ms(assignments)
     assert (interval is None) == all(each.stopping for each in assignments)
     if interval is not None:
@@ -153,7 +153,7 @@ def test_time_never_goes_back_behind_what_is_known(
     saved: TimePoint | None, wall: int, boottime: int, boot: str
 ) -> None:
     lease = Lease(1, b"", 1_000_000, 2_000_000)
-    found = tenure.resumed(lease, saved, wall_ms=wall, boottime_ms=boottime, boot_id=boot)
+    found = leases.resumed(lease, saved, wall_ms=wall, boottime_ms=boottime, boot_id=boot)
     assert found.trusted_ms >= max(lease.issued_at_ms, saved.trusted_ms if saved else 0)
     same_boot = saved is not None and boot != "" and saved.boot_id == boot
     if not same_boot:

@@ -10,7 +10,7 @@ import yaml
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from cloudless.agent import owner_file
+from cloudless.agent.owner import terms_file
 from cloudless.config import OwnerConfig, OwnerTermsConfig, leaves
 from cloudless.core import hours
 from cloudless.errors import InvalidArgument
@@ -35,7 +35,7 @@ def test_terms_or_a_refusal(tmp_path: Path, data: bytes) -> None:
     path.write_bytes(data)
     terms, refusal = None, None
     try:
-        terms = owner_file.read_terms(OwnerConfig(), path)
+        terms = terms_file.read_terms(OwnerConfig(), path)
     except InvalidArgument as error:
         refusal = error
     if terms is None:
@@ -52,7 +52,7 @@ def test_terms_or_a_refusal(tmp_path: Path, data: bytes) -> None:
 def test_a_pause_is_a_pause(tmp_path: Path, data: bytes) -> None:
     path = tmp_path / "owner.pause"
     path.write_bytes(data)
-    pause = owner_file.read_pause(path)
+    pause = terms_file.read_pause(path)
     assert pause is not None
     assert pause.until_ms is None or isinstance(pause.until_ms, int)
 

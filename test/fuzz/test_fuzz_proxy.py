@@ -9,8 +9,8 @@ from typing import Any, cast
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from cloudless.agent.core.reach import Reach
-from cloudless.agent.proxy import speech
+from cloudless.agent.core.proxy_routing import Reach
+from cloudless.agent.proxy import protocol
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort
 from cloudless.errors import CloudlessError
 
@@ -51,14 +51,14 @@ class Answers:
         """What is said on the way does not matter here."""
 
 
-def heard(data: bytes, *, admitted: bool) -> speech.Request | None:
-    async def listen() -> speech.Request | None:
-        reader = asyncio.StreamReader(limit=speech.HEAD_BYTES_MAX)
+def heard(data: bytes, *, admitted: bool) -> protocol.Request | None:
+    async def listen() -> protocol.Request | None:
+        reader = asyncio.StreamReader(limit=protocol.HEAD_BYTES_MAX)
         reader.feed_data(data)
         reader.feed_eof()
         try:
-            return await speech.listen(reader, cast(Any, Answers()), lambda name, password: admitted)
-        except (speech.Refused, EOFError):
+            return await protocol.listen(reader, cast(Any, Answers()), lambda name, password: admitted)
+        except (protocol.Refused, EOFError):
             return None
 
     return asyncio.run(listen())
@@ -81,4 +81,4 @@ def test_a_request_is_understood_or_refused(data: bytes) -> None:
 
 
 def test_a_head_without_an_end_is_refused() -> None:
-    assert heard(b"GET " + b"a" * (2 * speech.HEAD_BYTES_MAX), admitted=True) is None
+    assert heard(b"GET " + b"a" * (2 * protocol.HEAD_BYTES_MAX), admitted=True) is None

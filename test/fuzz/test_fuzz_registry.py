@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from cloudless.agent.images import challenge, documents, login, reference
 from cloudless.agent.images.documents import BadDocument, Platform
-from cloudless.agent.images.neighbours import Neighbours
+from cloudless.agent.images.peers import Neighbours
 from cloudless.agent.images.progress import Progress
 from cloudless.agent.images.selection import candidates
 from cloudless.api.v1 import session_pb2 as pb

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent import doctor
+from cloudless.agent.cli import doctor
 from cloudless.dev import demo
 from cloudless.testing.guest_node import PAGE, GuestNode
 

@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 import structlog.testing
 
-from cloudless.agent import enrolling
-from cloudless.agent.grpc_stream import Connection
+from cloudless.agent.identity import enrollment
+from cloudless.agent.identity.renewal import Reentry
 from cloudless.agent.main import Agent
-from cloudless.agent.renewing import Reentry
+from cloudless.agent.session.transport import Connection
 from cloudless.clock import SystemClock
 from cloudless.config import AgentConfig, MetricsConfig, RuntimeConfig
 from cloudless.core.model import NodeState
@@ -50,7 +50,7 @@ async def config(fabric: RunningCoordinator, tmp_path: Path) -> AgentConfig:
 
 
 async def _obtain(config: AgentConfig):
-    return await enrolling.obtain(config, SystemClock(), jitter=lambda: 0.0)
+    return await enrollment.obtain(config, SystemClock(), jitter=lambda: 0.0)
 
 
 def _overwrite(text: str):
@@ -72,7 +72,7 @@ async def test_without_an_address_the_enrolment_is_repeated_with_the_token(
     fabric: RunningCoordinator, config: AgentConfig, damage
 ) -> None:
     await _obtain(config)
-    damage(config.data_dir / "identity" / enrolling.ADDRESSES_FILE)
+    damage(config.data_dir / "identity" / enrollment.ADDRESSES_FILE)
     _, addresses = await _obtain(config)
     assert addresses == (fabric.api_address,)
     assert [token.uses for token in fabric.state.tokens.values()] == [1], "the repeat costs nothing"
@@ -80,14 +80,14 @@ async def test_without_an_address_the_enrolment_is_repeated_with_the_token(
 
 async def test_a_repeat_that_is_refused_leaves_the_credentials(fabric: RunningCoordinator, config: AgentConfig) -> None:
     credentials, _ = await _obtain(config)
-    (config.data_dir / "identity" / enrolling.ADDRESSES_FILE).unlink()
+    (config.data_dir / "identity" / enrollment.ADDRESSES_FILE).unlink()
     config.join_token_file.write_text(await fabric.token(node_pattern="other"))
     assert await _obtain(config) == (credentials, ())
 
 
 async def test_no_repeat_while_the_journal_knows_addresses(fabric: RunningCoordinator, config: AgentConfig) -> None:
     credentials, _ = await _obtain(config)
-    (config.data_dir / "identity" / enrolling.ADDRESSES_FILE).unlink()
+    (config.data_dir / "identity" / enrollment.ADDRESSES_FILE).unlink()
     (config.data_dir / "journal").mkdir()
     (config.data_dir / "journal" / "facts").touch()
     assert await _obtain(config) == (credentials, ())
@@ -147,7 +147,7 @@ async def test_a_device_that_slept_for_longer_than_its_certificate_is_let_back_i
         async with running(config):
             await eventually(lambda: "n1" in fabric.state.nodes and state() is NodeState.READY, what="the node")
         token.unlink()
-        ended_ms = stored.load(enrolling.identity_directory(config)).expires_at_ms
+        ended_ms = stored.load(enrollment.identity_directory(config)).expires_at_ms
         await asyncio.sleep(max(0, ended_ms - SystemClock().now_ms()) / 1000)
         async with running(config):
             await eventually(asked, what="the device to ask")
@@ -164,7 +164,7 @@ async def test_an_approval_whose_answer_was_lost_is_given_again(
     fabric: RunningCoordinator, config: AgentConfig
 ) -> None:
     await _obtain(config)
-    own = stored.load(enrolling.identity_directory(config))
+    own = stored.load(enrollment.identity_directory(config))
     csr = make_csr(load_key_pem(own.key_pem), own.spiffe_id)
     await fabric.token(node_pattern="n1")
     await readmit((fabric.enroll_address,), own, csr)
@@ -199,7 +199,7 @@ async def test_a_renewal_on_a_connection_that_is_given_up_fails_as_others_do(tmp
 async def test_who_has_not_the_key_learns_nothing(fabric: RunningCoordinator, config: AgentConfig) -> None:
     await _obtain(config)
     await fabric.token(node_pattern="n1")
-    own = stored.load(enrolling.identity_directory(config))
+    own = stored.load(enrollment.identity_directory(config))
     for name in ("n1", "n2"):
         who = SpiffeId(own.trust_domain, NODE, name)
         posing = dataclasses.replace(own, spiffe_id=who)
@@ -242,7 +242,7 @@ async def test_a_token_lets_a_device_back_in_whose_coordinator_was_away_when_it_
 
 
 def _expire(config: AgentConfig) -> Credentials:
-    directory = enrolling.identity_directory(config)
+    directory = enrollment.identity_directory(config)
     expired = dataclasses.replace(stored.load(directory), expires_at_ms=1)
     expired.save(directory)
     return expired

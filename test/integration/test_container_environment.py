@@ -8,7 +8,7 @@ import tarfile
 import pytest
 import pytest_asyncio
 
-from cloudless.agent.runtime.base import Sandbox
+from cloudless.agent.runtime_api import Sandbox
 from cloudless.core.spec import (
     Container,
     EphemeralVolume,

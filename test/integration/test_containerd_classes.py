@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.runtime.base import ContainerState, ExecRequest, Sandbox
 from cloudless.agent.runtime.containerd import ContainerdRuntime
+from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
 from cloudless.clock import SystemClock
 from cloudless.core.spec import Container, SecurityContext, WorkloadSpec
 from cloudless.errors import CloudlessError

@@ -11,8 +11,8 @@ import tarfile
 import pytest
 import pytest_asyncio
 
-from cloudless.agent.runtime.base import ContainerState, Sandbox
 from cloudless.agent.runtime.containerd import ContainerdRuntime
+from cloudless.agent.runtime_api import ContainerState, Sandbox
 from cloudless.clock import SystemClock
 from cloudless.core.spec import Container, WorkloadSpec
 from cloudless.dev.image import build_image, build_web_image

@@ -11,8 +11,8 @@ import pytest
 import pytest_asyncio
 
 from cloudless.agent.copier import Plan
-from cloudless.agent.runtime.base import ContainerState, ExecRequest, Sandbox
 from cloudless.agent.runtime.containerd import ContainerdRuntime
+from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
 from cloudless.archive.tarstream import END, Entry, Kind, header, padding
 from cloudless.clock import SystemClock
 from cloudless.core.spec import (

@@ -9,9 +9,9 @@ import psutil
 import pytest
 import pytest_asyncio
 
-from cloudless.agent.probing import NetworkProber
-from cloudless.agent.runtime.base import ExecRequest, Sandbox
 from cloudless.agent.runtime.containerd import ContainerdRuntime
+from cloudless.agent.runtime_api import ExecRequest, Sandbox
+from cloudless.agent.supervisor.probes import NetworkProber
 from cloudless.clock import SystemClock
 from cloudless.core.model import Assignment
 from cloudless.core.spec import Container, ExecProbe, Probe, WorkloadSpec

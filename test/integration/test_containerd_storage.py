@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from cloudless.agent.runtime.base import ContainerState, ExecRequest, Sandbox
 from cloudless.agent.runtime.containerd import ContainerdRuntime, classes
 from cloudless.agent.runtime.containerd.storage import Storage
+from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
 from cloudless.clock import SystemClock
 from cloudless.core.spec import (
     ConfigVolume,

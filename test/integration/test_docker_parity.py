@@ -13,7 +13,7 @@ from fnmatch import fnmatchcase
 import pytest
 import pytest_asyncio
 
-from cloudless.agent.runtime.base import Sandbox
+from cloudless.agent.runtime_api import Sandbox
 from cloudless.core.spec import Container, EnvVar, ResourceAmounts, Resources, SecurityContext, WorkloadSpec
 from cloudless.testing.containerd import ContainerdMachine, enterable_directory
 from cloudless.testing.docker import ROOT, running_docker

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent import owner_cli
+from cloudless.agent.cli import owner
 from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1 import types_pb2
 from cloudless.errors import CloudlessError
@@ -157,7 +157,7 @@ def allow_privileged(fabric, node, allowed):
     word = "true" if allowed else "false"
     with contextlib.redirect_stdout(io.StringIO()):
         place = f"--data-dir={fabric.directory / 'agents' / node}"
-        assert owner_cli.main([place, "set", "--allow-privileged", word]) == 0
+        assert owner.main([place, "set", "--allow-privileged", word]) == 0
 
 
 @contextlib.contextmanager

@@ -10,8 +10,8 @@ from ipaddress import IPv4Interface
 
 import pytest
 
-from cloudless.agent.network import firewalls, namespaces, passage, rulesets
-from cloudless.agent.overlay import survey
+from cloudless.agent.network import firewalls, host_firewall, namespaces, rulesets
+from cloudless.agent.overlay import diagnostics
 from cloudless.testing.fabric import require_containerd
 
 pytestmark = pytest.mark.containerd
@@ -98,7 +98,7 @@ def test_a_rule_that_cannot_be_evaluated_makes_the_finding_uncertain(on_host):
     def body(arrives):
         sh(nft("meta mark 0 accept", policy="drop"))
         assert arrives()
-        (blockage,), _ = survey.other_firewalls(["br0"])
+        (blockage,), _ = diagnostics.other_firewalls(["br0"])
         assert not blockage.certain
 
     on_host(body)
@@ -111,12 +111,12 @@ def test_the_agent_opens_dns_where_input_drops_and_removes_its_rules(on_host, ip
         sh(f"{iptables} -P INPUT DROP && {ip6tables} -P INPUT DROP")
         assert not arrives()
         for _ in range(2):
-            passage.open_ways("br0")
+            host_firewall.open_ways("br0")
         assert arrives()
         assert sh(f"{iptables} -S INPUT").count("--dport 53") == 2
         assert sh(f"{ip6tables} -S INPUT") == "-P INPUT DROP\n"
-        assert survey.other_firewalls(["br0"]) == ((), ())
-        passage.close_ways("br0")
+        assert diagnostics.other_firewalls(["br0"]) == ((), ())
+        host_firewall.close_ways("br0")
         assert sh(f"{iptables} -S INPUT") == "-P INPUT DROP\n"
 
     on_host(body)
@@ -127,6 +127,6 @@ def test_where_rules_cannot_be_listed_a_drop_policy_is_still_reported(on_host, m
         sh("nft 'table inet own { chain forward { type filter hook forward priority 0; policy drop; }; }'")
         with monkeypatch.context() as patched:
             patched.setenv("PATH", "/nonexistent")
-            assert survey.other_firewalls(["br0"]) == ((), ("inet own forward",))
+            assert diagnostics.other_firewalls(["br0"]) == ((), ("inet own forward",))
 
     on_host(body)

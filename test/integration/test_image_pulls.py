@@ -8,8 +8,8 @@ import pytest
 import pytest_asyncio
 
 from cloudless.agent.images import registry as client
-from cloudless.agent.runtime.base import ContainerState, Sandbox
 from cloudless.agent.runtime.containerd import ContainerdRuntime
+from cloudless.agent.runtime_api import ContainerState, Sandbox
 from cloudless.clock import SystemClock
 from cloudless.config import RegistriesConfig
 from cloudless.core.model import SignatureDemand

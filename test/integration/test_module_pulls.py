@@ -9,10 +9,10 @@ import pytest_asyncio
 import wasmtime
 
 from cloudless.agent.images import registry as client
-from cloudless.agent.runtime.base import ContainerState, Sandbox
 from cloudless.agent.runtime.process.cgroups import Cgroups
 from cloudless.agent.runtime.router import RouterRuntime
 from cloudless.agent.runtime.wasm.runtime import WasmRuntime
+from cloudless.agent.runtime_api import ContainerState, Sandbox
 from cloudless.clock import SystemClock
 from cloudless.config import RegistriesConfig
 from cloudless.core.model import SignatureDemand

@@ -10,7 +10,7 @@ from ipaddress import IPv4Network
 
 import pytest
 
-from cloudless.agent.network import addresses, balancing, bridge, namespaces, nft, passage
+from cloudless.agent.network import addresses, bridge, host_firewall, load_balancer, namespaces, nft
 from cloudless.agent.network.addresses import gateway, mesh_link
 from cloudless.agent.network.bridge import ReplicaNetworks
 from cloudless.agent.network.families import why_no_ipv6
@@ -21,7 +21,7 @@ from cloudless.agent.overlay import service
 from cloudless.agent.overlay.device import Tun
 from cloudless.agent.overlay.membership import Membership
 from cloudless.agent.overlay.service import Overlay
-from cloudless.agent.reports import ReportBook
+from cloudless.agent.state.status import ReportBook
 from cloudless.api.v1.session_pb2 import Catalogue, NetworkMap, NetworkPeer
 from cloudless.config import MeshConfig
 from cloudless.core.model import PortBinding
@@ -181,7 +181,7 @@ def test_the_tables_of_services_come_back_as_well(on_machine, tmp_path):
         services = ServiceNetwork(bridge=BRIDGE, node_id="a", path=tmp_path / "catalogue", fabric="f")
         services.catalogue.take([Catalogue(full=True, network="10.192.0.0/16", isolated=True)])
         running = asyncio.create_task(services.run(ReportBook(), asyncio.Event()))
-        table = f"ip {balancing.table_name(BRIDGE)}"
+        table = f"ip {load_balancer.table_name(BRIDGE)}"
         try:
             await until(lambda: table in tables())
             sh("nft flush ruleset")
@@ -202,8 +202,8 @@ def test_where_iptables_drops_what_is_forwarded_replicas_are_let_through(on_mach
             "nft 'add chain ip filter FORWARD { type filter hook forward priority 0; policy drop; }'",
             "nft add rule ip filter FORWARD ip daddr 198.51.100.1 counter drop",
         )
-        await until(lambda: not passage.closed_chains([BRIDGE]))
-        assert passage.closed_chains(["other"]) == ("ip filter FORWARD",)
+        await until(lambda: not host_firewall.closed_chains([BRIDGE]))
+        assert host_firewall.closed_chains(["other"]) == ("ip filter FORWARD",)
         server, client, outside = machine.socket("one", 5000), machine.socket("two"), machine.socket("")
         client.sendto(b"from a replica", (str(machine.networks._book.of("one")), 5000))
         assert server.recv(100) == b"from a replica"
@@ -228,11 +228,11 @@ def test_so_they_are_where_that_is_the_older_filter_which_nftables_does_not_show
         for name in ("one", "two"):
             await machine.networks.ensure(name, UDP if name == "one" else [], owner="shop/web")
         sh("iptables-legacy -P FORWARD DROP", "iptables-legacy -A FORWARD -d 198.51.100.1 -j DROP")
-        assert passage.closed_chains([BRIDGE]) == ("iptables-legacy FORWARD",)
+        assert host_firewall.closed_chains([BRIDGE]) == ("iptables-legacy FORWARD",)
         for _ in range(2):
-            passage.open_ways(BRIDGE)
-        assert passage.closed_chains([BRIDGE]) == ()
-        assert passage.closed_chains(["other"]) == ("iptables-legacy FORWARD",)
+            host_firewall.open_ways(BRIDGE)
+        assert host_firewall.closed_chains([BRIDGE]) == ()
+        assert host_firewall.closed_chains(["other"]) == ("iptables-legacy FORWARD",)
         listed = "iptables-legacy -S FORWARD"
         assert subprocess.run(listed, shell=True, capture_output=True, text=True).stdout.count(BRIDGE) == 8
         server, outside = machine.socket("one", 5000), machine.socket("")

@@ -19,16 +19,16 @@ import pytest_asyncio
 
 from cloudless.agent.core import dns
 from cloudless.agent.core.backends import backends_of, without
-from cloudless.agent.network import balancing, namespaces, nft
-from cloudless.agent.network import silent as silence
+from cloudless.agent.network import load_balancer, namespaces, nft
+from cloudless.agent.network import outlier_detection as silence
 from cloudless.agent.network.bridge import ReplicaNetworks
 from cloudless.agent.network.egress import denied
 from cloudless.agent.network.families import families, why_no_ipv6
 from cloudless.agent.network.isolation import Elsewhere, Isolation
 from cloudless.agent.network.netlink import Netlink
 from cloudless.agent.network.nft import run as run_nft
+from cloudless.agent.network.outlier_detection import Silent
 from cloudless.agent.network.ports import table_name
-from cloudless.agent.network.silent import Silent
 from cloudless.agent.network.subnets import Subnets
 from cloudless.core.model import PortBinding
 from cloudless.core.overlay.embedded import Embedding
@@ -242,7 +242,7 @@ async def test_a_service_has_an_address_of_ipv6_that_leads_to_all_its_replicas(d
     service = CatalogueService("shop", "web", "10.199.0.1", (ServicePort("", 80, "80"),), None, endpoints)
     here, ipv4, ipv6 = IPv4Network("10.199.0.0/24"), *families(Embedding("test"))
     for family in (ipv4, ipv6):
-        table = balancing.ruleset(dual.bridge, here, backends_of([service]), family=family)
+        table = load_balancer.ruleset(dual.bridge, here, backends_of([service]), family=family)
         await asyncio.to_thread(run_nft, table)
     virtual = dual.ipv6("10.199.0.1")
     with serving(dual, "one", 80, family=socket.AF_INET6), serving(dual, "two", 80, family=socket.AF_INET6):
@@ -413,7 +413,7 @@ async def test_who_does_not_answer_gets_no_connections_and_who_waits_for_it_goes
     async def program():
         while True:
             wanted = backends_of([without(service, silent.addresses)])
-            await asyncio.to_thread(run_nft, balancing.ruleset(network.bridge, here, wanted))
+            await asyncio.to_thread(run_nft, load_balancer.ruleset(network.bridge, here, wanted))
             await silent.lead_anew()
             programmed.set()
             await changed.wait()
@@ -454,7 +454,7 @@ async def test_a_service_is_split_by_its_weights(network):
     endpoints = (ServiceEndpoint("old", "n", "", old, (80,), 0), ServiceEndpoint("new", "n", "", new, (80,), 1))
     ports = (ServicePort("", 80, "80"),)
     service = CatalogueService("shop", "web", "10.199.0.1", ports, None, endpoints, weights=(90, 10))
-    table = balancing.ruleset(network.bridge, IPv4Network("10.199.0.0/24"), backends_of([service]))
+    table = load_balancer.ruleset(network.bridge, IPv4Network("10.199.0.0/24"), backends_of([service]))
     await asyncio.to_thread(run_nft, table)
     with serving(network, "old", 80), serving(network, "new", 80):
         answers = Counter(ask_from(network, "client", "10.199.0.1", 80).split()[0] for _ in range(100))
@@ -466,7 +466,7 @@ async def test_an_address_that_no_service_has_is_refused_at_once(network):
     await network.ensure("client", [], owner="shop/web")
     virtual = IPv4Network("10.199.0.0/24")
     subprocess.run(["ip", "route", "add", str(virtual), "dev", network.bridge], check=True)
-    await asyncio.to_thread(run_nft, balancing.ruleset(network.bridge, virtual, {}))
+    await asyncio.to_thread(run_nft, load_balancer.ruleset(network.bridge, virtual, {}))
     for _ in range(2):
         with pytest.raises(ConnectionRefusedError):
             ask_from(network, "client", "10.199.0.1", 80)
@@ -614,7 +614,7 @@ async def test_a_service_leads_outside_and_no_further_than_the_egress_of_who_ask
     virtual, addresses = "10.199.0.1", IPv4Network("10.199.0.0/24")
     endpoints = (ServiceEndpoint(address=site, ports=(80,)),)
     service = CatalogueService("shop", "db", virtual, (ServicePort("", 5432, "80"),), None, endpoints, weights=(1,))
-    await asyncio.to_thread(run_nft, balancing.ruleset(network.bridge, addresses, backends_of([service])))
+    await asyncio.to_thread(run_nft, load_balancer.ruleset(network.bridge, addresses, backends_of([service])))
     with Netlink() as kernel:
         kernel.add_link_route(kernel.link(network.bridge).index, addresses)  # as the agent does, for the node itself
     await network.ensure("free", [], owner="games/any")

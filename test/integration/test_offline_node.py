@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.journal import frame
+from cloudless.agent.state.journal import frame
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.testing.fabric import running_fabric
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from cloudless.agent import owner_cli
+from cloudless.agent.cli import owner as owner_cli
 from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1.convert import from_proto
 from cloudless.core.model import Replica, ReplicaPhase

@@ -8,11 +8,11 @@ from contextlib import contextmanager
 import pytest
 from structlog.testing import capture_logs
 
-from cloudless.agent.runtime.base import Sandbox
 from cloudless.agent.runtime.containerd import ContainerdRuntime
 from cloudless.agent.runtime.containerd.storage import Storage, why_no_limits
 from cloudless.agent.runtime.process.state import ReplicaFolder
 from cloudless.agent.runtime.wasm.modules import MAGIC, Modules
+from cloudless.agent.runtime_api import Sandbox
 from cloudless.clock import SystemClock
 from cloudless.coordinator.wal.files import OsFilesystem
 from cloudless.coordinator.wal.log import Log

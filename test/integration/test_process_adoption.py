@@ -14,9 +14,9 @@ import pytest
 import pytest_asyncio
 
 from cloudless.agent import purge
-from cloudless.agent.runtime.base import ContainerState, Sandbox
 from cloudless.agent.runtime.process import records, state
 from cloudless.agent.runtime.process.runtime import ProcessRuntime
+from cloudless.agent.runtime_api import ContainerState, Sandbox
 from cloudless.clock import SystemClock
 from cloudless.config import AgentConfig, RuntimeConfig
 from cloudless.core.spec import Container, WorkloadSpec
@@ -28,7 +28,7 @@ SHELL = ("/bin/busybox", "sh", "-c")
 AGENT = """
 import asyncio, structlog, sys
 from pathlib import Path
-from cloudless.agent.runtime.base import Sandbox
+from cloudless.agent.runtime_api import Sandbox
 from cloudless.agent.runtime.process.runtime import ProcessRuntime
 from cloudless.clock import SystemClock
 from cloudless.core.spec import Container, WorkloadSpec
@@ -270,7 +270,7 @@ async def test_a_supervisor_is_small(device):
 UNPRIVILEGED = """
 import asyncio, json, os, structlog, sys, tempfile, pathlib, concurrent.futures.thread, encodings.idna, uuid
 import cloudless.agent.runtime.process.runtime as module
-from cloudless.agent.runtime.base import ContainerState, ExecRequest, Sandbox
+from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
 from cloudless.agent.device import System
 from cloudless.clock import SystemClock
 from cloudless.core.spec import Container, WorkloadSpec

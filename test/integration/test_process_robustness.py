@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from cloudless.agent.runtime.base import ContainerState, ExecRequest, Sandbox
 from cloudless.agent.runtime.process import exec as process_exec
 from cloudless.agent.runtime.process import processes, records, state
 from cloudless.agent.runtime.process.runtime import ProcessRuntime
+from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
 from cloudless.clock import SystemClock
 from cloudless.core.spec import Container, ResourceAmounts, Resources, WorkloadSpec
 

@@ -12,10 +12,10 @@ import pytest
 import pytest_asyncio
 
 from cloudless.agent.runtime import ids
-from cloudless.agent.runtime.base import ContainerState, ExecRequest, Sandbox
 from cloudless.agent.runtime.process import findings, state
 from cloudless.agent.runtime.process.cgroups import Cgroups
 from cloudless.agent.runtime.process.runtime import ProcessRuntime
+from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
 from cloudless.clock import SystemClock
 from cloudless.core.spec import (
     Capabilities,

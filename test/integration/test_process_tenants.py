@@ -8,9 +8,9 @@ import pytest
 import pytest_asyncio
 
 from cloudless.agent.runtime import ids
-from cloudless.agent.runtime.base import ContainerState, ExecRequest, Sandbox
 from cloudless.agent.runtime.process import confine, landlock, records, state, users
 from cloudless.agent.runtime.process.runtime import ProcessRuntime
+from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
 from cloudless.clock import SystemClock
 from cloudless.core.spec import Container, SecurityContext, WorkloadSpec
 

@@ -19,10 +19,10 @@ import pytest_asyncio
 
 from cloudless.agent.core.model import RunProbe
 from cloudless.agent.core.probes import ProbeKind
-from cloudless.agent.journal import Journal
-from cloudless.agent.probing import NetworkProber, Prober
 from cloudless.agent.runtime.containerd import ContainerdRuntime
-from cloudless.agent.supervisor import Supervisor
+from cloudless.agent.state.journal import Journal
+from cloudless.agent.supervisor.probes import NetworkProber, Prober
+from cloudless.agent.supervisor.supervisor import Supervisor
 from cloudless.clock import SystemClock
 from cloudless.core.model import Assignment, ReplicaPhase, ReplicaStatus
 from cloudless.core.spec import (

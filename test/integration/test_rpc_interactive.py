@@ -13,10 +13,10 @@ import grpc
 import grpc.aio
 import pytest
 
-from cloudless.agent.grpc_stream import Connection
-from cloudless.agent.images.neighbours import Neighbours
+from cloudless.agent.images.peers import Neighbours
 from cloudless.agent.images.progress import Progress
 from cloudless.agent.images.reference import parse
+from cloudless.agent.session.transport import Connection
 from cloudless.api.v1 import control_pb2, control_pb2_grpc, session_pb2, session_pb2_grpc
 from cloudless.coordinator.core.state import State
 from cloudless.core.model import NodeState, Replica

@@ -9,11 +9,11 @@ import pytest
 import pytest_asyncio
 import wasmtime
 
-from cloudless.agent.runtime.base import ContainerState, ExecRequest, Sandbox
 from cloudless.agent.runtime.process.cgroups import Cgroups
 from cloudless.agent.runtime.process.runtime import ProcessRuntime
 from cloudless.agent.runtime.router import RouterRuntime
 from cloudless.agent.runtime.wasm.runtime import WasmRuntime
+from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
 from cloudless.clock import SystemClock
 from cloudless.core.spec import Container, EnvVar, ResourceAmounts, Resources, SecurityContext, WorkloadSpec
 from cloudless.errors import FailedPrecondition, InvalidArgument

@@ -8,7 +8,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from cloudless.agent.core import model as m
-from cloudless.agent.runtime.base import ContainerState
+from cloudless.agent.runtime_api import ContainerState
 from cloudless.core.model import Assignment, ReplicaPhase
 from cloudless.core.spec import (
     Container,

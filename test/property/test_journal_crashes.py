@@ -13,7 +13,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cloudless.agent.journal import Journal, decode_assignments, frame, unframe
+from cloudless.agent.state.journal import Journal, decode_assignments, frame, unframe
 from cloudless.core.model import Assignment
 from cloudless.errors import Corrupt
 

@@ -10,9 +10,9 @@ from pathlib import Path
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cloudless.agent import logs
-from cloudless.agent.logread import LogReader
-from cloudless.agent.logwatch import LogWatcher
+from cloudless.agent.logs import files
+from cloudless.agent.logs.reader import LogReader
+from cloudless.agent.logs.watcher import LogWatcher
 
 line = st.binary(max_size=30).map(lambda b: b.replace(b"\n", b"."))
 text = st.lists(line, max_size=30).flatmap(
@@ -42,7 +42,7 @@ def test_tail_is_the_last_lines_of_both_files(old: bytes, new: bytes, count: int
     with tempfile.TemporaryDirectory() as name:
         path = Path(name) / "main.log"
         if rotated:
-            logs.rotated(path).write_bytes(old)
+            files.rotated(path).write_bytes(old)
         path.write_bytes(new)
         whole = (old if rotated else b"") + new
         got = asyncio.run(read(path, LogWatcher(max_bytes=0), tail_lines=count))
@@ -52,21 +52,21 @@ def test_tail_is_the_last_lines_of_both_files(old: bytes, new: bytes, count: int
 @settings(max_examples=100, deadline=None)
 @given(data=text, count=st.integers(0, 40), block=st.integers(1, 64))
 def test_tail_does_not_depend_on_the_block_size(data: bytes, count: int, block: int) -> None:
-    before = logs.READ_BYTES
-    logs.READ_BYTES = block  # type: ignore[misc]
+    before = files.READ_BYTES
+    files.READ_BYTES = block  # type: ignore[misc]
     try:
         with tempfile.TemporaryFile() as file:
             file.write(data)
             file.flush()
-            offset = logs.tail_offset(file.fileno(), end=len(data), lines=count)
+            offset = files.tail_offset(file.fileno(), end=len(data), lines=count)
             assert data[offset:] == expected_tail(data, count)
-            assert logs.count_lines(file.fileno(), end=len(data)) == len(_lines(data))
+            assert files.count_lines(file.fileno(), end=len(data)) == len(_lines(data))
             for at in range(0, len(data) + 1, 7):
-                start = logs.line_start(file.fileno(), at, end=len(data))
+                start = files.line_start(file.fileno(), at, end=len(data))
                 assert start >= at
                 assert start in (0, len(data)) or data[start - 1 : start] == b"\n"
     finally:
-        logs.READ_BYTES = before  # type: ignore[misc]
+        files.READ_BYTES = before  # type: ignore[misc]
 
 
 writes = st.lists(st.tuples(st.binary(min_size=1, max_size=60), st.sampled_from(["look", "read", "both"])), max_size=25)
@@ -132,7 +132,7 @@ def test_since_and_timestamps_follow_the_times_of_writing(steps, since: int) -> 
         got = await read(path, watcher, since_ms=asked)
         assert got == b"".join(w + b"\n" for (w, _), t in zip(steps, times, strict=True) if t >= asked)
         stamped = await read(path, watcher, timestamps=True)
-        assert stamped == b"".join(logs.stamp(w + b"\n", t) for (w, _), t in zip(steps, times, strict=True))
+        assert stamped == b"".join(files.stamp(w + b"\n", t) for (w, _), t in zip(steps, times, strict=True))
 
     with tempfile.TemporaryDirectory() as name:
         asyncio.run(story(Path(name) / "main.log"))
@@ -142,8 +142,8 @@ def test_since_and_timestamps_follow_the_times_of_writing(steps, since: int) -> 
 def test_any_bytes_are_an_index(data: bytes) -> None:
     with tempfile.TemporaryDirectory() as name:
         path = Path(name) / "main.log"
-        logs.index_of(path).write_bytes(data)
-        index = logs.LogIndex.read(path, fallback_ms=5)
+        files.index_of(path).write_bytes(data)
+        index = files.LogIndex.read(path, fallback_ms=5)
         assert list(index.sizes) == sorted(index.sizes)
         assert list(index.times_ms) == sorted(index.times_ms)
         index.time_ms(3)

@@ -9,7 +9,7 @@ import hashlib
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cloudless.agent.journal import encode_assignments
+from cloudless.agent.state.journal import encode_assignments
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.assignments import assignments_for

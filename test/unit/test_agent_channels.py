@@ -11,14 +11,14 @@ from typing import Any
 
 import pytest
 
-from cloudless.agent import imports
-from cloudless.agent.channels import CHANNELS_AT_ONCE, ChannelServer
+from cloudless.agent.channels.image_blobs import BlobServer, unwilling
+from cloudless.agent.channels.server import CHANNELS_AT_ONCE, ChannelServer
 from cloudless.agent.core.owner import Verdict
-from cloudless.agent.keptlogs import KeptLogs
-from cloudless.agent.logbook import LogBook
-from cloudless.agent.logwatch import LogWatcher
-from cloudless.agent.runtime.base import ExecRequest, Image, Sandbox
-from cloudless.agent.sharing import BlobServer, unwilling
+from cloudless.agent.images import archive_import
+from cloudless.agent.logs.recorder import LogBook
+from cloudless.agent.logs.retention import KeptLogs
+from cloudless.agent.logs.watcher import LogWatcher
+from cloudless.agent.runtime_api import ExecRequest, Image, Sandbox
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.clock import SystemClock
 from cloudless.core.model import Assignment, ReplicaPhase
@@ -355,7 +355,7 @@ async def test_imports_that_fail_leave_no_file(node: Node, monkeypatch: pytest.M
     async with asyncio.timeout(5):
         await pipe.closed.wait()
     real = os.statvfs
-    monkeypatch.setattr(imports.os, "statvfs", lambda path: _full(real(path)))
+    monkeypatch.setattr(archive_import.os, "statvfs", lambda path: _full(real(path)))
     pipe = node.open(import_image=pb.ImportOpen())
     pipe.say(data=b"one")
     end = (await pipe.all())[-1].end
@@ -427,9 +427,9 @@ async def test_a_flood_of_channels_is_refused(node: Node) -> None:
 
 def test_leftover_archives_are_swept(tmp_path: Path) -> None:
     (tmp_path / "import-x.tar").write_bytes(b"x")
-    imports.empty_spool(tmp_path)
+    archive_import.empty_spool(tmp_path)
     assert list(tmp_path.iterdir()) == []
-    imports.empty_spool(tmp_path / "none")
+    archive_import.empty_spool(tmp_path / "none")
 
 
 BLOB = bytes(range(256)) * (6 * 2**20 // 256)

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 from prometheus_client import REGISTRY
 
-from cloudless.agent import journal as j
-from cloudless.agent.core.tenure import TimePoint
-from cloudless.agent.grants import Grants, Renewal
+from cloudless.agent.core.leases import TimePoint
+from cloudless.agent.state import journal as j
+from cloudless.agent.state.signed_assignments import Grants, Renewal
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.core.model import Assignment
 from cloudless.core.spec import Container, WorkloadSpec

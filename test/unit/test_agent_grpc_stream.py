@@ -9,7 +9,7 @@ import grpc.aio
 import pytest
 from grpc._cython import cygrpc
 
-from cloudless.agent.grpc_stream import GrpcStream
+from cloudless.agent.session.transport import GrpcStream
 from cloudless.coordinator.rpc.streams import GrpcMessageStream
 from cloudless.errors import Unavailable
 

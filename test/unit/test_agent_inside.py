@@ -13,9 +13,9 @@ from typing import Any
 
 import pytest
 
-from cloudless.agent.channels import ChannelServer
-from cloudless.agent.logwatch import LogWatcher
-from cloudless.agent.runtime.base import ContainerStats, Sandbox
+from cloudless.agent.channels.server import ChannelServer
+from cloudless.agent.logs.watcher import LogWatcher
+from cloudless.agent.runtime_api import ContainerStats, Sandbox
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.clock import SystemClock
 from cloudless.coordinator.rpc.access import API, TABLE, Scope

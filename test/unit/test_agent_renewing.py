@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.renewing import Reentry, keep_young, renewed
+from cloudless.agent.identity.renewal import Reentry, keep_young, renewed
 from cloudless.config import AgentConfig
 from cloudless.errors import Unavailable
 from cloudless.identity.credentials import Credentials

@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 
 from cloudless.agent.core.model import Observed
-from cloudless.agent.journal import Journal
-from cloudless.agent.looking import Looking
-from cloudless.agent.runtime.base import ListedInPart, RuntimeEvent, Sandbox, SandboxView
 from cloudless.agent.runtime.router import RouterRuntime
-from cloudless.agent.supervisor import Supervisor
+from cloudless.agent.runtime_api import ListedInPart, RuntimeEvent, Sandbox, SandboxView
+from cloudless.agent.state.journal import Journal
+from cloudless.agent.supervisor.resync import Looking
+from cloudless.agent.supervisor.supervisor import Supervisor
 from cloudless.clock import SystemClock
 from cloudless.core.model import Assignment, ReplicaPhase
 from cloudless.core.spec import Container, WorkloadSpec

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.core import tenure
-from cloudless.agent.core.tenure import LEASE_EXPIRED, Lease, TimePoint
-from cloudless.agent.tenure import boottime_ms
+from cloudless.agent.core import leases as tenure
+from cloudless.agent.core.leases import LEASE_EXPIRED, Lease, TimePoint
+from cloudless.agent.supervisor.leases import boottime_ms
 from cloudless.core.leases import LEASE_MS, LEASE_MS_MAX, LEASE_MS_MIN, lease_ms, renewal_ms
 from cloudless.core.model import Assignment, ReplicaPhase
 from cloudless.core.replacing import replace

@@ -6,8 +6,8 @@ import asyncio
 import contextlib
 from pathlib import Path
 
-from cloudless.agent.journal import ASSIGNMENTS, frame
-from cloudless.agent.link import Link, LinkServices
+from cloudless.agent.session.stream import Link, LinkServices
+from cloudless.agent.state.journal import ASSIGNMENTS, frame
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.config import SessionConfig
 from cloudless.coordinator.core import commands as c

@@ -10,10 +10,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cloudless.agent.core.backends import Backends, backends_of, entrances_on, without
-from cloudless.agent.core.closeness import closest, distance_from
-from cloudless.agent.core.turns import TURNS_MAX, turns
-from cloudless.agent.network.balancing import changes, misled, ruleset
+from cloudless.agent.core.locality import closest, distance_from
+from cloudless.agent.core.weighted_round_robin import TURNS_MAX, turns
 from cloudless.agent.network.conntrack import Flow
+from cloudless.agent.network.load_balancer import changes, misled, ruleset
 from cloudless.core.service import CatalogueNode, CatalogueService, ServiceEndpoint, ServicePort, SessionAffinity
 from cloudless.core.spec import Protocol
 

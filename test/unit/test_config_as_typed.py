@@ -8,7 +8,7 @@ import pytest
 
 from cloudless import config, contexts
 from cloudless.agent import main as agent
-from cloudless.agent import owner_file
+from cloudless.agent.owner import terms_file
 from cloudless.config import AgentConfig, OwnerConfig
 from cloudless.coordinator import main as coordinator
 from cloudless.errors import InvalidArgument
@@ -104,7 +104,7 @@ def test_an_oversized_file_is_refused(tmp_path):
 
 def test_the_owners_file_may_not_set_a_key_twice(tmp_path):
     with pytest.raises(InvalidArgument, match="'share' is already set in line 1"):
-        owner_file.read_terms(OwnerConfig(), written(tmp_path, "share: 0.2\nshare: 1"))
+        terms_file.read_terms(OwnerConfig(), written(tmp_path, "share: 0.2\nshare: 1"))
 
 
 def test_owner_set_keeps_the_other_terms_and_show_prints_them_as_json(tmp_path, capsys):

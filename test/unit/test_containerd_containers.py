@@ -7,9 +7,9 @@ from collections import defaultdict
 
 from cloudless.agent.core import model as m
 from cloudless.agent.core import replica
-from cloudless.agent.runtime.base import ContainerState, ContainerView, SandboxView
 from cloudless.agent.runtime.containerd import containers, labels
 from cloudless.agent.runtime.containerd.api import containers_pb2, process_pb2
+from cloudless.agent.runtime_api import ContainerState, ContainerView, SandboxView
 from cloudless.core.spec import RestartPolicyKind
 from cloudless.testing.supervised import assignment
 

@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 
 from cloudless.agent.runtime import ids
-from cloudless.agent.runtime.base import ContainerState, Sandbox
 from cloudless.agent.runtime.containerd import (
     cgroups,
     classes,
@@ -28,6 +27,7 @@ from cloudless.agent.runtime.containerd import (
 )
 from cloudless.agent.runtime.containerd.api import cgroup1_metrics_pb2, cgroup2_metrics_pb2, types_pb2
 from cloudless.agent.runtime.containerd.tasks import start_failure
+from cloudless.agent.runtime_api import ContainerState, Sandbox
 from cloudless.core import security_rules
 from cloudless.core.egress_rules import PORTS_MAX, RULES_MAX
 from cloudless.core.model import PortBinding

@@ -6,7 +6,7 @@ from ipaddress import IPv4Network
 import pytest
 
 from cloudless.agent.device.system import System
-from cloudless.agent.overlay import survey
+from cloudless.agent.overlay import diagnostics
 from cloudless.core.overlay import diagnosis, paths
 from cloudless.core.overlay.diagnosis import Facts, Server, Way
 from cloudless.core.overlay.paths import Kind, Nat, Path
@@ -123,4 +123,4 @@ def test_routes_of_agents_on_this_machine_are_not_foreign(tmp_path):
     (tmp_path / "proc/net").mkdir(parents=True)
     (tmp_path / "proc/net/route").write_text("\n".join(["Iface", *lines]))
     here = replace(System.here(), root=tmp_path)
-    assert survey.foreign_routes(here, own=("cl1", "cl1-m")) == ((IPv4Network("10.160.3.0/24"), "docker0"),)
+    assert diagnostics.foreign_routes(here, own=("cl1", "cl1-m")) == ((IPv4Network("10.160.3.0/24"), "docker0"),)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent import doctor
+from cloudless.agent.cli import doctor
 from cloudless.api.v1 import types_pb2 as t
 from cloudless.config import AgentConfig, AgentMetricsConfig, PressureConfig
 from cloudless.core.model import Feature, RuntimeInfo

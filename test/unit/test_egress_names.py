@@ -8,7 +8,7 @@ from ipaddress import IPv4Address
 import pytest
 
 from cloudless.agent.core import dns
-from cloudless.agent.core.named import ADDRESSES_MAX, KEPT_S, NamedAddresses, is_meant
+from cloudless.agent.core.egress_hosts import ADDRESSES_MAX, KEPT_S, NamedAddresses, is_meant
 from cloudless.agent.network import isolation as isolations
 from cloudless.agent.network.egress import leaving
 from cloudless.agent.network.families import families

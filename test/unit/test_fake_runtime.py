@@ -5,7 +5,7 @@ import asyncio
 
 import pytest
 
-from cloudless.agent.runtime.base import ContainerState, ExecRequest, Image, Sandbox
+from cloudless.agent.runtime_api import ContainerState, ExecRequest, Image, Sandbox
 from cloudless.core.spec import Container, ContainerPort, WorkloadSpec
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, Unavailable
 from cloudless.testing import simloop

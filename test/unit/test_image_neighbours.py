@@ -7,7 +7,7 @@ import hashlib
 
 import pytest
 
-from cloudless.agent.images.neighbours import Neighbours
+from cloudless.agent.images.peers import Neighbours
 from cloudless.agent.images.progress import Progress
 from cloudless.agent.images.reference import parse
 from cloudless.agent.images.registry import MISMATCH, Document, Registry

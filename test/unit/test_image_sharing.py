@@ -6,13 +6,13 @@ import dataclasses
 
 import pytest
 
-from cloudless.agent.images import keeper as keeping
-from cloudless.agent.images.keeper import Keeper
+from cloudless.agent.images import pull_policy as keeping
 from cloudless.agent.images.progress import Progress
+from cloudless.agent.images.pull_policy import Keeper
 from cloudless.agent.images.pulls import Pulls
 from cloudless.agent.images.reference import PullSecrets, parse
 from cloudless.agent.images.trust import Trust
-from cloudless.agent.runtime.base import Image
+from cloudless.agent.runtime_api import Image
 from cloudless.core.spec import Container, ImagePullPolicy
 from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
 from cloudless.testing import simloop

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent import journal as j
 from cloudless.agent.core.model import ContainerFacts
+from cloudless.agent.state import journal as j
 from cloudless.core.model import Assignment
 from cloudless.core.spec import Container, WorkloadSpec
 from cloudless.errors import Corrupt

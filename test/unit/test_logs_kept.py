@@ -13,10 +13,11 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent import logruns, logs
-from cloudless.agent.keptlogs import KeptLogs
-from cloudless.agent.logread import LogReader
-from cloudless.agent.logwatch import LogWatcher
+from cloudless.agent.logs import files as logs
+from cloudless.agent.logs import run_index
+from cloudless.agent.logs.reader import LogReader
+from cloudless.agent.logs.retention import KeptLogs
+from cloudless.agent.logs.watcher import LogWatcher
 from cloudless.ctl import merging
 from cloudless.errors import FailedPrecondition
 
@@ -36,17 +37,17 @@ def append(path: Path, data: bytes) -> None:
 
 async def test_what_the_run_before_printed(tmp_path: Path) -> None:
     path = tmp_path / "main.log"
-    logruns.mark(path, 0)
+    run_index.mark(path, 0)
     append(path, b"one\none again\n")
     with pytest.raises(FailedPrecondition) as none:
         await read(path, previous=True)
     assert none.value.reason == "NoPreviousRun"
-    logruns.mark(path, 1)
-    logruns.mark(path, 1)  # told twice
+    run_index.mark(path, 1)
+    run_index.mark(path, 1)  # told twice
     append(path, b"two\n")
     assert await read(path, previous=True) == b"one\none again\n"
     assert await read(path, previous=True, tail_lines=1) == b"one again\n"
-    logruns.mark(path, 2)
+    run_index.mark(path, 2)
     assert await read(path, previous=True) == b"two\n"
     assert await read(path) == b"one\none again\ntwo\n"
 
@@ -58,7 +59,7 @@ async def test_runs_over_a_rotation(tmp_path: Path, rotated_after: int) -> None:
     watcher.watch([path])
     for number in range(6):
         if number % 2 == 0:
-            logruns.mark(path, number // 2)
+            run_index.mark(path, number // 2)
         append(path, b"%d\n" % number)
         if number == rotated_after:
             await watcher.look()
@@ -71,9 +72,9 @@ async def test_a_previous_run_that_was_rotated_away_is_said_to_be(tmp_path: Path
     path = tmp_path / "main.log"
     watcher = LogWatcher(max_bytes=1)
     watcher.watch([path])
-    logruns.mark(path, 0)
+    run_index.mark(path, 0)
     append(path, b"0\n")
-    logruns.mark(path, 1)
+    run_index.mark(path, 1)
     for _ in range(2):
         append(path, b"1\n")
         await watcher.look()
@@ -87,10 +88,10 @@ async def test_a_previous_run_that_was_rotated_away_is_said_to_be(tmp_path: Path
 @pytest.mark.parametrize("damage", [b"", b"x", b"\xff" * 16, b"\0" * 40, bytes(range(256)) * 4], ids=range(5))
 def test_damaged_marks_are_left_out(tmp_path: Path, damage: bytes) -> None:
     path = tmp_path / "main.log"
-    logruns.mark(path, 0)
-    logruns.mark(path, 1)
-    append(logruns.runs_of(path), damage)
-    found = logruns.read(path)
+    run_index.mark(path, 0)
+    run_index.mark(path, 1)
+    append(run_index.runs_of(path), damage)
+    found = run_index.read(path)
     assert [run.attempt for run in found[:2]] == [0, 1]
     assert all(a.attempt < b.attempt for a, b in itertools.pairwise(found))
 
@@ -134,7 +135,7 @@ def kept(tmp_path: Path, replica: str, kept_logs: KeptLogs, *, data: bytes, now_
     folder = tmp_path / "logs" / replica
     folder.mkdir(parents=True)
     path = folder / "main.log"
-    logruns.mark(path, 0)
+    run_index.mark(path, 0)
     append(path, data)
     append(logs.index_of(path), logs.INDEX_ENTRY.pack(len(data), now_ms))
     kept_logs.keep(replica, namespace="default", workload="web", logs={"main": path}, now_ms=now_ms)
@@ -271,5 +272,5 @@ def test_a_long_log_is_read_no_further_than_it_is_shown() -> None:
 
 
 async def test_marking_does_not_need_a_folder(tmp_path: Path) -> None:
-    await asyncio.to_thread(logruns.mark, tmp_path / "not/yet/main.log", 0)
-    assert [run.attempt for run in logruns.read(tmp_path / "not/yet/main.log")] == [0]
+    await asyncio.to_thread(run_index.mark, tmp_path / "not/yet/main.log", 0)
+    assert [run.attempt for run in run_index.read(tmp_path / "not/yet/main.log")] == [0]

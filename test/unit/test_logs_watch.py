@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent import logs
-from cloudless.agent.logread import LogReader
-from cloudless.agent.logwatch import LogWatcher
+from cloudless.agent.logs import files
+from cloudless.agent.logs.reader import LogReader
+from cloudless.agent.logs.watcher import LogWatcher
 
 
 @asynccontextmanager
@@ -69,7 +69,7 @@ async def test_a_follower_is_woken_by_a_write_without_polling(tmp_path: Path) ->
         append(path, b"no newline")
         await asyncio.wait_for(follower.task, 5)
         assert follower.got.endswith(b"line 4\nno newline")
-        assert len(logs.LogIndex.read(path).sizes) >= 5
+        assert len(files.LogIndex.read(path).sizes) >= 5
 
 
 async def test_a_log_is_rotated_and_followed_across(tmp_path: Path) -> None:
@@ -85,9 +85,9 @@ async def test_a_log_is_rotated_and_followed_across(tmp_path: Path) -> None:
             follower.over = True
             await asyncio.wait_for(follower.task, 5)
         assert [line[:5] for line in follower.got.splitlines()] == [b"%05d" % n for n in range(16)]
-        assert logs.rotated(path).stat().st_size >= 2048
+        assert files.rotated(path).stat().st_size >= 2048
         assert path.stat().st_size < 4096
-        kept = logs.rotated(path).read_bytes() + path.read_bytes()
+        kept = files.rotated(path).read_bytes() + path.read_bytes()
         assert follower.got.endswith(kept)
         assert sorted(p.name for p in tmp_path.iterdir()) == [
             "main.log",
@@ -103,12 +103,12 @@ async def test_a_log_that_cannot_be_indexed_is_rotated_all_the_same(tmp_path: Pa
     """On a full disk: its writer must not stop the node."""
     path = tmp_path / "main.log"
     append(path, b"x" * 4096)
-    logs.index_of(path).mkdir()  # nothing can be written there
+    files.index_of(path).mkdir()  # nothing can be written there
     watcher = LogWatcher(max_bytes=2048)
     watcher.watch([path])
     await watcher.look()
     assert path.stat().st_size == 0
-    assert logs.rotated(path).stat().st_size == 4096
+    assert files.rotated(path).stat().st_size == 4096
 
 
 async def test_a_log_of_a_byte_at_a_time_does_not_grow_an_endless_index(tmp_path: Path) -> None:
@@ -118,9 +118,9 @@ async def test_a_log_of_a_byte_at_a_time_does_not_grow_an_endless_index(tmp_path
     for _ in range(1000):
         append(path, b".")
         await watcher.look()
-        assert logs.index_of(path).exists() == (path.stat().st_size > 0)
+        assert files.index_of(path).exists() == (path.stat().st_size > 0)
     assert sum(file.stat().st_size for file in tmp_path.iterdir()) < 2 * 2 * 2048
-    assert (path.stat().st_size, logs.rotated(path).stat().st_size) == (1000 % 128, 128)
+    assert (path.stat().st_size, files.rotated(path).stat().st_size) == (1000 % 128, 128)
 
 
 async def test_a_follower_waits_for_a_log_that_is_not_there_yet_and_ends_when_it_is_removed(tmp_path: Path) -> None:
@@ -163,10 +163,10 @@ async def test_two_followers_and_a_slow_one(tmp_path: Path) -> None:
 
 async def test_an_overlong_line_is_handed_out_in_parts(tmp_path: Path) -> None:
     path = tmp_path / "main.log"
-    append(path, b"x" * (3 * logs.LINE_BYTES_MAX) + b"\nend\n")
+    append(path, b"x" * (3 * files.LINE_BYTES_MAX) + b"\nend\n")
     async with LogReader(path, LogWatcher(max_bytes=0)) as reader:
         chunks = [chunk async for chunk in reader.chunks(follow=False, finished=lambda: True)]
-    assert max(map(len, chunks)) <= 2 * logs.LINE_BYTES_MAX
+    assert max(map(len, chunks)) <= 2 * files.LINE_BYTES_MAX
     assert b"".join(chunks) == path.read_bytes()
 
 
@@ -195,4 +195,4 @@ async def test_tail_of_a_large_log_reads_little(tmp_path: Path, monkeypatch: pyt
     async with LogReader(path, LogWatcher(max_bytes=0), tail_lines=10) as reader:
         got = b"".join([c async for c in reader.chunks(follow=False, finished=lambda: True)])
     assert got == b"some words of a log line\n" * 10
-    assert read < 2 * logs.READ_BYTES
+    assert read < 2 * files.READ_BYTES

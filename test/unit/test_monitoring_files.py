@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from cloudless.agent import owner_rules
-from cloudless.agent.core import containers, owner, tenure
+from cloudless.agent.core import containers, leases, owner
+from cloudless.agent.owner import enforcer
 from cloudless.testing.prometheus import program
 
 ROOT = Path(__file__).parents[2]
@@ -50,7 +50,7 @@ def test_only_what_containers_do_themselves_counts_as_restarting():
     groups = yaml.safe_load((PROMETHEUS / "alerts.yml").read_text())["groups"]
     (rule,) = (rule for group in groups for rule in group["rules"] if rule["alert"] == "CloudlessContainersRestarting")
     others = re.search('reason!~"(.+)"', rule["expr"])[1]
-    device = {*owner.Reason, owner_rules.OWNER_TERMS, tenure.LEASE_EXPIRED, containers.DEVICE_REBOOTED}
+    device = {*owner.Reason, enforcer.OWNER_TERMS, leases.LEASE_EXPIRED, containers.DEVICE_REBOOTED}
     own = {containers.OOM_KILLED, containers.ERROR, containers.COMPLETED, containers.LIVENESS_FAILED}
     assert {reason for reason in device | own if re.fullmatch(others, reason)} == device
 

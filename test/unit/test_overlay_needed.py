@@ -13,7 +13,7 @@ from structlog.testing import capture_logs
 from cloudless.agent.device.system import System
 from cloudless.agent.network.addresses import LINK_GROUP
 from cloudless.agent.network.subnets import Subnets
-from cloudless.agent.overlay import needed
+from cloudless.agent.overlay import reserved_routes
 from cloudless.agent.overlay.membership import Membership
 from cloudless.api.v1.session_pb2 import NetworkMap, NetworkPeer
 
@@ -47,7 +47,7 @@ def system(tmp_path: Path) -> System:
 
 
 def test_what_a_device_needs(system: System) -> None:
-    found = needed.networks(system, ["203.0.113.5:8443", "[2001:db8::1]:8443", "c1.example.com:8443"])
+    found = reserved_routes.networks(system, ["203.0.113.5:8443", "[2001:db8::1]:8443", "c1.example.com:8443"])
     assert list(map(str, found)) == ["192.168.1.0/24", "192.168.1.1/32", "9.9.9.9/32", "203.0.113.5/32"]
 
 

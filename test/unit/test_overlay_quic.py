@@ -9,8 +9,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from cloudless.agent import reaching
-from cloudless.agent.overlay import quic, survey
+from cloudless.agent.channels import diagnostics
+from cloudless.agent.overlay import diagnostics as survey
+from cloudless.agent.overlay import quic
 from cloudless.api.v1.session_pb2 import PingOpen
 from cloudless.core.overlay import paths
 from cloudless.core.overlay.routing import Peer
@@ -282,14 +283,16 @@ async def test_pings_are_answered_one_by_one(pair, monkeypatch):
 
     async def pongs(**asked):
         stream.sent.clear()
-        await reaching.ping(overlay, PingOpen(interval_ms=100, **{"count": 2, **asked}), stream)
+        await diagnostics.ping(overlay, PingOpen(interval_ms=100, **{"count": 2, **asked}), stream)
         return [frame.pong for frame in stream.sent]
 
     found = await pongs(node_id="b", size_bytes=1280)
     assert [(pong.lost, pong.path.kind, pong.rtt_us > 0) for pong in found] == [("", "direct", True)] * 2
     for wrong in ({"size_bytes": 1281}, {"count": 0}, {"count": 1001}, {"interval_ms": 99}):
         with pytest.raises(InvalidArgument):
-            await reaching.ping(overlay, PingOpen(**{"node_id": "b", "count": 1, "interval_ms": 100, **wrong}), stream)
+            await diagnostics.ping(
+                overlay, PingOpen(**{"node_id": "b", "count": 1, "interval_ms": 100, **wrong}), stream
+            )
     monkeypatch.setattr("cloudless.core.overlay.paths.DIAL_S", 0.01)
     one.mesh.update([one.peer(), Peer("c", "k", ("10.160.2.0/24",))])
     assert [pong.lost for pong in await pongs(node_id="c")] == ["no way: it tells no address"] * 2

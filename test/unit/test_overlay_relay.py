@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from cloudless.agent.overlay.outside import Outside
+from cloudless.agent.overlay.nat_discovery import Outside
 from cloudless.coordinator.relay import RelayPort
 from cloudless.core.overlay import paths, relay, stun
 from cloudless.core.overlay.relay import Relay

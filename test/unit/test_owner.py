@@ -14,13 +14,14 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from cloudless.agent import owner_cli, owner_file
+from cloudless.agent.cli import owner as owner_cli
 from cloudless.agent.core import owner
 from cloudless.agent.core.owner import Situation
 from cloudless.agent.device import Conditions, System
-from cloudless.agent.owner_rules import OwnerRules
-from cloudless.agent.owner_watch import STATE_FILE, OwnerWatch, local_time
-from cloudless.agent.reports import ReportBook
+from cloudless.agent.owner import terms_file
+from cloudless.agent.owner.enforcer import OwnerRules
+from cloudless.agent.owner.watcher import STATE_FILE, OwnerWatch, local_time
+from cloudless.agent.state.status import ReportBook
 from cloudless.config import AgentConfig, OwnerConfig
 from cloudless.core import hours
 from cloudless.core.model import Assignment, ReplicaStatus
@@ -29,7 +30,7 @@ from cloudless.errors import InvalidArgument
 
 
 def terms(**stated: object) -> owner.Terms:
-    return owner_file.read_terms(OwnerConfig(**stated))  # type: ignore[arg-type]
+    return terms_file.read_terms(OwnerConfig(**stated))  # type: ignore[arg-type]
 
 
 def at(day: str, time: str) -> dict[str, int]:
@@ -178,7 +179,7 @@ def test_a_bad_file_says_what_is_wrong(tmp_path: Path, text: str, said: str) -> 
     path = tmp_path / "owner.yaml"
     path.write_text(text)
     with pytest.raises(InvalidArgument, match=said) as raised:
-        owner_file.read_terms(OwnerConfig(), path)
+        terms_file.read_terms(OwnerConfig(), path)
     assert raised.value.reason == "BadOwnerTerms"
 
 
@@ -186,9 +187,9 @@ def test_the_file_wins_over_the_settings_key_by_key(tmp_path: Path) -> None:
     settings = OwnerConfig(share=0.5, hours=("08:00-09:00",), memory_bytes=2**30)
     path = tmp_path / "owner.yaml"
     path.write_text("hours: []\nmemory: 512Mi\nallow_metered: true\n")
-    found = owner_file.read_terms(settings, path)
+    found = terms_file.read_terms(settings, path)
     assert (found.share, found.hours, found.memory_bytes, found.allow_metered) == (0.5, (), 2**29, True)
-    assert owner_file.read_terms(settings, tmp_path / "none").share == 0.5
+    assert terms_file.read_terms(settings, tmp_path / "none").share == 0.5
 
 
 @pytest.mark.parametrize(
@@ -202,19 +203,19 @@ def test_the_file_wins_over_the_settings_key_by_key(tmp_path: Path) -> None:
 )
 def test_pauses(tmp_path: Path, text: str, now_ms: int, expected: bool) -> None:
     path = tmp_path / "owner.pause"
-    assert owner_file.read_pause(path) is None
+    assert terms_file.read_pause(path) is None
     path.write_text(text)
-    pause = owner_file.read_pause(path)
+    pause = terms_file.read_pause(path)
     assert pause is not None
     assert pause.holds(now_ms) is expected
 
 
 def test_bad_settings_of_the_owner_are_refused_before_the_start() -> None:
     with pytest.raises(InvalidArgument, match="time zone") as raised:
-        owner_file.check(OwnerConfig(time_zone="Europe/Atlantis"))
+        terms_file.check(OwnerConfig(time_zone="Europe/Atlantis"))
     assert raised.value.reason == "BadSetting"
     with pytest.raises(InvalidArgument, match="below"):
-        owner_file.check(OwnerConfig(battery_floor_percent=50, battery_resume_percent=10))
+        terms_file.check(OwnerConfig(battery_floor_percent=50, battery_resume_percent=10))
 
 
 # The watch ----------------------------------------------------------------------------------------------------
@@ -327,7 +328,7 @@ async def test_changes_of_the_files_are_told(tmp_path: Path) -> None:
     device.clock.pass_ms(10 * 3_600_000)
     await changed(watch)
     assert watch.told.accepting
-    owner_file.write_pause(owner_file.pause_file(device.config), until_ms=device.clock.now_ms() + 60_000)
+    terms_file.write_pause(terms_file.pause_file(device.config), until_ms=device.clock.now_ms() + 60_000)
     await changed(watch)
     assert device.state()["reason"] == "Paused"
     device.clock.pass_ms(60_000)
@@ -417,11 +418,11 @@ async def test_the_node_is_held_to_the_terms(tmp_path: Path) -> None:
     rules.apply()
     rules.apply()
     assert supervisor.calls == [("hold", "OwnerTerms", "only")]  # of what reaches beyond its container
-    owner_file.write_pause(owner_file.pause_file(device.config), until_ms=None)
+    terms_file.write_pause(terms_file.pause_file(device.config), until_ms=None)
     await changed(watch)
     rules.apply()
     assert supervisor.calls[1:] == [("hold", "Paused")]
-    owner_file.pause_file(device.config).unlink()
+    terms_file.pause_file(device.config).unlink()
     device.file.write_text("namespaces: [home]\n")
     supervisor.assign("a", "home")
     supervisor.assign("b", "work")
@@ -508,7 +509,7 @@ def run(tmp_path: Path, capsys: pytest.CaptureFixture[str]):
 def test_set_changes_what_is_named_and_unset_gives_it_back(run, tmp_path: Path) -> None:
     assert run("set", "--share", "0.5", "--hours", "22:00-06:00, Sat 00:00-24:00", "--memory", "1Gi")[0] == 0
     assert run("set", "--allow-metered", "true", "--unset", "memory")[0] == 0
-    found = owner_file.read_terms(OwnerConfig(), tmp_path / "agent" / "owner.yaml")
+    found = terms_file.read_terms(OwnerConfig(), tmp_path / "agent" / "owner.yaml")
     assert (found.share, found.memory_bytes, found.allow_metered) == (0.5, 0, True)
     assert found.hours == ("22:00-06:00", "Sat 00:00-24:00")
     code, out, _ = run("show")

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from cloudless.agent.core.owner import Terms, Verdict
-from cloudless.agent.owner_rules import OwnerRules
+from cloudless.agent.owner.enforcer import OwnerRules
 from cloudless.core.model import ReplicaPhase
 from cloudless.core.spec import ResourceAmounts, Resources
 from cloudless.testing.supervised import Node, assignment, tell

@@ -23,9 +23,9 @@ from cloudless.agent.core.pressure import (
     Word,
 )
 from cloudless.agent.device import Conditions, System, UsageSampler
-from cloudless.agent.pressure import PressureWatch
-from cloudless.agent.reports import ReportBook
-from cloudless.agent.runtime.base import ContainerStats
+from cloudless.agent.runtime_api import ContainerStats
+from cloudless.agent.state.status import ReportBook
+from cloudless.agent.supervisor.eviction import PressureWatch
 from cloudless.config import PressureConfig
 from cloudless.core.model import Assignment, ContainerStatus, ReplicaPhase, ReplicaStatus
 from cloudless.core.spec import Container, ResourceAmounts, Resources, WorkloadSpec, WorkloadType

@@ -14,8 +14,8 @@ import pytest
 
 from cloudless.agent.core.model import RunProbe
 from cloudless.agent.core.probes import ProbeKind
-from cloudless.agent.probing import NetworkProber, _encode_health, _words
-from cloudless.agent.runtime.base import ExecRequest, Sandbox
+from cloudless.agent.runtime_api import ExecRequest, Sandbox
+from cloudless.agent.supervisor.probes import NetworkProber, _encode_health, _words
 from cloudless.clock import SystemClock
 from cloudless.core.model import Assignment
 from cloudless.core.spec import (

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.runtime.base import Sandbox
 from cloudless.agent.runtime.process import confine, findings
 from cloudless.agent.runtime.process.cgroups import Cgroups
 from cloudless.agent.runtime.process.state import ReplicaFolder
+from cloudless.agent.runtime_api import Sandbox
 from cloudless.core.spec import Container, SecurityContext, WorkloadSpec
 from cloudless.errors import FailedPrecondition
 

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.core.reach import Reach
+from cloudless.agent.core.proxy_routing import Reach
 from cloudless.agent.proxy import server
-from cloudless.agent.proxy.roads import Roads
+from cloudless.agent.proxy.dialer import Roads
 from cloudless.agent.proxy.server import ServiceProxy
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort
 from cloudless.errors import Unavailable

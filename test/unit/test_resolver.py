@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from cloudless.agent.core import dns
-from cloudless.agent.core.names import Names
+from cloudless.agent.core.service_dns import Names
 from cloudless.agent.network import resolver as resolver_module
 from cloudless.agent.network.resolver import Resolver
 from cloudless.agent.network.upstream import Upstream, nameservers

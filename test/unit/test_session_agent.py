@@ -15,9 +15,9 @@ from typing import Any
 import pytest
 import structlog
 
-from cloudless.agent.link import Link, LinkServices
-from cloudless.agent.reports import ReportBook
-from cloudless.agent.session import Session
+from cloudless.agent.session.client import Session
+from cloudless.agent.session.stream import Link, LinkServices
+from cloudless.agent.state.status import ReportBook
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1 import types_pb2
 from cloudless.core.model import Assignment, DeviceClass, DeviceInfo, NodeUsage, ReplicaPhase, ReplicaStatus

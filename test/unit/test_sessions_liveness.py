@@ -2,7 +2,7 @@
 
 import pytest
 
-from cloudless.agent import session
+from cloudless.agent.session import client
 from cloudless.config import SessionConfig
 from cloudless.coordinator.core.health.liveness import Contact, Judgement, Terms, is_heard, judge, leased
 from cloudless.core.model import NodeState
@@ -59,7 +59,7 @@ def test_judgements(recorded, now_ms, contact, state, again_at_ms):
 def test_an_agent_in_its_longest_pause_is_back_in_time_after_a_restart(interval_ms):
     terms = Terms.of(heartbeat_interval_ms=interval_ms, heartbeat_misses=4, node_lease_ms=60_000)
     connect_ms = 2_000
-    assert terms.return_grace_ms >= session.RETRY_DELAY_S_MAX * 1000 + connect_ms
+    assert terms.return_grace_ms >= client.RETRY_DELAY_S_MAX * 1000 + connect_ms
 
 
 def test_who_is_heard():

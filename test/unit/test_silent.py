@@ -1,7 +1,7 @@
 """Which endpoints a node takes for silent, and for how long."""
 
-from cloudless.agent.network import silent
-from cloudless.agent.network.silent import SILENT, Silent
+from cloudless.agent.network import outlier_detection
+from cloudless.agent.network.outlier_detection import SILENT, Silent
 
 
 async def test_who_is_no_endpoint_any_more_is_neither_asked_nor_counted(monkeypatch):
@@ -12,7 +12,7 @@ async def test_who_is_no_endpoint_any_more_is_neither_asked_nor_counted(monkeypa
         asked.append(target)
         return False
 
-    monkeypatch.setattr(silent, "_answers", answers)
+    monkeypatch.setattr(outlier_detection, "_answers", answers)
     endpoints, changes = {"10.160.1.2", "10.160.2.2"}, []
     found = Silent(lambda: "10.192.0.0/16", lambda: endpoints, lambda: changes.append(found.addresses))
     waiting = {b"1": ("10.160.1.2", 80), b"2": ("10.160.2.2", 80)}

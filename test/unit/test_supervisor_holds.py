@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.storage_watch import StorageWatch
+from cloudless.agent.supervisor.storage_limits import StorageWatch
 from cloudless.core.model import ReplicaPhase, ReplicaStatus
 from cloudless.core.spec import EphemeralVolume, RestartPolicyKind, Volume
 from cloudless.errors import Unavailable

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.supervisor import Supervisor
+from cloudless.agent.supervisor.supervisor import Supervisor
 from cloudless.core.model import ReplicaPhase
 from cloudless.core.spec import Container
 from cloudless.errors import FailedPrecondition, InvalidArgument

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent import journal
+from cloudless.agent.state import journal
 from cloudless.testing.leased import LeasedNode
 from cloudless.testing.simloop import run
 from cloudless.testing.supervised import assignment

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from cloudless.agent.device import Conditions, System, UsageSampler
-from cloudless.agent.pressure import PressureWatch
+from cloudless.agent.supervisor.eviction import PressureWatch
 from cloudless.config import PressureConfig
 from cloudless.core.model import ReplicaPhase
 from cloudless.errors import Unavailable

@@ -13,8 +13,8 @@ from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from opentelemetry.trace import StatusCode, Tracer
 
-from cloudless.agent import traces
-from cloudless.agent.reports import ReportBook
+from cloudless.agent.state.status import ReportBook
+from cloudless.agent.supervisor import tracing as traces
 from cloudless.clock import SystemClock
 from cloudless.config import CtlConfig, TracingConfig, from_environment
 from cloudless.coordinator.core import commands, schemas

@@ -9,10 +9,10 @@ from typing import Final
 
 import structlog
 
-from cloudless.agent.runtime.base import ContainerView
 from cloudless.agent.runtime.containerd import cgroups, labels, spec
 from cloudless.agent.runtime.containerd.api import containers_pb2, process_pb2
 from cloudless.agent.runtime.containerd.tasks import Tasks
+from cloudless.agent.runtime_api import ContainerView
 from cloudless.errors import FailedPrecondition, NotFound
 
 log = structlog.get_logger(__name__)

@@ -14,13 +14,13 @@ from typing import Any
 
 from google.protobuf import any_pb2
 
-from cloudless.agent.runtime.base import ExecRequest
 from cloudless.agent.runtime.containerd import descendants, spec
 from cloudless.agent.runtime.containerd.api import tasks_pb2
 from cloudless.agent.runtime.containerd.client import TASK_TIMEOUT_S, Client
 from cloudless.agent.runtime.containerd.pipes import FifoReader, FifoWriter
-from cloudless.agent.runtime.containerd.starter import Process, keep_in_memory
+from cloudless.agent.runtime.containerd.secret_env import Process, keep_in_memory
 from cloudless.agent.runtime.containerd.tasks import PROCESS_TYPE, start_failure
+from cloudless.agent.runtime_api import ExecRequest
 from cloudless.errors import CloudlessError, FailedPrecondition, Internal, NotFound, Unavailable
 from cloudless.waiting import outcome
 

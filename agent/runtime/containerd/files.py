@@ -6,8 +6,8 @@ import json
 from collections.abc import Mapping
 from typing import Any, Final
 
-from cloudless.agent.runtime.base import FileAccess
 from cloudless.agent.runtime.containerd.api import containers_pb2
+from cloudless.agent.runtime_api import FileAccess
 from cloudless.errors import FailedPrecondition
 
 # Runtimes whose containers are processes of this kernel: only there the root of a process is the container's.

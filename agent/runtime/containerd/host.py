@@ -10,7 +10,7 @@ import shutil
 from collections.abc import Iterable
 from pathlib import Path
 
-from cloudless.agent.network import balancing, egress, families, isolation, ports, shaping
+from cloudless.agent.network import egress, families, isolation, load_balancer, ports, shaping
 from cloudless.agent.runtime.containerd import apparmor, cgroups, classes, idmap, init, profiles, security, storage
 from cloudless.agent.runtime.containerd.spec import APP_ARMOR_PROFILE, CONTROLLERS, Host
 from cloudless.core.model import Feature
@@ -171,7 +171,7 @@ def _why_no_shaping() -> str:
 
 @functools.cache
 def _why_no_services() -> str:
-    return balancing.why_not()
+    return load_balancer.why_not()
 
 
 def _local_profile(name: str, cause: str) -> Feature:

@@ -6,19 +6,19 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from cloudless.agent.images.credentials import AskSecrets
-from cloudless.agent.images.keeper import Keeper
-from cloudless.agent.images.neighbours import Neighbours
+from cloudless.agent.images.peers import Neighbours
+from cloudless.agent.images.pull_policy import Keeper
 from cloudless.agent.images.pulls import DISK_FULL, Pulls
 from cloudless.agent.images.reference import Reference
 from cloudless.agent.images.registry import Registry
 from cloudless.agent.images.sources import Sources
 from cloudless.agent.images.trust import Trust
-from cloudless.agent.runtime.base import Image
+from cloudless.agent.runtime.containerd.blob_export import Shelf
 from cloudless.agent.runtime.containerd.client import Client
 from cloudless.agent.runtime.containerd.images import ImageStore
 from cloudless.agent.runtime.containerd.pruning import Pruner
 from cloudless.agent.runtime.containerd.pull import Puller
-from cloudless.agent.runtime.containerd.shelf import Shelf
+from cloudless.agent.runtime_api import Image
 from cloudless.config import RegistriesConfig
 from cloudless.errors import ResourceExhausted
 

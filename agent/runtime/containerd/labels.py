@@ -11,7 +11,7 @@ import hashlib
 import re
 from collections.abc import Mapping, Sequence
 
-from cloudless.agent.runtime.base import ContainerState, ContainerView, Sandbox, SandboxView
+from cloudless.agent.runtime_api import ContainerState, ContainerView, Sandbox, SandboxView
 from cloudless.core.model import PortBinding
 from cloudless.core.spec import Egress, EgressRule, Protocol
 from cloudless.errors import InvalidArgument

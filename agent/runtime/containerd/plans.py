@@ -8,16 +8,16 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from cloudless.agent.runtime.base import Sandbox
 from cloudless.agent.runtime.containerd import classes, labels, profiles, spec, users
-from cloudless.agent.runtime.containerd.folders import Folders, hostname
 from cloudless.agent.runtime.containerd.idmap import Users
 from cloudless.agent.runtime.containerd.image_volumes import Seed
 from cloudless.agent.runtime.containerd.images import ResolvedImage
+from cloudless.agent.runtime.containerd.sandbox_files import Folders, hostname
 from cloudless.agent.runtime.containerd.seccomp import Profile
-from cloudless.agent.runtime.containerd.sharing import Shared
+from cloudless.agent.runtime.containerd.shared_namespaces import Shared
 from cloudless.agent.runtime.containerd.tasks import Plan
 from cloudless.agent.runtime.variables import apart
+from cloudless.agent.runtime_api import Sandbox
 from cloudless.core import security_rules
 from cloudless.core.spec import Container, SecurityContext
 from cloudless.errors import FailedPrecondition

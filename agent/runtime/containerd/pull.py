@@ -17,18 +17,18 @@ from typing import Any, Final
 
 import structlog
 
+from cloudless.agent.images.archive_import import check_space
 from cloudless.agent.images.progress import Progress
 from cloudless.agent.images.reference import Reference
 from cloudless.agent.images.registry import MISMATCH, Document, mismatch
 from cloudless.agent.images.selection import PLATFORM_MISSING, candidates
 from cloudless.agent.images.sources import Sources
-from cloudless.agent.imports import check_space
-from cloudless.agent.runtime.base import Image
 from cloudless.agent.runtime.containerd import archive, content
 from cloudless.agent.runtime.containerd.archive import Blob
 from cloudless.agent.runtime.containerd.client import Client
 from cloudless.agent.runtime.containerd.images import ImageStore, chain_ids, this_platform
 from cloudless.agent.runtime.containerd.tarindex import BadArchive
+from cloudless.agent.runtime_api import Image
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound
 
 log = structlog.get_logger(__name__)

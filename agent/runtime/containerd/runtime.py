@@ -20,12 +20,33 @@ from google.protobuf import empty_pb2
 from opentelemetry import trace
 
 from cloudless.agent.images.credentials import AskSecrets
-from cloudless.agent.images.neighbours import Neighbours
+from cloudless.agent.images.peers import Neighbours
 from cloudless.agent.images.reference import PullSecrets
 from cloudless.agent.network.addresses import ServerFor
 from cloudless.agent.network.isolation import Isolation
 from cloudless.agent.network.subnets import Subnets
-from cloudless.agent.runtime.base import (
+from cloudless.agent.runtime.containerd import apparmor, files, host, labels, spec, stats
+from cloudless.agent.runtime.containerd.api import (
+    containers_pb2,
+    introspection_pb2,
+    process_pb2,
+    tasks_pb2,
+)
+from cloudless.agent.runtime.containerd.client import Client
+from cloudless.agent.runtime.containerd.containers import Containers
+from cloudless.agent.runtime.containerd.events import subscribe
+from cloudless.agent.runtime.containerd.execs import ContainerdExec
+from cloudless.agent.runtime.containerd.image_service import ImageService
+from cloudless.agent.runtime.containerd.images import ImageStore, this_platform
+from cloudless.agent.runtime.containerd.mounts import ReadSecret, Rooms, no_secrets
+from cloudless.agent.runtime.containerd.pipes import AbandonedFifos
+from cloudless.agent.runtime.containerd.plans import make_plan, signal_number
+from cloudless.agent.runtime.containerd.sandbox_files import Folders
+from cloudless.agent.runtime.containerd.sandboxes import Sandboxes
+from cloudless.agent.runtime.containerd.secret_env import Process, Starter, with_secrets
+from cloudless.agent.runtime.containerd.storage import VARIABLES, Storage
+from cloudless.agent.runtime.containerd.tasks import Plan, Tasks
+from cloudless.agent.runtime_api import (
     ContainerState,
     ContainerStats,
     ContainerView,
@@ -38,27 +59,6 @@ from cloudless.agent.runtime.base import (
     Sandbox,
     SandboxView,
 )
-from cloudless.agent.runtime.containerd import apparmor, files, host, labels, spec, stats
-from cloudless.agent.runtime.containerd.api import (
-    containers_pb2,
-    introspection_pb2,
-    process_pb2,
-    tasks_pb2,
-)
-from cloudless.agent.runtime.containerd.client import Client
-from cloudless.agent.runtime.containerd.containers import Containers
-from cloudless.agent.runtime.containerd.events import subscribe
-from cloudless.agent.runtime.containerd.execs import ContainerdExec
-from cloudless.agent.runtime.containerd.folders import Folders
-from cloudless.agent.runtime.containerd.image_service import ImageService
-from cloudless.agent.runtime.containerd.images import ImageStore, this_platform
-from cloudless.agent.runtime.containerd.pipes import AbandonedFifos
-from cloudless.agent.runtime.containerd.plans import make_plan, signal_number
-from cloudless.agent.runtime.containerd.rooms import ReadSecret, Rooms, no_secrets
-from cloudless.agent.runtime.containerd.sandboxes import Sandboxes
-from cloudless.agent.runtime.containerd.starter import Process, Starter, with_secrets
-from cloudless.agent.runtime.containerd.storage import VARIABLES, Storage
-from cloudless.agent.runtime.containerd.tasks import Plan, Tasks
 from cloudless.clock import Clock
 from cloudless.config import RegistriesConfig, RuntimeConfig
 from cloudless.core.model import Feature, RuntimeInfo

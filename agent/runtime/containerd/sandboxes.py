@@ -16,15 +16,15 @@ from cloudless.agent.network.addresses import ServerFor
 from cloudless.agent.network.bridge import ReplicaNetworks
 from cloudless.agent.network.isolation import Isolation
 from cloudless.agent.network.subnets import Subnets
-from cloudless.agent.runtime.base import Sandbox
-from cloudless.agent.runtime.containerd import idmap, labels, sharing
+from cloudless.agent.runtime.containerd import idmap, labels, shared_namespaces
 from cloudless.agent.runtime.containerd.api import containers_pb2
 from cloudless.agent.runtime.containerd.client import Client
-from cloudless.agent.runtime.containerd.folders import Folders
 from cloudless.agent.runtime.containerd.idmap import Users
+from cloudless.agent.runtime.containerd.sandbox_files import Folders
 from cloudless.agent.runtime.containerd.storage import Storage
 from cloudless.agent.runtime.containerd.tasks import RUNTIME, SPEC_TYPE, Tasks
 from cloudless.agent.runtime.ids import CONTAINERS, IdBook
+from cloudless.agent.runtime_api import Sandbox
 from cloudless.config import RuntimeConfig
 from cloudless.core.model import PortBinding
 from cloudless.errors import AlreadyExists, InvalidArgument
@@ -177,13 +177,15 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
         if not known.host_network and not self._networks.exists(replica_id):
             await self.repair(known)
 
-    async def share(self, sandbox: Sandbox) -> sharing.Shared | None:
+    async def share(self, sandbox: Sandbox) -> shared_namespaces.Shared | None:
         """What the replica's containers share, created if it is missing. None: there is only one container, whose
         shared memory is then freed whenever it exits. Raises FailedPrecondition."""
         if len(sandbox.spec.containers) < 2:
             return None
         shared, users = self._folders.shared(sandbox.replica_id), self.users(sandbox.replica_id)
-        await asyncio.to_thread(sharing.ensure, shared, shm_size_bytes=sandbox.spec.shm_size_bytes, users=users)
+        await asyncio.to_thread(
+            shared_namespaces.ensure, shared, shm_size_bytes=sandbox.spec.shm_size_bytes, users=users
+        )
         return shared
 
     async def remove(self, tasks: Tasks, replica_id: str) -> None:

@@ -10,12 +10,12 @@ from pathlib import Path
 from typing import Any
 
 from cloudless.agent.runtime import variables
-from cloudless.agent.runtime.base import Sandbox
 from cloudless.agent.runtime.containerd import init, seccomp, security
 from cloudless.agent.runtime.containerd.idmap import Users
 from cloudless.agent.runtime.containerd.seccomp import Profile
-from cloudless.agent.runtime.containerd.sharing import SHM_BYTES_DEFAULT, Shared
+from cloudless.agent.runtime.containerd.shared_namespaces import SHM_BYTES_DEFAULT, Shared
 from cloudless.agent.runtime.containerd.users import User
+from cloudless.agent.runtime_api import Sandbox
 from cloudless.core import security_rules
 from cloudless.core.security_rules import USERS_OF_A_NAMESPACE, sysctl_namespace
 from cloudless.core.spec import Container, ResourceAmounts, Resources, SecurityContext, SELinuxOptions

@@ -7,10 +7,10 @@ from typing import Any
 
 import psutil
 
-from cloudless.agent.runtime.base import ContainerStats
 from cloudless.agent.runtime.containerd import cgroups
 from cloudless.agent.runtime.containerd.api import cgroup1_metrics_pb2, cgroup2_metrics_pb2, tasks_pb2
 from cloudless.agent.runtime.containerd.client import Client
+from cloudless.agent.runtime_api import ContainerStats
 from cloudless.errors import FailedPrecondition, Internal
 
 _VERSION_1 = "io.containerd.cgroups.v1.Metrics"

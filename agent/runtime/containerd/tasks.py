@@ -21,7 +21,6 @@ from typing import Any
 from google.protobuf import any_pb2
 from opentelemetry import trace
 
-from cloudless.agent.runtime.base import COMMAND_NOT_EXECUTABLE, COMMAND_NOT_FOUND
 from cloudless.agent.runtime.containerd import shim_pins
 from cloudless.agent.runtime.containerd.api import (
     containers_pb2,
@@ -35,6 +34,7 @@ from cloudless.agent.runtime.containerd.client import TASK_TIMEOUT_S, Client
 from cloudless.agent.runtime.containerd.idmap import Users, release, shifted
 from cloudless.agent.runtime.containerd.image_volumes import Seed, fill
 from cloudless.agent.runtime.containerd.rootfs import RootFilesystem
+from cloudless.agent.runtime_api import COMMAND_NOT_EXECUTABLE, COMMAND_NOT_FOUND
 from cloudless.errors import (
     AlreadyExists,
     CloudlessError,

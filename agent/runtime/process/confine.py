@@ -13,13 +13,13 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cloudless.agent.runtime import ids, variables
-from cloudless.agent.runtime.base import Sandbox
 from cloudless.agent.runtime.process import landlock, seccomp
 from cloudless.agent.runtime.process.cgroups import Cgroups
 from cloudless.agent.runtime.process.findings import Finding
 from cloudless.agent.runtime.process.processes import tasks_of_user
 from cloudless.agent.runtime.process.state import ReplicaFolder
 from cloudless.agent.runtime.process.users import SHARED
+from cloudless.agent.runtime_api import Sandbox
 from cloudless.core import security_rules
 from cloudless.core.model import Feature
 from cloudless.core.spec import Container, SecurityContext

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 
-from cloudless.agent.runtime.base import RuntimeEvent
+from cloudless.agent.runtime_api import RuntimeEvent
 
 
 class _Listener:

@@ -20,10 +20,10 @@ from pathlib import Path
 from typing import BinaryIO
 
 from cloudless import linux
-from cloudless.agent.runtime.base import ExecRequest
 from cloudless.agent.runtime.process import landlock, records
 from cloudless.agent.runtime.process.failures import refused
 from cloudless.agent.runtime.process.users import SHARED
+from cloudless.agent.runtime_api import ExecRequest
 from cloudless.errors import InvalidArgument
 
 LAUNCHER = Path(__file__).with_name("launch.py")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import errno
 
-from cloudless.agent.runtime.base import COMMAND_NOT_EXECUTABLE, COMMAND_NOT_FOUND
+from cloudless.agent.runtime_api import COMMAND_NOT_EXECUTABLE, COMMAND_NOT_FOUND
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, Unavailable
 
 _REASONS = {

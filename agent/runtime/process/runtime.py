@@ -20,7 +20,11 @@ from opentelemetry import trace
 
 from cloudless import __version__
 from cloudless.agent.runtime import ids
-from cloudless.agent.runtime.base import (
+from cloudless.agent.runtime.process import confine, exec, findings, processes, records, state, users
+from cloudless.agent.runtime.process.cgroups import Cgroups
+from cloudless.agent.runtime.process.events import EventHub
+from cloudless.agent.runtime.process.failures import refused
+from cloudless.agent.runtime_api import (
     BLOB_NOT_FOUND,
     ContainerStats,
     ContainerView,
@@ -32,10 +36,6 @@ from cloudless.agent.runtime.base import (
     Sandbox,
     SandboxView,
 )
-from cloudless.agent.runtime.process import confine, exec, findings, processes, records, state, users
-from cloudless.agent.runtime.process.cgroups import Cgroups
-from cloudless.agent.runtime.process.events import EventHub
-from cloudless.agent.runtime.process.failures import refused
 from cloudless.clock import Clock
 from cloudless.core.model import Feature, RuntimeInfo
 from cloudless.core.spec import Container

@@ -19,9 +19,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from cloudless.agent.runtime.base import ContainerState, ContainerView, Sandbox, SandboxView
 from cloudless.agent.runtime.process import records, users
 from cloudless.agent.runtime.process.processes import Process
+from cloudless.agent.runtime_api import ContainerState, ContainerView, Sandbox, SandboxView
 from cloudless.core.model import PortBinding
 from cloudless.core.spec import Protocol
 from cloudless.errors import InvalidArgument

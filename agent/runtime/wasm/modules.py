@@ -23,7 +23,7 @@ from typing import Final
 import structlog
 
 from cloudless.agent.images import reference as references
-from cloudless.agent.runtime.base import Image
+from cloudless.agent.runtime_api import Image
 from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.identity.files import put_in_place, write_private
 

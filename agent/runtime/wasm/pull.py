@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any, Final
 from weakref import WeakValueDictionary
 
+from cloudless.agent.images.archive_import import check_space
 from cloudless.agent.images.documents import (
     INDEX_DEPTH_MAX,
     BadDocument,
@@ -30,9 +31,8 @@ from cloudless.agent.images.reference import Reference
 from cloudless.agent.images.registry import MISMATCH, Document, Registry, mismatch
 from cloudless.agent.images.selection import PLATFORM_MISSING, TRIED_MAX, candidates
 from cloudless.agent.images.settings import Host
-from cloudless.agent.imports import check_space
-from cloudless.agent.runtime.base import Image
 from cloudless.agent.runtime.wasm.modules import MODULE_BYTES_MAX, Modules
+from cloudless.agent.runtime_api import Image
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, ResourceExhausted
 
 MODULE_TYPES: Final = ("application/wasm", "application/vnd.wasm.content.layer.v1+wasm")

@@ -15,19 +15,19 @@ from pathlib import Path
 from typing import Any, Final
 
 from cloudless.agent.images.credentials import AskSecrets
-from cloudless.agent.images.keeper import Keeper
+from cloudless.agent.images.pull_policy import Keeper
 from cloudless.agent.images.pulls import Pulls
 from cloudless.agent.images.reference import PullSecrets, names_registry
 from cloudless.agent.images.registry import Registry
 from cloudless.agent.images.trust import Trust
 from cloudless.agent.runtime import ids
-from cloudless.agent.runtime.base import ContainerView, ExecRequest, Image, Sandbox
 from cloudless.agent.runtime.process import landlock, records, state
 from cloudless.agent.runtime.process.confine import Abilities, loader_rules
 from cloudless.agent.runtime.process.runtime import ProcessRuntime
+from cloudless.agent.runtime.wasm.image_store import Shelf
 from cloudless.agent.runtime.wasm.modules import HOST, Module, Modules
 from cloudless.agent.runtime.wasm.pull import ModulePuller
-from cloudless.agent.runtime.wasm.shelf import Shelf
+from cloudless.agent.runtime_api import ContainerView, ExecRequest, Image, Sandbox
 from cloudless.clock import Clock
 from cloudless.config import RegistriesConfig
 from cloudless.core.model import Feature, RuntimeInfo, SignatureDemand

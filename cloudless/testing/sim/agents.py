@@ -9,15 +9,15 @@ from typing import TYPE_CHECKING, Final, cast
 
 from cloudless.agent.core import model as m
 from cloudless.agent.core import owner
-from cloudless.agent.grants import Granted, Renewal
-from cloudless.agent.journal import Journal
-from cloudless.agent.link import LinkServices, Stream
-from cloudless.agent.owner_rules import OwnerRules
-from cloudless.agent.owner_watch import OwnerWatch
-from cloudless.agent.runtime.base import ContainerState, Sandbox
-from cloudless.agent.session import Session
-from cloudless.agent.supervisor import Supervisor
-from cloudless.agent.tenure import Tenure
+from cloudless.agent.owner.enforcer import OwnerRules
+from cloudless.agent.owner.watcher import OwnerWatch
+from cloudless.agent.runtime_api import ContainerState, Sandbox
+from cloudless.agent.session.client import Session
+from cloudless.agent.session.stream import LinkServices, Stream
+from cloudless.agent.state.journal import Journal
+from cloudless.agent.state.signed_assignments import Granted, Renewal
+from cloudless.agent.supervisor.leases import Tenure
+from cloudless.agent.supervisor.supervisor import Supervisor
 from cloudless.core.model import Assignment, DeviceClass, DeviceInfo, NodeUsage, ReplicaPhase, RuntimeInfo
 from cloudless.core.spec import Container, ResourceAmounts
 from cloudless.testing.runtime import Behaviour, FakeDevice, FakeRuntime

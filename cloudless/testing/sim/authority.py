@@ -7,7 +7,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.grants import Grants
+from cloudless.agent.state.signed_assignments import Grants
 from cloudless.identity.channel import ServerCertificate
 from cloudless.identity.csr import CertificateInfo
 from cloudless.identity.signing import Signer

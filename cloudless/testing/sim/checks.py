@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 from typing import TYPE_CHECKING
 
-from cloudless.agent.runtime.base import ContainerState
+from cloudless.agent.runtime_api import ContainerState
 from cloudless.config import SchedulerConfig
 from cloudless.coordinator.core.scheduler.eligibility import eligible_nodes
 from cloudless.coordinator.core.scheduler.plan import place

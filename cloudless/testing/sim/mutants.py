@@ -144,7 +144,7 @@ MUTANTS: Final = (
     Mutant(
         "leases end a minute late",
         "after a coordinator's last word",
-        "agent.core.tenure:expired",
+        "agent.core.leases:expired",
         (("now_ms >= ends_at_ms(lease, assignment)", "now_ms >= ends_at_ms(lease, assignment) + 60_000"),),
         profile=_OFFLINE,
         first=1,
@@ -152,7 +152,7 @@ MUTANTS: Final = (
     Mutant(
         "a device goes on when nothing may run",
         "wants it to run nothing",
-        "agent.owner_rules:OwnerRules.apply",
+        "agent.owner.enforcer:OwnerRules.apply",
         (('reason = verdict.reason if verdict.evicting else ""', 'reason = ""'),),
         profile=_OWNERS,
     ),

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from cloudless.agent.network.catalogue import CatalogueCopy
 from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.overlay.membership import Membership
-from cloudless.agent.runtime.base import Sandbox, SandboxView
+from cloudless.agent.runtime_api import Sandbox, SandboxView
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State
 from cloudless.core.model import ReplicaPhase

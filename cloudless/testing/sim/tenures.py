@@ -6,7 +6,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from cloudless.agent.core.tenure import Lease
+from cloudless.agent.core.leases import Lease
 from cloudless.core.leases import LEASE_MS_MIN, lease_ms
 
 if TYPE_CHECKING:

@@ -1,0 +1,252 @@
+"""Files in and out of a container, over a channel. The work is done by a process of its own (`copier`), which has only
+the container's rights; here its streams are joined to the channel, nothing more.
+
+What one side sends waits until the other took what came before, so that a copy of any size takes no memory.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+import sys
+from dataclasses import asdict
+from typing import Any, Final
+
+import structlog
+
+from cloudless import linux
+from cloudless.agent.channels.frames import Stream, Window, receive, send, until_hung_up
+from cloudless.agent.copier import Plan
+from cloudless.agent.runtime_api import FileAccess, Runtime
+from cloudless.api.v1 import session_pb2 as pb
+from cloudless.errors import FailedPrecondition, Internal, InvalidArgument, from_code
+from cloudless.flow import Receipts
+
+log = structlog.get_logger(__name__)
+
+_FRAME_BYTES: Final = 256 * 1024
+_REPORT_BYTES_MAX: Final = 64 * 1024
+_END_TIMEOUT_S: Final = 10.0
+_STOP_TIMEOUT_S: Final = 5.0
+_WITH_CONTAINER_S: Final = 1.0
+KILLED: Final = "CopyKilled"
+_PATH_MAX: Final = 4096
+
+
+async def copy(runtime: Runtime, asked: pb.CopyOpen, container: str, stream: Stream) -> None:
+    """Says `ready`, moves the archive, and sends the report. Raises what the copier says went wrong, FailedPrecondition
+    (`ContainerNotRunning`) also where the container ends meanwhile, and what the channel ends with."""
+    if not asked.path or len(asked.path) > _PATH_MAX or "\0" in asked.path:
+        raise InvalidArgument("a path is needed", reason="BadPath")
+    access = await runtime.files(asked.replica_id, container)
+    async with contextlib.AsyncExitStack() as stack:
+        ended = asyncio.Event()
+        if access.pid:
+            stack.enter_context(_watched(access.pid, ended))
+            if await runtime.files(asked.replica_id, container) != access:
+                raise _gone(asked.replica_id, container)
+        process = await _start(_plan(access, asked))
+        stack.push_async_callback(_end, process)
+        await _until_opened(process)
+        if ended.is_set():  # until here its process id could not be another's
+            raise _gone(asked.replica_id, container)
+        log.info("copy.started", replica=asked.replica_id, container=container, upload=asked.upload)
+        work = _upload(process, stream) if asked.upload else _download(process, stream)
+        moving, over = asyncio.ensure_future(work), asyncio.ensure_future(ended.wait())
+        try:
+            await asyncio.wait((moving, over), return_when=asyncio.FIRST_COMPLETED)
+            if not moving.done():
+                raise _gone(asked.replica_id, container)
+            try:
+                moving.result()
+            except FailedPrecondition as error:
+                if error.reason != KILLED:
+                    raise
+                await asyncio.wait((over,), timeout=_WITH_CONTAINER_S)  # both are ended together, in any order
+                if ended.is_set():
+                    raise _gone(asked.replica_id, container) from None
+                raise
+        finally:
+            for task in (moving, over):
+                task.cancel()
+            await asyncio.gather(moving, over, return_exceptions=True)
+    log.info("copy.ended", replica=asked.replica_id, container=container)
+
+
+def _plan(access: FileAccess, asked: pb.CopyOpen) -> Plan:
+    return Plan(
+        root=access.root,
+        mounted_at=access.mounted_at,
+        working_dir=access.working_dir,
+        path=asked.path,
+        upload=asked.upload,
+        contents=asked.contents,
+        pid=access.pid,
+        uid=access.uid,
+        gid=access.gid,
+        groups=access.groups,
+        capabilities=access.capabilities,
+    )
+
+
+@contextlib.contextmanager
+def _watched(pid: int, ended: asyncio.Event) -> Any:
+    """Sets `ended` when the process does."""
+    try:
+        descriptor = linux.open_process(pid)
+    except ProcessLookupError:
+        ended.set()
+        yield
+        return
+    loop = asyncio.get_running_loop()
+
+    def over() -> None:
+        loop.remove_reader(descriptor)
+        ended.set()
+
+    loop.add_reader(descriptor, over)
+    try:
+        yield
+    finally:
+        loop.remove_reader(descriptor)
+        os.close(descriptor)
+
+
+async def _start(plan: Plan) -> asyncio.subprocess.Process:
+    return await asyncio.create_subprocess_exec(
+        sys.executable,
+        "-I",
+        "-m",
+        "cloudless.agent.copier",
+        json.dumps(asdict(plan)),
+        stdin=asyncio.subprocess.PIPE,
+        stdout=asyncio.subprocess.PIPE,
+        stderr=asyncio.subprocess.PIPE,
+        env={"PYTHONDONTWRITEBYTECODE": "1"},
+        cwd="/",
+        start_new_session=True,
+        limit=_FRAME_BYTES,
+    )
+
+
+async def _end(process: asyncio.subprocess.Process) -> None:
+    """It is given a moment to remove what is not whole."""
+    assert process.stdin
+    process.stdin.close()
+    if process.returncode is None:
+        with contextlib.suppress(ProcessLookupError):
+            process.terminate()
+        try:
+            async with asyncio.timeout(_STOP_TIMEOUT_S):
+                await process.wait()
+        except TimeoutError:
+            process.kill()
+    await process.wait()
+
+
+async def _until_opened(process: asyncio.subprocess.Process) -> None:
+    assert process.stderr
+    assert process.stdin
+    first = await process.stderr.readline()
+    if first != b"opened\n":
+        raise _failure(first)
+    process.stdin.write(b"g")
+    await process.stdin.drain()
+
+
+async def _upload(process: asyncio.subprocess.Process, stream: Stream) -> None:
+    assert process.stdin
+    await send(stream, pb.ChannelRequest(ready=pb.ChannelReady()))
+    report = asyncio.ensure_future(_report(process))
+    taking = asyncio.ensure_future(_to_copier(process.stdin, stream))
+    try:
+        await asyncio.wait((report, taking), return_when=asyncio.FIRST_COMPLETED)
+        if not report.done():
+            taking.result()
+        said = await report
+        taking.cancel()  # one sends at a time
+        await asyncio.gather(taking, return_exceptions=True)
+        await _tell(stream, said)
+    finally:
+        for task in (report, taking):
+            task.cancel()
+        await asyncio.gather(report, taking, return_exceptions=True)
+
+
+async def _to_copier(stdin: asyncio.StreamWriter, stream: Stream) -> None:
+    receipts = Receipts()
+    while True:
+        message = await receive(stream)
+        match message.WhichOneof("frame"):
+            case "data":
+                stdin.write(message.data)
+                with contextlib.suppress(BrokenPipeError, ConnectionResetError):  # its report says why
+                    await stdin.drain()
+                if total := receipts.add(len(message.data)):
+                    await send(stream, pb.ChannelRequest(received_bytes=total))
+            case "data_end":
+                stdin.close()
+                return
+            case _:
+                raise InvalidArgument("something else than an archive's bytes came", reason="UnexpectedFrame")
+
+
+async def _download(process: asyncio.subprocess.Process, stream: Stream) -> None:
+    window = Window()
+    await until_hung_up(_from_copier(process, stream, window), stream, window)
+
+
+async def _from_copier(process: asyncio.subprocess.Process, stream: Stream, window: Window) -> None:
+    assert process.stdout
+    await send(stream, pb.ChannelRequest(ready=pb.ChannelReady()))
+    while data := await process.stdout.read(_FRAME_BYTES):
+        await window.take(len(data))
+        await send(stream, pb.ChannelRequest(data=data))
+    report = await _report(process)  # before the end is said: an archive that is not whole has none
+    await send(stream, pb.ChannelRequest(data_end=True))
+    await _tell(stream, report)
+
+
+async def _report(process: asyncio.subprocess.Process) -> pb.CopyReport:
+    """What the copier says at its end. Raises what it says went wrong, Internal where it says nothing."""
+    assert process.stderr
+    said = b""
+    while data := await process.stderr.read(_REPORT_BYTES_MAX):
+        said = (said + data)[-_REPORT_BYTES_MAX:]
+    async with asyncio.timeout(_END_TIMEOUT_S):
+        await process.wait()
+    try:
+        values: dict[str, Any] = json.loads(said.splitlines()[-1])
+        if values.get("error"):
+            raise from_code(
+                values["error"], values["message"], reason=values["reason"], remedy=values.get("remedy", "")
+            )
+        return pb.CopyReport(
+            files=values["files"],
+            bytes=values["bytes"],
+            left_out=values["left_out"],
+            left_out_count=values["left_out_count"],
+        )
+    except (ValueError, LookupError, TypeError):
+        raise _failure(said, code=process.returncode) from None
+
+
+async def _tell(stream: Stream, report: pb.CopyReport) -> None:
+    await send(stream, pb.ChannelRequest(copied=report))
+
+
+def _failure(said: bytes, *, code: int | None = None) -> Internal | FailedPrecondition:
+    if code == -9:
+        return FailedPrecondition(
+            "the copy was killed",
+            reason=KILLED,
+            remedy="its memory counts as the container's: see whether that is at its limit",
+        )
+    text = said.decode(errors="replace").strip()[-500:]
+    return Internal(f"the copy failed{f': {text}' if text else ''}")
+
+
+def _gone(replica_id: str, container: str) -> FailedPrecondition:
+    return FailedPrecondition(f"container {container} of {replica_id} does not run", reason="ContainerNotRunning")

@@ -1,0 +1,118 @@
+"""How this node reaches others, asked over a channel: the way to a node, pings, and what is wrong with the network."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import socket
+import time
+from collections.abc import Awaitable, Callable, Collection
+from typing import TYPE_CHECKING, Final, Protocol
+
+from cloudless.agent.channels.frames import Stream, send, until_hung_up
+from cloudless.api.v1 import session_pb2 as pb
+from cloudless.api.v1.convert import to_proto
+from cloudless.core.overlay import diagnosis
+from cloudless.errors import FailedPrecondition, InvalidArgument
+from cloudless.findings import OK, Finding
+
+if TYPE_CHECKING:
+    from cloudless.agent.overlay.mesh import Mesh
+
+PINGS_MAX: Final = 1000
+INTERVAL_MS_MIN: Final = 100
+CONNECT_TIMEOUT_S: Final = 2.0
+
+
+class Overlay(Protocol):
+    """What channels ask the overlay network."""
+
+    def meet(self, node_id: str) -> None: ...
+    async def path(self, node_id: str) -> pb.NetworkPath: ...
+    def present(self) -> Mesh: ...
+    async def facts(self, away: Collection[str]) -> diagnosis.Facts: ...
+
+
+async def path(overlay: Overlay | None, node_id: str, stream: Stream) -> None:
+    await send(stream, pb.ChannelRequest(path=await _taking_part(overlay).path(node_id)))
+
+
+async def ping(overlay: Overlay | None, asked: pb.PingOpen, stream: Stream) -> None:
+    """Answers each with a Pong. Raises InvalidArgument for what cannot be asked, and as `Overlay.present`."""
+    if not 0 < asked.count <= PINGS_MAX or asked.interval_ms < INTERVAL_MS_MIN:
+        bounds = f"1 to {PINGS_MAX} pings, at least {INTERVAL_MS_MIN} ms apart"
+        raise InvalidArgument(f"a node is asked for {bounds}", reason="BadPing")
+    if asked.address:
+        once = _connecting(asked.address, asked.port)
+    else:
+        once = _asking(_taking_part(overlay).present(), asked.node_id, asked.size_bytes)
+
+    async def work() -> None:
+        for number in range(asked.count):
+            began = time.monotonic()
+            await send(stream, pb.ChannelRequest(pong=await once()))
+            if number + 1 < asked.count:
+                await asyncio.sleep(max(0.0, began + asked.interval_ms / 1000 - time.monotonic()))
+
+    await until_hung_up(work(), stream)
+
+
+async def diagnose(overlay: Overlay | None, asked: pb.DiagnoseOpen, stream: Stream) -> None:
+    async def work() -> None:
+        if overlay is None:
+            text = "the node needs none: it runs no containers, and what it runs has no address of its own"
+            findings = [Finding(OK, "overlay", text)]
+        else:
+            findings = diagnosis.examine(await overlay.facts(asked.away))
+        for finding in findings:
+            await send(stream, pb.ChannelRequest(finding=to_proto(finding, pb.NetworkFinding)))
+
+    await until_hung_up(work(), stream)
+
+
+def _taking_part(overlay: Overlay | None) -> Overlay:
+    if overlay is None:
+        raise FailedPrecondition("this node takes no part in the overlay network", reason="OverlayUnavailable")
+    return overlay
+
+
+def _asking(mesh: Mesh, node_id: str, size_bytes: int) -> Callable[[], Awaitable[pb.Pong]]:
+    """One message to a node, there and back."""
+    if not 0 <= size_bytes <= mesh.mtu:
+        raise InvalidArgument(
+            f"a message between nodes has at most {mesh.mtu} bytes", reason="BadPing", remedy="see mesh.mtu"
+        )
+    anew = True
+
+    async def once() -> pb.Pong:
+        nonlocal anew
+        neighbour = await mesh.reach(node_id, anew=anew)
+        anew = False
+        trip_s = await mesh.round_trip_s(neighbour, size_bytes=size_bytes)
+        pong = pb.Pong(path=neighbour.path())
+        if trip_s is not None:
+            pong.rtt_us = max(1, int(trip_s * 1e6))
+        else:
+            pong.lost = "nothing came back" if neighbour.current else f"no way: {neighbour.unreachable or 'it is gone'}"
+        return pong
+
+    return once
+
+
+def _connecting(address: str, port: int) -> Callable[[], Awaitable[pb.Pong]]:
+    """One TCP connection, which is closed as soon as it is made."""
+
+    async def once() -> pb.Pong:
+        loop = asyncio.get_running_loop()
+        with socket.socket(socket.AF_INET, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as made:
+            began = time.monotonic()
+            try:
+                async with asyncio.timeout(CONNECT_TIMEOUT_S):
+                    await loop.sock_connect(made, (address, port))
+            except TimeoutError:
+                return pb.Pong(lost=f"no answer within {CONNECT_TIMEOUT_S:g} s")
+            except OSError as error:
+                return pb.Pong(lost=os.strerror(error.errno or 0).lower())
+            return pb.Pong(rtt_us=max(1, int((time.monotonic() - began) * 1e6)))
+
+    return once

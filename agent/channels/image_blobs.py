@@ -1,0 +1,81 @@
+"""Gives blobs of images that are here to other nodes, as far as the owner, the link and the power of this device allow.
+
+The coordinator asks, over a channel; it has seen to it that the other node may have the image. What is sent waits for
+the receiver, so that a slow one holds nothing but its own place.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable
+from typing import Final
+
+import structlog
+from prometheus_client import Counter
+
+from cloudless.agent.channels.frames import Stream, Window, send, until_hung_up
+from cloudless.agent.core.owner import Verdict
+from cloudless.agent.runtime_api import ImageBlob, Runtime
+from cloudless.api.v1 import session_pb2 as pb
+from cloudless.errors import FailedPrecondition, InvalidArgument, ResourceExhausted
+
+log = structlog.get_logger(__name__)
+SERVED_BYTES = Counter("cloudless_image_served_bytes_total", "Bytes of images that other nodes got from this one.")
+
+NOT_SERVING: Final = "NotServing"
+BUSY: Final = "NeighbourBusy"
+_FRAME_BYTES: Final = 256 * 1024
+
+
+def unwilling(*, neighbours: bool, metered: bool, power_source: str, verdict: Verdict) -> str:
+    """Why a device gives no images to others now; empty: it does. `neighbours`: the setting; `power_source`: mains,
+    battery, unknown; `verdict`: of its owner."""
+    if not neighbours:
+        return "registries.neighbours is off"
+    if metered:
+        return "its link is metered"
+    if power_source != "mains":
+        return "it is not on mains"
+    return "" if verdict.accepting else verdict.message
+
+
+class BlobServer:
+    """Event loop only. `unwilling` says why this device gives nothing now; empty: it does."""
+
+    def __init__(self, runtime: Runtime, *, at_once: int, unwilling: Callable[[], str]) -> None:
+        self._runtime = runtime
+        self._at_once = at_once
+        self._unwilling = unwilling
+        self._serving = 0
+
+    async def serve(self, asked: pb.ServeBlobOpen, stream: Stream) -> None:
+        """Says `ready` and sends the blob. Raises FailedPrecondition (`NotServing`), ResourceExhausted
+        (`NeighbourBusy`), NotFound (`BlobNotFound`), and what the channel ends with."""
+        if asked.offset < 0:
+            raise InvalidArgument("an offset is 0 or more", reason="BadOffset")
+        if why := self._unwilling():
+            raise FailedPrecondition(f"this node gives no images to others: {why}", reason=NOT_SERVING)
+        blob = await self._runtime.image_blob(asked.repository, asked.digest)
+        if self._serving >= self._at_once:
+            raise ResourceExhausted(f"this node serves {self._serving} others already", reason=BUSY)
+        self._serving += 1
+        try:
+            window = Window()
+            await until_hung_up(self._send(blob, asked, stream, window), stream, window)
+        finally:
+            self._serving -= 1
+
+    async def _send(self, blob: ImageBlob, asked: pb.ServeBlobOpen, stream: Stream, window: Window) -> None:
+        await send(stream, pb.ChannelRequest(ready=pb.ChannelReady(blob_bytes=blob.size_bytes)))
+        sent = 0
+        if asked.offset < blob.size_bytes:
+            async with contextlib.aclosing(blob.read(asked.offset)) as pieces:
+                async for piece in pieces:
+                    for start in range(0, len(piece), _FRAME_BYTES):
+                        data = piece[start : start + _FRAME_BYTES]
+                        await window.take(len(data))
+                        await send(stream, pb.ChannelRequest(data=data))
+                        sent += len(data)
+                        SERVED_BYTES.inc(len(data))
+        await send(stream, pb.ChannelRequest(data_end=True))
+        log.info("image.blob_served", image=asked.repository, blob=asked.digest, bytes=sent)

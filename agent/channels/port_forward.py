@@ -1,0 +1,168 @@
+"""A TCP connection to a replica's port, joined to a channel.
+
+Each side ends its own direction (`data_end`), as TCP does. Nothing piles up here: what the replica sends is read only
+when the channel took what came before, and the other way round.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+from typing import Any, Final
+
+from cloudless.agent.channels.frames import Stream, Window, receive, send
+from cloudless.api.v1 import session_pb2 as pb
+from cloudless.errors import FailedPrecondition, InvalidArgument
+from cloudless.flow import WINDOW_BYTES, Receipts
+from cloudless.streams import MessageStream
+
+CONNECT_TIMEOUT_S: Final = 10.0
+_FRAME_BYTES: Final = 128 * 1024
+_PORT_MAX: Final = 65_535
+_EXCESS_BYTES: Final = 4 * 2**20  # one message more than the window may be under way
+
+
+async def forward(stream: Stream, *, replica_id: str, address: str, port: int) -> None:
+    """Connects, says `ready`, and returns when both directions have ended. Raises InvalidArgument for no port,
+    FailedPrecondition (`PortRefused`, `PortUnreachable`, `ConnectionReset`, `ReplicaNotRunning`), and what the channel
+    ends with."""
+    if not 0 < port <= _PORT_MAX:
+        raise InvalidArgument(f"a port is 1 to {_PORT_MAX}, not {port}", reason="BadPort")
+    reader, writer = await _connect(replica_id, address, port)
+    try:
+        await send(stream, pb.ChannelRequest(ready=pb.ChannelReady()))
+        await join(stream, reader, writer)
+        writer.close()
+    except ConnectionError as error:
+        raise FailedPrecondition(
+            f"replica {replica_id} broke the connection to port {port}: {error.strerror or error}",
+            reason="ConnectionReset",
+        ) from None
+    finally:
+        if not writer.is_closing():
+            writer.transport.abort()  # it was cut: the replica shall not take it for an end in good order
+        with contextlib.suppress(OSError):
+            await writer.wait_closed()
+
+
+async def join(
+    stream: MessageStream[Any, Any],
+    reader: asyncio.StreamReader,
+    writer: asyncio.StreamWriter,
+    *,
+    frame: Callable[..., Any] = pb.ChannelRequest,
+) -> None:
+    """Passes on both directions between a stream and a connection until both have ended. `frame` makes what the stream
+    takes. Raises ConnectionError of the connection, HungUp and Broken of the stream."""
+    joined = _Joined(stream, reader, writer, frame)
+    upward, downward, receipts = (
+        asyncio.ensure_future(work()) for work in (joined.to_channel, joined.to_connection, joined.acknowledge)
+    )
+    halves = asyncio.ensure_future(_both(upward, joined.other_ended))
+    tasks = (upward, downward, receipts, halves)
+    try:
+        await asyncio.wait((halves, downward, receipts), return_when=asyncio.FIRST_COMPLETED)
+        # The other side may hang up as soon as both have ended, which is no failure then.
+        if not (joined.other_ended.is_set() and upward.done()):
+            next(task for task in (downward, receipts, halves) if task.done()).result()
+        upward.result()
+        await writer.drain()
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+
+async def _both(upward: asyncio.Future[None], other_ended: asyncio.Event) -> None:
+    await upward
+    await other_ended.wait()
+
+
+async def _connect(replica_id: str, address: str, port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    if not address:
+        raise FailedPrecondition(
+            f"replica {replica_id} has no address yet",
+            reason="ReplicaNotRunning",
+            remedy=f"see `cloudlessctl describe replica {replica_id}`",
+        )
+    try:
+        async with asyncio.timeout(CONNECT_TIMEOUT_S):
+            return await asyncio.open_connection(address, port, limit=_FRAME_BYTES)
+    except ConnectionRefusedError:
+        raise FailedPrecondition(
+            f"nothing listens on port {port} of replica {replica_id} ({address})",
+            reason="PortRefused",
+            remedy="the program has to listen on that address or on 0.0.0.0; on the container's loopback alone it is "
+            "not reached",
+        ) from None
+    except (TimeoutError, OSError) as error:
+        cause = f"no answer within {CONNECT_TIMEOUT_S:g} s" if isinstance(error, TimeoutError) else str(error)
+        raise FailedPrecondition(
+            f"port {port} of replica {replica_id} ({address}) is not reached: {cause}", reason="PortUnreachable"
+        ) from None
+
+
+class _Joined:
+    """Both directions of one connection. Neither waits for the other: what a client sends is taken in at once, for it
+    sends no more than a window ahead of what the replica took; so its acknowledgements are never held up."""
+
+    def __init__(
+        self,
+        stream: MessageStream[Any, Any],
+        reader: asyncio.StreamReader,
+        writer: asyncio.StreamWriter,
+        frame: Callable[..., Any],
+    ) -> None:
+        self.other_ended = asyncio.Event()
+        self._stream = stream
+        self._frame = frame
+        self._reader = reader
+        self._writer = writer
+        self._window = Window()
+        self._sending = asyncio.Lock()  # data and acknowledgements go the same way
+        self._receipts = Receipts()
+        self._received = 0
+        self._taken = 0  # by the replica's side, of what was received
+        self._came = asyncio.Event()
+
+    async def to_channel(self) -> None:
+        while data := await self._reader.read(_FRAME_BYTES):
+            await self._window.take(len(data))
+            await self._send(self._frame(data=data))
+        await self._send(self._frame(data_end=True))
+
+    async def to_connection(self) -> None:
+        """Ends only by raising: also after the client's last byte, that it hung up has to be noticed."""
+        while True:
+            message = await receive(self._stream)
+            kind = message.WhichOneof("frame")
+            if kind == "received_bytes":
+                self._window.acknowledge(message.received_bytes)
+            elif kind == "data" and not self.other_ended.is_set():
+                self._received += len(message.data)
+                if self._received - self._taken > WINDOW_BYTES + _EXCESS_BYTES:
+                    raise InvalidArgument("more came than was acknowledged", reason="WindowExceeded")
+                self._writer.write(message.data)
+                self._came.set()
+            elif kind == "data_end":
+                if not self.other_ended.is_set() and self._writer.can_write_eof():
+                    self._writer.write_eof()
+                self.other_ended.set()
+            else:
+                raise InvalidArgument("something else than a connection's bytes came", reason="UnexpectedFrame")
+
+    async def acknowledge(self) -> None:
+        """Tells the client what the replica took. Ends only by raising."""
+        while True:
+            await self._came.wait()
+            self._came.clear()
+            received = self._received
+            await self._writer.drain()
+            new, self._taken = received - self._taken, received
+            if total := self._receipts.add(new):
+                await self._send(self._frame(received_bytes=total))
+
+    async def _send(self, message: Any) -> None:
+        async with self._sending:
+            await send(self._stream, message)

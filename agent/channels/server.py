@@ -1,0 +1,410 @@
+"""Serves the channels that a coordinator asks for: logs, exec, ports, files, usage and images.
+
+The agent dials each channel itself, beside its session, so that a node needs no open port. Every channel ends with
+a ChannelEnd that says how it went, unless the other side hung up; whatever happens, the process of an exec is
+ended and the file of an import is deleted. Sending waits for the transport, which is the back-pressure: a slow
+reader slows a log's reading or a program's output, and nothing piles up here.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import signal
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from pathlib import Path
+from typing import Any, Final, Protocol, TypeAlias
+
+import structlog
+from opentelemetry import trace
+
+from cloudless.agent import metrics
+from cloudless.agent.channels import cp, diagnostics, port_forward, stats
+from cloudless.agent.channels.diagnostics import Overlay
+from cloudless.agent.channels.frames import Broken, HungUp, Stream, receive, send, until_hung_up
+from cloudless.agent.channels.image_blobs import NOT_SERVING, BlobServer
+from cloudless.agent.images.archive_import import receive_archive
+from cloudless.agent.logs.reader import LogReader
+from cloudless.agent.logs.recorder import LogBook
+from cloudless.agent.logs.watcher import LogWatcher
+from cloudless.agent.runtime_api import ExecRequest, ExecSession, Image, Runtime
+from cloudless.api.v1 import session_pb2 as pb
+from cloudless.api.v1.convert import to_proto
+from cloudless.core.model import Assignment, ReplicaPhase
+from cloudless.core.spec import Container
+from cloudless.errors import (
+    CloudlessError,
+    FailedPrecondition,
+    Internal,
+    InvalidArgument,
+    NotFound,
+    ResourceExhausted,
+    Unavailable,
+)
+from cloudless.observe import tracing
+from cloudless.streams import MessageStream
+
+log = structlog.get_logger(__name__)
+_tracer = trace.get_tracer("cloudless.agent")
+
+SessionStream: TypeAlias = MessageStream[pb.ConnectRequest, pb.ConnectResponse]
+
+CHANNELS_AT_ONCE: Final = 128
+_FRAME_BYTES: Final = 64 * 1024
+# After the program ended, how long its output may still be held open by a child of it.
+_OUTPUT_GRACE_S: Final = 1.0
+_OVER: Final = frozenset({None, ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED})
+
+
+class Replicas(Protocol):
+    """What channels ask the supervisor."""
+
+    def assignment(self, replica_id: str) -> Assignment | None: ...
+    def phase(self, replica_id: str) -> ReplicaPhase | None: ...
+    def images(self) -> frozenset[str]: ...
+    def address(self, replica_id: str) -> str: ...
+
+
+class ChannelServer:
+    """`dial` opens a channel's stream beside the session that asked for it. `spool` is a folder for archives.
+    Without an `overlay` this node has no way to others."""
+
+    def __init__(
+        self,
+        runtime: Runtime,
+        replicas: Replicas,
+        watcher: LogWatcher,
+        *,
+        dial: Callable[[SessionStream], Awaitable[Stream]],
+        spool: Path,
+        logbook: LogBook | None = None,
+        blobs: BlobServer | None = None,
+        overlay: Overlay | None = None,
+    ) -> None:
+        self._runtime = runtime
+        self._replicas = replicas
+        self._watcher = watcher
+        self._dial = dial
+        self._spool = spool
+        self._logbook = logbook
+        self._blobs = blobs
+        self._overlay = overlay
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    def open(self, order: pb.OpenChannel, session: SessionStream) -> None:
+        """Serves one channel in the background. Returns at once."""
+        task = asyncio.get_running_loop().create_task(self._serve(order, session))
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def close(self) -> None:
+        """Ends every channel."""
+        for task in list(self._tasks):
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    async def _serve(self, order: pb.OpenChannel, session: SessionStream) -> None:
+        kind = order.WhichOneof("open") or "unknown"
+        try:
+            stream = await self._dial(session)
+        except (CloudlessError, OSError) as error:
+            log.warning("channel.dial_failed", kind=kind, cause=str(error))
+            return
+        try:
+            with tracing.span(_tracer, f"channel.{kind}"), metrics.CHANNELS.labels(kind).track_inprogress():
+                await stream.send(pb.ChannelRequest(channel_id=order.channel_id))
+                end = await self._run(kind, order, stream)
+                await stream.send(pb.ChannelRequest(end=end))
+        except Unavailable as error:
+            log.info("channel.broken", kind=kind, cause=str(error))
+        finally:
+            await stream.close()
+
+    async def _run(self, kind: str, order: pb.OpenChannel, stream: Stream) -> pb.ChannelEnd:
+        """The channel's work; its failures become the end that is sent, a broken stream is raised."""
+        try:
+            if len(self._tasks) > CHANNELS_AT_ONCE:
+                raise ResourceExhausted(
+                    f"this node serves {CHANNELS_AT_ONCE} channels already", reason="TooManyChannels"
+                )
+            match kind:
+                case "logs":
+                    await self._logs(order.logs, stream)
+                case "exec":
+                    return pb.ChannelEnd(exit_code=await self._exec(order.exec, stream))
+                case "port":
+                    await self._port(order.port, stream)
+                case "copy":
+                    container = self._container(order.copy.replica_id, order.copy.container)
+                    await cp.copy(self._runtime, order.copy, container, stream)
+                case "usage":
+                    await self._usage(order.usage, stream)
+                case "meet" if self._overlay is not None:
+                    self._overlay.meet(order.meet.node_id)
+                case "path":
+                    await diagnostics.path(self._overlay, order.path.node_id, stream)
+                case "ping":
+                    await diagnostics.ping(self._overlay, order.ping, stream)
+                case "diagnose":
+                    await diagnostics.diagnose(self._overlay, order.diagnose, stream)
+                case "import_image":
+                    await self._import(order.import_image, stream)
+                case "list_images":
+                    for image in await self._runtime.images():
+                        await _send_image(stream, image)
+                case "pull_image":
+                    await until_hung_up(self._pull(order.pull_image, stream), stream)
+                case "prune_images":
+                    for image in await self._runtime.prune_images(
+                        self._replicas.images(), unused_for_ms=max(0, order.prune_images.unused_for_ms)
+                    ):
+                        await _send_image(stream, image)
+                case "serve_blob":
+                    if self._blobs is None:
+                        raise FailedPrecondition("this node gives no images to others", reason=NOT_SERVING)
+                    await self._blobs.serve(order.serve_blob, stream)
+                case _:
+                    raise InvalidArgument("this agent does not know that kind of channel", reason="UnknownChannel")
+        except HungUp:
+            raise Unavailable("the other side hung up", reason="HungUp") from None
+        except Broken as broken:
+            raise broken.error from None
+        except CloudlessError as error:
+            return pb.ChannelEnd(
+                error_code=error.code,
+                error_message=error.message,
+                error_reason=error.reason,
+                error_remedy=error.remedy,
+            )
+        except OSError as error:
+            return pb.ChannelEnd(error_code=Internal.code, error_message=str(error))
+        return pb.ChannelEnd()
+
+    def _container(self, replica_id: str, container: str) -> str:
+        """The container's name; without one given, the replica's first. Raises NotFound."""
+        assignment = self._replicas.assignment(replica_id)
+        if assignment is None:
+            raise NotFound(f"replica {replica_id} is not on this node", reason="ReplicaNotFound")
+        names = [c.name for c in assignment.spec.containers]
+        if not container and names:
+            return names[0]
+        if container not in names:
+            raise _no_container(replica_id, container, names)
+        return container
+
+    # Logs ------------------------------------------------------------------------------------------------
+
+    async def _logs(self, asked: pb.LogsOpen, stream: Stream) -> None:
+        reader = LogReader(
+            await self._log_path(asked),
+            self._watcher,
+            tail_lines=max(-1, asked.tail_lines),
+            since_ms=asked.since_ms,
+            timestamps=asked.timestamps,
+            previous=asked.previous,
+            from_position=asked.from_position,
+        )
+
+        async def work() -> None:
+            async with reader:
+                await reader.open()
+                await send(stream, pb.ChannelRequest(ready=pb.ChannelReady(log_position=reader.position)))
+                chunks = reader.chunks(
+                    follow=asked.follow, finished=lambda: self._replicas.phase(asked.replica_id) in _OVER
+                )
+                async with contextlib.aclosing(chunks):
+                    async for data in chunks:
+                        chunk = pb.LogChunk(data=data, position=reader.position, missed_bytes=reader.missed_bytes)
+                        reader.missed_bytes = 0
+                        await send(stream, pb.ChannelRequest(log=chunk))
+
+        await until_hung_up(work(), stream)
+
+    async def _log_path(self, asked: pb.LogsOpen) -> Path:
+        """The log of a replica that is here, or was. Raises NotFound."""
+
+        def present() -> Path:
+            return self._runtime.log_path(asked.replica_id, self._container(asked.replica_id, asked.container))
+
+        if self._logbook is None:
+            return present()
+        if self._replicas.assignment(asked.replica_id) is not None:
+            with contextlib.suppress(NotFound):  # its sandbox and its files go a moment before the rest
+                if (path := present()).exists():
+                    return path
+        kept = await self._logbook.find(asked.replica_id)
+        if kept is None:
+            return present()
+        if asked.namespace and kept.namespace != asked.namespace:
+            raise NotFound(f"replica {asked.replica_id} is not on this node", reason="ReplicaNotFound")
+        container = asked.container or next(iter(kept.containers), "")
+        if container not in kept.containers:
+            raise _no_container(asked.replica_id, container, kept.containers)
+        return self._logbook.kept.path(asked.replica_id, container)
+
+    # Exec ------------------------------------------------------------------------------------------------
+
+    async def _exec(self, asked: pb.ExecOpen, stream: Stream) -> int:
+        container = self._container(asked.replica_id, asked.container)
+        if not asked.command:
+            raise InvalidArgument("no command was given", reason="NoCommand")
+        request = ExecRequest(
+            asked.replica_id,
+            container,
+            tuple(asked.command),
+            tty=asked.tty,
+            stdin=asked.stdin,
+            columns=asked.size.columns or 80,
+            rows=asked.size.rows or 24,
+        )
+        session = await self._runtime.exec(request)
+        log.info("exec.started", replica=asked.replica_id, container=container, tty=asked.tty)
+        try:
+            await send(stream, pb.ChannelRequest(ready=pb.ChannelReady()))
+            return await _Exec(session, stream).run()
+        finally:
+            await asyncio.shield(session.close())
+
+    # Ports -----------------------------------------------------------------------------------------------
+
+    async def _port(self, asked: pb.PortOpen, stream: Stream) -> None:
+        if self._replicas.assignment(asked.replica_id) is None:
+            raise NotFound(f"replica {asked.replica_id} is not on this node", reason="ReplicaNotFound")
+        address = self._replicas.address(asked.replica_id)
+        log.info("port.opened", replica=asked.replica_id, port=asked.port)
+        await port_forward.forward(stream, replica_id=asked.replica_id, address=address, port=asked.port)
+
+    # Usage -----------------------------------------------------------------------------------------------
+
+    async def _usage(self, asked: pb.UsageOpen, stream: Stream) -> None:
+        containers = [
+            (replica_id, container.name)
+            for replica_id in asked.replica_ids
+            for container in _containers(self._replicas.assignment(replica_id))
+        ]
+
+        async def work() -> None:
+            for found in await stats.measured(self._runtime, containers, interval_ms=asked.interval_ms):
+                await send(stream, pb.ChannelRequest(usage=found))
+
+        await until_hung_up(work(), stream)
+
+    # Images ----------------------------------------------------------------------------------------------
+
+    async def _import(self, asked: pb.ImportOpen, stream: Stream) -> None:
+        await send(stream, pb.ChannelRequest(ready=pb.ChannelReady()))
+        async with receive_archive(_archive(stream), self._spool) as (archive, size):
+            images = await self._runtime.import_image(archive, reference=asked.reference)
+        log.info("image.imported", images=[image.reference for image in images], bytes=size)
+        for image in images:
+            await _send_image(stream, image)
+
+    async def _pull(self, asked: pb.PullImageOpen, stream: Stream) -> None:
+        """Tells how far it is, always the newest word; the image last."""
+        newest: list[tuple[str, str]] = []
+        changed = asyncio.Event()
+
+        def tell(reason: str, message: str) -> None:
+            newest[:] = [(reason, message)]
+            changed.set()
+
+        async def report() -> None:
+            while True:
+                await changed.wait()
+                changed.clear()
+                reason, message = newest[0]
+                await send(stream, pb.ChannelRequest(pulling=pb.PullProgress(reason=reason, message=message)))
+
+        reporting = asyncio.ensure_future(report())
+        try:
+            image = await self._runtime.pull_image(asked.reference, tell=tell)
+        finally:
+            reporting.cancel()
+            await asyncio.gather(reporting, return_exceptions=True)
+        await _send_image(stream, image)
+
+
+class _Exec:
+    """Moves bytes between one stream and one process until the process has ended."""
+
+    def __init__(self, session: ExecSession, stream: Stream) -> None:
+        self._session = session
+        self._stream = stream
+
+    async def run(self) -> int:
+        output = asyncio.ensure_future(self._send_output())
+        code = asyncio.ensure_future(self._session.wait())
+        incoming = asyncio.ensure_future(self._take_input())
+        streams: tuple[asyncio.Future[Any], ...] = (incoming, output)
+        tasks: tuple[asyncio.Future[Any], ...] = (*streams, code)
+        try:
+            while not code.done():
+                await asyncio.wait([t for t in tasks if not t.done()], return_when=asyncio.FIRST_COMPLETED)
+                for task in streams:
+                    if task.done():
+                        task.result()  # raises when the other side is gone
+            await asyncio.wait([output], timeout=_OUTPUT_GRACE_S)
+            if output.done():
+                output.result()
+            return code.result()
+        finally:
+            for task in tasks:
+                task.cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
+            del output, code, incoming, streams, tasks, task  # see `until_hung_up`
+
+    async def _send_output(self) -> None:
+        async for is_stderr, data in self._session.output():
+            for start in range(0, len(data), _FRAME_BYTES):
+                piece = data[start : start + _FRAME_BYTES]
+                frame = pb.ChannelRequest(stderr=piece) if is_stderr else pb.ChannelRequest(stdout=piece)
+                await send(self._stream, frame)
+
+    async def _take_input(self) -> None:
+        """Ends only by raising: the other side hung up. What a dying process no longer takes is dropped."""
+        while True:
+            message = await receive(self._stream)
+            with contextlib.suppress(CloudlessError, BrokenPipeError, ConnectionError):
+                match message.WhichOneof("frame"):
+                    case "stdin":
+                        await self._session.write_stdin(message.stdin)
+                    case "stdin_closed":
+                        await self._session.close_stdin()
+                    case "resize":
+                        columns, rows = message.resize.columns, message.resize.rows
+                        if 0 < columns <= 10_000 and 0 < rows <= 10_000:
+                            await self._session.resize(columns=columns, rows=rows)
+                    case "signal":
+                        if 0 < message.signal < signal.NSIG:
+                            await self._session.signal(message.signal)
+                    case _:
+                        pass
+
+
+def _no_container(replica_id: str, container: str, names: Sequence[str]) -> NotFound:
+    return NotFound(
+        f"replica {replica_id} has no container {container!r}",
+        reason="ContainerNotFound",
+        remedy=f"it has {', '.join(names)}",
+    )
+
+
+def _containers(assignment: Assignment | None) -> Sequence[Container]:
+    return () if assignment is None else assignment.spec.containers
+
+
+async def _archive(stream: Stream) -> AsyncIterator[bytes]:
+    """The bytes of an archive as they come; ends with its last byte."""
+    while True:
+        message = await receive(stream)
+        match message.WhichOneof("frame"):
+            case "data":
+                yield message.data
+            case "data_end":
+                return
+            case _:
+                raise InvalidArgument("something else than an archive's bytes came", reason="UnexpectedFrame")
+
+
+async def _send_image(stream: Stream, image: Image) -> None:
+    await send(stream, pb.ChannelRequest(image=to_proto(image, pb.ImageInfo)))

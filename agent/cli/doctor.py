@@ -1,0 +1,233 @@
+"""`cloudless-agent doctor`: examines this device, and says what is wrong and what to do about it.
+
+It changes nothing, works with and without a running agent, and needs no coordinator to say what is wrong here.
+
+Exit codes: 0 no problem (warnings are none); 1 a problem; 2 wrong usage or bad settings.
+"""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import ctypes
+import fcntl
+import json
+import os
+import shutil
+import socket
+import sys
+import tempfile
+import time
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Final
+
+import grpc.aio
+
+from cloudless.agent.core.pressure import Limits, Reading, disk
+from cloudless.agent.device import System
+from cloudless.agent.device.features import device_features
+from cloudless.agent.identity import enrollment
+from cloudless.agent.state.journal import told_coordinators
+from cloudless.agent.supervisor.eviction import volumes
+from cloudless.config import AgentConfig, load
+from cloudless.core.model import Feature, RuntimeInfo
+from cloudless.errors import CloudlessError, NotFound
+from cloudless.findings import OK, PROBLEM, WARNING, Finding, exit_code, in_words, missed
+from cloudless.identity import credentials as stored
+from cloudless.identity.channel import error_from_rpc, open_channel
+from cloudless.identity.credentials import Credentials
+
+PROGRAM: Final = "cloudless-agent doctor"
+EXIT_SETTINGS: Final = 2
+_ABOUT: Final = "Examines this device: what is wrong for the agent, what that means, and what to do about it."
+_TIMEOUT_S: Final = 5.0
+_TIME_ERROR: Final = 5  # adjtimex(2): the clock is not synchronised
+
+
+def main(argv: Sequence[str]) -> int:
+    """Examines, prints and returns the exit code; exits with 2 on wrong usage, as argparse does."""
+    parser = argparse.ArgumentParser(PROGRAM, description=_ABOUT, allow_abbrev=False)
+    parser.add_argument("--config", metavar="FILE", help="As the agent's own flag.")
+    parser.add_argument("--data-dir", metavar="DIR", help="As the agent's own flag.")
+    parser.add_argument("-o", "--output", choices=("text", "json"), default="text")
+    given = parser.parse_args(list(argv))
+    flags = {"--config": given.config, "--data-dir": given.data_dir}
+    try:
+        config = load(AgentConfig, PROGRAM, [f"{name}={value}" for name, value in flags.items() if value], os.environ)
+    except CloudlessError as error:
+        sys.stderr.write(f"{PROGRAM}: {error.reason}: {error}\n")
+        return EXIT_SETTINGS
+    findings = list(examine(config))
+    if given.output == "json":
+        sys.stdout.write(json.dumps([vars(finding) for finding in findings], indent=2) + "\n")
+    else:
+        sys.stdout.writelines(f"{line}\n" for line in in_words(findings))
+    return exit_code(findings)
+
+
+def examine(config: AgentConfig) -> Iterator[Finding]:
+    """Every check, in a fixed order. Blocks for up to some seconds."""
+    agent = _agent(config)
+    yield agent
+    if agent.level != OK:
+        yield from _port(config)
+    yield _clock()
+    yield from _fabric(config)
+    yield from _abilities(config)
+    yield _disk(config)
+
+
+def _agent(config: AgentConfig) -> Finding:
+    """Whether one runs: it holds the lock of its data folder."""
+    remedy = "systemctl start cloudless-agent; why it ended: journalctl -u cloudless-agent"
+    try:
+        with open(config.data_dir / "lock") as lock:
+            fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return Finding(OK, "agent", f"runs, in {config.data_dir}")
+    except PermissionError:
+        return Finding(
+            PROBLEM, "agent", f"{config.data_dir} is closed to this user", "run this as the agent's user: sudo"
+        )
+    except OSError:
+        return Finding(
+            PROBLEM, "agent", f"none has ever run in {config.data_dir}", "start it, or name its --config here"
+        )
+    return Finding(PROBLEM, "agent", "does not run", remedy)
+
+
+def _port(config: AgentConfig) -> Iterator[Finding]:
+    """The one port that has to be free for an agent to start."""
+    host, _, port = config.metrics.listen.rpartition(":")
+    if not port:
+        return
+    try:
+        family = socket.AF_INET6 if host.startswith("[") else socket.AF_INET
+        socket.create_server((host.strip("[]"), int(port)), family=family).close()
+    except OSError as error:
+        text = f"metrics.listen, {config.metrics.listen}: {error.strerror}"
+        yield Finding(PROBLEM, "port", text, "end what uses it, or set metrics.listen to another one")
+
+
+def _clock() -> Finding:
+    """What the kernel knows of its clock; coordinators compare it with theirs (`cloudlessctl doctor`)."""
+    state = ctypes.CDLL(None).adjtimex(ctypes.create_string_buffer(512))  # struct timex with no mode: only asks
+    if state == _TIME_ERROR:
+        text = "nothing synchronises it; where it is minutes off, certificates do not hold"
+        return Finding(WARNING, "clock", text, "timedatectl set-ntp true")
+    return Finding(OK, "clock", "synchronised" if state >= 0 else "the system does not tell whether it is synchronised")
+
+
+def _fabric(config: AgentConfig) -> Iterator[Finding]:
+    """Who this device is in the fabric, and whether the coordinators answer it."""
+    try:
+        known = stored.load(enrollment.identity_directory(config))
+    except NotFound:
+        remedy = "run the line that `cloudlessctl join` prints"
+        if config.join_token_file != Path() and config.join_token_file.exists():
+            remedy = f"see what the agent says of it: journalctl -u cloudless-agent. For another token, {remedy}"
+        yield Finding(PROBLEM, "identity", "this device is not enrolled", remedy)
+        return
+    except (CloudlessError, OSError) as error:
+        yield Finding(PROBLEM, "identity", str(error))
+        return
+    left_ms = known.expires_at_ms - int(time.time() * 1000)
+    if left_ms <= 0:
+        remedy = (
+            f"check the clock; if it is right, an administrator can: cloudlessctl node approve {known.spiffe_id.name}"
+        )
+        yield Finding(PROBLEM, "identity", f"the certificate of {known.spiffe_id.name} has expired", remedy)
+    else:
+        text = f"{known.spiffe_id.name} of {known.trust_domain}, certificate good for {left_ms / 3_600_000:.1f} h more"
+        yield Finding(OK, "identity", text)
+    told = told_coordinators(config.data_dir / "journal") or enrollment.load_addresses(
+        enrollment.identity_directory(config)
+    )
+    addresses = tuple(dict.fromkeys([*config.coordinators, *told]))
+    if not addresses:
+        yield Finding(PROBLEM, "coordinators", "no address is known", "set coordinators to the address of one")
+        return
+    refusals = asyncio.run(_ask_all(addresses, known))
+    answered = [address for address, refusal in refusals.items() if refusal is None]
+    if answered:
+        yield Finding(OK, "coordinators", f"{', '.join(answered)} answer{'s' if len(answered) == 1 else ''}")
+    for address, refusal in refusals.items():
+        if refusal is not None:
+            level = WARNING if answered else PROBLEM
+            remedy = refusal.remedy or "check that it runs, and that this device may open connections to its port"
+            yield Finding(level, "coordinators", f"{address}: {refusal.message}", remedy)
+
+
+async def _ask_all(addresses: Sequence[str], known: Credentials) -> dict[str, CloudlessError | None]:
+    """Why each coordinator does not answer; None: it does."""
+    return dict(zip(addresses, await asyncio.gather(*(_ask(address, known) for address in addresses)), strict=True))
+
+
+async def _ask(address: str, known: Credentials) -> CloudlessError | None:
+    async with open_channel(address, known) as channel:
+        # The health service, whose question and answer are not looked at: no package is needed for it.
+        check = channel.unary_unary(
+            "/grpc.health.v1.Health/Check", request_serializer=bytes, response_deserializer=bytes
+        )
+        try:
+            await check(b"", timeout=_TIMEOUT_S)
+        except grpc.aio.AioRpcError as error:
+            return error_from_rpc(error, credentials=known, now_ms=int(time.time() * 1000))
+    return None
+
+
+def _abilities(config: AgentConfig) -> Iterator[Finding]:
+    """What of the kernel and the programs that workloads need is missing."""
+    system = System.here(config.power_supply_dir)
+    found: list[Feature | RuntimeInfo] = [*device_features(system)]
+    if "containerd" in config.runtime.names:
+        why_not = _why_no_containerd(config.runtime.containerd_address)
+        found.append(RuntimeInfo("containerd", available=not why_not, detail=why_not))
+        if not why_not:
+            found += _containerd_features(config)
+    warnings = missed(found)
+    yield from warnings or [Finding(OK, "kernel", f"{system.kernel} has what workloads need")]
+
+
+def _why_no_containerd(address: str) -> str:
+    if shutil.which("runc") is None:
+        return "runc is not installed"
+    try:
+        with socket.socket(socket.AF_UNIX) as client:
+            client.settimeout(_TIMEOUT_S)
+            client.connect(address)
+    except OSError as error:
+        return f"{address}: {error.strerror or error}"
+    return ""
+
+
+def _containerd_features(config: AgentConfig) -> Sequence[Feature]:
+    from cloudless.agent.network.families import why_no_ipv6
+    from cloudless.agent.runtime.containerd import host
+    from cloudless.agent.runtime.containerd.images import this_platform
+
+    here = host.detect(architecture=this_platform().architecture, cgroup_prefix=config.runtime.cgroup_prefix)
+    with tempfile.TemporaryDirectory() as scratch:
+        place = Path(scratch)
+        found = host.features(
+            here,
+            seccomp_dir=config.runtime.seccomp_dir,
+            overlay=False,
+            folder=place,
+            state=place,
+            resolves=False,
+            ipv6=not why_no_ipv6(),
+        )
+    return [each for each in found if each.name != "containerd.egress-names"]  # only an agent that runs knows
+
+
+def _disk(config: AgentConfig) -> Finding:
+    """Whether the agent would evict for want of room."""
+    folders = [config.data_dir, *map(Path, config.pressure.folders)]
+    room = volumes(folders, System.here())
+    limits = Limits(disk_bytes=config.pressure.disk_bytes, inodes_percent=config.pressure.inodes_percent)
+    measure = disk(Reading(0, 0, volumes=room), limits)
+    if measure.short:
+        return Finding(PROBLEM, "disk", f"{measure.story}: replicas are evicted", "free some, or lower pressure.disk")
+    return Finding(OK, "disk", ", ".join(f"{each.free_bytes / 2**30:.1f} GiB free for {each.where}" for each in room))

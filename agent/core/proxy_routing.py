@@ -1,0 +1,112 @@
+"""Where a replica gets that asks the node's proxy for a name and a port: the services of its own namespace, and those
+that let its namespace in. The same endpoints, weights and closeness as in the kernel's tables."""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from cloudless.agent.core.backends import targets_of
+from cloudless.agent.core.locality import Distance
+from cloudless.core.service import DOMAIN, EVERYBODY, CatalogueService, SessionAffinity
+from cloudless.core.spec import Protocol
+from cloudless.errors import FailedPrecondition, NotFound, PermissionDenied
+
+_ZONE: Final = f".{DOMAIN}"
+
+
+@dataclass(frozen=True, slots=True)
+class Way:
+    """A replica that serves, or an address outside of the fabric, which has no ids."""
+
+    address: str
+    port: int
+    replica_id: str = ""
+    node_id: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Ways:
+    """In turn, as `Backends.targets`; never empty. `sticky`: who asks always begins at the same one."""
+
+    service: tuple[str, str]
+    turns: tuple[Way, ...]
+    sticky: bool = False
+
+    def beginning_with(self, turn: int) -> tuple[Way, ...]:
+        """All of them once: the one whose turn it is, then those to try where it is not there any more."""
+        start = turn % len(self.turns)
+        return tuple(dict.fromkeys(self.turns[start:] + self.turns[:start]))
+
+    def for_client(self, client: str) -> tuple[Way, ...]:
+        return self.beginning_with(zlib.crc32(client.encode()))
+
+
+class Reach:
+    """What is in `services`, by namespace and name, as it is at each question."""
+
+    def __init__(self, services: Mapping[tuple[str, str], CatalogueService], distance: Distance) -> None:
+        self._services = services
+        self._distance = distance
+
+    def find(self, namespace: str, host: str, port: int) -> Ways | None:
+        """The ways to `host` for a replica of `namespace`; None: it is no name of this fabric. Raises NotFound
+        (`ServiceMissing`, `PortMissing`), PermissionDenied (`NamespaceKeptOut`) and FailedPrecondition (`NobodyReady`).
+        """
+        service, replica_id = self._named(namespace, host.lower().rstrip("."))
+        if service is None:
+            return None
+        own = service.namespace == namespace
+        if not own and EVERYBODY not in service.allow_from and namespace not in service.allow_from:
+            raise PermissionDenied(
+                f"service {service.namespace}/{service.name} does not let namespace {namespace} in",
+                reason="NamespaceKeptOut",
+                remedy=f"its owner can, with `allowFrom: [{namespace}]`",
+            )
+        if service.virtual_ip and not replica_id:
+            targets = self._balanced(service, port)
+        else:
+            # The replicas themselves: any port of those of one's own namespace, of others what the service names.
+            targets = tuple(
+                (each.address, port)
+                for each in service.endpoints
+                if replica_id in ("", each.replica_id) and (own or service.shows(each, port))
+            )
+        if not targets:
+            raise FailedPrecondition(
+                f"nobody serves port {port} of {service.namespace}/{service.name} now",
+                reason="NobodyReady",
+                remedy=f"cloudlessctl -n {service.namespace} describe service {service.name}",
+            )
+        ids = {each.address: (each.replica_id, each.node_id) for each in service.endpoints}
+        turns = tuple(Way(address, target, *ids[address]) for address, target in targets)
+        return Ways(service.key, turns, service.session_affinity is SessionAffinity.CLIENT_IP)
+
+    def _balanced(self, service: CatalogueService, port: int) -> tuple[tuple[str, int], ...]:
+        for at, each in enumerate(service.ports):
+            if each.port == port and (each.protocol or Protocol.TCP) is Protocol.TCP:
+                return targets_of(service, at, self._distance)
+        known = ", ".join(str(p.port) for p in service.ports if (p.protocol or Protocol.TCP) is Protocol.TCP)
+        raise NotFound(
+            f"service {service.namespace}/{service.name} has no TCP port {port}",
+            reason="PortMissing",
+            remedy=f"it has {known}" if known else "",
+        )
+
+    def _named(self, namespace: str, host: str) -> tuple[CatalogueService | None, str]:
+        """The service that a name or virtual IP means, and which of its replicas; empty: any."""
+        if not host.endswith(_ZONE):
+            labels = host.split(".")
+            key = (labels[1], labels[0]) if len(labels) == 2 else (namespace, host)
+            found = self._services.get(key)
+            return found or next((each for each in self._services.values() if each.virtual_ip == host), None), ""
+        *replica, name, home = ["", *host.removesuffix(_ZONE).split(".")][-4:]
+        replica_id = ".".join(filter(None, replica))
+        found = self._services.get((home, name))
+        if found is None or replica_id not in ("", *(each.replica_id for each in found.endpoints)):
+            raise NotFound(
+                f"there is no {host}", reason="ServiceMissing", remedy=f"cloudlessctl -n {home} get services"
+            )
+        return found, replica_id

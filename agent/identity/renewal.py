@@ -1,0 +1,113 @@
+"""How a device keeps its certificate: on the session while that stands, through the door at which devices enrol once it
+has expired; and young, for as long as the device or its coordinator may be off for a part of each day."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, Final
+
+from cloudless.agent.identity.enrollment import (
+    ENTRANCES_FILE,
+    has_token,
+    identity_directory,
+    load_addresses,
+    read_token,
+    say_not_renewed,
+)
+from cloudless.clock import Clock
+from cloudless.config import AgentConfig
+from cloudless.errors import CloudlessError, Unauthenticated, Unavailable
+from cloudless.identity.credentials import Credentials
+from cloudless.identity.files import write_private
+
+if TYPE_CHECKING:
+    from cloudless.identity.renewal import Renewer
+
+Renewing = Awaitable[tuple[bytes, int, tuple[str, ...]]]
+
+_LOOK_INTERVAL_S: Final = 60.0
+_BREAK_MS: Final = 10 * 60_000  # so long without a coordinator, or asleep: then only the wall clock goes on
+_PARTS: Final = 8
+
+
+async def keep_young(
+    renewer: Renewer, clock: Clock, *, connected: Callable[[], bool], jitter: Callable[[], float]
+) -> None:
+    """Runs for ever. Two thirds of a certificate's life are never over while a device is on that is switched off each
+    night, or whose coordinator is, and in the morning it would have expired. So until both have been on for a whole
+    life at a stretch, the certificate is renewed after each eighth of that. `jitter`: a random number from 0 to 1, so
+    that devices that started together do not ask together."""
+    steady_since_ms = heard_at_ms = clock.monotonic_ms()
+    ahead_ms = clock.now_ms() - steady_since_ms
+    asked_at_ms = steady_since_ms - int(_life_ms(renewer) / _PARTS * (1 - jitter() / 3))
+    while True:
+        await asyncio.sleep(_LOOK_INTERVAL_S)
+        now_ms, monotonic_ms, life_ms = clock.now_ms(), clock.monotonic_ms(), _life_ms(renewer)
+        if now_ms - monotonic_ms > ahead_ms + _BREAK_MS or monotonic_ms - heard_at_ms > _BREAK_MS:
+            steady_since_ms = monotonic_ms
+        ahead_ms = now_ms - monotonic_ms
+        if not connected():
+            continue
+        heard_at_ms = monotonic_ms
+        old_ms = min(now_ms - renewer.credentials.not_before_ms, monotonic_ms - asked_at_ms)
+        if old_ms >= life_ms / _PARTS and monotonic_ms - steady_since_ms < life_ms:
+            asked_at_ms = monotonic_ms
+            renewer.renew_soon()
+
+
+def _life_ms(renewer: Renewer) -> int:
+    return renewer.credentials.expires_at_ms - renewer.credentials.not_before_ms
+
+
+class Reentry:
+    """The way back in for a device whose certificate has expired: with the join token, where there is one that was not
+    refused yet; else somebody has to approve."""
+
+    def __init__(self, config: AgentConfig) -> None:
+        self._config = config
+        self._refused = ""  # a token
+
+    async def ask(self, credentials: Credentials, csr_der: bytes) -> tuple[bytes, int]:
+        """A new certificate chain (PEM) and its end (wall clock ms). Raises as `readmit` does."""
+        from cloudless.identity.enrollment import enroll, readmit
+        from cloudless.identity.keys import load_key_pem
+
+        token = ""
+        try:
+            if has_token(self._config) and (token := read_token(self._config)) != self._refused:
+                name, key = credentials.spiffe_id.name, load_key_pem(credentials.key_pem)
+                done = await enroll(token, name, key=key, trusted_root_pem=credentials.bundle_pem)
+                return done.credentials.chain_pem, done.credentials.expires_at_ms
+        except CloudlessError as error:
+            if not error.retryable:
+                self._refused = token
+            say_not_renewed(error)
+        entrances = load_addresses(identity_directory(self._config), ENTRANCES_FILE)
+        return await readmit(entrances, credentials, csr_der)
+
+
+async def renewed(
+    config: AgentConfig,
+    credentials: Credentials,
+    csr_der: bytes,
+    *,
+    now_ms: int,
+    ask: Callable[[bytes], Renewing],
+    reentry: Reentry,
+) -> tuple[bytes, int]:
+    """A new certificate chain (PEM) and its end: by `ask` on the session, or, where the old certificate has expired and
+    opens none, by `reentry`. Raises what the coordinator refused with."""
+    try:
+        chain_pem, expires_at_ms, entrances = await ask(csr_der)
+    except (Unauthenticated, Unavailable):
+        if now_ms < credentials.expires_at_ms:
+            raise
+        return await reentry.ask(credentials, csr_der)
+    directory = identity_directory(config)
+    if entrances and entrances != load_addresses(directory, ENTRANCES_FILE):
+        with contextlib.suppress(OSError):  # a full disk costs no certificate; they come with the next one, too
+            await asyncio.to_thread(write_private, directory / ENTRANCES_FILE, json.dumps(entrances).encode())
+    return chain_pem, expires_at_ms

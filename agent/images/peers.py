@@ -1,0 +1,278 @@
+"""Blobs of images from other nodes, by digest, for what no registry gives. The coordinator finds who has them and hands
+them on.
+
+What comes is another node's word. It counts only once it has the digest that was asked for; who sent something else is
+not asked for that blob again for a while, and the coordinator is told.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import random
+import time
+from collections import OrderedDict
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
+from typing import Final, TypeAlias
+
+import structlog
+from prometheus_client import Counter
+
+from cloudless.agent.images.documents import DOCUMENT_BYTES_MAX, digest_of
+from cloudless.agent.images.progress import Progress
+from cloudless.agent.images.reference import Reference
+from cloudless.agent.images.registry import FRAME_BYTES, MISMATCH, mismatch
+from cloudless.agent.images.slow_source import Pace
+from cloudless.api.v1 import session_pb2 as pb
+from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
+from cloudless.flow import Receipts
+from cloudless.streams import MessageStream
+
+log = structlog.get_logger(__name__)
+ALTERED = Counter("cloudless_image_altered_blobs_total", "Blobs from other nodes that did not have their digest.")
+
+Stream: TypeAlias = MessageStream[pb.FetchBlobRequest, pb.FetchBlobResponse]
+
+NO_NEIGHBOUR: Final = "NoNeighbour"
+BUSY: Final = "NeighboursBusy"
+_BROKEN: Final = "NeighbourBroken"
+ANSWER_TIMEOUT_S: Final = 30.0  # the coordinator asks several nodes meanwhile
+SILENCE_TIMEOUT_S: Final = 30.0
+# How long is waited, in all, for nodes that have the blob and serve others.
+BUSY_S: Final = 60.0
+_BUSY_PAUSE_S: Final = 1.0
+_BUSY_PAUSE_S_MAX: Final = 8.0
+_AVOIDED_S: Final = 600.0
+_AVOIDED_MAX: Final = 256
+_FAILED_MAX: Final = 32  # nodes that may fail one transfer
+UNKNOWN: Final = ""  # who sent what an earlier attempt left
+
+
+class Neighbours:
+    """Event loop only. `dial` opens a stream beside the session, and raises Unavailable where there is none; it is
+    filled in once there are sessions."""
+
+    def __init__(
+        self, *, jitter: Callable[[], float] = random.random, now_s: Callable[[], float] = time.monotonic
+    ) -> None:
+        """`jitter` gives numbers in [0, 1), `now_s` is monotonic."""
+        self.dial: Callable[[], Stream] | None = None
+        self.jitter = jitter
+        self.now_s = now_s
+        self._avoided: OrderedDict[str, dict[str, float]] = OrderedDict()  # by digest: nodes, until when
+
+    @property
+    def reachable(self) -> bool:
+        """Whether asking makes sense at all."""
+        return self.dial is not None
+
+    def transfer(self, reference: Reference, *, digest: str, size: int | None, progress: Progress) -> Transfer:
+        """One blob's way here. `size` None: not known, and not more than a document has."""
+        return Transfer(self, reference, digest=digest, size=size, progress=progress)
+
+    async def document(self, reference: Reference, digest: str, progress: Progress) -> bytes | None:
+        """A small blob, checked; None: no other node gives it."""
+        transfer = self.transfer(reference, digest=digest, size=None, progress=progress)
+        while True:
+            data = bytearray()
+            try:
+                async with contextlib.aclosing(transfer.pieces(0)) as pieces:
+                    async for piece in pieces:
+                        data += piece
+                if digest_of(bytes(data)) == digest:
+                    return bytes(data)
+            except CloudlessError as error:
+                if error.reason != MISMATCH:
+                    return None
+            transfer.refuse()
+
+    def avoid(self, digest: str, node: str) -> None:
+        if digest not in self._avoided and len(self._avoided) >= _AVOIDED_MAX:
+            self._avoided.popitem(last=False)
+        self._avoided.setdefault(digest, {})[node] = self.now_s() + _AVOIDED_S
+
+    def avoided(self, digest: str) -> set[str]:
+        now_s = self.now_s()
+        return {node for node, until_s in self._avoided.get(digest, {}).items() if now_s < until_s}
+
+
+class Transfer:
+    """One blob on its way here, from one node after the other until all of it is there."""
+
+    def __init__(
+        self, neighbours: Neighbours, reference: Reference, *, digest: str, size: int | None, progress: Progress
+    ) -> None:
+        self._neighbours = neighbours
+        self._reference = reference
+        self._digest = digest
+        self._size = size
+        self._progress = progress
+        self._senders: list[str] = []  # of the bytes from the first one on
+        self._failed: set[str] = set()  # that were cut, or too slow
+        self._altered_by = ""  # to be told
+
+    async def pieces(self, offset: int) -> AsyncGenerator[bytes, None]:
+        """The bytes from there on, 1 MiB at most each. Raises FailedPrecondition: `NoNeighbour`, or `DigestMismatch`
+        for a document without end; `refuse` then, and where the digest turns out to be wrong."""
+        if offset == 0:
+            self._senders.clear()
+        elif not self._senders:
+            self._senders.append(UNKNOWN)
+        most = DOCUMENT_BYTES_MAX if self._size is None else self._size
+        position, complete = offset, self._size is not None and offset >= self._size
+        while not complete:
+            stream, frame = await self._open(position), bytearray()
+            try:
+                pace = Pace(self._neighbours.now_s())
+                with self._sending() as node:
+                    async with contextlib.aclosing(self._received(stream, pace)) as received:
+                        async for data in received:
+                            room = most - position - len(frame)
+                            if len(data) > room and self._size is None:
+                                raise mismatch(f"{self._digest} from node {node} is longer than a document")
+                            frame += data[:room]
+                            while len(frame) >= FRAME_BYTES:
+                                full = bytes(frame[:FRAME_BYTES])
+                                del frame[:FRAME_BYTES]
+                                position += len(full)
+                                before_s = self._neighbours.now_s()
+                                yield full
+                                pace.excuse(self._neighbours.now_s() - before_s)
+                            if len(data) > room:
+                                break  # what came up to here may have the digest
+                complete = self._size is None or position + len(frame) == self._size
+                if not complete:
+                    self._fail("it ended the blob early")
+            except CloudlessError as error:
+                if error.reason == MISMATCH:
+                    raise
+                self._fail(error.message)
+            finally:
+                await stream.close()
+            if frame:
+                position += len(frame)
+                yield bytes(frame)
+
+    @property
+    def senders(self) -> frozenset[str]:
+        """Nodes that what is here came from."""
+        return frozenset(self._senders) - {UNKNOWN}
+
+    def refuse(self) -> None:
+        """What came does not have the digest, and was thrown away: who sent it, or began to, is not asked again. Where
+        an earlier attempt began it, nobody is to blame."""
+        senders, self._senders = self._senders, []
+        if not senders or senders[0] == UNKNOWN:
+            return
+        self._neighbours.avoid(self._digest, senders[0])
+        log.warning("image.blob_altered", blob=self._digest, image=str(self._reference), from_node=senders[0])
+        ALTERED.inc()
+        if set(senders) == {senders[0]}:
+            self._altered_by = senders[0]
+
+    async def _open(self, offset: int) -> Stream:
+        """A stream whose next message is data. Raises FailedPrecondition(NoNeighbour)."""
+        waited_s, pause_s = 0.0, _BUSY_PAUSE_S
+        while True:
+            stream = None
+            try:
+                assert self._neighbours.dial is not None
+                stream = self._neighbours.dial()
+                start = self._start(offset)
+                await stream.send(pb.FetchBlobRequest(start=start))
+                async with asyncio.timeout(ANSWER_TIMEOUT_S):
+                    first = await stream.receive()
+                if first is None or first.source.node_id in ("", *start.not_from):
+                    raise Unavailable("the coordinator names no other one", reason=_BROKEN)
+                self._altered_by = ""
+                self._senders.append(first.source.node_id)
+                return stream
+            except (CloudlessError, TimeoutError) as error:
+                if stream is not None:
+                    await stream.close()
+                busy = isinstance(error, CloudlessError) and error.reason == BUSY
+                if not busy or waited_s >= BUSY_S:
+                    why = error.message if isinstance(error, CloudlessError) else "the coordinator does not answer"
+                    log.info("image.no_neighbour", blob=self._digest, image=str(self._reference), cause=why)
+                    raise FailedPrecondition(
+                        f"no other node gives {self._digest}: {why}", reason=NO_NEIGHBOUR
+                    ) from None
+            except BaseException:
+                if stream is not None:
+                    await stream.close()
+                raise
+            delay_s = pause_s * (0.5 + self._neighbours.jitter())
+            await asyncio.sleep(delay_s)
+            waited_s, pause_s = waited_s + delay_s, min(2 * pause_s, _BUSY_PAUSE_S_MAX)
+
+    def _start(self, offset: int) -> pb.FetchBlobStart:
+        return pb.FetchBlobStart(
+            image=str(self._reference),
+            digest=self._digest,
+            offset=offset,
+            not_from=sorted(self._failed | self._neighbours.avoided(self._digest)),
+            altered_by=self._altered_by,
+        )
+
+    async def _received(self, stream: Stream, pace: Pace) -> AsyncGenerator[bytes, None]:
+        """The data up to its end. Raises Unavailable where it is cut, or too slow."""
+        async with _acknowledging(stream) as took:
+            while True:
+                try:
+                    async with asyncio.timeout(SILENCE_TIMEOUT_S):
+                        message = await stream.receive()
+                except TimeoutError:
+                    raise Unavailable("it fell silent", reason=_BROKEN) from None
+                kind = message.WhichOneof("message") if message is not None else None
+                if message is None or kind not in ("data", "data_end"):
+                    raise Unavailable("the stream was cut", reason=_BROKEN)
+                if kind == "data_end":
+                    return
+                yield message.data
+                took(len(message.data))
+                if not pace.keeps(len(message.data), self._neighbours.now_s()):
+                    raise Unavailable("it is too slow", reason=_BROKEN)
+
+    def _fail(self, cause: str) -> None:
+        node = self._senders[-1]
+        log.info("image.neighbour_failed", blob=self._digest, from_node=node, cause=cause)
+        self._failed.add(node)
+        if len(self._failed) > _FAILED_MAX:
+            raise FailedPrecondition(f"too many nodes failed with {self._digest}", reason=NO_NEIGHBOUR)
+
+    @contextlib.contextmanager
+    def _sending(self) -> Iterator[str]:
+        """Says in the progress from whom bytes come."""
+        node = self._senders[-1]
+        self._progress.senders.append(node)
+        try:
+            yield node
+        finally:
+            self._progress.senders.remove(node)
+
+
+@contextlib.asynccontextmanager
+async def _acknowledging(stream: Stream) -> AsyncIterator[Callable[[int], None]]:
+    """Tells the sender, beside the reading, how much was taken in. Never in turn with it: who writes to a call that has
+    ended learns so only once all that came is read."""
+    receipts, due, total = Receipts(), asyncio.Event(), 0
+
+    def took(count: int) -> None:
+        nonlocal total
+        if new := receipts.add(count):
+            total = new
+            due.set()
+
+    async def tell() -> None:
+        with contextlib.suppress(CloudlessError):  # that it ended is what reading tells
+            while True:
+                await due.wait()
+                due.clear()
+                await stream.send(pb.FetchBlobRequest(received_bytes=total))
+
+    telling = asyncio.ensure_future(tell())
+    try:
+        yield took
+    finally:
+        telling.cancel()
+        await asyncio.wait((telling,))

@@ -1,0 +1,178 @@
+"""Whether a container's image is there, and what is done about it: the pull policy.
+
+`Always` asks what the name means now and pulls what is new; where the registry cannot be reached the image that is
+there is started, and that is said. `IfNotPresent` asks only for what is missing. `Never` asks nobody.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import time
+from collections.abc import Callable, Sequence
+from typing import Final, Protocol
+
+import structlog
+from prometheus_client import Counter
+
+from cloudless.agent.images import reference as references
+from cloudless.agent.images.credentials import SECRETS_AWAY
+from cloudless.agent.images.login import UNAUTHORIZED
+from cloudless.agent.images.pulls import NEXT_WORD_S, Pulls, Tell
+from cloudless.agent.images.reference import PullSecrets, Reference
+from cloudless.agent.images.registry import NOT_FOUND, Registry
+from cloudless.agent.images.transport import UNAVAILABLE
+from cloudless.agent.images.trust import Trust
+from cloudless.agent.runtime_api import Image
+from cloudless.core.image_rules import pull_policy
+from cloudless.core.model import SignatureDemand
+from cloudless.core.spec import Container, ImagePullPolicy
+from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
+
+log = structlog.get_logger(__name__)
+FROM_CACHE = Counter("cloudless_image_cache_starts_total", "Starts from the cache because the registry was away.")
+
+MISSING: Final = "ImageMissing"
+# How long a registry may take to say what a name means, where the image is here already.
+_ASK_TIMEOUT_S: Final = 5.0
+# One that was away is not asked again for so long about what is here: what is restarted is not to wait each time.
+_AWAY_S: Final = 30.0
+_AWAY_MAX: Final = 256
+
+
+class Store(Protocol):
+    """What is on the node."""
+
+    async def present(self, reference: str) -> bool:
+        """Whether all of it is there, unpacked."""
+        ...
+
+    async def target(self, reference: str) -> str:
+        """The digest that the name stands for here: an index's where it has one."""
+        ...
+
+    async def made_of(self, reference: str) -> str:
+        """Of what a container is made of: of the manifest for this platform."""
+        ...
+
+
+class Keeper:
+    """Event loop only."""
+
+    def __init__(
+        self,
+        store: Store,
+        registry: Registry,
+        pulls: Pulls,
+        trust: Trust,
+        *,
+        now_s: Callable[[], float] = time.monotonic,
+    ) -> None:
+        """`now_s` is monotonic."""
+        self._away: dict[str, tuple[float, Unavailable]] = {}  # registries: until when they are not asked, and why
+        self._now_s = now_s
+        self._store = store
+        self._registry = registry
+        self._pulls = pulls
+        self._trust = trust
+
+    async def prepare(
+        self,
+        container: Container,
+        *,
+        tell: Tell,
+        secrets: PullSecrets | None = None,
+        demands: Sequence[SignatureDemand] = (),
+        ran: str = "",
+    ) -> str:
+        """Afterwards the image (or module) is on the node, and signed as is demanded. Returns what people should know
+        about it; empty: nothing. Raises CloudlessError; another attempt may succeed.
+
+        `secrets` are the workload's, by which registries know it. `ran` is the digest that this container ran with
+        before: that goes on, whatever is demanded since."""
+        policy, name = pull_policy(container), container.image or container.module
+        demands = [demand for demand in demands if demand.reference == name]
+        note = await self._bring(name, policy, demands, tell, secrets)
+        if demands and await self._store.made_of(name) != ran:
+            ask = policy is not ImagePullPolicy.NEVER
+            await self._trust.verify(name, await self._store.target(name), demands, ask=ask, secrets=secrets)
+        return note
+
+    async def verify(self, name: str, target: str, demands: Sequence[SignatureDemand]) -> None:
+        """Whether `target`, which the name stands for, is signed as is demanded, by what is here. Raises
+        FailedPrecondition."""
+        await self._trust.verify(name, target, demands, ask=False)
+
+    async def _bring(
+        self,
+        name: str,
+        policy: ImagePullPolicy,
+        demands: Sequence[SignatureDemand],
+        tell: Tell,
+        secrets: PullSecrets | None,
+    ) -> str:
+        present = await self._store.present(name)
+        if policy is ImagePullPolicy.NEVER or (present and policy is ImagePullPolicy.IF_NOT_PRESENT):
+            if not present:
+                raise FailedPrecondition(
+                    f"the image {name} is not on this node, and its pull policy is Never",
+                    reason=MISSING,
+                    remedy=f"cloudlessctl image pull {name}, or change imagePullPolicy",
+                )
+            return ""
+        reference = dataclasses.replace(references.parse(name), secrets=secrets)
+        try:
+            if present and await self._is_current(reference, name):
+                return ""
+            if demands and (digest := await self._registry.digest(reference)):
+                await self._trust.verify(name, digest, demands, secrets=secrets)  # before anything of it comes
+            image = await self._pulls.get(reference, tell=tell)
+        except CloudlessError as error:
+            if present and error.reason in (NOT_FOUND, UNAUTHORIZED):
+                # As for an archive that was imported as `web`. The message is what people see of a replica that waits.
+                way = "one of that name is on this node: to start it, set imagePullPolicy to IfNotPresent"
+                raise type(error)(f"{error.message}; {way}", reason=error.reason, remedy=error.remedy) from None
+            if not present or error.reason not in (UNAVAILABLE, SECRETS_AWAY):
+                raise
+            FROM_CACHE.inc()
+            log.warning("image.from_cache", image=name, cause=error.message)
+            return f"started from this node's cache: {error.message}"
+        return f"layers of its image came from node {', '.join(image.from_nodes)}" if image.from_nodes else ""
+
+    async def pull(self, text: str, *, tell: Tell, every_s: float = NEXT_WORD_S) -> Image:
+        """Pulls what the name means now, whatever is there. Raises InvalidArgument(BadReference), FailedPrecondition;
+        an Unavailable means this node, never the registry: who asks from afar would ask again at once."""
+        try:
+            return await self._pulls.get(references.parse(text), tell=tell, every_s=every_s, patient=False)
+        except Unavailable as error:
+            if error.reason != UNAVAILABLE:
+                raise
+            raise FailedPrecondition(error.message, reason=error.reason, remedy=error.remedy) from None
+
+    async def _is_current(self, reference: Reference, text: str) -> bool:
+        """Whether what is here is what the registry means by the name. Raises Unavailable."""
+        here = await self._store.target(text)
+        if reference.digest:
+            return here == reference.digest
+        until_s, why = self._away.get(reference.registry, (0.0, None))
+        if why is not None and self._now_s() < until_s:
+            raise why.copy()
+        try:
+            async with asyncio.timeout(_ASK_TIMEOUT_S):
+                current = await self._registry.digest(reference) == here
+        except TimeoutError:
+            error = Unavailable(
+                f"the registry {reference.registry} does not answer within {_ASK_TIMEOUT_S:.0f} s", reason=UNAVAILABLE
+            )
+            raise self._note_away(reference, error) from None
+        except Unavailable as error:
+            raise self._note_away(reference, error) from None
+        self._away.pop(reference.registry, None)
+        return current
+
+    def _note_away(self, reference: Reference, error: Unavailable) -> Unavailable:
+        if len(self._away) >= _AWAY_MAX:
+            self._away.clear()
+        away = Unavailable(error.message, reason=error.reason, remedy=error.remedy)
+        self._away[reference.registry] = (self._now_s() + _AWAY_S, away)
+        return error

@@ -1,0 +1,50 @@
+"""Keeps the logs of containers readable beyond one run: marks where each run begins, and saves what a removal takes."""
+
+from __future__ import annotations
+
+import asyncio
+
+from cloudless.agent.logs import retention, run_index
+from cloudless.agent.logs.retention import Kept, KeptLogs
+from cloudless.agent.runtime_api import Runtime
+from cloudless.core.model import Assignment
+from cloudless.errors import CloudlessError
+
+
+class LogBook:
+    """Event loop only; files are touched in threads."""
+
+    def __init__(self, runtime: Runtime, kept: KeptLogs) -> None:
+        self._runtime = runtime
+        self.kept = kept
+
+    async def starting(self, replica_id: str, container: str, attempt: int) -> None:
+        """Before an attempt is started. Repeatable."""
+        await asyncio.to_thread(run_index.mark, self._runtime.log_path(replica_id, container), attempt)
+
+    async def removing(self, replica_id: str, assignment: Assignment | None) -> None:
+        """Before a sandbox is removed, whatever of it is still there. Repeatable."""
+        if assignment is None:
+            return
+        try:
+            paths = {c.name: self._runtime.log_path(replica_id, c.name) for c in assignment.spec.containers}
+        except CloudlessError:  # it is gone already
+            return
+        await asyncio.to_thread(
+            self.kept.keep,
+            replica_id,
+            namespace=assignment.namespace,
+            workload=assignment.workload,
+            logs=paths,
+            now_ms=retention.now_ms(),
+        )
+
+    async def find(self, replica_id: str) -> Kept | None:
+        """What is kept of a replica that is gone."""
+        return await asyncio.to_thread(self.kept.find, replica_id)
+
+    async def prune(self, *, interval_s: float = 600.0) -> None:
+        """Runs for ever: what is too old goes, also where nothing new comes."""
+        while True:
+            await asyncio.to_thread(self.kept.prune, now_ms=retention.now_ms())
+            await asyncio.sleep(interval_s)

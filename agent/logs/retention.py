@@ -1,0 +1,146 @@
+"""Logs of replicas that are gone, for a while: `<folder>/<replica id>/` holds their files and `about`.
+
+The folder is bounded in what it takes of the disk, and in time; the oldest go first. Everything here blocks: for
+threads.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import threading
+import time
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+import structlog
+
+from cloudless.agent.logs.files import base_of, index_of, rotated
+from cloudless.agent.logs.run_index import runs_of
+
+log = structlog.get_logger(__name__)
+
+FOLDER: Final = "kept-logs"  # below the agent's data folder
+_ABOUT: Final = "about"
+_MS_PER_HOUR: Final = 3_600_000
+_BLOCK_BYTES: Final = 4096  # a file or folder takes whole ones: most of what short jobs leave is that
+
+
+@dataclass(frozen=True, slots=True)
+class Kept:
+    """`containers` in the order of the manifest."""
+
+    namespace: str
+    workload: str
+    containers: tuple[str, ...]
+    kept_at_ms: int
+
+
+class KeptLogs:
+    """`bytes_max` or `hours` 0: nothing is kept."""
+
+    def __init__(self, folder: Path, *, bytes_max: int, hours: int) -> None:
+        self._folder = folder
+        self._bytes_max = bytes_max
+        self._keep_ms = hours * _MS_PER_HOUR
+        self._lock = threading.Lock()
+        # Bytes by replica, the oldest first, so that each one that goes does not have thousands of others looked at.
+        # None: there was no first look yet.
+        self._sizes: dict[str, int] | None = None
+        self._taken_bytes = 0
+
+    def keep(self, replica_id: str, *, namespace: str, workload: str, logs: Mapping[str, Path], now_ms: int) -> None:
+        """By a second name for each file, so that nothing is copied and what is still written counts. Repeatable. A
+        log that cannot be kept is let go."""
+        if not self._bytes_max or not self._keep_ms:
+            return
+        own = self._folder / replica_id
+        try:
+            own.mkdir(mode=0o700, parents=True, exist_ok=True)
+            for container, path in logs.items():
+                for source, target in zip(_files(path), _files(own / f"{container}.log"), strict=True):
+                    if source.exists() and not target.exists():
+                        os.link(source, target)
+            about = {"namespace": namespace, "workload": workload, "containers": list(logs), "kept_at_ms": now_ms}
+            (own / _ABOUT).write_text(json.dumps(about))
+        except OSError as error:
+            log.warning("log.not_kept", replica=replica_id, cause=str(error))
+            shutil.rmtree(own, ignore_errors=True)
+            return
+        with self._lock:
+            looked = self._sizes is not None
+            surplus = self._add(replica_id, _size(own)) if looked else []
+        self._remove(surplus)
+        if not looked:
+            self.prune(now_ms=now_ms)
+
+    def find(self, replica_id: str) -> Kept | None:
+        if not replica_id or "/" in replica_id or replica_id.startswith("."):
+            return None
+        return _about(self._folder / replica_id)
+
+    def path(self, replica_id: str, container: str) -> Path:
+        return self._folder / replica_id / f"{container}.log"
+
+    def prune(self, *, now_ms: int) -> None:
+        """Lets go what is too old, and the oldest of what is too much. Looks at everything."""
+        try:
+            names = os.listdir(self._folder)
+        except OSError:
+            return
+        found = sorted((about.kept_at_ms if (about := _about(self._folder / name)) else 0, name) for name in names)
+        # What claims to be from the future had another clock: it goes by its size alone.
+        gone = [name for kept_at_ms, name in found if now_ms - kept_at_ms >= self._keep_ms]
+        sizes = {name: _size(self._folder / name) for _, name in found[len(gone) :]}
+        with self._lock:
+            # One that was kept meanwhile is found by the next look.
+            self._sizes, self._taken_bytes = {}, 0
+            for name, size in sizes.items():
+                gone += self._add(name, size)
+        self._remove(gone)
+
+    def _add(self, name: str, size: int) -> list[str]:
+        """Takes note of it; what has to go for it. Under the lock."""
+        assert self._sizes is not None
+        self._taken_bytes += size - self._sizes.pop(name, 0)
+        self._sizes[name] = size
+        gone = []
+        while self._taken_bytes > self._bytes_max:
+            oldest = next(iter(self._sizes))
+            self._taken_bytes -= self._sizes.pop(oldest)
+            gone.append(oldest)
+        return gone
+
+    def _remove(self, names: Sequence[str]) -> None:
+        for name in names:
+            shutil.rmtree(self._folder / name, ignore_errors=True)
+
+
+def now_ms() -> int:
+    return time.time_ns() // 1_000_000
+
+
+def _files(path: Path) -> Sequence[Path]:
+    old = rotated(path)
+    return tuple(file for each in (path, old) for file in (each, index_of(each), runs_of(each), base_of(each)))
+
+
+def _size(folder: Path) -> int:
+    """What it takes of the disk, about."""
+    try:
+        with os.scandir(folder) as found:
+            sizes = [entry.stat(follow_symlinks=False).st_size for entry in found]
+            return _BLOCK_BYTES * (1 + sum(-(-size // _BLOCK_BYTES) for size in sizes))
+    except OSError:
+        return 0
+
+
+def _about(folder: Path) -> Kept | None:
+    try:
+        values = json.loads((folder / _ABOUT).read_text())
+        return Kept(values["namespace"], values["workload"], tuple(values["containers"]), int(values["kept_at_ms"]))
+    except (OSError, ValueError, LookupError, TypeError):
+        return None

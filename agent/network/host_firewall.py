@@ -1,0 +1,82 @@
+"""Lets the traffic of replicas through iptables, which Docker, ufw and others set to drop by default.
+
+An accept in the agent's own tables cannot override a drop in another table. So the agent appends rules to a chain whose
+policy is DROP: to FORWARD for its links, to INPUT for DNS queries from its bridge. Explicit rules earlier in the chain
+still apply; `firewalls` reports those. The appended rules have the name of the agent's table as their comment, and are
+removed with it. iptables keeps its rules in nftables, or in the kernel's older filter (`legacy`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from typing import Final
+
+import structlog
+
+from cloudless.agent.network import iptables_legacy, netfilter, nft
+from cloudless.agent.network.addresses import mesh_link
+from cloudless.agent.network.netfilter import Chain
+from cloudless.agent.network.ports import table_name
+
+log = structlog.get_logger(__name__)
+# The chains of iptables, each with its tables. The resolver has no IPv6 address.
+_SHARED: Final = {"FORWARD": ("ip filter", "ip6 filter"), "INPUT": ("ip filter",)}
+_DNS: Final = ("udp", "tcp")
+
+
+def open_ways(bridge: str) -> None:
+    """Appends the rules where they are missing. Repeatable; costs microseconds where there is nothing to do. Raises
+    OSError, and as `nft.run`."""
+    comment, links = table_name(bridge), (bridge, mesh_link(bridge))
+    for chain in _shared_chains():
+        if chain.drops and not netfilter.rules_with(comment, chain):
+            if chain.name == "INPUT":
+                rules = [f'iifname "{bridge}" {protocol} dport 53' for protocol in _DNS]
+            else:
+                rules = [f'{way} "{link}"' for link in links for way in ("iifname", "oifname")]
+            add = f"add rule {chain.table} {chain.name}"
+            nft.run("".join(f'{add} {rule} counter accept comment "{comment}"\n' for rule in rules))
+            log.info("network.forwarding_allowed", chain=f"{chain.table} {chain.name}", bridge=bridge)
+    accept = ("-m", "comment", "--comment", comment, "-j", "ACCEPT")
+    for old in _legacy_chains():
+        if old.drops and not old.with_comment(comment):
+            if old.chain == "INPUT":
+                old.append(("-i", bridge, "-p", protocol, "--dport", "53", *accept) for protocol in _DNS)
+            else:
+                old.append((way, link, *accept) for link in links for way in ("-i", "-o"))
+            log.info("network.forwarding_allowed", chain=old.name, bridge=bridge)
+
+
+def close_ways(bridge: str) -> None:
+    """Removes those rules. Repeatable. Raises as `open_ways`."""
+    for chain in _shared_chains():
+        if found := netfilter.rules_with(table_name(bridge), chain):
+            nft.run("".join(f"delete rule {chain.table} {chain.name} handle {handle}\n" for handle in found))
+    for old in _legacy_chains():
+        old.delete(old.with_comment(table_name(bridge)))
+
+
+def closed_chains(links: Collection[str]) -> tuple[str, ...]:
+    """The forward chains with a drop policy and no rule of the agent whose bridge is among `links`. Raises OSError."""
+    ours = [table_name(link) for link in links]
+    new = (
+        f"{chain.table} {chain.name}"
+        for chain in netfilter.base_chains("forward")
+        if chain.drops and not any(netfilter.rules_with(comment, chain) for comment in ours)
+    )
+    old = (
+        chain.name
+        for chain in iptables_legacy.chains("FORWARD")
+        if chain.drops and not any(map(chain.with_comment, ours))
+    )
+    return (*new, *old)
+
+
+def _shared_chains() -> Iterator[Chain]:
+    for name, tables in _SHARED.items():
+        yield from (each for each in netfilter.base_chains(name.lower()) if each.table in tables and each.name == name)
+
+
+def _legacy_chains() -> Iterator[iptables_legacy.LegacyChain]:
+    yield from iptables_legacy.chains("FORWARD")
+    yield from (chain for chain in iptables_legacy.chains("INPUT") if not chain.name.startswith("ip6"))

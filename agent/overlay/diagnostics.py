@@ -1,0 +1,175 @@
+"""What there is to see of the overlay on a node, for its diagnosis: ways are tried, servers asked, the kernel read."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+from collections.abc import Collection
+from ipaddress import IPv4Network
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import structlog
+
+from cloudless.agent.device.network import routes
+from cloudless.agent.device.system import System
+from cloudless.agent.network import firewalls, host_firewall, nft, rulesets
+from cloudless.agent.network.addresses import mesh_link
+from cloudless.agent.network.netlink import Netlink
+from cloudless.agent.overlay.membership import Membership
+from cloudless.config import MeshConfig
+from cloudless.core.overlay.diagnosis import Blockage, Facts, Server, Way
+from cloudless.core.overlay.paths import Endpoint
+from cloudless.core.overlay.subnets import endpoint as in_words
+from cloudless.core.replacing import replace
+from cloudless.errors import CloudlessError
+
+if TYPE_CHECKING:
+    from cloudless.agent.overlay.mesh import Mesh
+    from cloudless.agent.overlay.peer_state import Neighbour
+
+log = structlog.get_logger(__name__)
+_SMALL: Final = 16  # nodes
+_WAYS_MAX: Final = 64  # that are tried, those that failed first
+_AT_ONCE: Final = 16
+_TRIES: Final = 3  # of a packet of the full size: a single one may be lost on any line
+_IPV4: Final = (socket.AF_INET, socket.IPPROTO_IP, 14)  # IP_MTU
+_IPV6: Final = (socket.AF_INET6, socket.IPPROTO_IPV6, 24)  # IPV6_MTU
+_FORWARD: Final = Path("/proc/sys/net/ipv4/ip_forward")
+
+
+async def of_node(
+    config: MeshConfig, membership: Membership, *, links: Collection[str], why_not: str, away: Collection[str]
+) -> Facts:
+    """What is known without a mesh. `links`: those of this agent; `why_not` and `away`: as in `Facts`."""
+    port = config.listen.rpartition(":")[2]
+    forwards, nftables, foreign, (blocked, closed) = await asyncio.to_thread(
+        lambda: (_forwards(), _why_no_nftables(), foreign_routes(System.here(), own=links), other_firewalls(links))
+    )
+    return Facts(
+        why_not=why_not,
+        others=len(membership.peers),
+        port=membership.port,
+        port_wanted=int(port) if port else 0,
+        mtu=config.mtu,
+        away=frozenset(away),
+        forwards=forwards,
+        nftables=nftables,
+        fabric=membership.subnets.fabric,
+        foreign=foreign,
+        blocked=blocked,
+        closed=closed,
+        links=tuple(links),
+    )
+
+
+async def of_mesh(facts: Facts, mesh: Mesh) -> Facts:
+    """The same with what the mesh sees. Takes some seconds where there is somebody whom it cannot reach."""
+    _, found = await asyncio.gather(mesh.outside.ask(), ways(mesh, mtu=facts.mtu, away=facts.away))
+    return replace(
+        facts,
+        nat=mesh.outside.nat,
+        outside=tuple(in_words(*each) for each in mesh.outside.addresses or ()),
+        servers=tuple(Server(*each) for each in mesh.outside.servers()),
+        ways=found,
+    )
+
+
+async def ways(mesh: Mesh, *, mtu: int, away: Collection[str]) -> tuple[Way, ...]:
+    """To the nodes that there is a session with, and to those that could not be reached, which are tried anew. In a
+    small fabric to all, but those that are `away`."""
+    small = len(mesh.neighbours) <= _SMALL
+    known = [
+        (not found.unreachable, name)
+        for name, found in mesh.neighbours.items()
+        if found.unreachable or found.current is not None or (small and name not in away)
+    ]
+    turns = asyncio.Semaphore(_AT_ONCE)
+
+    async def tried(node_id: str) -> Way:
+        async with turns:
+            return await _way(mesh, node_id, mtu=mtu)
+
+    return tuple(await asyncio.gather(*(tried(name) for _, name in sorted(known)[:_WAYS_MAX])))
+
+
+async def _way(mesh: Mesh, node_id: str, *, mtu: int) -> Way:
+    try:
+        neighbour = await mesh.reach(node_id)
+    except CloudlessError as error:  # it was removed meanwhile
+        return Way(node_id, None, error.message)
+    if neighbour.current is None or not await _returns(mesh, neighbour, tries=_TRIES):
+        return Way(node_id, None, neighbour.unreachable or "it does not answer any more")
+    return Way(
+        node_id,
+        neighbour.kind,
+        whole=await _returns(mesh, neighbour, tries=_TRIES, size_bytes=mtu),
+        line_bytes=line_bytes(neighbour.current.path.endpoint) if neighbour.current is not None else 0,
+    )
+
+
+async def _returns(mesh: Mesh, neighbour: Neighbour, *, tries: int, size_bytes: int = 0) -> bool:
+    for _ in range(tries):
+        if await mesh.round_trip_s(neighbour, size_bytes=size_bytes) is not None:
+            return True
+    return False
+
+
+def line_bytes(endpoint: Endpoint) -> int:
+    """How much goes there at once, as far as the kernel knows; 0: it does not. Nothing is sent."""
+    host, port = endpoint
+    family, level, option = _IPV6 if ":" in host else _IPV4
+    with contextlib.suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
+        probe.connect((host, port))
+        return probe.getsockopt(level, option)
+    return 0
+
+
+def _forwards() -> bool:
+    """Whether the kernel passes packets on."""
+    try:
+        return _FORWARD.read_text().strip() != "0"
+    except OSError:
+        return True
+
+
+def other_firewalls(links: Collection[str]) -> tuple[tuple[Blockage, ...], tuple[str, ...]]:
+    """`Facts.blocked` and `Facts.closed`; both are empty where there is no bridge for replicas. Blocks."""
+    try:
+        with Netlink() as kernel:
+            bridge = next((link for link in kernel.links() if link.name in links and link.kind == "bridge"), None)
+            if bridge is None:
+                return (), ()
+            gateways = [each for version in (4, 6) for each in kernel.addresses(bridge.index, version=version)]
+        # The default route's link, or else that of the widest network.
+        others = sorted((network.prefixlen, link) for link, network, _ in routes(System.here()) if link not in links)
+        needed = firewalls.flows(
+            bridge.name, (each for each in gateways if not each.is_link_local), uplink=others[0][1] if others else ""
+        )
+        try:
+            return firewalls.blockages(rulesets.read(), list(needed)), ()
+        except CloudlessError as error:
+            log.warning("network.firewall_not_read", cause=error.message)
+            return (), host_firewall.closed_chains(links)
+    except OSError:
+        return (), ()
+
+
+def _why_no_nftables() -> str:
+    """Empty: they can be used."""
+    name = f"cloudless_{nft.probe_name()}"
+    try:
+        nft.run(f"add table ip {name}\ndelete table ip {name}\n")
+    except CloudlessError as error:
+        return error.message
+    return ""
+
+
+def foreign_routes(system: System, *, own: Collection[str]) -> tuple[tuple[IPv4Network, str], ...]:
+    """The networks that others than agents lead somewhere, each with its link. `own`: this agent's links. A bridge that
+    has a device of the overlay beside it is that of another agent."""
+    found = routes(system)
+    links = {link for link, _, _ in found}
+    agents = {name for link in links if mesh_link(link) in links for name in (link, mesh_link(link))}
+    return tuple((network, link) for link, network, _ in found if network.prefixlen and link not in agents | set(own))

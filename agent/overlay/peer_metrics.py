@@ -1,0 +1,32 @@
+"""What the mesh tells of its peers as metrics, counted now and then: by kind of path, and how far they are."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Collection
+from typing import Final
+
+from cloudless.agent.overlay import metrics, quic
+from cloudless.agent.overlay.peer_state import Neighbour
+from cloudless.core.overlay.paths import Kind
+
+_RTT_S: Final = 10.0  # from one look at the round trips to the next
+
+
+class Figures:
+    def __init__(self) -> None:
+        self._measured_at = -math.inf
+
+    def note(self, neighbours: Collection[Neighbour], *, now: float) -> None:
+        """`now`: monotonic seconds."""
+        found = Counter(neighbour.kind for neighbour in neighbours)
+        for kind in Kind:
+            metrics.PATHS.labels(kind.value).set(found[kind])
+        metrics.UNREACHED.set(sum(bool(neighbour.unreachable) for neighbour in neighbours))
+        if now - self._measured_at < _RTT_S:
+            return
+        self._measured_at = now
+        for neighbour in neighbours:
+            if neighbour.current is not None and (rtt_s := quic.rtt_s(neighbour.current.connection)):
+                metrics.RTT.labels(neighbour.kind_of(neighbour.current).value).observe(rtt_s)

@@ -1,0 +1,211 @@
+"""Connections for those who ask the proxy: to replicas, and to the outside.
+
+A node of the network between nodes connects to replicas' addresses. One that is not in it, because its agent is not
+root, or has no way to the other node, goes through the coordinators, as `cloudlessctl port-forward` does.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+import threading
+from collections.abc import Callable, Sequence
+from functools import partial
+from ipaddress import IPv4Address, IPv6Address, ip_address
+from typing import Final, Protocol, TypeAlias
+
+from cloudless.agent.channels import port_forward
+from cloudless.agent.channels.frames import Broken, HungUp
+from cloudless.agent.core.proxy_routing import Way
+from cloudless.api.v1 import session_pb2 as pb
+from cloudless.errors import CloudlessError, PermissionDenied, Unavailable
+from cloudless.streams import MessageStream
+
+Relay: TypeAlias = Callable[[], MessageStream[pb.ReachReplicaRequest, pb.ReachReplicaResponse]]
+Address: TypeAlias = IPv4Address | IPv6Address
+
+_CONNECT_S: Final = 5.0
+_RELAY_S: Final = 15.0
+_TRIED_MAX: Final = 3
+_LOOKUPS_AT_ONCE: Final = 16
+_REFUSED: Final = "PortRefused"
+_CHUNK: Final = 64 * 1024
+
+
+class Road(Protocol):
+    """An open connection."""
+
+    async def join(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, first: bytes) -> None:
+        """Sends `first`, then passes both directions on until both have ended. Raises OSError, CloudlessError."""
+        ...
+
+    async def close(self) -> None:
+        """Cuts it, where it has not ended."""
+        ...
+
+
+class Roads:
+    """`meshed`: whether this node reaches the addresses of other nodes' replicas. `is_inside`: whether an address is
+    one of the fabric's. `relay` opens a stream to a coordinator; raises Unavailable."""
+
+    def __init__(
+        self, node_id: str, *, meshed: Callable[[], bool], is_inside: Callable[[Address], bool], relay: Relay
+    ) -> None:
+        self._node_id = node_id
+        self._meshed = meshed
+        self._is_inside = is_inside
+        self._relay = relay
+        self._lookups = threading.Semaphore(_LOOKUPS_AT_ONCE)
+
+    async def to_service(self, namespace: str, ways: Sequence[Way]) -> Road:
+        """To the first of these that answers. Raises what the last one failed with."""
+        *others, last = ways[:_TRIED_MAX]
+        for way in others:
+            with contextlib.suppress(CloudlessError):
+                return await self._to(namespace, way)
+        return await self._to(namespace, last)
+
+    async def _to(self, namespace: str, way: Way) -> Road:
+        near = way.node_id in ("", self._node_id)
+        if near or self._meshed():
+            try:
+                return await _direct(way.address, way.port)
+            except Unavailable as error:
+                if near or error.reason == _REFUSED:
+                    raise
+        return await _Relayed.open(self._relay(), namespace, way)
+
+    async def outside(self, host: str, port: int) -> Road:
+        """As the device itself resolves and reaches it. Raises PermissionDenied (`NotOutside`) for the device's own
+        addresses and the fabric's, Unavailable."""
+        try:
+            async with asyncio.timeout(_RELAY_S):
+                found = await self._look_up(host, port)
+        except (OSError, ValueError, TimeoutError) as error:
+            cause = str(error) or "no answer"
+            raise Unavailable(f"{host} is no service, and no name outside: {cause}", reason="Unreachable") from None
+        addresses = list(dict.fromkeys(found))
+        if refused := next((each for each in addresses if self._is_own(each)), ""):
+            raise PermissionDenied(
+                f"{host} is {refused}, which is not outside",
+                reason="NotOutside",
+                remedy="connect to the device itself without a proxy (NO_PROXY), and to services by their names",
+            )
+        *others, last = addresses[:_TRIED_MAX]
+        for address in others:
+            with contextlib.suppress(CloudlessError):
+                return await _direct(address, port)
+        return await _direct(last, port)
+
+    def _is_own(self, text: str) -> bool:
+        address: Address = ip_address(text.partition("%")[0])
+        address = getattr(address, "ipv4_mapped", None) or address
+        special = address.is_loopback or address.is_link_local or address.is_multicast or address.is_unspecified
+        return special or self._is_inside(address)
+
+    async def _look_up(self, host: str, port: int) -> list[str]:
+        """Its addresses. In a thread that ends with the program: a name server that does not answer holds up neither
+        other work nor the agent's end. Raises OSError, ValueError."""
+        if not self._lookups.acquire(blocking=False):
+            raise OSError("too many names are being looked up")
+        loop = asyncio.get_running_loop()
+        answer: asyncio.Future[list[str]] = loop.create_future()
+
+        def look() -> None:
+            try:
+                found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+                settle = partial(answer.set_result, [str(each[4][0]) for each in found])
+            except (OSError, ValueError) as error:
+                settle = partial(answer.set_exception, error)
+            finally:
+                self._lookups.release()
+            with contextlib.suppress(RuntimeError):  # the agent has ended
+                loop.call_soon_threadsafe(lambda: None if answer.done() else settle())
+
+        threading.Thread(target=look, name="proxy-names", daemon=True).start()
+        return await answer
+
+
+async def _direct(address: str, port: int) -> Road:
+    try:
+        async with asyncio.timeout(_CONNECT_S):
+            reader, writer = await asyncio.open_connection(address, port)
+    except ConnectionRefusedError:
+        raise Unavailable(f"nothing listens at {address}:{port}", reason=_REFUSED) from None
+    except (OSError, TimeoutError) as error:
+        cause = str(error) or f"no answer within {_CONNECT_S:g} s"
+        raise Unavailable(f"{address}:{port} is not reached: {cause}", reason="Unreachable") from None
+    writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    return _Direct(reader, writer)
+
+
+class _Direct:
+    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self._reader = reader
+        self._writer = writer
+
+    async def join(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, first: bytes) -> None:
+        self._writer.write(first)
+        halves = [
+            asyncio.ensure_future(_pass(reader, self._writer)),
+            asyncio.ensure_future(_pass(self._reader, writer)),
+        ]
+        try:
+            await asyncio.gather(*halves)
+            self._writer.close()
+        finally:
+            for half in halves:
+                half.cancel()
+            await asyncio.gather(*halves, return_exceptions=True)
+
+    async def close(self) -> None:
+        if not self._writer.is_closing():
+            self._writer.transport.abort()
+
+
+async def _pass(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    """What one sends is read only once the other took what came before."""
+    while data := await reader.read(_CHUNK):
+        writer.write(data)
+        await writer.drain()
+    writer.write_eof()
+
+
+class _Relayed:
+    def __init__(self, stream: MessageStream[pb.ReachReplicaRequest, pb.ReachReplicaResponse]) -> None:
+        self._stream = stream
+
+    @classmethod
+    async def open(
+        cls, stream: MessageStream[pb.ReachReplicaRequest, pb.ReachReplicaResponse], namespace: str, way: Way
+    ) -> _Relayed:
+        start = pb.ReachReplicaStart(namespace=namespace, replica_id=way.replica_id, port=way.port)
+        try:
+            async with asyncio.timeout(_RELAY_S):
+                await stream.send(pb.ReachReplicaRequest(start=start))
+                answer = await stream.receive()
+            if answer is None or answer.WhichOneof("frame") != "connected":
+                raise Unavailable("the coordinator ended the connection at once", reason="Unreachable")
+        except TimeoutError:
+            await stream.close()
+            raise Unavailable(
+                f"replica {way.replica_id} is not reached through the coordinators in time", reason="Unreachable"
+            ) from None
+        except BaseException:
+            await stream.close()
+            raise
+        return cls(stream)
+
+    async def join(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, first: bytes) -> None:
+        if first:
+            await self._stream.send(pb.ReachReplicaRequest(data=first))
+        try:
+            await port_forward.join(self._stream, reader, writer, frame=pb.ReachReplicaRequest)
+        except HungUp:
+            raise Unavailable("the connection was cut", reason="ConnectionReset") from None
+        except Broken as broken:
+            raise broken.error from None
+
+    async def close(self) -> None:
+        await self._stream.close()

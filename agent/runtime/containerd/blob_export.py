@@ -1,0 +1,88 @@
+"""Blobs of images that are here, for other nodes: only those that are part of an image of the repository that is asked
+for, which is how far a registry's own permissions go."""
+
+from __future__ import annotations
+
+import contextlib
+from collections import OrderedDict
+from collections.abc import AsyncGenerator
+from typing import Final
+
+from cloudless.agent.images import reference as references
+from cloudless.agent.images.documents import INDEX_DEPTH_MAX, BadDocument, check_descriptor, parse_manifest
+from cloudless.agent.runtime.containerd import content
+from cloudless.agent.runtime.containerd.api import content_pb2, images_pb2
+from cloudless.agent.runtime.containerd.client import Client
+from cloudless.agent.runtime_api import BLOB_NOT_FOUND, ImageBlob
+from cloudless.errors import Corrupt, InvalidArgument, NotFound
+
+_KNOWN_MAX: Final = 256
+
+
+class Shelf:
+    """Event loop only. Keeps of each image which digests are its parts: a digest never means something else."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+        self._parts: OrderedDict[str, frozenset[str]] = OrderedDict()  # by the digest that an image's name stands for
+
+    async def blob(self, repository: str, digest: str) -> ImageBlob:
+        """Raises NotFound(BlobNotFound), InvalidArgument(BadReference)."""
+        wanted = _repository(repository)
+        answer = await self._client.call(self._client.images.List, images_pb2.ListImagesRequest())
+        for each in answer.images:
+            if _is_of(each.name, wanted) and digest in await self._parts_of(each.target.digest):
+                break
+        else:
+            raise NotFound(f"no image of {repository} here has {digest}", reason=BLOB_NOT_FOUND)
+        try:
+            found = await self._client.call(self._client.content.Info, content_pb2.InfoRequest(digest=digest))
+        except NotFound:  # of another platform
+            raise NotFound(f"{digest} of {repository} is not here", reason=BLOB_NOT_FOUND) from None
+
+        async def read(offset: int) -> AsyncGenerator[bytes, None]:
+            request = content_pb2.ReadContentRequest(digest=digest, offset=offset)
+            # As long as it takes: who receives it sets the pace.
+            call = self._client.stream(self._client.content.Read, request, timeout=None)
+            async with contextlib.aclosing(call) as messages:
+                async for message in messages:
+                    yield message.data
+
+        return ImageBlob(found.info.size, read)
+
+    async def _parts_of(self, target: str) -> frozenset[str]:
+        known = self._parts.get(target)
+        if known is None:
+            known = frozenset(await self._walk(target, depth=0))
+            if len(self._parts) >= _KNOWN_MAX:
+                self._parts.popitem(last=False)
+            self._parts[target] = known
+        return known
+
+    async def _walk(self, digest: str, *, depth: int) -> set[str]:
+        """The document itself and what it refers to, as far as that is here."""
+        parts = {digest}
+        try:
+            document = await content.read_document(self._client, digest)
+            if "manifests" not in document:
+                config, layers = parse_manifest(document)
+                return parts | {str(each["digest"]) for each in (config, *layers)}
+            entries = document["manifests"]
+            for entry in entries if isinstance(entries, list) and depth < INDEX_DEPTH_MAX else ():
+                parts |= await self._walk(str(check_descriptor(entry)["digest"]), depth=depth + 1)
+        except (NotFound, Corrupt, BadDocument):  # not here, or damaged: then it has no parts to give
+            pass
+        return parts
+
+
+def _is_of(name: str, wanted: tuple[str, str]) -> bool:
+    try:
+        return _repository(name) == wanted
+    except InvalidArgument:
+        return False
+
+
+def _repository(name: str) -> tuple[str, str]:
+    """Registry and repository, however the registry is written. Raises InvalidArgument(BadReference)."""
+    reference = references.parse(name)
+    return reference.registry.lower().removesuffix(":443"), reference.repository

@@ -1,0 +1,135 @@
+"""The files of a replica on the node: logs, and what its containers see as /etc/hosts and the like."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Mapping
+from pathlib import Path
+
+from cloudless.agent.network import namespaces
+from cloudless.agent.runtime.containerd import idmap, shared_namespaces
+from cloudless.core.service import DOMAIN
+
+_LOOPBACK_RESOLVERS = ("127.", "::1")
+# where systemd-resolved, which itself answers on loopback only, writes the servers behind it
+_RESOLV_CONF = (Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf"))
+_HOSTNAME_MAX = 63
+_SEARCHED_MAX = 6  # older resolvers read no more
+
+
+class Folders:
+    """Everything below one directory, which other users cannot enter."""
+
+    def __init__(self, root: Path) -> None:
+        # mounts and URIs need the one true path
+        self.root = Path(os.path.realpath(root))
+        self.network = self.root / "netns"
+        self.fifos = self.root / "fifo"
+        self.volumes = self.root / "volumes"
+        self.starts = self.root / "starts"
+        self._logs = self.root / "logs"
+        self._replicas = self.root / "replicas"
+
+    def prepare(self) -> None:
+        for directory in (self._logs, self._replicas, self.fifos):
+            directory.mkdir(parents=True, exist_ok=True, mode=0o700)
+
+    def log(self, replica_id: str, container: str) -> Path:
+        return self._logs / replica_id / f"{container}.log"
+
+    def make(self, replica_id: str, *, address: str, namespace: str = "", resolver: str = "") -> None:
+        """The replica's folders and files. Repeatable. `address` is empty on the host's network; `resolver` is that of
+        the DNS server that knows the services of `namespace` and all others; empty: the host's are asked."""
+        own = self._replicas / replica_id
+        own.mkdir(parents=True, exist_ok=True, mode=0o711)
+        (self._logs / replica_id).mkdir(parents=True, exist_ok=True, mode=0o700)
+        name = hostname(replica_id)
+        hosts = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n"
+        _write(own / "hosts", hosts + (f"{address}\t{name}\n" if address else ""))
+        _write(own / "hostname", f"{name}\n")
+        text = resolver_configuration(keep_loopback=not address or bool(resolver))
+        if resolver and address:
+            text = own_configuration(text, resolver=resolver, namespace=namespace)
+        _write(own / "resolv.conf", text)
+
+    def mounted_files(self, replica_id: str) -> Mapping[str, Path]:
+        """By path in the container."""
+        own = self._replicas / replica_id
+        return {f"/etc/{name}": own / name for name in ("hosts", "hostname", "resolv.conf")}
+
+    def users(self, replica_id: str, first_id: int) -> idmap.Users:
+        """Where a replica's own users are kept."""
+        own = self._replicas / replica_id
+        return idmap.Users(own / "users", first_id, own / "layers")
+
+    def shared(self, replica_id: str) -> shared_namespaces.Shared:
+        """Where the namespaces and /dev/shm of a replica with several containers are mounted."""
+        own = self._replicas / replica_id
+        return shared_namespaces.Shared(own / "ipc", own / "uts", own / "shm")
+
+    def known(self) -> set[str]:
+        """Replicas that have a folder."""
+        found: set[str] = set()
+        for directory in (self._logs, self._replicas):
+            if directory.is_dir():
+                found |= {entry.name for entry in directory.iterdir()}
+        return found
+
+    def remove(self, replica_id: str) -> None:
+        """Repeatable."""
+        users = self.users(replica_id, 0)
+        idmap.release(users.layers)
+        shared_namespaces.remove(self.shared(replica_id))
+        namespaces.remove(users.namespace)
+        for directory in (self._logs / replica_id, self._replicas / replica_id):
+            shutil.rmtree(directory, ignore_errors=True)
+
+    def remove_all(self) -> None:
+        for replica_id in self.known():
+            self.remove(replica_id)
+        for directory in (self._logs, self._replicas, self.fifos, self.starts):
+            shutil.rmtree(directory, ignore_errors=True)
+
+
+def hostname(replica_id: str) -> str:
+    return replica_id[:_HOSTNAME_MAX].rstrip("-._")
+
+
+def resolver_configuration(*, keep_loopback: bool) -> str:
+    """The host's resolv.conf without servers on loopback, which a replica's own network does not reach."""
+    for path in _RESOLV_CONF:
+        try:
+            lines = path.read_text(errors="replace").splitlines()
+        except OSError:
+            continue
+        kept = [line for line in lines if keep_loopback or not _is_loopback_server(line)]
+        if keep_loopback or any(line.split()[:1] == ["nameserver"] for line in kept):
+            return "\n".join(kept) + "\n"
+    return ""
+
+
+def own_configuration(host: str, *, resolver: str, namespace: str) -> str:
+    """The resolv.conf that asks `resolver`: first for names of the namespace, then for those of the fabric, then in the
+    search domains of the host's own configuration, which is given as its text.
+
+    Two dots: `web.shop` is a service of another namespace before it is a name of the world.
+    """
+    searched = [f"{namespace}.{DOMAIN}", DOMAIN]
+    options = ["ndots:2"]
+    for words in map(str.split, host.splitlines()):
+        if words[:1] in (["search"], ["domain"]):
+            searched[2:] = [word for word in words[1:] if word not in searched[:2]]
+        elif words[:1] == ["options"]:
+            options += [word for word in words[1:] if not word.startswith(("ndots:", "trust-ad"))]
+    return f"nameserver {resolver}\nsearch {' '.join(searched[:_SEARCHED_MAX])}\noptions {' '.join(options)}\n"
+
+
+def _is_loopback_server(line: str) -> bool:
+    words = line.split()
+    return len(words) > 1 and words[0] == "nameserver" and words[1].startswith(_LOOPBACK_RESOLVERS)
+
+
+def _write(path: Path, text: str) -> None:
+    path.write_text(text)
+    path.chmod(0o644)

@@ -1,0 +1,127 @@
+"""What the coordinators are told of this device, kept up with what changes: runtimes, addresses, power, the link, what
+its owner allows, and how it is in the overlay."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+from collections.abc import Callable, Sequence
+from typing import Final
+
+import structlog
+
+from cloudless.agent.network.netlink import watch_addresses
+from cloudless.agent.overlay import service as overlay_service
+from cloudless.agent.overlay.service import Overlay
+from cloudless.agent.owner.enforcer import OwnerRules
+from cloudless.agent.owner.watcher import OwnerWatch
+from cloudless.agent.runtime_discovery import Runtimes
+from cloudless.agent.session.client import Session
+from cloudless.clock import Clock
+from cloudless.config import AgentConfig
+from cloudless.core.model import DeviceInfo, NodeUsage
+
+log = structlog.get_logger(__name__)
+
+_LOOK_INTERVAL_S: Final = 60.0
+_SETTLE_DELAY_S: Final = 0.1  # addresses come and go together
+
+
+class DeviceWatch:
+    """Event loop only. `known` is the newest description; whoever has it changed tells the `Session`."""
+
+    def __init__(self, config: AgentConfig, clock: Clock) -> None:
+        self.known = DeviceInfo()
+        self._config = config
+        self._clock = clock
+        self._overlay: Overlay | None = None
+        self._describing = asyncio.Lock()
+
+    async def detect(self, runtimes: Runtimes, owner: OwnerWatch) -> None:
+        """Looks at everything."""
+        from cloudless.agent import device
+
+        async with self._describing:
+            described = await runtimes.describe()
+            config = dataclasses.replace(self._config, owner=owner.limits)
+            found = await asyncio.to_thread(device.detect, config, described, clock=self._clock)
+            self.known = dataclasses.replace(found, labels=self._config.labels, owner=owner.told)
+            self._add_overlay()
+
+    def take_owner(self, owner: OwnerWatch) -> None:
+        """The owner's terms, as they are now."""
+        self.known = dataclasses.replace(self.known, owner=owner.told)
+
+    def take_overlay(self, overlay: Overlay | None) -> None:
+        """What is true of the overlay now; None: there is none."""
+        self._overlay = overlay
+        self._add_overlay()
+
+    def _add_overlay(self) -> None:
+        if self._overlay is not None:
+            others = [each for each in self.known.features if each.name not in overlay_service.FEATURES]
+            features = sorted([*others, *self._overlay.features], key=lambda feature: feature.name)
+            self.known = dataclasses.replace(self.known, features=tuple(features))
+
+    async def follow_owner(self, runtimes: Runtimes, session: Session, owner: OwnerWatch, rules: OwnerRules) -> None:
+        """Acts on what the owner changes at once: here first, then the coordinator is told. Ends by cancellation."""
+        changed = asyncio.Event()
+
+        def note() -> None:
+            rules.apply()
+            changed.set()
+
+        async def tell() -> None:
+            limits = owner.limits
+            while True:
+                await changed.wait()
+                changed.clear()
+                if owner.limits != limits:
+                    limits = owner.limits
+                    await self.detect(runtimes, owner)
+                    rules.fit(self.known.capacity)
+                else:
+                    self.take_owner(owner)
+                session.device_changed()
+
+        async with asyncio.TaskGroup() as group:
+            group.create_task(owner.run(note))
+            group.create_task(tell())
+
+    async def look(
+        self,
+        runtimes: Runtimes,
+        session: Session,
+        owner: OwnerWatch,
+        usage: Callable[[], NodeUsage],
+        *,
+        towards: Callable[[], Sequence[str]],
+    ) -> None:
+        """Notices what changes seldom: a runtime that came, addresses, power, the link. Costs next to nothing while
+        nothing does. That this device speaks to coordinators (`towards`) from another address is noticed at once. Ends
+        by cancellation."""
+        from cloudless.agent.device import System
+        from cloudless.agent.device.network import addresses, source_address
+
+        system, bridge = System.here(), self._config.runtime.bridge
+        changed, source = watch_addresses(), source_address(towards())
+        while True:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(_LOOK_INTERVAL_S):
+                    while (now_from := source_address(towards())) in ("", source):
+                        await changed.wait()
+                        await asyncio.sleep(_SETTLE_DELAY_S)
+                        changed.clear()
+                    source = now_from
+                    if self._overlay is not None:
+                        self._overlay.moved()
+            came = await runtimes.look_again()
+            now, known = usage(), self.known
+            link = (now.power_source or known.power_source, now.metered if now.power_source else known.metered)
+            moved = addresses(system, bridge=bridge) != known.addresses
+            if came or moved or link != (known.power_source, known.metered):
+                await self.detect(runtimes, owner)
+                log.info("device.changed", addresses=list(self.known.addresses), power=self.known.power_source)
+                session.device_changed()
+                session.endpoints_changed()

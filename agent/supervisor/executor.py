@@ -1,0 +1,240 @@
+"""Carries out what a replica's step decided, and answers with events.
+
+What takes time (an operation on the runtime, a health check, a hook) is a task; there is at most one operation per
+container and one per sandbox, as the core never asks for a second. No container is asked to stop before new connections
+are led elsewhere, and no replica is reported as ready before its host ports lead to it.
+
+Text from a runtime, registry, probe or hook enters a replica's state only through `_post`, which redacts secrets: the
+status, its events and the journal are all derived from that state.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+import structlog
+
+from cloudless.agent.core import model as m
+from cloudless.agent.runtime.variables import REFUSALS
+from cloudless.agent.state.status import ReportBook
+from cloudless.agent.supervisor.events import announce, count_containers, labels_of
+from cloudless.agent.supervisor.host_ports import Serving, has_host_ports
+from cloudless.agent.supervisor.operations import Operator
+from cloudless.agent.supervisor.probes import Prober
+from cloudless.agent.supervisor.resync import Looking
+from cloudless.agent.supervisor.tracing import ReplicaTrace
+from cloudless.core.model import ReplicaPhase, ReplicaStatus
+from cloudless.core.replacing import replace
+from cloudless.core.spec import WorkloadSpec
+from cloudless.observe import redaction
+
+log = structlog.get_logger(__name__)
+
+_HOOK_MARGIN_S: Final = 1.0
+
+
+@dataclass(slots=True)
+class LocalReplica:
+    """A replica on this node: its state in the core, and what goes with it here."""
+
+    # Written by the supervisor
+    state: m.ReplicaState
+    assigned: bool  # by the present set; False: it is being removed
+    timer: asyncio.TimerHandle | None = None
+    trace: ReplicaTrace = field(default_factory=ReplicaTrace)
+    # Written by its effects
+    operations_ended: int = 0
+    preparing: set[asyncio.Future[Any]] = field(default_factory=set)  # waiting for an image
+    reported: ReplicaStatus | None = None  # the newest status, told or about to be
+
+
+class Effects:
+    """Of one agent. Event loop only.
+
+    `replicas` are those on the node, as they are at any moment. `post` takes what happened to a replica, `remember`
+    what must outlive the agent. `drop` is told of a replica of which nothing is left and that is not assigned. For
+    `runtime_name` and `withdrawn` see `Supervisor`."""
+
+    def __init__(
+        self,
+        replicas: Mapping[str, LocalReplica],
+        *,
+        operator: Operator,
+        prober: Prober,
+        looking: Looking,
+        serving: Serving,
+        reports: ReportBook,
+        runtime_name: Callable[[WorkloadSpec], str],
+        withdrawn: Callable[[str], Awaitable[None]] | None,
+        post: Callable[[str, m.Event], None],
+        remember: Callable[[str, tuple[m.ContainerFacts, ...]], None],
+        drop: Callable[[str], None],
+    ) -> None:
+        self._replicas = replicas
+        self._operator = operator
+        self._prober = prober
+        self._looking = looking
+        self._serving = serving
+        self._reports = reports
+        self._runtime_name = runtime_name
+        self._withdrawn = withdrawn
+        self._post_event = post
+        self._remember = remember
+        self._drop = drop
+        self._tasks: set[asyncio.Task[Any]] = set()
+
+    def carry_out(self, replica_id: str, local: LocalReplica, effects: Iterable[m.Effect]) -> None:
+        """Does, or begins, what the step that led to the replica's present state decided."""
+        state = local.state
+        if state.assignment is not None and has_host_ports(state.assignment):
+            self._serving.put(
+                replica_id,
+                workload=f"{state.assignment.namespace}/{state.assignment.workload}",
+                ready=state.phase is ReplicaPhase.READY,
+                stopping=state.phase is ReplicaPhase.STOPPING,
+            )
+        if local.preparing and (state.stopping or state.failed or state.held):
+            for preparing in local.preparing:
+                preparing.cancel()
+        for effect in effects:
+            self._carry_out(replica_id, local, effect)
+
+    async def close(self) -> None:
+        """Gives up what is under way; what runs goes on running."""
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    def _carry_out(self, replica_id: str, local: LocalReplica, effect: m.Effect) -> None:
+        match effect:
+            case m.Look():
+                self._looking.mark(replica_id)
+            case m.EnsureSandbox() | m.StartContainer() | m.StopContainer() | m.RemoveSandbox():
+                self._spawn(self._operate(replica_id, local, effect))
+            case m.RunProbe():
+                self._spawn(self._probe(replica_id, effect))
+            case m.RunPreStop():
+                self._spawn(self._pre_stop(replica_id, effect))
+            case m.ReportStatus(status):
+                local.reported = status
+                if status.phase is ReplicaPhase.READY and self._is_yet_to_serve(replica_id, local):
+                    self._spawn(self._report_when_served(replica_id, local, status))
+                else:
+                    self._report(replica_id, local, status)
+            case m.ReportGone():
+                log.info("replica.gone", **labels_of(replica_id, local.state.assignment))
+                self._looking.gone(replica_id)
+                if local.state.assignment is not None:
+                    self._reports.put_gone(replica_id)
+                    self._reports.set_assigned(replica_id, local.assigned)
+                local.trace.end("Gone")
+                if not local.assigned:
+                    self._drop(replica_id)
+            case m.Remember(facts):
+                self._remember(replica_id, facts)
+            case m.AnnouncePhase() | m.AnnounceEnd() | m.AnnouncePreStop() | m.AnnounceProbeFailure():
+                announce(effect, labels_of(replica_id, local.state.assignment))
+
+    def _post(self, replica_id: str, event: m.Event, earlier: Iterable[redaction.SecretValues] = ()) -> None:
+        """`earlier`: the replica's secrets when a check began, as its result may come after they were removed."""
+        local = self._replicas.get(replica_id)
+        assignment = local.state.assignment if local else None
+        secrets = redaction.known(replica=replica_id, namespace=assignment.namespace if assignment else None)
+        secrets += (each for each in earlier if each.replica and each not in secrets)
+        match event:
+            case m.OperationFailed() if event.reason in REFUSALS:
+                pass  # it names a variable, and a secret may contain that name
+            case m.OperationFailed() | m.ImageAwaited():
+                event = replace(event, message=redaction.redact(event.message, secrets))
+            case m.ProbeFinished() | m.PreStopFinished():
+                event = replace(event, detail="" if event.ok else redaction.redact(event.detail, secrets))
+        self._post_event(replica_id, event)
+
+    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
+        task = asyncio.get_running_loop().create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    # Reports ---------------------------------------------------------------------------------------------
+
+    def _report(self, replica_id: str, local: LocalReplica, status: ReplicaStatus) -> None:
+        assignment = local.state.assignment
+        if assignment is not None:
+            self._reports.put(replica_id, replace(status, runtime=self._runtime_name(assignment.spec)))
+            self._reports.set_assigned(replica_id, local.assigned)
+            local.trace.reported(status.phase)
+        count_containers(each.state for each in self._replicas.values())
+
+    def _is_yet_to_serve(self, replica_id: str, local: LocalReplica) -> bool:
+        """Whether the world knows it as a replica that is not ready, and its host ports do not lead to it yet."""
+        if not has_host_ports(local.state.assignment) or self._serving.is_told(replica_id):
+            return False
+        known = self._reports.get(replica_id)
+        return known is not None and known.status is not None and known.status.phase is not ReplicaPhase.READY
+
+    async def _report_when_served(self, replica_id: str, local: LocalReplica, status: ReplicaStatus) -> None:
+        """Who is told that it is ready sends requests at once. What was reported meanwhile is newer."""
+        await self._serving.admitted(replica_id)
+        if local.reported is status and self._replicas.get(replica_id) is local:
+            self._report(replica_id, local, status)
+
+    # Operations and checks -------------------------------------------------------------------------------
+
+    async def _operate(self, replica_id: str, local: LocalReplica, operation: m.Operation) -> None:
+        if isinstance(operation, m.StopContainer):  # first no new connection, then the request to stop
+            await self._serving.withdrawn(replica_id)
+            if self._withdrawn is not None:
+                await self._withdrawn(replica_id)
+        event: m.Event | None = None
+        if isinstance(operation, m.StartContainer):
+            event = await self._prepare_image(replica_id, local, operation)
+        if event is None:
+            event = await self._operator.run(replica_id, operation, local.state.assignment, parent=local.trace.parent)
+        local.operations_ended += 1
+        if self._replicas.get(replica_id) is local:
+            self._post(replica_id, event)
+
+    async def _prepare_image(self, replica_id: str, local: LocalReplica, operation: m.StartContainer) -> m.Event | None:
+        """None: the image is there. What is stopped, held or failed meanwhile does not wait for it."""
+
+        def tell(reason: str, message: str) -> None:
+            if self._replicas.get(replica_id) is local:
+                self._post(replica_id, m.ImageAwaited(operation.container, reason, message))
+
+        preparing = asyncio.ensure_future(self._operator.prepare_image(operation, tell=tell, parent=local.trace.parent))
+        local.preparing.add(preparing)
+        try:
+            await asyncio.wait([preparing])
+        finally:
+            local.preparing.discard(preparing)
+            preparing.cancel()
+            await asyncio.gather(preparing, return_exceptions=True)
+        if preparing.cancelled():
+            return m.OperationFailed(operation.container, "StartGivenUp", "it was not wanted any more", ambiguous=False)
+        return preparing.result()
+
+    async def _probe(self, replica_id: str, check: m.RunProbe) -> None:
+        local = self._replicas.get(replica_id)
+        assignment = local.state.assignment if local else None
+        if assignment is None:
+            return
+        secrets = redaction.known(replica=replica_id)
+        ok, detail = await self._prober(replica_id, assignment, check)
+        self._post(replica_id, m.ProbeFinished(check.container, check.attempt, check.kind, ok, detail), secrets)
+
+    async def _pre_stop(self, replica_id: str, hook: m.RunPreStop) -> None:
+        local = self._replicas.get(replica_id)
+        assignment = local.state.assignment if local else None
+        if assignment is None:
+            return
+        secrets = redaction.known(replica=replica_id)
+        ok: bool | None = False
+        detail = "no time was left for it"
+        with contextlib.suppress(TimeoutError):  # of waiting for a turn; its own is the prober's
+            async with asyncio.timeout(hook.probe.timeout_ms / 1000 + _HOOK_MARGIN_S):
+                ok, detail = await self._prober(replica_id, assignment, hook)
+        self._post(replica_id, m.PreStopFinished(hook.container, hook.attempt, ok, detail), secrets)

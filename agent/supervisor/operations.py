@@ -1,0 +1,147 @@
+"""Carries one operation of the core out on the runtime, bounded in number and time, and says how it went."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable
+from typing import Final
+
+import structlog
+from opentelemetry import trace
+
+from cloudless.agent import metrics
+from cloudless.agent.core import model as m
+from cloudless.agent.logs.recorder import LogBook
+from cloudless.agent.runtime_api import Runtime, Sandbox
+from cloudless.core.model import Assignment
+from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound
+from cloudless.file_errors import explained
+from cloudless.observe import tracing
+
+log = structlog.get_logger(__name__)
+_tracer = trace.get_tracer("cloudless.agent")
+
+_TIMEOUT_S: Final = 120.0
+# Waiting for a container to end costs nothing, so stops do not take the slots of starts.
+_STOPS_AT_ONCE: Final = 64
+
+
+def sandbox_of(assignment: Assignment) -> Sandbox:
+    return Sandbox(
+        assignment.replica_id,
+        assignment.namespace,
+        assignment.workload,
+        assignment.generation,
+        assignment.spec,
+        assignment.signatures,
+    )
+
+
+class Operator:
+    """Runs operations; at most `operations_at_once` that work, and a fixed number of stops, at a time."""
+
+    def __init__(self, runtime: Runtime, *, operations_at_once: int, logbook: LogBook | None = None) -> None:
+        self._runtime = runtime
+        self._logbook = logbook
+        self._slots = asyncio.Semaphore(operations_at_once)
+        self._stops = asyncio.Semaphore(_STOPS_AT_ONCE)
+
+    async def run(
+        self, replica_id: str, operation: m.Operation, assignment: Assignment | None, *, parent: str | None = None
+    ) -> m.Event:
+        """The event that answers the operation. Never raises but for cancellation. `parent`, here and below: see
+        `tracing.span`."""
+        name = {
+            m.EnsureSandbox: "prepare",
+            m.StartContainer: "start",
+            m.StopContainer: "stop",
+            m.RemoveSandbox: "remove",
+        }[type(operation)]
+        container = operation.container if isinstance(operation, m.StartContainer | m.StopContainer) else ""
+        slots, timeout_s = self._slots, _TIMEOUT_S
+        if isinstance(operation, m.StopContainer):
+            slots, timeout_s = self._stops, _TIMEOUT_S + operation.grace_ms / 1000
+        attributes = {"replica": replica_id, "container": container}
+        async with slots:
+            started_s = time.perf_counter()
+            with tracing.span(_tracer, f"container.{name}", attributes, parent=parent) as span:
+                try:
+                    async with asyncio.timeout(timeout_s):
+                        event = await self._call(replica_id, operation, assignment)
+                except Exception as error:
+                    event = _failure(error, operation, container)
+                if isinstance(event, m.OperationFailed):
+                    span.set_status(trace.StatusCode.ERROR, event.reason)
+            metrics.OPERATION_SECONDS.labels(name).observe(time.perf_counter() - started_s, tracing.exemplar(span))
+        failed = isinstance(event, m.OperationFailed)
+        metrics.OPERATIONS.labels(name, "failed" if failed else "ok").inc()
+        labels = {"replica": replica_id, "workload": assignment.workload if assignment else "", "container": container}
+        if isinstance(event, m.OperationFailed):
+            log.warning(f"container.{name}_failed", reason=event.reason, cause=event.message, **labels)
+        elif isinstance(operation, m.StartContainer):
+            log.info("container.started", attempt=operation.attempt, **labels)
+        elif isinstance(operation, m.StopContainer):
+            log.info("container.stopped", reason=operation.cause, **labels)
+        return event
+
+    async def prepare_image(
+        self, operation: m.StartContainer, *, tell: Callable[[str, str], None], parent: str | None = None
+    ) -> m.OperationFailed | None:
+        """Brings the image of what will be started onto the node, however long that takes, and outside of the slots.
+        None: it is there. Never raises but for cancellation."""
+        assignment, name = operation.assignment, operation.container
+        container = next(c for c in assignment.spec.containers if c.name == name)
+        try:
+            with tracing.span(_tracer, "container.image", {"container": name}, parent=parent):
+                note = await self._runtime.prepare_image(sandbox_of(assignment), container, tell=tell)
+        except CloudlessError as error:
+            log.warning(
+                "container.image_awaited",
+                replica=assignment.replica_id,
+                container=name,
+                reason=error.reason,
+                cause=error.message,
+            )
+            return m.OperationFailed(name, error.reason, error.message, ambiguous=False, for_image=True)
+        except Exception as error:
+            log.error("operation.broke", operation="PrepareImage", container=name, exc_info=error)
+            return m.OperationFailed(name, "RuntimeError", f"{type(error).__name__}: {error}", ambiguous=False)
+        if note:
+            tell(m.IMAGE_NOTED, note)
+        return None
+
+    async def _call(self, replica_id: str, operation: m.Operation, known: Assignment | None) -> m.Event:
+        runtime = self._runtime
+        match operation:
+            case m.EnsureSandbox(assignment):
+                return m.SandboxReady(await runtime.ensure_sandbox(sandbox_of(assignment)))
+            case m.StartContainer(assignment, name, attempt):
+                container = next(c for c in assignment.spec.containers if c.name == name)
+                if self._logbook is not None:
+                    await self._logbook.starting(replica_id, name, attempt)
+                view = await runtime.start_container(sandbox_of(assignment), container, attempt=attempt)
+                return m.ContainerStarted(view)
+            case m.StopContainer(name, grace_ms, _):
+                await runtime.stop_container(replica_id, name, grace_ms=grace_ms)
+                return m.ContainerStopped(name)
+            case m.RemoveSandbox():
+                if self._logbook is not None:
+                    await self._logbook.removing(replica_id, known)
+                await runtime.remove_sandbox(replica_id)
+                return m.SandboxRemoved()
+
+
+def _failure(error: Exception, operation: m.Operation, container: str) -> m.Event:
+    if isinstance(error, NotFound) and isinstance(operation, m.StopContainer):
+        return m.ContainerStopped(container)  # nothing to stop; the look that follows says the rest
+    if isinstance(error, CloudlessError):
+        permanent = isinstance(error, InvalidArgument) and not isinstance(operation, m.StopContainer | m.RemoveSandbox)
+        definite = isinstance(error, FailedPrecondition | InvalidArgument)
+        return m.OperationFailed(container, error.reason, error.message, permanent, ambiguous=not definite)
+    if isinstance(error, TimeoutError):
+        return m.OperationFailed(container, "RuntimeTimeout", "the runtime did not answer in time")
+    if isinstance(error, OSError) and error.filename and (said := explained(error)) is not None:
+        return m.OperationFailed(container, said.reason, said.message)
+    log.error("operation.broke", operation=type(operation).__name__, container=container, exc_info=error)
+    return m.OperationFailed(container, "RuntimeError", f"{type(error).__name__}: {error}")

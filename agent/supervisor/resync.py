@@ -1,0 +1,150 @@
+"""Finds out what is so on the device: an event of the runtime only marks its replica, and one listing for all that are
+marked says what is true.
+
+Everything is listed when the agent starts, when the event stream was interrupted, and every resync. What a listing says
+of a replica is dropped, and looked up again, when one of its operations ended while the listing was under way: it may
+describe the time before. While one of several runtimes does not answer, those of the others are looked after.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping
+from typing import Final
+
+import structlog
+
+from cloudless.agent.core import model as m
+from cloudless.agent.runtime_api import ListedInPart, Runtime, SandboxView
+from cloudless.errors import CloudlessError
+
+log = structlog.get_logger(__name__)
+
+LIST_TIMEOUT_S: Final = 30.0
+_RETRY_DELAY_S_MIN: Final = 0.2
+_RETRY_DELAY_S_MAX: Final = 10.0
+# After subscribing, how long until what may have been missed before is looked up.
+_SUBSCRIBED_DELAY_S: Final = 1.0
+
+
+class Looking:
+    """Of one agent. Event loop only.
+
+    `post` takes what happened to a replica. `operations_ended` grows with each operation of a replica; None: it is not
+    known. `surveyed` is told all that was found, by replica, and which of them went meanwhile; `resyncing`, that
+    everything is looked at again."""
+
+    def __init__(
+        self,
+        runtime: Runtime,
+        *,
+        resync_interval_s: float,
+        post: Callable[[str, m.Event], None],
+        operations_ended: Callable[[str], int | None],
+        surveyed: Callable[[Mapping[str, SandboxView], frozenset[str]], None],
+        resyncing: Callable[[], None],
+    ) -> None:
+        self._runtime = runtime
+        self._resync_interval_s = resync_interval_s
+        self._post = post
+        self._operations_ended = operations_ended
+        self._surveyed = surveyed
+        self._resyncing = resyncing
+        self._marked: set[str] = set()
+        self._wanted = asyncio.Event()
+        self._survey_wanted = True
+        self._gone: set[str] = set()  # since the listing began
+
+    def mark(self, replica_id: str) -> None:
+        """It is looked at soon."""
+        self._marked.add(replica_id)
+        self._wanted.set()
+
+    def gone(self, replica_id: str) -> None:
+        """It was removed: a listing that is under way may still show it."""
+        self._gone.add(replica_id)
+
+    def resync(self) -> None:
+        """Looks at every replica again, and for sandboxes that nobody knows."""
+        self._survey_wanted = True
+        self._wanted.set()
+        self._resyncing()
+
+    async def run(self) -> None:
+        """Until cancelled."""
+        self._wanted.set()
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._follow_events())
+            group.create_task(self._look_when_wanted())
+            group.create_task(self._resync_now_and_then())
+
+    async def _follow_events(self) -> None:
+        delay_s = _RETRY_DELAY_S_MIN
+        loop = asyncio.get_running_loop()
+        while True:
+            late = loop.call_later(_SUBSCRIBED_DELAY_S, self.resync)
+            cause = "it ended"
+            try:
+                async for event in self._runtime.events():
+                    delay_s = _RETRY_DELAY_S_MIN
+                    if event.kind != "start":  # our own doing; a start tells nothing that its answer does not
+                        self._post(event.replica_id, m.SomethingChanged())
+            except CloudlessError as error:
+                cause = str(error)
+            finally:
+                late.cancel()
+            log.warning("runtime.events_interrupted", cause=cause, retry_in_ms=int(delay_s * 1000))
+            await asyncio.sleep(delay_s)
+            delay_s = min(delay_s * 2, _RETRY_DELAY_S_MAX)
+            self.resync()
+
+    async def _resync_now_and_then(self) -> None:
+        while True:
+            await asyncio.sleep(self._resync_interval_s)
+            self.resync()
+
+    async def _look_when_wanted(self) -> None:
+        delay_s = _RETRY_DELAY_S_MIN
+        rest: asyncio.TimerHandle | None = None  # when those that nothing was told of are looked at again
+        while True:
+            await self._wanted.wait()
+            self._wanted.clear()
+            marked, self._marked = self._marked, set()
+            survey, self._survey_wanted = self._survey_wanted, False
+            self._gone.clear()
+            ended = {replica_id: self._operations_ended(replica_id) for replica_id in sorted(marked)}
+            try:
+                async with asyncio.timeout(LIST_TIMEOUT_S):
+                    views = {view.replica_id: view for view in await self._runtime.list()}
+            except ListedInPart as error:
+                log.warning("runtime.listed_in_part", cause=str(error), retry_in_ms=int(delay_s * 1000))
+                views = {view.replica_id: view for view in error.views}
+                told = {replica_id for replica_id in marked if error.tells_of(replica_id)}
+                self._marked |= marked - told
+                ended = {replica_id: before for replica_id, before in ended.items() if replica_id in told}
+                self._survey_wanted |= survey
+                survey = False
+                if rest is not None:
+                    rest.cancel()
+                rest = asyncio.get_running_loop().call_later(delay_s, self._wanted.set)
+                delay_s = min(delay_s * 2, _RETRY_DELAY_S_MAX)
+            except (CloudlessError, TimeoutError, OSError) as error:
+                log.warning("runtime.list_failed", cause=str(error) or "timed out", retry_in_ms=int(delay_s * 1000))
+                self._marked |= marked
+                self._survey_wanted |= survey
+                await asyncio.sleep(delay_s)
+                delay_s = min(delay_s * 2, _RETRY_DELAY_S_MAX)
+                self._wanted.set()
+                continue
+            else:
+                delay_s = _RETRY_DELAY_S_MIN
+            for replica_id, before in ended.items():
+                now = self._operations_ended(replica_id)
+                if before is None or now is None:
+                    continue
+                if now != before:
+                    self.mark(replica_id)
+                else:
+                    self._post(replica_id, m.Observed(views.get(replica_id)))
+            if survey:
+                self._surveyed(views, frozenset(self._gone))

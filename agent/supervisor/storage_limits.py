@@ -1,0 +1,72 @@
+"""Holds replicas to their limits of storage where the kernel does not: looks now and then, and ends who has more.
+
+A limit is hard on a device with loop devices: a write beyond it fails. Elsewhere a replica can exceed it for a moment,
+and is then replaced, as Kubernetes does it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Mapping
+from typing import Final, Protocol
+
+import structlog
+
+from cloudless.agent.runtime_api import Sandbox
+from cloudless.agent.supervisor.operations import sandbox_of
+from cloudless.core.model import Assignment
+from cloudless.core.spec import WorkloadSpec
+from cloudless.errors import CloudlessError
+
+log = structlog.get_logger(__name__)
+
+STORAGE_LIMIT_EXCEEDED: Final = "StorageLimitExceeded"
+_INTERVAL_S: Final = 5.0
+_SHARE_OF_TIME: Final = 0.05  # that measuring takes at most, however many files there are
+
+
+class Evictor(Protocol):
+    """What this needs of the supervisor."""
+
+    def evict(self, replica_id: str, reason: str, message: str) -> bool: ...
+    def running(self) -> Mapping[str, Assignment]: ...
+
+
+class Measuring(Protocol):
+    """What this needs of the runtime."""
+
+    async def over_limit(self, sandbox: Sandbox) -> str: ...
+
+
+class StorageWatch:
+    """Event loop only."""
+
+    def __init__(self, supervisor: Evictor, runtime: Measuring) -> None:
+        self._supervisor = supervisor
+        self._runtime = runtime
+
+    async def run(self) -> None:
+        """Looks every five seconds, or more seldom where looking takes long, until cancelled."""
+        while True:
+            began = time.monotonic()
+            await self.look()
+            await asyncio.sleep(max(_INTERVAL_S, (time.monotonic() - began) / _SHARE_OF_TIME))
+
+    async def look(self) -> None:
+        """One look at each replica that has a limit."""
+        for replica_id, assignment in sorted(self._supervisor.running().items()):
+            if not _is_limited(assignment.spec):
+                continue
+            try:
+                message = await self._runtime.over_limit(sandbox_of(assignment))
+            except (CloudlessError, OSError) as error:  # it is not there yet, or not any more
+                log.debug("storage.not_measured", replica=replica_id, cause=str(error))
+                continue
+            if message and self._supervisor.evict(replica_id, STORAGE_LIMIT_EXCEEDED, message):
+                log.warning("replica.evicted", replica=replica_id, resource="storage", message=message)
+
+
+def _is_limited(spec: WorkloadSpec) -> bool:
+    layers = any(container.resources.limits.storage_bytes for container in spec.containers)
+    return layers or any(volume.ephemeral and volume.ephemeral.size_limit_bytes for volume in spec.volumes)

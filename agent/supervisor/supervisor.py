@@ -1,0 +1,420 @@
+"""Runs replicas: steps each with the pure core, has the effects carried out (`effects`), and takes in what happened.
+
+Level-triggered: an event only says where to look (`looking`). There is no task per replica: an event steps the replica
+at once, and only what is under way for it is a task.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+import structlog
+
+from cloudless.agent.core import model as m
+from cloudless.agent.core import plan, replica
+from cloudless.agent.core.leases import LEASE_EXPIRED
+from cloudless.agent.core.reducer import is_evicted
+from cloudless.agent.logs.recorder import LogBook
+from cloudless.agent.runtime_api import Runtime, SandboxView
+from cloudless.agent.state.journal import Journal
+from cloudless.agent.state.signed_assignments import Granted, Renewal
+from cloudless.agent.state.status import ReportBook
+from cloudless.agent.supervisor.events import count_containers, labels_of
+from cloudless.agent.supervisor.executor import Effects, LocalReplica
+from cloudless.agent.supervisor.host_ports import Serving
+from cloudless.agent.supervisor.leases import Tenure
+from cloudless.agent.supervisor.operations import Operator
+from cloudless.agent.supervisor.probes import Prober
+from cloudless.agent.supervisor.resync import Looking
+from cloudless.agent.supervisor.tracing import Causes
+from cloudless.clock import Clock
+from cloudless.core.model import Assignment, ReplicaPhase
+from cloudless.core.spec import WorkloadSpec
+
+log = structlog.get_logger(__name__)
+
+RESYNC_INTERVAL_S: Final = 30.0
+_REMOVALS_MAX: Final = 8  # that fail, within some minutes; then nobody waits for what they would give back
+
+
+@dataclass(frozen=True, slots=True)
+class _Hold:
+    """Why what `applies` to may not run for now."""
+
+    reason: str
+    message: str
+    only: Callable[[Assignment], bool] | None  # None: everything
+
+
+class Supervisor:
+    """One per agent. `ready` is set once every replica that was found is known; `reports` tells what is so.
+
+    `runtime_name` names the runtime that a spec runs on, for the reports. `jitter` gives numbers in [0, 1). `withdrawn`
+    returns once services lead no new connection to a replica, or it cannot be waited for any longer.
+    """
+
+    def __init__(
+        self,
+        runtime: Runtime,
+        journal: Journal,
+        clock: Clock,
+        prober: Prober,
+        *,
+        jitter: Callable[[], float],
+        runtime_name: Callable[[WorkloadSpec], str] | None = None,
+        tenure: Tenure | None = None,
+        logbook: LogBook | None = None,
+        withdrawn: Callable[[str], Awaitable[None]] | None = None,
+        operations_at_once: int = 4,
+        resync_interval_s: float = RESYNC_INTERVAL_S,
+    ) -> None:
+        self.reports = ReportBook(self._trace_of)
+        self.ready = asyncio.Event()
+        self.revision = 0
+        self.causes = Causes()
+        self._journal = journal
+        self._clock = clock
+        self._jitter = jitter
+        self._serving = Serving(runtime)
+        self._looking = Looking(
+            runtime,
+            resync_interval_s=resync_interval_s,
+            post=self._post,
+            operations_ended=self._operations_ended,
+            surveyed=self._surveyed,
+            resyncing=self._resyncing,
+        )
+        self._replicas: dict[str, LocalReplica] = {}
+        self._effects = Effects(
+            self._replicas,
+            operator=Operator(runtime, operations_at_once=operations_at_once, logbook=logbook),
+            prober=prober,
+            looking=self._looking,
+            serving=self._serving,
+            reports=self.reports,
+            runtime_name=runtime_name or (lambda _spec: runtime.name),
+            withdrawn=withdrawn,
+            post=self._post,
+            remember=self._remember,
+            drop=self._drop,
+        )
+        self._facts: dict[str, tuple[m.ContainerFacts, ...]] = {}
+        self._assignments: dict[str, Assignment] | None = None
+        self._strangers: frozenset[str] = frozenset()  # found, and nobody has said a word about them yet
+        self._inbox: deque[tuple[str, m.Event]] = deque()
+        self._stepping = False
+        self._assigning = asyncio.Lock()
+        self._hold: _Hold | None = None
+        self._tenure = tenure or Tenure(clock)
+
+    # Life ------------------------------------------------------------------------------------------------
+
+    def load(self) -> None:
+        """Reads the journal; once, before all else. Raises OSError when its folder cannot be used."""
+        remembered = self._journal.load()
+        self._facts = dict(remembered.facts)
+        self.revision = remembered.revision
+        if remembered.assignments is not None:
+            self._assignments = {a.replica_id: a for a in remembered.assignments}
+        self._tenure.resume(remembered.lease, remembered.time)
+        assigned = None if self._assignments is None else len(self._assignments)
+        log.info("supervisor.loaded", revision=self.revision, assignments=assigned)
+
+    async def run(self) -> None:
+        """Supervises until cancelled; what runs then goes on running."""
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self._journal.run())
+                group.create_task(self._looking.run())
+                group.create_task(self._serving.run(self.ready))
+                group.create_task(
+                    self._tenure.run(
+                        lambda: (self._assignments or {}).values(), self._apply_hold, self._journal.save_time
+                    )
+                )
+        finally:
+            for local in self._replicas.values():
+                if local.timer is not None:
+                    local.timer.cancel()
+                local.trace.end("AgentStopped")
+            await self._effects.close()
+            await self._journal.close()
+
+    async def assign(self, revision: int, assignments: Sequence[Assignment], granted: Granted | None = None) -> bool:
+        """Takes over what the node shall run; durable before it is acted on. False: an older set, ignored. `granted`
+        is the same set as a coordinator signed it: without, it is for this life of the agent alone.
+
+        A journal that cannot be written (a full disk) does not keep the node from doing as it is told: it is written
+        when there is room."""
+        async with self._assigning:
+            if revision < self.revision:
+                log.warning("assignments.stale", revision=revision, known=self.revision)
+                return False
+            wanted = {a.replica_id: a for a in assignments}
+            if wanted == self._assignments and self._tenure.covers(granted):
+                self.revision = revision
+                if granted is not None:
+                    await self._take_renewal(Renewal(granted.lease, granted.message.lease))
+                return True
+            self._tenure.saved(None)  # a link that breaks leaves here, and the set is written all the same
+            try:
+                await self._journal.save_assignments(revision, assignments, granted)
+                self._tenure.saved(granted.lease if granted else None)
+            except OSError as error:
+                log.error("journal.write_failed", file="assignments", revision=revision, cause=str(error))
+            self.revision = revision
+            self._assignments = wanted
+            self._tenure.take(granted.lease if granted else None)
+            log.info("assignments.received", revision=revision, assignments=len(wanted))
+            if self.ready.is_set():
+                self._carry_out(self._strangers)
+                self._strangers = frozenset()
+            return True
+
+    async def renew(self, renewal: Renewal) -> bool:
+        """Lets what the node runs run for longer; durable where the disk allows. False: it is for another set."""
+        async with self._assigning:
+            if not self._tenure.renewed_by(renewal.lease):
+                log.debug("lease.of_another_set", revision=renewal.lease.revision, known=self.revision)
+                return False
+            await self._take_renewal(renewal)
+            return True
+
+    async def _take_renewal(self, renewal: Renewal) -> None:
+        if self._tenure.worth_saving(renewal.lease, (self._assignments or {}).values()):
+            try:
+                await self._journal.save_lease(renewal)
+                self._tenure.saved(renewal.lease)
+            except OSError as error:
+                log.error("journal.write_failed", file="lease", cause=str(error))
+        self._tenure.take(renewal.lease)
+
+    # The node's own needs --------------------------------------------------------------------------------
+
+    def evict(self, replica_id: str, reason: str, message: str) -> bool:
+        """Ends a replica for good: it is Failed at once with this reason (a CamelCase word, as `Evicted`), its
+        containers get their grace, and the coordinator places another one. Outlives the agent. Repeatable.
+        False: it is not on this node, or has ended already, or is stopping."""
+        local = self._replicas.get(replica_id)
+        if local is None or local.state.phase in (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED, ReplicaPhase.STOPPING):
+            return False
+        self._post(replica_id, m.Evicted(reason, message))
+        return self.phase(replica_id) is ReplicaPhase.FAILED
+
+    def clear_evicted(self) -> bool:
+        """Removes what evicted replicas still hold on this node's disk, as soon as nothing of them runs, and without a
+        coordinator; what is known of them stays, and so do their logs, for a while. False: they hold nothing (any
+        more), or it cannot be removed, which goes on being tried. Repeatable."""
+        holding = False
+        for replica_id, local in sorted(self._replicas.items()):
+            if is_evicted(local.state) and local.state.sandbox not in (m.SandboxStage.ABSENT, m.SandboxStage.GONE):
+                holding |= local.state.sandbox_failures < _REMOVALS_MAX
+                self._post(replica_id, m.SpaceNeeded())
+        return holding
+
+    def hold(self, reason: str, message: str, *, only: Callable[[Assignment], bool] | None = None) -> None:
+        """Until `release`, what is assigned (and for which `only` says True, asked once for each replica) is not
+        started, and what runs of it is stopped in good order. It waits with this reason (a CamelCase word, as
+        `OwnerTerms`) and goes on afterwards; but what may never be started again (restart policy Never) fails with
+        it. Not remembered: call it before `run` to hold what is found after a restart. Repeatable; each call
+        replaces the last one's terms."""
+        before, self._hold = self._hold, _Hold(reason, message, only)
+        if only is None:  # else it is a rule for what may come, and most devices have one
+            log.info("supervisor.held", reason=reason, message=message)
+        elif before is not None and before.only is None:
+            log.info("supervisor.released")
+        self._apply_hold()
+
+    def release(self) -> None:
+        """Ends the hold; what is assigned is started (again). Repeatable."""
+        if self._hold is not None:
+            self._hold = None
+            log.info("supervisor.released")
+            self._apply_hold()
+
+    def _apply_hold(self) -> None:
+        for replica_id, local in sorted(self._replicas.items()):
+            wanted = self._hold_on(local.state.assignment)
+            if isinstance(wanted, m.Held) or local.state.held:
+                self._post(replica_id, wanted)
+
+    def _hold_on(self, assignment: Assignment | None) -> m.Held | m.Released:
+        hold = self._hold
+        if assignment is not None and self._tenure.expired(assignment):
+            return m.Held(LEASE_EXPIRED, "no coordinator has renewed its lease in time")
+        if hold is None or assignment is None or (hold.only is not None and not hold.only(assignment)):
+            return m.Released()
+        return m.Held(hold.reason, hold.message)
+
+    # Questions -------------------------------------------------------------------------------------------
+
+    def assignment(self, replica_id: str) -> Assignment | None:
+        """What the replica runs; None when it is not (any more) on this node."""
+        local = self._replicas.get(replica_id)
+        return local.state.assignment if local else None
+
+    def phase(self, replica_id: str) -> ReplicaPhase | None:
+        """None: not on this node."""
+        local = self._replicas.get(replica_id)
+        return local.state.phase if local else None
+
+    def address(self, replica_id: str) -> str:
+        """Where the replica's ports are; empty while it has none, or is not on this node."""
+        local = self._replicas.get(replica_id)
+        return local.state.address if local else ""
+
+    def namespace(self, replica_id: str) -> str:
+        """Empty: it is not assigned to this node."""
+        assignment = self.assignment(replica_id)
+        return assignment.namespace if assignment is not None else ""
+
+    def running(self) -> Mapping[str, Assignment]:
+        """Every assigned replica on this node, by id."""
+        return {r: h.state.assignment for r, h in self._replicas.items() if h.state.assignment is not None}
+
+    def images(self) -> frozenset[str]:
+        """What the assigned replicas are made of, as their specs name it: also of those that were not looked at yet."""
+        assigned = (*(self._assignments or {}).values(), *self.running().values())
+        specs = [assignment.spec for assignment in assigned]
+        return frozenset(name for spec in specs for c in spec.containers for name in (c.image, c.module) if name)
+
+    # Planning --------------------------------------------------------------------------------------------
+
+    def _carry_out(self, found: frozenset[str], views: Mapping[str, SandboxView] | None = None) -> None:
+        """Acts on the difference between what is assigned, known and found. With `views`, those are fresh."""
+        known = {r: local.state.assignment if local.assigned else None for r, local in self._replicas.items()}
+        causes = self.causes.take()
+        for decision in plan.plan(assignments=self._assignments, known=known, found=found):
+            match decision:
+                case plan.Start(assignment):
+                    cause = None if causes is None else causes.get(assignment.replica_id, "")
+                    self._begin(assignment, m.Observed(None), cause)
+                case plan.Adopt(assignment):
+                    view = views.get(assignment.replica_id) if views else None
+                    log.info("replica.adopted", **labels_of(assignment.replica_id, assignment))
+                    self._begin(assignment, m.Observed(view) if view else m.SomethingChanged())
+                case plan.Update(assignment):
+                    local = self._replicas[assignment.replica_id]
+                    local.assigned = True
+                    if causes and assignment.replica_id in causes:
+                        local.trace.begin(assignment, causes[assignment.replica_id])
+                    self.reports.set_assigned(assignment.replica_id, True)
+                    self._post(assignment.replica_id, m.AssignmentChanged(assignment))
+                case plan.Stop(replica_id):
+                    self._release(replica_id)
+                case plan.RemoveUnknown(replica_id):
+                    log.warning("replica.unknown", replica=replica_id)
+                    state = replica.unknown(replica_id, wall_ms=self._clock.now_ms())
+                    self._replicas[replica_id] = LocalReplica(state, assigned=False)
+                    self._post(replica_id, m.SomethingChanged())
+                case plan.LeaveAlone(replica_id):
+                    self._strangers |= {replica_id}
+        for replica_id in sorted(set(self._facts) - set(self._assignments or ()) - set(self._replicas)):
+            if self._assignments is not None:
+                self._forget_facts(replica_id)
+
+    def _begin(self, assignment: Assignment, first: m.Event, cause: str | None = None) -> None:
+        state = replica.assigned(
+            assignment,
+            self._facts.get(assignment.replica_id, ()),
+            now_ms=self._clock.monotonic_ms(),
+            wall_ms=self._clock.now_ms(),
+            rebooted=self._tenure.rebooted,
+        )
+        local = self._replicas[assignment.replica_id] = LocalReplica(state, assigned=True)
+        if cause is not None:
+            local.trace.begin(assignment, cause)
+        hold = self._hold_on(assignment)
+        if isinstance(hold, m.Held):
+            self._post(assignment.replica_id, hold)
+        self._post(assignment.replica_id, first)
+
+    def _release(self, replica_id: str) -> None:
+        local = self._replicas[replica_id]
+        local.assigned = False
+        self.reports.set_assigned(replica_id, False)
+        if local.state.sandbox is m.SandboxStage.GONE:
+            self._drop(replica_id)
+        else:
+            self._post(replica_id, m.Unassigned("Unassigned"))
+
+    def _drop(self, replica_id: str) -> None:
+        local = self._replicas.pop(replica_id)
+        local.trace.end("Gone")
+        if local.timer is not None:
+            local.timer.cancel()
+        self._forget_facts(replica_id)
+        count_containers(local.state for local in self._replicas.values())
+
+    def _forget_facts(self, replica_id: str) -> None:
+        self._facts.pop(replica_id, None)
+        self._journal.forget(replica_id)
+
+    # Stepping --------------------------------------------------------------------------------------------
+
+    def _post(self, replica_id: str, event: m.Event) -> None:
+        """Steps the replica; an event that comes out of a step waits until that step is done."""
+        self._inbox.append((replica_id, event))
+        if self._stepping:
+            return
+        self._stepping = True
+        try:
+            while self._inbox:
+                self._step(*self._inbox.popleft())
+        finally:
+            self._stepping = False
+
+    def _step(self, replica_id: str, event: m.Event) -> None:
+        local = self._replicas.get(replica_id)
+        if local is None:
+            return
+        now_ms = self._clock.monotonic_ms()
+        try:
+            local.state, effects = replica.step(
+                local.state, event, now_ms=now_ms, wall_ms=self._clock.now_ms(), jitter=self._jitter()
+            )
+        except Exception:  # a bug in one replica's step must not stop the others; its state stays as it was
+            log.exception("replica.step_failed", replica=replica_id, cause=repr(event)[:500])
+            return
+        self._effects.carry_out(replica_id, local, effects)
+        if replica_id in self._replicas:
+            self._arm(replica_id, local, now_ms)
+
+    def _arm(self, replica_id: str, local: LocalReplica, now_ms: int) -> None:
+        if local.timer is not None:
+            local.timer.cancel()
+            local.timer = None
+        wake_at_ms = replica.wake_at_ms(local.state)
+        if wake_at_ms is not None:
+            delay_s = max(1, wake_at_ms - now_ms) / 1000
+            local.timer = asyncio.get_running_loop().call_later(delay_s, self._post, replica_id, m.TimerFired())
+
+    def _trace_of(self, replica_id: str) -> str | None:
+        local = self._replicas.get(replica_id)
+        return local.trace.parent if local else None
+
+    def _remember(self, replica_id: str, facts: tuple[m.ContainerFacts, ...]) -> None:
+        self._facts[replica_id] = facts
+        self._journal.remember(replica_id, facts)
+
+    # Looking ---------------------------------------------------------------------------------------------
+
+    def _resyncing(self) -> None:
+        self._serving.refresh()
+        for replica_id in list(self._replicas):
+            self._post(replica_id, m.SomethingChanged())
+
+    def _operations_ended(self, replica_id: str) -> int | None:
+        local = self._replicas.get(replica_id)
+        return local.operations_ended if local else None
+
+    def _surveyed(self, views: Mapping[str, SandboxView], gone: frozenset[str]) -> None:
+        self._strangers = frozenset()
+        self._carry_out(frozenset(views) - gone, views)
+        if not self.ready.is_set():
+            log.info("supervisor.ready", found=len(views), replicas=len(self._replicas))
+            self.ready.set()
