@@ -11,15 +11,15 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TextIO
 
 from cloudless.clock import Clock, SystemClock
-from cloudless.ctl.terminal import harmless
+from cloudless.ctl.terminal.terminal import harmless
 from cloudless.errors import InvalidArgument
 
 if TYPE_CHECKING:
     import grpc
 
     from cloudless.contexts import Context, Contexts
-    from cloudless.ctl.client import Client
-    from cloudless.ctl.tracing import Trace
+    from cloudless.ctl.client.client import Client
+    from cloudless.ctl.client.tracing import Trace
 
 REQUEST_TIMEOUT_MS: Final = 30_000
 
@@ -167,7 +167,7 @@ class App:
         timeout_ms: int | None = None,
         on_learnt: Callable[[tuple[str, ...]], None] | None = None,
     ) -> Client:
-        from cloudless.ctl.client import Client
+        from cloudless.ctl.client.client import Client
         from cloudless.identity.channel import LINEARIZABLE, STALE
 
         return Client(
@@ -186,7 +186,7 @@ class App:
     @cached_property
     def trace(self) -> Trace | None:
         """Of this run; begins with its first call."""
-        from cloudless.ctl import tracing
+        from cloudless.ctl.client import tracing
 
         if self.completes:
             return None

@@ -18,10 +18,10 @@ from typing import Any, NoReturn
 
 import click
 
-from cloudless.ctl import ending, streams
 from cloudless.ctl.app import App
-from cloudless.ctl.cli import root
-from cloudless.ctl.terminal import harmless
+from cloudless.ctl.cli.tree import root
+from cloudless.ctl.terminal import signals, streams
+from cloudless.ctl.terminal.terminal import harmless
 from cloudless.errors import CloudlessError, InvalidArgument
 from cloudless.file_errors import explained
 
@@ -38,7 +38,7 @@ def run(arguments: Sequence[str] | None = None, app: App | None = None) -> int:
         answer = _answer(list(sys.argv[1:] if arguments is None else arguments), app)
         code = answer if isinstance(answer, int) else 0
         streams.flush()
-        if code == 0 and app.has_called and not app.completes and not ending.has_begun():
+        if code == 0 and app.has_called and not app.completes and not signals.has_begun():
             from cloudless.ctl.renewal import renew_if_due, save_learnt
 
             renew_if_due(app)
@@ -50,7 +50,7 @@ def run(arguments: Sequence[str] | None = None, app: App | None = None) -> int:
     except click.ClickException as error:
         code = _usage(error)
     except (KeyboardInterrupt, EOFError, click.Abort) as ended:
-        ending.keep(ended)
+        signals.keep(ended)
         code = INTERRUPTED if isinstance(ended, click.Abort) else _interrupted()
     except BrokenPipeError:  # the reader of our output has seen enough (`| head`): nothing is wrong
         streams.drop()
@@ -62,8 +62,8 @@ def run(arguments: Sequence[str] | None = None, app: App | None = None) -> int:
         known = explained(error)
         code = _crash(error, app) if known is None else report(known)
     except Exception as error:
-        ending.keep(error)
-        code = _interrupted() if ending.has_begun() else _crash(error, app)
+        signals.keep(error)
+        code = _interrupted() if signals.has_begun() else _crash(error, app)
     finally:
         app.close(code)
     return code
@@ -78,7 +78,7 @@ def _answer(arguments: list[str], app: App) -> Any:
 
 
 def _interrupted() -> int:
-    if not ending.is_told():
+    if not signals.is_told():
         print(file=sys.stderr)  # the terminal shows ^C
     return INTERRUPTED
 
@@ -121,10 +121,10 @@ def _crash(error: Exception, app: App) -> int:
 def main() -> NoReturn:
     # By `os._exit`: threads that wait for a terminal or a stream have nothing to say any more.
     with suppress(KeyboardInterrupt):  # one that comes when `run` is through
-        ending.prepare()
+        signals.prepare()
         code = _run_whole()
-        os._exit(ending.code(code))
-    os._exit(ending.code(INTERRUPTED))
+        os._exit(signals.code(code))
+    os._exit(signals.code(INTERRUPTED))
 
 
 def _run_whole() -> int:

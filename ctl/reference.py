@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import click
 
 from cloudless.ctl.app import App
-from cloudless.ctl.cli import COMMON, Group, root
+from cloudless.ctl.cli.tree import COMMON, Group, root
 
 _INTRO = """\
 # cloudlessctl

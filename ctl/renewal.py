@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
-from cloudless.ctl.times import instant
+from cloudless.ctl.output.times import instant
 from cloudless.errors import CloudlessError
 
 if TYPE_CHECKING:

@@ -11,8 +11,8 @@ from textual.pilot import Pilot
 
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
-from cloudless.ctl.dashboard.listing import Listing
-from cloudless.ctl.dashboard.program import Dashboard
+from cloudless.ctl.commands.dashboard.listing import Listing
+from cloudless.ctl.commands.dashboard.program import Dashboard
 from cloudless.ctl.resources import Resource
 
 PATIENCE_S: Final = 60

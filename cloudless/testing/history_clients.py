@@ -19,7 +19,7 @@ import grpc
 from cloudless import contexts
 from cloudless.api.v1 import control_pb2
 from cloudless.clock import SystemClock
-from cloudless.ctl.client import Client
+from cloudless.ctl.client.client import Client
 from cloudless.dev.fabric import LocalFabric
 from cloudless.errors import CloudlessError, from_code
 from cloudless.identity.channel import ERROR_TRAILER, REQUEST_ID_METADATA, error_from_rpc, open_sync_channel

@@ -1,1 +1,1 @@
-"""One module per verb or noun; `cloudless.ctl.cli` says which holds what."""
+"""One module per verb or noun; `cloudless.ctl.cli.tree` says which holds what."""

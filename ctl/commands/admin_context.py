@@ -12,8 +12,8 @@ from cloudless import kinds
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
-from cloudless.ctl.cli import command
-from cloudless.ctl.times import instant
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.output.times import instant
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
 
 if TYPE_CHECKING:

@@ -9,22 +9,20 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from cloudless.api.v1 import control_pb2
-from cloudless.ctl import (
-    composed,
-    manifests,
-    namespaces,
-    nodes,
-    options,
-    output,
-    policies,
-    secrets,
-    services,
-    verdicts,
-    waiting,
-)
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
-from cloudless.ctl.cli import command
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.output import formats
+from cloudless.ctl.resources import manifests
+from cloudless.ctl.resources import wait as waiting
+from cloudless.ctl.resources.namespace import manifests as namespaces
+from cloudless.ctl.resources.node import manifests as nodes
+from cloudless.ctl.resources.policy import calls as policies
+from cloudless.ctl.resources.secret import calls as secrets
+from cloudless.ctl.resources.service import calls as services
+from cloudless.ctl.resources.workload import compose_projects
+from cloudless.ctl.resources.workload import status as verdicts
 from cloudless.errors import BY_CODE, CloudlessError, Internal
 from cloudless.request_size import check_request_size
 
@@ -80,8 +78,8 @@ def apply(
     batches = list(_batches(parsed, dry_run=server))
     for batch in batches:  # before the first write
         check_request_size(batch)
-    composed.check_projects(app, parsed, consequence=_NOTHING)
-    still_open = composed.left_open(app, read)
+    compose_projects.check_projects(app, parsed, consequence=_NOTHING)
+    still_open = compose_projects.left_open(app, read)
     changes = nodes.changes(app, read.nodes, consequence=_NOTHING)
     if server and any(change.is_due for change in changes):
         nodes.check_role(app)
@@ -132,9 +130,9 @@ def _print_manifests(app: App, parsed: Sequence[AnyManifest], format: str, suffi
     if format in ("json", "yaml"):
         documents = [_document(item) for item in parsed]
         if format == "json":
-            app.print(output.to_json({"items": documents}))
+            app.print(formats.to_json({"items": documents}))
         else:
-            app.print("---\n".join(map(output.to_yaml, documents)), end="")
+            app.print("---\n".join(map(formats.to_yaml, documents)), end="")
         return
     if len(parsed) > LINES_MAX:
         app.print(f"{len(parsed)} manifests are well formed{suffix}")
@@ -187,8 +185,8 @@ def _full_name(outcome: Any) -> str:
 
 def _data(outcome: Any) -> dict[str, Any]:
     if isinstance(outcome, _Beside):
-        return {"kind": outcome.kind.capitalize(), **output.plain(outcome.outcome)}
-    return output.plain(outcome)
+        return {"kind": outcome.kind.capitalize(), **formats.plain(outcome.outcome)}
+    return formats.plain(outcome)
 
 
 def _batches(parsed: Sequence[Manifest], *, dry_run: bool) -> Iterator[Any]:
@@ -215,9 +213,9 @@ def _report(app: App, outcomes: Sequence[Any], format: str, suffix: str) -> int:
     """Prints what became of each; the exit code of the first that was refused, or 0."""
     refused = [outcome for outcome in outcomes if outcome.error_code]
     if format == "json":
-        app.print(output.to_json({"items": [_data(outcome) for outcome in outcomes]}))
+        app.print(formats.to_json({"items": [_data(outcome) for outcome in outcomes]}))
     elif format == "yaml":
-        app.print("---\n".join(output.to_yaml(_data(outcome)) for outcome in outcomes), end="")
+        app.print("---\n".join(formats.to_yaml(_data(outcome)) for outcome in outcomes), end="")
     else:
         _lines(app, outcomes, format, suffix)
     for outcome in refused:

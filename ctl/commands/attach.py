@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import click
 
-from cloudless.ctl import options
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
-from cloudless.ctl.cli import command
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
 
 
 @command("attach")
@@ -24,15 +24,15 @@ def attach(app: App, what: str, container: str, interactive: bool, tty: bool) ->
     \b
     cloudlessctl attach workload/web
     """
-    from cloudless.ctl import replicas
-    from cloudless.ctl.commands.logs import Reader, request_of
+    from cloudless.ctl.commands.logs.command import Reader, request_of
+    from cloudless.ctl.resources.replica import lookup
 
     if interactive or tty:
         raise usage(
             "containers have no input and no terminal to attach to",
             f"`cloudlessctl exec -it {what} -- sh` starts a shell inside; without -i and -t, output is shown",
         )
-    replica = replicas.one(app, what, verb="attach")
+    replica = lookup.one(app, what, verb="attach")
     app.note(f"attached to the output of {replica.id}; its input is closed; Ctrl-C leaves it running")
     reader = Reader(app, replica, request_of(replica, container=container, follow=True, tail=0))
     reader.run()

@@ -10,13 +10,14 @@ import click
 from cloudless import backup as file
 from cloudless import recovery
 from cloudless.api.v1 import control_pb2
-from cloudless.ctl import options, output
 from cloudless.ctl.app import App
-from cloudless.ctl.cli import command
-from cloudless.ctl.client import Client
-from cloudless.ctl.commands.doctor import ask_all
-from cloudless.ctl.progress import Progress
-from cloudless.ctl.times import instant
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.client.client import Client
+from cloudless.ctl.commands.doctor.command import ask_all
+from cloudless.ctl.output import formats
+from cloudless.ctl.output.progress import Progress
+from cloudless.ctl.output.times import instant
 from cloudless.errors import FailedPrecondition, NotFound
 
 # Making it takes a while on a large fabric before the first byte comes.
@@ -39,7 +40,7 @@ def backup(app: App, path: Path, force: bool, format: str) -> None:
     cloudlessctl cluster backup fabric.backup
     cloudlessctl cluster backup --stale survivor.backup
     """
-    output.check_data(format)
+    formats.check_data(format)
     if path.exists() and not force:
         raise FailedPrecondition(
             f"{path} is there already", reason="FileExists", remedy="choose another name, or replace it with --force"
@@ -61,7 +62,7 @@ def backup(app: App, path: Path, force: bool, format: str) -> None:
         if client is not app.client:
             client.close()
     if format != "table":
-        output.print_data(app, format, _data(path, info))
+        formats.print_data(app, format, _data(path, info))
         return
     app.print(f"{path}: entry {info.index} of {info.trust_domain}, {received} bytes, state {info.state_hash}")
 
@@ -95,13 +96,13 @@ def restore(app: App, path: Path, directory: Path | None, check: bool, format: s
     """
     from cloudless.ctl.arguments import usage
 
-    output.check_data(format)
+    formats.check_data(format)
     if check == (directory is not None):
         raise usage("either --data-dir or --check")
     info = file.verify(path) if directory is None else file.place(path, directory.absolute())
     if format != "table":
         placed = {} if directory is None else {"dataDir": str(directory.absolute())}
-        output.print_data(app, format, _data(path, info) | placed)
+        formats.print_data(app, format, _data(path, info) | placed)
         return
     _say(app, path, info)
     if directory is not None:
@@ -128,10 +129,10 @@ def recover(app: App, directory: Path, format: str) -> None:
     sudo cloudlessctl cluster recover --data-dir /var/lib/cloudless/coordinator
     sudo systemctl start cloudless-coordinator
     """
-    output.check_data(format)
+    formats.check_data(format)
     recovery.ask(directory)
     if format != "table":
-        output.print_data(app, format, {"dataDir": str(directory.absolute())})
+        formats.print_data(app, format, {"dataDir": str(directory.absolute())})
         return
     app.print(f"{directory}: the next start of this coordinator begins a new cluster with what it has")
     app.print("start it now: sudo systemctl start cloudless-coordinator")

@@ -7,15 +7,16 @@ from typing import Any, Final
 import click
 
 from cloudless.api.v1 import control_pb2
-from cloudless.ctl import options, output, table
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms
-from cloudless.ctl.cli import command, group
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands.admin_context import admin_context
 from cloudless.ctl.commands.backup import backup, recover, restore
-from cloudless.ctl.commands.doctor import of_coordinators
-from cloudless.ctl.describe import pair
-from cloudless.ctl.times import instant, span
+from cloudless.ctl.commands.doctor.command import of_coordinators
+from cloudless.ctl.output import formats, table
+from cloudless.ctl.output.times import instant, span
+from cloudless.ctl.resources.describe import pair
 from cloudless.errors import CloudlessError
 
 LEADER_TIMEOUT_MS: Final = 2_000
@@ -24,7 +25,7 @@ cluster = group("cluster", "Look after the coordinators: members, backup, restor
 _id = click.argument("id", metavar="COORDINATOR")
 
 
-_check_format, _structured = output.check_data, output.print_data
+_check_format, _structured = formats.check_data, formats.print_data
 
 
 @command("status")
@@ -43,7 +44,7 @@ def status(app: App, format: str) -> None:
     if answer.leader_id not in ("", answer.coordinator_id) and not app.stale:
         answer = _of_leader(app, answer)
     if format != "table":
-        _structured(app, format, output.plain(answer))
+        _structured(app, format, formats.plain(answer))
         return
     weights = ", ".join(f"{name} {value:.2f}" for name, value in sorted(answer.score_weights.items()))
     etcd = answer.store_engine == "etcd"
@@ -119,7 +120,7 @@ def add(app: App, id: str, ttl: str, format: str) -> None:
     request = control_pb2.AddCoordinatorRequest(id=id, ttl_ms=duration_ms(ttl, "--ttl") if ttl else 0)
     answer = app.client.call("Cluster", "AddCoordinator", request, write=True)
     if format != "table":
-        _structured(app, format, {"jwt": answer.jwt, "token": output.plain(answer.token)})
+        _structured(app, format, {"jwt": answer.jwt, "token": formats.plain(answer.token)})
         return
     app.note(f"# token {answer.token.id}: admits coordinator {id}, once, until {instant(answer.token.expires_at_ms)}")
     app.note(f"# on its machine: deployments/install --role coordinator --name {id} --join-token-file FILE")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from cloudless.ctl.app import App
-from cloudless.ctl.cli import command, root
+from cloudless.ctl.cli.tree import command, root
 
 VARIABLE = "_CLOUDLESSCTL_COMPLETE"
 

@@ -12,11 +12,12 @@ from typing import Any
 import click
 
 from cloudless import kinds
-from cloudless.ctl import options, output, table
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
-from cloudless.ctl.cli import command, group
-from cloudless.ctl.times import instant
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command, group
+from cloudless.ctl.output import formats, table
+from cloudless.ctl.output.times import instant
 from cloudless.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 
 config = group("config", "Choose which fabric to talk to, and as whom.")
@@ -158,7 +159,7 @@ def view(app: App, raw: bool) -> None:
         }
         for c in contexts.contexts
     ]
-    app.print(output.to_yaml({"current-context": contexts.current, "contexts": shown}), end="")
+    app.print(formats.to_yaml({"current-context": contexts.current, "contexts": shown}), end="")
 
 
 @command("import")

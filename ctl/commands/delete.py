@@ -8,13 +8,21 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from cloudless.api.v1 import control_pb2
-from cloudless.ctl import composed, manifests, namespaces, options, policies, resources, secrets, services, waiting
+from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
-from cloudless.ctl.cli import command
-from cloudless.ctl.client import gather
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.client.client import gather
+from cloudless.ctl.resources import manifests
+from cloudless.ctl.resources import wait as waiting
+from cloudless.ctl.resources.namespace import manifests as namespaces
+from cloudless.ctl.resources.policy import calls as policies
+from cloudless.ctl.resources.secret import calls as secrets
+from cloudless.ctl.resources.selection import selected
+from cloudless.ctl.resources.service import calls as services
 from cloudless.ctl.resources.targets import targets
-from cloudless.ctl.selecting import selected
+from cloudless.ctl.resources.workload import compose_projects
 from cloudless.errors import CloudlessError, NotFound
 
 if TYPE_CHECKING:
@@ -76,8 +84,8 @@ def run(
     still_open: list[str] = []
     if files:
         found = manifests.read_all(app, files, recursive=recursive, consequence=_NOTHING)
-        composed.check_projects(app, found.manifests, consequence=_NOTHING)
-        still_open = composed.left_open(app, found)
+        compose_projects.check_projects(app, found.manifests, consequence=_NOTHING)
+        still_open = compose_projects.left_open(app, found)
         spaces = found.namespaces
         keys = [manifest.key for manifest in found.manifests]
         jobs = [(f"workload/{name}", _workload(app, namespace, name)) for namespace, name in keys]

@@ -8,12 +8,16 @@ from typing import Any, Final
 import click
 
 from cloudless.api.v1 import control_pb2
-from cloudless.ctl import describe as text
-from cloudless.ctl import options, policies, resources, secrets, services
+from cloudless.ctl import resources
 from cloudless.ctl.app import App
-from cloudless.ctl.cli import command
-from cloudless.ctl.output import field_word
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.resources import Query, Resource
+from cloudless.ctl.resources import describe as text
+from cloudless.ctl.resources.policy import calls as policies
+from cloudless.ctl.resources.secret import calls as secrets
+from cloudless.ctl.resources.service import calls as services
 from cloudless.ctl.resources.targets import targets
 from cloudless.errors import NotFound
 

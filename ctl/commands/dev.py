@@ -10,7 +10,7 @@ from typing import Final
 import click
 
 from cloudless.ctl.app import App
-from cloudless.ctl.cli import command, group
+from cloudless.ctl.cli.tree import command, group
 from cloudless.errors import FailedPrecondition
 
 dev = group("dev", "Have a fabric on this machine, to try things.")

@@ -9,9 +9,13 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from cloudless.ctl import manifests, namespaces, nodes, output, secrets, stored
 from cloudless.ctl.app import App
-from cloudless.ctl.cli import command
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.output import formats
+from cloudless.ctl.resources import live_objects, manifests
+from cloudless.ctl.resources.namespace import manifests as namespaces
+from cloudless.ctl.resources.node import manifests as nodes
+from cloudless.ctl.resources.secret import calls as secrets
 from cloudless.errors import NotFound
 
 if TYPE_CHECKING:
@@ -36,7 +40,7 @@ def diff(app: App, files: tuple[str, ...], recursive: bool) -> int:
     read = manifests.read_all(app, files, recursive=recursive)
     namespaces.told(app, read.namespaces)
     every: tuple[AnyManifest, ...] = (*read.policies, *read.services, *read.manifests)
-    pairs = [(stored.of(app, manifest), _filled(app, manifest), manifest) for manifest in every]
+    pairs = [(live_objects.of(app, manifest), _filled(app, manifest), manifest) for manifest in every]
     for change in nodes.changes(app, read.nodes):
         node = change.manifest
         pairs.append((node_manifest(*change.before()), node_manifest(node.metadata, node.spec), node))
@@ -57,7 +61,7 @@ def _lines(before: dict[str, Any], after: dict[str, Any], manifest: AnyManifest)
     from cloudless.manifest.documents import WORDS
 
     name = f"{WORDS[type(manifest)]}/{manifest.metadata.name}"
-    old, new = (output.to_yaml(each).splitlines() if each else [] for each in (before, after))
+    old, new = (formats.to_yaml(each).splitlines() if each else [] for each in (before, after))
     return difflib.unified_diff(old, new, f"{name} now", f"{name} in {manifest.file}", lineterm="")
 
 
@@ -71,7 +75,9 @@ def _filled(app: App, manifest: AnyManifest) -> dict[str, Any]:
     if isinstance(manifest, Manifest):
         metadata, spec = defaults.apply(manifest.metadata, manifest.spec)
         with contextlib.suppress(NotFound):
-            before = from_proto(stored.KINDS["workload"].of(app, metadata.namespace, metadata.name).spec, WorkloadSpec)
+            before = from_proto(
+                live_objects.KINDS["workload"].of(app, metadata.namespace, metadata.name).spec, WorkloadSpec
+            )
             spec = stored_defaults.kept(metadata, spec, asked=manifest.spec, stored=before)
         return encode.manifest(metadata, spec)
     if isinstance(manifest, ServiceManifest):

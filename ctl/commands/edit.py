@@ -8,11 +8,14 @@ from typing import Any
 
 import click
 
-from cloudless.ctl import options, output, stored, terminal
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
-from cloudless.ctl.cli import command
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.output import formats
+from cloudless.ctl.resources import live_objects
 from cloudless.ctl.resources.targets import targets
+from cloudless.ctl.terminal import terminal
 from cloudless.errors import CloudlessError, InvalidArgument
 
 
@@ -32,10 +35,10 @@ def edit(app: App, what: tuple[str, ...]) -> None:
     if len(things) != 1:
         raise usage("one thing is edited at a time", "name a single one")
     ((word, name),) = things
-    kind, item = stored.find(app, word, name)
+    kind, item = live_objects.find(app, word, name)
     full_name = f"{kind.word}/{item.metadata.name}"
     text = f"# {full_name}: save and close to apply your changes, or close it as it is.\n"
-    text += output.to_yaml(stored.written(kind, item))
+    text += formats.to_yaml(live_objects.written(kind, item))
     edited = _in_editor(app, text)
     if edited is None or edited == text:
         app.print(f"{full_name} unchanged")
@@ -47,7 +50,7 @@ def edit(app: App, what: tuple[str, ...]) -> None:
         metadata, spec = type(item.metadata)(), type(item.spec)()
         convert.fill(manifest.metadata, metadata)
         convert.fill(manifest.spec, spec)
-        stored.put(app, kind, item, metadata=metadata, spec=spec)
+        live_objects.put(app, kind, item, metadata=metadata, spec=spec)
     except CloudlessError:
         app.note(f"your changes are in {_keep(edited)}")
         raise

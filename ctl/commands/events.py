@@ -8,10 +8,13 @@ from typing import Any, Final
 import click
 
 from cloudless.api.v1 import control_pb2
-from cloudless.ctl import options, output, resources, table, watching
+from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
-from cloudless.ctl.cli import command
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.client import watch as watching
+from cloudless.ctl.output import formats, table
 from cloudless.ctl.resources import Moment, Query
 from cloudless.errors import DeadlineExceeded, Unavailable
 
@@ -50,7 +53,7 @@ def events(
     cloudlessctl events --for workload/web
     cloudlessctl events -A --type node -w
     """
-    output.check(format)
+    formats.check(format)
     wanted, everywhere = _resource(app, resource)
     everywhere = everywhere or all_namespaces
     query = Query("" if everywhere else app.namespace, everywhere)
@@ -84,7 +87,7 @@ def events(
 def _list(app: App, events: Sequence[Any], query: Query, format: str, no_headers: bool) -> None:
     kind = resources.EVENT
     if format not in ("table", "wide"):
-        output.show_data(app, format, events, single=False, data=kind.data, name=kind.full_name)
+        formats.show_data(app, format, events, single=False, data=kind.data, name=kind.full_name)
         return
     if not events:
         app.note("no events" + (f" in namespace {query.namespace}" if query.namespace else ""))
@@ -175,14 +178,14 @@ def watch_events(
 
 def _show(app: App, event: Any, query: Query, format: str, widths: list[int]) -> None:
     if format == "json":
-        app.print(output.to_json(output.plain(event)))
+        app.print(formats.to_json(formats.plain(event)))
     elif format == "yaml":
-        app.print("---\n" + output.to_yaml(output.plain(event)), end="")
+        app.print("---\n" + formats.to_yaml(formats.plain(event)), end="")
     elif format in ("table", "wide"):
         app.print(table.row(_table(app, [event], query, format)[1][0], widths))
     else:
         kind = resources.EVENT
-        output.show_data(app, format, [event], single=True, data=kind.data, name=kind.full_name)
+        formats.show_data(app, format, [event], single=True, data=kind.data, name=kind.full_name)
 
 
 def _resource(app: App, text: str) -> tuple[str, bool]:

@@ -12,9 +12,11 @@ from typing import Any, Final
 import click
 
 from cloudless.api.v1 import control_pb2, session_pb2
-from cloudless.ctl import options, replicas, terminal
 from cloudless.ctl.app import App
-from cloudless.ctl.cli import Command, command
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import Command, command
+from cloudless.ctl.resources.replica import lookup
+from cloudless.ctl.terminal import terminal
 from cloudless.errors import FailedPrecondition, InvalidArgument
 
 _QUEUE_MAX: Final = 64
@@ -69,7 +71,7 @@ def run(app: App, what: str, program: tuple[str, ...], *, container: str, intera
     """What `exec` does; returns the remote exit code."""
     if program and program[0] == "--":
         program = program[1:]
-    replica = replicas.one(app, what, verb="exec")
+    replica = lookup.one(app, what, verb="exec")
     if tty and not sys.stdin.isatty():
         app.note("warning: stdin is no terminal, so the program gets none; leave out -t")
         tty = False

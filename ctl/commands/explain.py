@@ -29,7 +29,7 @@ from cloudless.core.spec import (
 )
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
-from cloudless.ctl.cli import command
+from cloudless.ctl.cli.tree import command
 from cloudless.errors import NotFound
 from cloudless.manifest import schema, secrets
 from cloudless.manifest.docs import DOCS

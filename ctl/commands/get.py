@@ -6,10 +6,13 @@ from typing import Any, Final
 
 import click
 
-from cloudless.ctl import options, output, resources, table, watching
+from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
-from cloudless.ctl.cli import command
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.client import watch as watching
+from cloudless.ctl.output import formats, table
 from cloudless.ctl.resources import Moment, Query, Resource
 from cloudless.ctl.resources.targets import targets
 
@@ -52,7 +55,7 @@ def show(
     watch: bool = False,
 ) -> None:
     """What `get` does, for the noun-first commands too."""
-    output.check(format)
+    formats.check(format)
     if len(what) == 1 and "/" not in what[0]:
         _show_types(
             app, what[0].split(","), selector, all_namespaces, watch,
@@ -136,7 +139,7 @@ def _check_query(resource: Resource, query: Query) -> None:
 
 
 def _data(app: App, format: str, items: list[tuple[Resource, Any]], *, single: bool) -> None:
-    output.show_data(
+    formats.show_data(
         app,
         format,
         items,
@@ -160,7 +163,7 @@ def _table(app: App, resource: Resource, items: list[Any], *, format: str, no_he
 def _sorted(app: App, resource: Resource, items: list[Any], path: str) -> list[Any]:
     if not path:
         return items
-    from cloudless.ctl import jsonpath
+    from cloudless.ctl.output import jsonpath
 
     def key(text: str) -> tuple[int, float, str]:
         try:
@@ -207,8 +210,8 @@ def _watch(app: App, resource: Resource, query: Query, items: list[Any], revisio
 
 def _show_change(app: App, resource: Resource, item: Any, format: str) -> None:
     if format == "json":
-        app.print(output.to_json(resource.data(item)))
+        app.print(formats.to_json(resource.data(item)))
     elif format == "yaml":
-        app.print("---\n" + output.to_yaml(resource.data(item)), end="")
+        app.print("---\n" + formats.to_yaml(resource.data(item)), end="")
     else:
-        output.show_data(app, format, [item], single=True, data=resource.data, name=resource.full_name)
+        formats.show_data(app, format, [item], single=True, data=resource.data, name=resource.full_name)

@@ -9,12 +9,13 @@ from typing import Final
 
 import click
 
-from cloudless.ctl import output, terminal
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
-from cloudless.ctl.cli import command
+from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.token import make, of_the_nodes
-from cloudless.ctl.times import instant
+from cloudless.ctl.output import formats
+from cloudless.ctl.output.times import instant
+from cloudless.ctl.terminal import terminal
 
 _FOLDER: Final = "cloudless"
 _BORDER_MODULES: Final = 2  # the standard asks for 4; readers manage with less, and terminals are small
@@ -50,8 +51,8 @@ def join(
     answer = make(app, node or "*", region=region, zone=zone, labels=labels, ttl=ttl, uses=1)
     line = line_for(answer.jwt, node=node, archive=archive)
     if format != "table":
-        value = {"command": line, "token": output.plain(answer.token)}
-        app.print(output.to_json(value) if format == "json" else output.to_yaml(value).rstrip("\n"))
+        value = {"command": line, "token": formats.plain(answer.token)}
+        app.print(formats.to_json(value) if format == "json" else formats.to_yaml(value).rstrip("\n"))
         return
     app.note(f"# run this on the new machine, once, until {instant(answer.token.expires_at_ms)}:")
     app.print(line)

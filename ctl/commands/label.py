@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import click
 
-from cloudless.ctl import options, resources, stored
+from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import label_changes, usage
-from cloudless.ctl.cli import command
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.node import update
+from cloudless.ctl.resources import live_objects
 from cloudless.ctl.resources.targets import targets
 
 
@@ -34,11 +36,11 @@ def label(app: App, words: tuple[str, ...]) -> None:
             update(app, name, set_labels=changed, remove_labels=removed)
             app.print(f"node/{name} labelled")
             continue
-        kind, item = stored.find(app, word, name)
+        kind, item = live_objects.find(app, word, name)
         metadata = type(item.metadata)()
         metadata.CopyFrom(item.metadata)
         metadata.labels.update(changed)
         for key in removed:
             metadata.labels.pop(key, None)
-        stored.put(app, kind, item, metadata=metadata, spec=item.spec)
+        live_objects.put(app, kind, item, metadata=metadata, spec=item.spec)
         app.print(f"{kind.word}/{name} labelled")

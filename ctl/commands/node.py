@@ -7,15 +7,16 @@ from typing import Any, Final
 import click
 
 from cloudless.api.v1 import control_pb2, spec_pb2, types_pb2
-from cloudless.ctl import options, waiting
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, label_changes, usage
-from cloudless.ctl.cli import command, group
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands import delete as delete_
 from cloudless.ctl.commands import describe as describe_
 from cloudless.ctl.commands import get as get_
+from cloudless.ctl.output.times import instant
 from cloudless.ctl.resources import NODE, exact_node
-from cloudless.ctl.times import instant
+from cloudless.ctl.resources import wait as waiting
 
 node = group("node", "Look after nodes.")
 _names = click.argument("names", nargs=-1, required=True, metavar="NODE...", shell_complete=options.names_of("node"))

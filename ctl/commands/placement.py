@@ -6,9 +6,10 @@ from collections.abc import Iterator
 from typing import Any
 
 from cloudless.api.v1 import control_pb2
-from cloudless.ctl import describe, output, table
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
+from cloudless.ctl.output import formats, table
+from cloudless.ctl.resources import describe
 
 
 def explain_placement(app: App, words: tuple[str, ...], format: str) -> None:
@@ -18,9 +19,9 @@ def explain_placement(app: App, words: tuple[str, ...], format: str) -> None:
     name, replica = _named(words)
     answer = ask(app, app.namespace, name, replica)
     if format == "json":
-        app.print(output.to_json(output.plain(answer)))
+        app.print(formats.to_json(formats.plain(answer)))
     elif format == "yaml":
-        app.print(output.to_yaml(output.plain(answer)), end="")
+        app.print(formats.to_yaml(formats.plain(answer)), end="")
     else:
         for line in lines(name, replica, answer):
             app.print(line)

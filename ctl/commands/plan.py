@@ -11,11 +11,13 @@ from typing import Any, Final
 import click
 
 from cloudless.api.v1 import control_pb2
-from cloudless.ctl import manifests, options, output, table
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
-from cloudless.ctl.cli import command
-from cloudless.ctl.times import instant
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.output import formats, table
+from cloudless.ctl.output.times import instant
+from cloudless.ctl.resources import manifests
 
 LINES_MAX: Final = 200  # of changes; above it the rest is counted
 _VERBS: Final = {
@@ -112,9 +114,9 @@ def _check(format: str) -> None:
 
 def _print(app: App, answer: Any, format: str) -> None:
     if format == "json":
-        app.print(output.to_json(output.plain(answer)))
+        app.print(formats.to_json(formats.plain(answer)))
     elif format == "yaml":
-        app.print(output.to_yaml(output.plain(answer)), end="")
+        app.print(formats.to_yaml(formats.plain(answer)), end="")
     elif not answer.changes and not answer.workloads:
         app.print("no replica would start, stop or move")
     else:

@@ -7,14 +7,17 @@ from typing import Any
 import click
 
 from cloudless.api.v1 import convert, policy_pb2
-from cloudless.ctl import manifests, options, output, policies
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
-from cloudless.ctl.cli import command, group
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands import delete as delete_
 from cloudless.ctl.commands import describe as describe_
 from cloudless.ctl.commands import get as get_
 from cloudless.ctl.commands.apply import apply
+from cloudless.ctl.output import formats
+from cloudless.ctl.resources import manifests
+from cloudless.ctl.resources.policy import calls as policies
 from cloudless.errors import InvalidArgument, PermissionDenied
 
 policy = group("policy", "Look after policies, and try manifests on them.")
@@ -115,8 +118,8 @@ def test(
 
 def _show(app: App, verdicts: list[Any], count: int, format: str) -> None:
     if format in ("json", "yaml"):
-        value = {"policies": count, "items": [output.plain(verdict) for verdict in verdicts]}
-        app.print(output.to_json(value) if format == "json" else output.to_yaml(value).rstrip("\n"))
+        value = {"policies": count, "items": [formats.plain(verdict) for verdict in verdicts]}
+        app.print(formats.to_json(value) if format == "json" else formats.to_yaml(value).rstrip("\n"))
         return
     for verdict in verdicts:
         name = f"workload/{verdict.name}"

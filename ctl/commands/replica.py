@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import click
 
-from cloudless.ctl import options
 from cloudless.ctl.app import App
-from cloudless.ctl.cli import command, group
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands import describe as describe_
 from cloudless.ctl.commands import get as get_
 from cloudless.ctl.commands.exec import exec_
-from cloudless.ctl.commands.logs import logs
+from cloudless.ctl.commands.logs.command import logs
 
 replica = group("replica", "Look at replicas.")
 

@@ -7,13 +7,17 @@ from typing import Any, Final
 import click
 
 from cloudless.api.v1 import control_pb2
-from cloudless.ctl import options, output, resources, table, verdicts, waiting
+from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
-from cloudless.ctl.cli import Command, command, group
-from cloudless.ctl.output import field_word
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import Command, command, group
+from cloudless.ctl.output import formats, table
+from cloudless.ctl.output.formats import field_word
+from cloudless.ctl.output.times import age
+from cloudless.ctl.resources import wait as waiting
 from cloudless.ctl.resources.targets import targets
-from cloudless.ctl.times import age
+from cloudless.ctl.resources.workload import status as verdicts
 from cloudless.errors import FailedPrecondition, NotFound
 
 rollout = group("rollout", "Follow rollouts, and pause, promote, undo or restart them.")
@@ -114,9 +118,9 @@ def history(app: App, name: str, revision: int | None, format: str, no_headers: 
                 remedy=f"`cloudlessctl rollout history {name}` lists those that are",
             )
     if format == "json":
-        app.print(output.to_json({"items": [output.plain(kept) for kept in revisions]}))
+        app.print(formats.to_json({"items": [formats.plain(kept) for kept in revisions]}))
     elif format == "yaml" or revision is not None:
-        app.print("---\n".join(output.to_yaml(_document(name, namespace, kept)) for kept in revisions), end="")
+        app.print("---\n".join(formats.to_yaml(_document(name, namespace, kept)) for kept in revisions), end="")
     else:
         _print_history(app, revisions, resources.WORKLOAD.get(app, name), no_headers)
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import click
 
 from cloudless.api.v1 import control_pb2
-from cloudless.ctl import options
 from cloudless.ctl.app import App
-from cloudless.ctl.cli import command
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
 
 
 @command("run")

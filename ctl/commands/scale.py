@@ -5,10 +5,12 @@ from __future__ import annotations
 import click
 
 from cloudless.api.v1 import control_pb2
-from cloudless.ctl import options, resources, waiting
+from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
-from cloudless.ctl.cli import command
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.resources import wait as waiting
 from cloudless.ctl.resources.targets import targets
 
 

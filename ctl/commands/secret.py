@@ -10,13 +10,14 @@ from pathlib import Path
 import click
 
 from cloudless.api.v1 import secret_pb2
-from cloudless.ctl import options, secrets
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import pairs, usage
-from cloudless.ctl.cli import command, group
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands import delete as delete_
 from cloudless.ctl.commands import describe as describe_
 from cloudless.ctl.commands import get as get_
+from cloudless.ctl.resources.secret import calls as secrets
 from cloudless.errors import InvalidArgument
 
 secret = group("secret", "Look after secrets, and their master key.")

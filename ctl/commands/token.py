@@ -8,13 +8,14 @@ from typing import Any
 import click
 
 from cloudless.api.v1 import control_pb2
-from cloudless.ctl import options, output
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, pairs, usage
-from cloudless.ctl.cli import command, group
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands import delete as delete_
 from cloudless.ctl.commands import get as get_
-from cloudless.ctl.times import instant
+from cloudless.ctl.output import formats
+from cloudless.ctl.output.times import instant
 
 token = group("token", "Make, list and revoke join tokens.")
 
@@ -63,8 +64,8 @@ def create(
         raise usage(f"-o: unknown format {format!r}", "use table, json or yaml")
     answer = make(app, pattern, region=region, zone=zone, labels=labels, ttl=ttl, uses=uses)
     if format != "table":
-        value = {"jwt": answer.jwt, "token": output.plain(answer.token)}
-        app.print(output.to_json(value) if format == "json" else output.to_yaml(value).rstrip("\n"))
+        value = {"jwt": answer.jwt, "token": formats.plain(answer.token)}
+        app.print(formats.to_json(value) if format == "json" else formats.to_yaml(value).rstrip("\n"))
         return
     made = answer.token
     times = "once" if made.max_uses == 1 else f"{made.max_uses} times"

@@ -9,11 +9,14 @@ from typing import Any, Final
 import click
 
 from cloudless.api.v1 import control_pb2
-from cloudless.ctl import options, output, replicas, resources, table
+from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
-from cloudless.ctl.cli import command, group
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command, group
+from cloudless.ctl.output import formats, table
 from cloudless.ctl.resources import Query, rough_bytes, rough_cpu
+from cloudless.ctl.resources.replica import lookup
 
 top = group("top", "Show what nodes and replicas use now.")
 
@@ -42,7 +45,7 @@ def nodes(app: App, names: tuple[str, ...], format: str, selector: str, no_heade
     \b
     cloudlessctl top nodes --sort-by memory
     """
-    output.check(format)
+    formats.check(format)
     if names and selector:
         raise usage("name nodes, or select with -l")
     views = (
@@ -91,7 +94,7 @@ def replicas_(
     \b
     cloudlessctl top replicas workload/web --containers
     """
-    output.check(format)
+    formats.check(format)
     if what and (selector or all_namespaces):
         raise usage("name a replica or workload/NAME, or select with -l or -A")
     found = _wanted(app, what, selector, all_namespaces)
@@ -124,7 +127,7 @@ def replicas_(
 def _wanted(app: App, what: str, selector: str, all_namespaces: bool) -> dict[str, Any]:
     """Replicas by id."""
     if what:
-        found = replicas.of(app, what, verb="top replicas")[0]
+        found = lookup.of(app, what, verb="top replicas")[0]
     else:
         query = Query(namespace=app.namespace, all_namespaces=all_namespaces, selector=selector)
         found = resources.REPLICA.items(app, query)[0]
@@ -177,7 +180,7 @@ def _show(
     app: App, rows: list[dict[str, Any]], header: list[str], cells: list[list[str]], *, format: str, no_headers: bool
 ) -> None:
     if format not in ("table", "wide"):
-        output.show_data(app, format, rows, single=False, data=dict, name=lambda row: str(row["name"]))
+        formats.show_data(app, format, rows, single=False, data=dict, name=lambda row: str(row["name"]))
     elif not rows:
         app.note("nothing to show")
     else:

@@ -11,14 +11,15 @@ from typing import Any, Final
 import click
 
 from cloudless.api.v1 import control_pb2, types_pb2
-from cloudless.ctl import options, output
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
-from cloudless.ctl.cli import command, group
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands import delete as delete_
 from cloudless.ctl.commands import get as get_
+from cloudless.ctl.output import formats
+from cloudless.ctl.output.times import instant
 from cloudless.ctl.resources import roles
-from cloudless.ctl.times import instant
 from cloudless.errors import InvalidArgument
 
 user = group("user", "Look after people and what they may do.")
@@ -165,8 +166,8 @@ def whoami(app: App, format: str) -> None:
     """
     answer = app.client.call("User", "WhoAmI", control_pb2.WhoAmIRequest())
     if format in ("json", "yaml"):
-        value = output.plain(answer)
-        app.print(output.to_json(value) if format == "json" else output.to_yaml(value).rstrip("\n"))
+        value = formats.plain(answer)
+        app.print(formats.to_json(value) if format == "json" else formats.to_yaml(value).rstrip("\n"))
         return
     if format != "table":
         raise usage(f"-o: unknown format {format!r}", "use table, json or yaml")

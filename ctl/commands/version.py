@@ -6,10 +6,10 @@ import click
 
 from cloudless import build
 from cloudless.api.v1 import control_pb2
-from cloudless.ctl import output
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
-from cloudless.ctl.cli import command
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.output import formats
 
 
 @command("version")
@@ -31,7 +31,7 @@ def version(app: App, only_client: bool, format: str) -> None:
         server = app.client.call("Cluster", "GetStatus", control_pb2.GetStatusRequest()).version
     if format != "table":
         value = {"client": build.version()} | ({"server": server} if server else {})
-        app.print(output.to_json(value) if format == "json" else output.to_yaml(value).rstrip("\n"))
+        app.print(formats.to_json(value) if format == "json" else formats.to_yaml(value).rstrip("\n"))
     elif server:
         app.print(f"coordinator  {server}")
     advice = skew(build.version(), server) if server else ""

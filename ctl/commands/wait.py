@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import click
 
-from cloudless.ctl import options, resources, verdicts, waiting
+from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
-from cloudless.ctl.cli import command
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.resources import wait as waiting
 from cloudless.ctl.resources.targets import targets
+from cloudless.ctl.resources.workload import status
 
 
 @command("wait")
@@ -39,7 +42,7 @@ def wait(app: App, what: tuple[str, ...], condition: str, timeout: str) -> None:
             waiting.available(app, [key], timeout_ms=timeout_ms, done=lambda workload: None)
         elif resource is resources.WORKLOAD and condition == "complete":
             found = resource.get(app, name)
-            if not verdicts.has_runs(found):
+            if not status.has_runs(found):
                 raise usage(f"workload/{name} is no job or cron: it has no end", "wait for it to be available")
             waiting.complete(app, (app.namespace, found.metadata.name), timeout_ms=timeout_ms)
         elif resource is resources.WORKLOAD and condition == "deleted":

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import click
 
-from cloudless.ctl import options
 from cloudless.ctl.app import App
-from cloudless.ctl.cli import command, group
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands import delete as delete_
 from cloudless.ctl.commands import describe as describe_
 from cloudless.ctl.commands import get as get_

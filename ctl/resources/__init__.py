@@ -12,16 +12,16 @@ import difflib
 from typing import Final
 
 from cloudless.ctl.arguments import usage
-from cloudless.ctl.resources.base import Cell, Moment, Query, Resource, Watch
-from cloudless.ctl.resources.events import EVENT
-from cloudless.ctl.resources.formats import rough_bytes, rough_cpu
-from cloudless.ctl.resources.nodes import NODE, exact_node, node_status
-from cloudless.ctl.resources.people import TOKEN, USER, roles, token_status
-from cloudless.ctl.resources.policies import POLICY
-from cloudless.ctl.resources.replicas import REPLICA, away, port, replica_status, restarts
-from cloudless.ctl.resources.secrets import SECRET
-from cloudless.ctl.resources.services import SERVICE
-from cloudless.ctl.resources.workloads import WORKLOAD, of_type, source
+from cloudless.ctl.resources.cells import rough_bytes, rough_cpu
+from cloudless.ctl.resources.event.resource import EVENT
+from cloudless.ctl.resources.node.resource import NODE, exact_node, node_status
+from cloudless.ctl.resources.policy.resource import POLICY
+from cloudless.ctl.resources.replica.resource import REPLICA, away, port, replica_status, restarts
+from cloudless.ctl.resources.resource import Cell, Moment, Query, Resource, Watch
+from cloudless.ctl.resources.secret.resource import SECRET
+from cloudless.ctl.resources.service.resource import SERVICE
+from cloudless.ctl.resources.user.resource import TOKEN, USER, roles, token_status
+from cloudless.ctl.resources.workload.resource import WORKLOAD, of_type, source
 
 __all__ = [
     "EVENT",

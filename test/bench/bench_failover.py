@@ -31,7 +31,7 @@ from cloudless import contexts
 from cloudless.api.v1 import control_pb2
 from cloudless.clock import SystemClock
 from cloudless.coordinator.etcd.api import rpc_pb2, rpc_pb2_grpc
-from cloudless.ctl.client import Client
+from cloudless.ctl.client.client import Client
 from cloudless.dev.fabric import LocalFabric
 from cloudless.testing.etcd import EtcdMember, running_etcd
 

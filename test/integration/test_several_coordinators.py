@@ -19,7 +19,7 @@ from cloudless.api.v1.types_pb2 import NodeUsage
 from cloudless.clock import SystemClock
 from cloudless.core.model import DeviceInfo, NodeState, RuntimeInfo
 from cloudless.core.spec import ResourceAmounts
-from cloudless.ctl.client import Client
+from cloudless.ctl.client.client import Client
 from cloudless.errors import FailedPrecondition, PermissionDenied
 from cloudless.identity.channel import CONSISTENCY_METADATA, STALE, write_to
 from cloudless.testing.coordinator import Cluster, RunningCoordinator, eventually, failure_of, running_coordinators

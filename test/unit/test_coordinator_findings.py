@@ -13,7 +13,7 @@ import pytest
 
 from cloudless.api.v1 import types_pb2
 from cloudless.contexts import Contexts
-from cloudless.ctl.commands import doctor
+from cloudless.ctl.commands.doctor import command as doctor
 from cloudless.ctl.main import run
 from cloudless.testing.ctl import Ctl, context_of
 from cloudless.testing.fake_control import NOW_MS, FakeControl

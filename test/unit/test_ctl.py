@@ -736,7 +736,7 @@ def test_a_crash_shows_no_traceback(
     def broken(*_: object, **__: object) -> None:
         raise RuntimeError("impossible")
 
-    monkeypatch.setattr("cloudless.ctl.table.show", broken)
+    monkeypatch.setattr("cloudless.ctl.output.table.show", broken)
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     outcome = ctl("get", "nodes")
     assert (outcome.code, outcome.out) == (1, "")
@@ -796,7 +796,7 @@ def test_completion_scripts(ctl: Ctl, shell: str) -> None:
 def test_completion_knows_live_names(ctl: Ctl, fabric: FakeControl) -> None:
     from click.shell_completion import ShellComplete
 
-    from cloudless.ctl.cli import root
+    from cloudless.ctl.cli.tree import root
 
     def complete(*words: str) -> list[str]:
         shell = ShellComplete(root, {"obj": ctl.app()}, "cloudlessctl", "_CLOUDLESSCTL_COMPLETE")
@@ -816,7 +816,7 @@ def test_completion_knows_live_names(ctl: Ctl, fabric: FakeControl) -> None:
 
 def test_every_command_has_help_and_is_in_the_reference(ctl: Ctl) -> None:
     from cloudless.ctl import reference
-    from cloudless.ctl.cli import TOP
+    from cloudless.ctl.cli.tree import TOP
 
     text = "\n".join(reference.lines())
     for name, (_, summary) in TOP.items():
@@ -836,7 +836,7 @@ def test_no_words_at_all_shows_the_help(ctl: Ctl) -> None:
 def test_the_words_of_enums_are_those_of_the_domain() -> None:
     from cloudless.api.v1 import spec_pb2
     from cloudless.core import model, spec
-    from cloudless.ctl.output import word
+    from cloudless.ctl.output.formats import word
 
     for module, proto in ((spec, spec_pb2), (model, types_pb2)):
         for name, enum in proto.DESCRIPTOR.enum_types_by_name.items():
@@ -848,7 +848,7 @@ def test_the_words_of_enums_are_those_of_the_domain() -> None:
 
 
 def test_the_fake_s_clock_is_what_the_tables_show() -> None:
-    from cloudless.ctl.times import age, instant, span
+    from cloudless.ctl.output.times import age, instant, span
 
     assert instant(NOW_MS) == "2027-01-15T08:00:00Z"
     assert [span(ms) for ms in (0, 999, 5_000, 200_000, 3_600_000, 5_400_000, 12 * 3_600_000 + 60_000, 90_000_000)] == [

@@ -14,8 +14,8 @@ import pytest
 
 from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.clock import Clock, SystemClock
-from cloudless.ctl import watching
-from cloudless.ctl.client import Client, _Attempts, deadline, gather
+from cloudless.ctl.client import watch
+from cloudless.ctl.client.client import Client, _Attempts, deadline, gather
 from cloudless.ctl.main import run
 from cloudless.errors import (
     Compacted,
@@ -249,7 +249,7 @@ def follow_nodes(client: Client, **options):
     def request(revision: int):
         return control_pb2.WatchNodesRequest(from_revision=revision)
 
-    return watching.follow(client, "Node", "WatchNodes", request, sleep=lambda seconds: None, **options)
+    return watch.follow(client, "Node", "WatchNodes", request, sleep=lambda seconds: None, **options)
 
 
 @pytest.mark.parametrize("error", [Unavailable("gone"), WatchLagged("slow"), Compacted("old")])

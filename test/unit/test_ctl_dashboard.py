@@ -13,12 +13,12 @@ import pytest
 from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.clock import SystemClock
 from cloudless.ctl import resources
-from cloudless.ctl.dashboard import columns
-from cloudless.ctl.dashboard.columns import Field
-from cloudless.ctl.dashboard.details import refusal
-from cloudless.ctl.dashboard.folding import fold
-from cloudless.ctl.dashboard.logs import clean
-from cloudless.ctl.dashboard.program import Dashboard
+from cloudless.ctl.commands.dashboard import columns
+from cloudless.ctl.commands.dashboard.columns import Field
+from cloudless.ctl.commands.dashboard.details import refusal
+from cloudless.ctl.commands.dashboard.logs import clean
+from cloudless.ctl.commands.dashboard.program import Dashboard
+from cloudless.ctl.commands.dashboard.wrapping import fold
 from cloudless.errors import Compacted, PermissionDenied
 from cloudless.testing.ctl import Ctl
 from cloudless.testing.dashboard import PATIENCE_S, shown
@@ -390,7 +390,7 @@ def test_not_a_terminal(ctl: Ctl) -> None:
 
 def test_no_other_command_waits_for_textual() -> None:
     code = (
-        "import sys\nfrom cloudless.ctl.cli import root\nimport cloudless.ctl.commands.dashboard\n"
+        "import sys\nfrom cloudless.ctl.cli.tree import root\nimport cloudless.ctl.commands.dashboard.command\n"
         "print([name for name in sys.modules if name.startswith('textual')])"
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)

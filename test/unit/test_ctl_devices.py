@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from cloudless.api.v1 import types_pb2 as t
-from cloudless.ctl import device_words
+from cloudless.ctl.resources.node import device
 from cloudless.testing.ctl import Ctl
 from cloudless.testing.fake_control import NOW_MS, FakeControl
 
@@ -53,7 +53,7 @@ WORK, WEEKEND, ALL_DAYS = range(5), range(5, 7), range(7)
     ],
 )
 def test_when_a_device_is_usually_online(node: t.Node, words: str) -> None:
-    assert device_words.presence(node) == words
+    assert device.presence(node) == words
 
 
 def test_a_device_whose_owner_takes_no_work(ctl: Ctl, control: FakeControl) -> None:

@@ -107,7 +107,7 @@ def test_an_interrupt_that_python_drops_comes_again(prepared: str, dropping: str
         ("events -w", ("threading.py", "_acquire_restore")),  # another error comes of it
         ("logs -f web-00000", ("grpc/_channel.py", "_next")),
         ("events -w", ("threading.py", "__enter__", "_next")),  # the call's lock stays held
-        ("port-forward web-00000 :80", ("ctl/forwarding.py", "run")),
+        ("port-forward web-00000 :80", ("ctl/commands/port_forward/listener.py", "run")),
         ("get workloads", ("ctl/app.py", "close")),
     ],
 )

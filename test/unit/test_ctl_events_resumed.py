@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from cloudless.api.v1 import control_pb2
-from cloudless.ctl import watching
+from cloudless.ctl.client import watch
 from cloudless.ctl.commands.events import watch_events
 from cloudless.ctl.resources import Query
 from cloudless.errors import Unavailable
@@ -41,7 +41,7 @@ def test_what_happened_meanwhile_is_shown(
         yield control_pb2.WatchEventsResponse(event=control.events[-1])
         lists_anew()
 
-    monkeypatch.setattr(watching, "follow", follow)
+    monkeypatch.setattr(watch, "follow", follow)
     happen("n0", "n1")
     watch_events(ctl.app(), Query(namespace="", all_namespaces=True), control.revision, shown=(), format="name")
     shown = capsys.readouterr()
@@ -58,6 +58,6 @@ def test_it_is_said_where_events_are_no_longer_kept(
         ctl.control.emit("node.ready", "node/n9", "connected")
         lists_anew()
 
-    monkeypatch.setattr(watching, "follow", follow)
+    monkeypatch.setattr(watch, "follow", follow)
     watch_events(ctl.app(), Query(namespace="", all_namespaces=True), 1, shown=(), format="name")
     assert "may be missing" in capsys.readouterr().err

@@ -11,7 +11,7 @@ import click
 import pytest
 
 from cloudless.ctl.app import App
-from cloudless.ctl.cli import root
+from cloudless.ctl.cli.tree import root
 
 # Up to a pipe, a redirection or the end of a substitution.
 _CALL = re.compile(r"\bcloudlessctl ((?:'[^']*'|\"[^\"]*\"|[^|<>)'\"\n])+)")

@@ -16,8 +16,8 @@ from cloudless import contexts
 from cloudless.api.v1 import control_pb2
 from cloudless.clock import SystemClock
 from cloudless.contexts import Context, Contexts
-from cloudless.ctl import watching
-from cloudless.ctl.client import Client
+from cloudless.ctl.client import watch
+from cloudless.ctl.client.client import Client
 from cloudless.errors import DeadlineExceeded, PermissionDenied, Unauthenticated, Unavailable
 from cloudless.identity.channel import CONSISTENCY_METADATA, STALE
 from cloudless.testing.ctl import Ctl
@@ -187,7 +187,7 @@ def test_a_watch_begins_and_goes_on_with_another_coordinator(
     def request(revision: int):
         return control_pb2.WatchNodesRequest(from_revision=revision)
 
-    messages = watching.follow(client, "Node", "WatchNodes", request)
+    messages = watch.follow(client, "Node", "WatchNodes", request)
     assert next(messages).node.node.id == "n1"
     assert next(messages).synced
     for control in (one, two):

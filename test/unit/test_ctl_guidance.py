@@ -20,7 +20,7 @@ import pytest
 from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.clock import SystemClock
 from cloudless.contexts import Context, Contexts
-from cloudless.ctl import watching
+from cloudless.ctl.client import watch
 from cloudless.ctl.commands.events import watch_events as watch_events_of
 from cloudless.ctl.main import run
 from cloudless.ctl.resources import Query
@@ -327,8 +327,8 @@ def test_a_command_that_destroys_is_never_guessed(ctl: Ctl, words: list[str]) ->
 
 
 def test_suggested_commands_exist() -> None:
-    from cloudless.ctl import unknown
-    from cloudless.ctl.cli import TOP, root
+    from cloudless.ctl.cli import suggestions
+    from cloudless.ctl.cli.tree import TOP, root
 
     def commands(group: click.Group) -> set[str]:
         found = set()
@@ -341,23 +341,23 @@ def test_suggested_commands_exist() -> None:
         return found
 
     known = commands(root) | {"get replicas"}
-    assert {word for words in unknown._MEANT.values() for word in words} <= known
-    for meant in (meant for words in unknown._ELSEWHERE.values() for meant in words.values()):
+    assert {word for words in suggestions._MEANT.values() for word in words} <= known
+    for meant in (meant for words in suggestions._ELSEWHERE.values() for meant in words.values()):
         first, _, rest = meant.partition(" ")
         assert first in known
         if isinstance(root.get_command(click.Context(root), first), click.Group):
             assert f"{first} {rest.split()[0]}" in known, meant
-    for remedies in unknown._INSTEAD.values():
+    for remedies in suggestions._INSTEAD.values():
         for word in (word for remedy in remedies.values() for word in re.findall("`cloudlessctl ([a-z-]+)", remedy)):
             assert word in TOP
-    assert not set(unknown._ELSEWHERE) & set(TOP)
-    assert not set(unknown._LATER[""]) & set(TOP)
+    assert not set(suggestions._ELSEWHERE) & set(TOP)
+    assert not set(suggestions._LATER[""]) & set(TOP)
 
 
 def test_a_completion_after_an_unknown_command_completes_to_nothing(ctl: Ctl) -> None:
     from click.shell_completion import ShellComplete
 
-    from cloudless.ctl.cli import root
+    from cloudless.ctl.cli.tree import root
 
     shell = ShellComplete(root, {"obj": ctl.app()}, "cloudlessctl", "_CLOUDLESSCTL_COMPLETE")
     assert shell.get_completions(["clutser"], "") is not None
@@ -373,7 +373,7 @@ def test_previous_logs_do_not_go_on(ctl: Ctl, fabric: FakeControl) -> None:
 
 
 def test_lists_of_commands_are_not_cut(ctl: Ctl) -> None:
-    from cloudless.ctl.cli import TOP, Group, root
+    from cloudless.ctl.cli.tree import TOP, Group, root
 
     for name in TOP:
         command = root.get_command(click.Context(root), name)
@@ -577,7 +577,7 @@ def test_a_watch_of_events_goes_on_within_an_entry_that_was_cut_in_half(
             asked.append(request(60))
         asked.append(request(59))
 
-    monkeypatch.setattr(watching, "follow", follow)
+    monkeypatch.setattr(watch, "follow", follow)
     query = Query(namespace="", all_namespaces=True)
     watch_events_of(ctl.app(), query, 50, shown=(), format="name")
     assert [(r.from_index, r.HasField("from_sequence"), r.from_sequence) for r in asked] == [

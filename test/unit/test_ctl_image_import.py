@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.ctl import image_source
+from cloudless.ctl.commands.image import source as image_source
 from cloudless.errors import InvalidArgument
 from cloudless.testing.ctl import Ctl
 from cloudless.testing.fake_control import FakeControl

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cloudless.ctl import jsonpath, table
+from cloudless.ctl.output import jsonpath, table
 from cloudless.errors import InvalidArgument
 
 VALUE = {

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cloudless.ctl.resuming import Tail
+from cloudless.ctl.commands.logs.resume import Tail
 from cloudless.errors import Unavailable
 from cloudless.testing.ctl import Ctl
 from cloudless.testing.fake_control import FakeControl

@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 from cloudless.contexts import Context, Contexts
-from cloudless.ctl import streams
+from cloudless.ctl.terminal import streams
 
 MANIFEST = """\
 apiVersion: cloudless.dev/v1

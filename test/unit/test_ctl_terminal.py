@@ -20,9 +20,9 @@ import pytest
 
 from cloudless.api.v1 import control_pb2
 from cloudless.archive.tarstream import END, Entry, Kind, header
-from cloudless.ctl import table
 from cloudless.ctl.app import App
-from cloudless.ctl.terminal import harmless_lines, raw
+from cloudless.ctl.output import table
+from cloudless.ctl.terminal.terminal import harmless_lines, raw
 from cloudless.errors import PermissionDenied
 from cloudless.testing.ctl import Ctl
 from cloudless.testing.fake_control import FakeControl

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from cloudless.api.v1 import control_pb2, types_pb2
-from cloudless.ctl import waiting
+from cloudless.ctl.resources import wait
 from cloudless.errors import CloudlessError, Compacted, DeadlineExceeded, Unavailable
 
 Message = control_pb2.WatchReplicasResponse
@@ -91,7 +91,7 @@ def told_anew_by_half(from_revision: int, stream: int) -> list[Any]:
 def test_a_node_is_found_empty_wherever_the_watch_breaks(script: Script) -> None:
     client = Watched(script)
     app: Any = SimpleNamespace(client=client, clock=client, environment={})
-    left = waiting.node_empty(app, "n1", timeout_ms=300_000)
+    left = wait.node_empty(app, "n1", timeout_ms=300_000)
     assert set(left) == {"web-0", "web-1"} or script is told_anew_by_half
 
 
@@ -99,5 +99,5 @@ def test_where_nobody_answers_from_the_beginning_that_is_said_at_once() -> None:
     client = Watched(lambda from_revision, stream: [FELL])
     app: Any = SimpleNamespace(client=client, clock=client, environment={})
     with pytest.raises(Unavailable):
-        waiting.node_empty(app, "n1", timeout_ms=300_000)
+        wait.node_empty(app, "n1", timeout_ms=300_000)
     assert client.asked == [0]

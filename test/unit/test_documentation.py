@@ -10,7 +10,7 @@ import pytest
 
 from cloudless import config
 from cloudless.core.spec import WorkloadSpec
-from cloudless.ctl.cli import root
+from cloudless.ctl.cli.tree import root
 from cloudless.manifest import schema
 
 ROOT = Path(__file__).parents[2]

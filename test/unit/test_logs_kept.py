@@ -18,7 +18,7 @@ from cloudless.agent.logs import run_index
 from cloudless.agent.logs.reader import LogReader
 from cloudless.agent.logs.retention import KeptLogs
 from cloudless.agent.logs.watcher import LogWatcher
-from cloudless.ctl import merging
+from cloudless.ctl.commands.logs import merge
 from cloudless.errors import FailedPrecondition
 
 HOUR_MS = 3_600_000
@@ -212,7 +212,7 @@ def test_lines_of_several_logs_come_in_order(follow: bool, timestamps: bool) -> 
     one = Log("[a] ", at(1, "a1") + at(3, "a3")[:-5], at(3, "a3")[-5:] + at(3, "a3 again"))
     two = Log("[b] ", at(2, "b2"), at(2, "b2 again") + b"a long line's rest\n" + at(9, "b9")[:-1])
     out: list[bytes] = []
-    merging.together([one, two], out.append, follow=follow, timestamps=timestamps)
+    merge.together([one, two], out.append, follow=follow, timestamps=timestamps)
     lines = b"".join(out).decode().splitlines()
     texts = [line[4 + 25 * timestamps :] if line[4:8] == "2027" else line[4:] for line in lines]
     assert texts == ["a1", "b2", "b2 again", "a long line's rest", "a3", "a3 again", "b9"]
@@ -230,7 +230,7 @@ def test_one_log_that_is_followed_does_not_hold_up_the_others() -> None:
             shown.set()
 
     running = threading.Thread(
-        target=merging.together, args=([quiet, busy], write), kwargs={"follow": True, "timestamps": False}
+        target=merge.together, args=([quiet, busy], write), kwargs={"follow": True, "timestamps": False}
     )
     running.start()
     busy.feed(at(1, "one"))
@@ -257,14 +257,14 @@ def test_a_long_log_is_read_no_further_than_it_is_shown() -> None:
     endless = Endless("")
     out: list[bytes] = []
     running = threading.Thread(
-        target=merging.together, args=([endless, behind], out.append), kwargs={"follow": False, "timestamps": False}
+        target=merge.together, args=([endless, behind], out.append), kwargs={"follow": False, "timestamps": False}
     )
     running.start()
     behind.feed(at(1, "first"))
     while not out:
         pass
     assert out[0] == b"first\n"
-    assert taken <= merging.LINES_HELD + 3
+    assert taken <= merge.LINES_HELD + 3
     behind.feed(None)
     running.join(20)
     assert taken == 100_000

@@ -53,7 +53,7 @@ def spans() -> Iterator[Spans]:
 def test_what_is_off_imports_nothing() -> None:
     program = """
 import sys
-import cloudless.ctl.main, cloudless.ctl.client, cloudless.ctl.app
+import cloudless.ctl.main, cloudless.ctl.client.client, cloudless.ctl.app
 assert cloudless.ctl.app.App(environment={}).trace is None
 assert not [name for name in sys.modules if name.startswith("opentelemetry")]
 import cloudless.agent.main, cloudless.coordinator.main

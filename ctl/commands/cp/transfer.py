@@ -1,0 +1,301 @@
+"""The local end of `cp`: packing and unpacking here, the archive in pieces over one call."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import queue
+import sys
+import threading
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any, Final
+
+from cloudless.api.v1 import control_pb2
+from cloudless.archive.packing import Packer
+from cloudless.archive.report import Report
+from cloudless.archive.tarstream import BadArchive, last_name
+from cloudless.archive.unpacking import Unpacker
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
+from cloudless.ctl.output import table
+from cloudless.ctl.output.progress import Progress
+from cloudless.ctl.resources import rough_bytes
+from cloudless.ctl.resources.replica import lookup
+from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound, Unavailable
+from cloudless.flow import Receipts, Window
+
+FRAME_BYTES: Final = 256 * 1024
+STREAM: Final = "-"
+_MODE: Final = 0o777  # of files that come from elsewhere: no set-user-id
+_EXIT_INCOMPLETE: Final = 1
+_LAST_READ_S: Final = 2.0
+
+Place = tuple[str, str]  # what replica, which path there
+
+
+def remote(text: str) -> Place | None:
+    """(replica, path) of `REPLICA:PATH`; None for a local name. What has a slash before the colon, and is no
+    `TYPE/NAME`, is local, so that `./a:b` is."""
+    word, colon, path = text.partition(":")
+    if not colon or not word or word.startswith((".", "/", "~")) or word.count("/") > 1:
+        return None
+    if not path:
+        raise usage(f"{text!r} names no path", "write REPLICA:PATH, as in web-1:/etc/hosts")
+    return word, path
+
+
+def upload(app: App, source: str, to: Place, *, container: str) -> int:
+    """Returns the exit code. Raises CloudlessError."""
+    with contextlib.ExitStack() as stack:
+        meter = _Meter(stack.enter_context(Progress(app)), "sent")
+        packer = Packer()
+        if source == STREAM:
+            if sys.stdin.isatty():
+                raise usage("there is no tar stream on stdin, which is a terminal")
+            pieces, contents = _stdin(), True
+        else:
+            contents = source.rstrip("/").endswith("/.") or source in (".", "./")
+            descriptor = _open(source)
+            stack.callback(os.close, descriptor)
+            meter.total = _size(Path(source))
+            name = Path(source).resolve().name or "root"
+            pieces = packer.stream(descriptor, name, contents=contents)
+        report = _Call(app, to, container, upload=True, contents=contents).send(pieces, meter.add)
+    return _told(app, report.files, [*packer.report.left_out, *report.left_out],
+                 packer.report.left_out_count + report.left_out_count)  # fmt: skip
+
+
+def download(app: App, source: Place, to: str, *, container: str) -> int:
+    """Returns the exit code. Raises CloudlessError."""
+    word, path = source
+    name = last_name(path)
+    contents = not name
+    with contextlib.ExitStack() as stack:
+        meter = _Meter(stack.enter_context(Progress(app)), "received")
+        if to == STREAM:
+            if sys.stdout.isatty():
+                raise usage("a tar stream is not for a terminal", "redirect stdout, or pipe it into `tar t`")
+            sink: Callable[[bytes], Any] = sys.stdout.buffer.write
+            finish: Callable[[], Report] = Report
+        else:
+            if contents:
+                _refuse_home(app, path, to)
+            base, rename = _destination(to, contents=contents)
+            stack.callback(os.close, base)
+            unpacker = Unpacker(base, rename=rename, only=name, mode_mask=_MODE, inward=True)
+            stack.callback(unpacker.abandon)
+            sink, finish = unpacker.feed, unpacker.finish
+        call = _Call(app, (word, path), container, upload=False, contents=contents)
+        try:
+            report = call.receive(sink, meter.add)
+            own = finish()
+        except BadArchive as error:
+            raise FailedPrecondition(
+                f"what the node sent is not to be unpacked: {error}", reason="BadArchive"
+            ) from None
+        except OSError as error:
+            if isinstance(error, BrokenPipeError):
+                raise
+            raise FailedPrecondition(f"{to}: {error.strerror}", reason="CannotWrite") from None
+        if to == STREAM:
+            sys.stdout.buffer.flush()
+    files = report.files if to == STREAM else own.files
+    return _told(app, files, [*report.left_out, *own.left_out], report.left_out_count + own.left_out_count)
+
+
+class _Call:
+    """One copy's call. What is packed waits here in at most a few pieces."""
+
+    def __init__(self, app: App, place: Place, container: str, *, upload: bool, contents: bool) -> None:
+        word, path = place
+        self._app = app
+        replica = lookup.one(app, word, verb="cp")
+        self._start = control_pb2.CopyStart(
+            namespace=replica.namespace,
+            replica_id=replica.id,
+            container=container,
+            path=path,
+            upload=upload,
+            contents=contents,
+        )
+
+    def send(self, pieces: Iterator[bytes], told: Callable[[int], None]) -> Any:
+        """The node's report; `told` hears of bytes that it took. What packing raises is raised here."""
+        over, failure, reading = threading.Event(), queue.SimpleQueue[BaseException](), threading.Lock()
+        frames, window = _framed(pieces), Window()
+
+        def following() -> bytes | None:
+            with reading:
+                frame = None if over.is_set() else next(frames, None)
+            return frame if frame is None or window.take(len(frame)) else None
+
+        def requests() -> Iterator[Any]:
+            """Consumed by gRPC on a thread of its own."""
+            yield control_pb2.CopyRequest(start=self._start)
+            try:
+                while (frame := following()) is not None:
+                    yield control_pb2.CopyRequest(data=frame)
+                if over.is_set():
+                    return
+            except (OSError, BadArchive) as error:
+                failure.put(error)
+                return  # without `data_end`: what there is, is not the whole
+            yield control_pb2.CopyRequest(data_end=True)
+
+        report = None
+        messages, cancel = self._app.client.stream("Workload", "Copy", requests())
+        try:
+            for message in messages:
+                kind = message.WhichOneof("message")
+                if kind == "report":
+                    report = message.report
+                elif kind == "received_bytes":
+                    told(window.acknowledge(message.received_bytes))
+        except CloudlessError as error:
+            if not failure.empty():
+                raise _unreadable(failure.get()) from None
+            raise self._cut(error) from None
+        finally:
+            over.set()
+            window.close()
+            cancel()
+            if reading.acquire(timeout=_LAST_READ_S):  # the caller closes what is read
+                reading.release()
+        return self._said(report)
+
+    def receive(self, sink: Callable[[bytes], Any], told: Callable[[int], None]) -> Any:
+        """The node's report, when `sink` had everything."""
+        report = None
+        whole = False
+        outgoing: queue.SimpleQueue[Any] = queue.SimpleQueue()
+        outgoing.put(control_pb2.CopyRequest(start=self._start))
+        receipts = Receipts()
+        messages, cancel = self._app.client.stream("Workload", "Copy", iter(outgoing.get, None))
+        try:
+            for message in messages:
+                kind = message.WhichOneof("message")
+                if kind == "data":
+                    sink(message.data)
+                    told(len(message.data))
+                    if total := receipts.add(len(message.data)):
+                        outgoing.put(control_pb2.CopyRequest(received_bytes=total))
+                elif kind == "data_end":
+                    whole = True
+                elif kind == "report":
+                    report = message.report
+        except CloudlessError as error:
+            raise self._cut(error) from None
+        finally:
+            outgoing.put(None)
+            cancel()
+        return self._said(report if whole else None)
+
+    def _said(self, report: Any) -> Any:
+        if report is None:
+            raise Unavailable("the copy ended without a word on how it went", reason="CopyInterrupted")
+        return report
+
+    def _cut(self, error: CloudlessError) -> CloudlessError:
+        if not isinstance(error, Unavailable) or error.reason not in ("StreamBroken", "ShuttingDown", "ChannelBroken"):
+            return error
+        return Unavailable(
+            f"the copy was cut: {error.message}",
+            reason="CopyInterrupted",
+            remedy="run it again: files that were copied are whole, the one that was under way was removed",
+        )
+
+
+class _Meter:
+    """Progress in bytes; `total` 0: not known."""
+
+    def __init__(self, progress: Progress, verb: str) -> None:
+        self.total = 0
+        self._progress, self._verb, self._count = progress, verb, 0
+
+    def add(self, count: int) -> None:
+        self._count += count
+        text = rough_bytes(self._count)
+        if self.total:
+            share = min(100, 100 * self._count // self.total)
+            text += f" of {rough_bytes(self.total)} {self._verb} ({share} %)"
+        else:
+            text += f" {self._verb}"
+        self._progress.show(text)
+
+
+def _told(app: App, files: int, left_out: list[str], count: int) -> int:
+    if not count:
+        return 0
+    for line in left_out:
+        app.note(f"warning: not copied: {table.safe(line)}")  # names may hold ends of lines
+    if count > len(left_out):
+        app.note(f"warning: and {count - len(left_out)} more")
+    app.note(f"error: the copy is not complete: {files} files were copied, {count} things were not")
+    return _EXIT_INCOMPLETE
+
+
+def _framed(pieces: Iterator[bytes]) -> Iterator[bytes]:
+    """Small pieces together, so that many small files are few messages."""
+    held = bytearray()
+    for piece in pieces:
+        held += piece
+        if len(held) >= FRAME_BYTES:
+            yield bytes(held)
+            held.clear()
+    if held:
+        yield bytes(held)
+
+
+def _stdin() -> Iterator[bytes]:
+    while data := sys.stdin.buffer.read(FRAME_BYTES):
+        yield data
+
+
+def _open(source: str) -> int:
+    try:
+        return os.open(source, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK)
+    except FileNotFoundError:
+        raise NotFound(f"there is no {source} on this machine", reason="PathNotFound") from None
+    except OSError as error:
+        raise InvalidArgument(f"cannot read {source}: {error.strerror}", reason="BadPath") from None
+
+
+def _size(path: Path) -> int:
+    """Of a file; a folder's is not known before it was read."""
+    return path.stat().st_size if path.is_file() else 0
+
+
+def _destination(to: str, *, contents: bool) -> tuple[int, str | None]:
+    """The open folder that entries go below, and the name that the first component gets there."""
+    path = Path(to)
+    try:
+        if path.is_dir():
+            return _folder(path), None
+        if contents or to.endswith("/"):
+            path.mkdir(exist_ok=True)
+            return _folder(path), None
+        return _folder(path.parent), path.name
+    except OSError as error:
+        raise InvalidArgument(f"cannot write to {to}: {error.strerror}", reason="BadPath") from None
+
+
+def _refuse_home(app: App, path: str, to: str) -> None:
+    """Contents have the names that the node gives them, and a home folder has names that are executed (`.profile`)."""
+    home = app.environment.get("HOME")
+    with contextlib.suppress(OSError):
+        if home and os.path.samefile(home, to):
+            raise usage(
+                f"{to} is your home folder, and what is in {path} may have the names of your shell's own files",
+                "name a folder below it, as in ~/copied",
+            )
+
+
+def _folder(path: Path) -> int:
+    return os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+
+
+def _unreadable(error: BaseException) -> CloudlessError:
+    return FailedPrecondition(
+        f"the archive cannot be made: {getattr(error, 'strerror', '') or error}", reason="CannotRead"
+    )

@@ -1,0 +1,162 @@
+"""What every screen has: the keys that act on the selected thing, and the banner of an outage."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, ClassVar, Final
+
+from textual.binding import Binding, BindingType
+from textual.screen import Screen
+from textual.widgets import Static
+
+from cloudless.api.v1 import control_pb2
+from cloudless.ctl.commands.dashboard.dialogs import AskCount, Confirm, Say
+from cloudless.ctl.commands.dashboard.logs import LogScreen
+from cloudless.ctl.output.times import span
+from cloudless.ctl.resources import NODE, REPLICA, WORKLOAD, Resource
+from cloudless.ctl.resources.workload import status
+from cloudless.ctl.terminal.terminal import harmless
+from cloudless.errors import CloudlessError
+
+if TYPE_CHECKING:
+    from cloudless.ctl.commands.dashboard.program import Dashboard
+
+REPLICAS_MOST: Final = 10_000
+_FOR: Final = {
+    "logs": (WORKLOAD, REPLICA),
+    "scale": (WORKLOAD,),
+    "restart": (WORKLOAD,),
+    "drain": (NODE,),
+    "cordon": (NODE,),
+    "uncordon": (NODE,),
+}
+
+
+class ActingScreen(Screen[None]):
+    """`target` is what the keys act on. The dashboard calls `tick` of the screen in front."""
+
+    app: Dashboard
+    BINDINGS: ClassVar[list[BindingType]] = [
+        Binding("question_mark", "app.help", "Help", key_display="?"),
+        Binding("l", "logs", "Logs"),
+        Binding("s", "scale", "Scale"),
+        Binding("r", "restart", "Restart"),
+        Binding("r", "drain", "Drain"),
+        Binding("c", "cordon", "Cordon"),
+        Binding("u", "uncordon", "Uncordon"),
+    ]
+
+    @property
+    def target(self) -> tuple[Resource, Any] | None:
+        raise NotImplementedError
+
+    @property
+    def shows_nodes(self) -> bool:
+        """Whether what nodes use is on the screen."""
+        return False
+
+    def tick(self) -> None:
+        """Brings the screen up to date, as cheaply as it can."""
+        outage = self.app.board.outage
+        banner = self.query_one("#outage", Static)
+        self.set_class(outage is not None, "-stale")
+        if outage is not None:
+            text = harmless(f"Trying again: {outage.error}")
+            if outage.heard_ms is not None:
+                text = f"STALE: last heard {span(self.app.ctl.clock.monotonic_ms() - outage.heard_ms)} ago. {text}"
+            if text != banner.content:
+                banner.update(text)
+
+    def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
+        if action not in _FOR:
+            return True
+        return self.target is not None and self.target[0] in _FOR[action]
+
+    # what the keys do
+
+    def action_logs(self) -> None:
+        assert self.target is not None, "check_action allows no action without"
+        self.open_logs(*self.target)
+
+    def open_logs(self, resource: Resource, item: Any) -> None:
+        """Of a replica, or of all replicas of a workload."""
+        replicas = [item]
+        if resource is WORKLOAD:
+            key = (item.metadata.namespace, item.metadata.name)
+            replicas = [r for r in self.app.board.items(REPLICA) if (r.namespace, r.workload) == key]
+        replicas = [replica for replica in replicas if replica.node_id]
+        if replicas:
+            self.app.push_screen(LogScreen(resource.full_name(item), replicas))
+        else:
+            self.notify(f"{resource.full_name(item)} runs nowhere: there is no log", severity="warning", markup=False)
+
+    def action_scale(self) -> None:
+        workload = self._item()
+        namespace, name = workload.metadata.namespace, workload.metadata.name
+
+        def scale(count: int | None) -> None:
+            if count is not None:
+                request = control_pb2.ScaleWorkloadRequest(namespace=namespace, name=name, replicas=count)
+                self._write(f"scale workload/{name} to {count}", "Workload", "ScaleWorkload", request)
+
+        question = f"How many replicas shall {namespace}/{name} have? It has {workload.spec.replicas}."
+        self.app.push_screen(AskCount(question, workload.spec.replicas, most=REPLICAS_MOST), scale)
+
+    def action_restart(self) -> None:
+        workload = self._item()
+        namespace, name = workload.metadata.namespace, workload.metadata.name
+        what = "its next run is of a new generation" if status.has_runs(workload) else "as for a new version"
+        self._confirm(
+            f"Restart {namespace}/{name}?",
+            f"Every replica ({workload.status.running} running) is replaced, {what}.",
+            f"restart workload/{name}",
+            ("Workload", "RestartWorkload", control_pb2.RestartWorkloadRequest(namespace=namespace, name=name)),
+        )
+
+    def action_drain(self) -> None:
+        view = self._item()
+        self._confirm(
+            f"Drain {view.node.id}?",
+            f"It takes no new work, and its {view.replicas} replicas move to other nodes, keeping each workload's "
+            "minAvailable. `u` lets it take work again.",
+            f"drain node/{view.node.id}",
+            ("Node", "UpdateNode", control_pb2.UpdateNodeRequest(id=view.node.id, cordoned=True, draining=True)),
+        )
+
+    def action_cordon(self) -> None:
+        name = self._item().node.id
+        request = control_pb2.UpdateNodeRequest(id=name, cordoned=True)
+        self._write(f"cordon node/{name}", "Node", "UpdateNode", request)
+
+    def action_uncordon(self) -> None:
+        name = self._item().node.id
+        request = control_pb2.UpdateNodeRequest(id=name, cordoned=False, draining=False)
+        self._write(f"uncordon node/{name}", "Node", "UpdateNode", request)
+
+    def _item(self) -> Any:
+        assert self.target is not None, "check_action allows no action without"
+        return self.target[1]
+
+    def _confirm(self, question: str, consequence: str, what: str, call: tuple[str, str, Any]) -> None:
+        def answered(yes: bool | None) -> None:
+            if yes:
+                self._write(what, *call)
+
+        self.app.push_screen(Confirm(question, consequence, what), answered)
+
+    def _write(self, what: str, service: str, method: str, request: Any) -> None:
+        """Does it, and says so; a refusal stays on the screen until it was read."""
+
+        def ask() -> CloudlessError | None:
+            try:
+                self.app.ctl.client.call(service, method, request, write=True)
+            except CloudlessError as error:
+                return error
+            return None
+
+        def tell(error: CloudlessError | None) -> None:
+            if error is None:
+                self.app.notify(f"{what}: done", markup=False)
+            else:
+                self.app.push_screen(Say.refused(what, error))
+
+        self.app.background(ask, tell)

@@ -1,0 +1,117 @@
+"""What the dashboard knows: the newest state of each thing, and whether the coordinators still say so."""
+
+from __future__ import annotations
+
+import threading
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+from cloudless.ctl.output.formats import field_word
+from cloudless.ctl.resources import EVENT, NODE, WORKLOAD, Resource
+from cloudless.errors import CloudlessError
+
+EVENTS_KEPT: Final = 1_000
+
+Key = tuple[str, str]  # namespace (empty where names are unique without it), name
+
+
+def key_of(resource: Resource, item: Any) -> Key:
+    """What a thing is kept under."""
+    return resource.namespace(item) if resource is WORKLOAD else "", resource.name(item)
+
+
+@dataclass(frozen=True)
+class Outage:
+    """No coordinator answers. `heard_ms` is when one last did, on the monotonic clock; None: never."""
+
+    heard_ms: int | None
+    error: CloudlessError
+
+
+class Board:
+    """Written by the threads of the feeds, read by the screen. Items are never changed once they are here."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._tables: defaultdict[str, dict[Key, Any]] = defaultdict(dict)
+        self._versions: defaultdict[str, int] = defaultdict(int)
+        self._named: dict[str, set[Key]] = {}  # of a state that is being sent: what it has named so far
+        self._complete: set[str] = set()
+        self.refusals: dict[str, CloudlessError] = {}  # by kind: why the caller may not see it
+        self.outage: Outage | None = None
+
+    # for the feeds
+
+    def begin(self, resource: Resource) -> None:
+        """The whole present state follows; what was known stays until it has come."""
+        with self._lock:
+            self._named[resource.plural] = set()
+
+    def put(self, resource: Resource, item: Any) -> None:
+        with self._lock:
+            key, table = key_of(resource, item), self._tables[resource.plural]
+            table[key] = item
+            if resource is EVENT and len(table) > EVENTS_KEPT:
+                del table[next(iter(table))]
+            if resource.plural in self._named:
+                self._named[resource.plural].add(key)
+            self._versions[resource.plural] += 1
+
+    def drop(self, resource: Resource, key: Key) -> None:
+        with self._lock:
+            self._tables[resource.plural].pop(key, None)
+            self._versions[resource.plural] += 1
+
+    def complete(self, resource: Resource) -> None:
+        """The present state has been sent: what it did not name is gone."""
+        with self._lock:
+            named, table = self._named.pop(resource.plural, None), self._tables[resource.plural]
+            if named is not None:
+                for key in table.keys() - named:
+                    del table[key]
+            self._complete.add(resource.plural)
+            self.refusals.pop(resource.plural, None)
+            self._versions[resource.plural] += 1
+
+    def refuse(self, resource: Resource, error: CloudlessError) -> None:
+        with self._lock:
+            self.refusals[resource.plural] = error
+            self._versions[resource.plural] += 1
+
+    def measure(self, views: Sequence[Any]) -> None:
+        """Takes over what nodes use now. Whether there is a node, and how it is, the watch tells."""
+        with self._lock:
+            table = self._tables[NODE.plural]
+            for view in views:
+                known = table.get(("", view.node.id))
+                if known is not None and view.node.revision >= known.node.revision:
+                    table["", view.node.id] = view
+            self._versions[NODE.plural] += 1
+
+    # for the screen
+
+    def items(self, resource: Resource) -> list[Any]:
+        """In the order in which they came."""
+        with self._lock:
+            return list(self._tables[resource.plural].values())
+
+    def get(self, resource: Resource, key: Key) -> Any | None:
+        with self._lock:
+            return self._tables[resource.plural].get(key)
+
+    def version(self, *resources: Resource) -> tuple[int, ...]:
+        """Another one than before: something of these kinds changed."""
+        with self._lock:
+            return tuple(self._versions[resource.plural] for resource in resources)
+
+    def is_complete(self, resource: Resource) -> bool:
+        """Whether all that there was has come once."""
+        with self._lock:
+            return resource.plural in self._complete
+
+    def away(self) -> dict[str, str]:
+        """The nodes that are out of reach, each with its state: see `resources.away`."""
+        states = {view.node.id: field_word(view.node, "state") for view in self.items(NODE)}
+        return {name: state for name, state in states.items() if state != "Ready"}

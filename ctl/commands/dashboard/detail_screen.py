@@ -1,0 +1,155 @@
+"""All about one thing: its replicas as a list, and why it is so as text."""
+
+from __future__ import annotations
+
+from typing import Any, ClassVar, Final
+
+from textual.app import ComposeResult
+from textual.binding import Binding, BindingType
+from textual.events import Resize
+from textual.widgets import Footer, Log, Static
+
+from cloudless.ctl.commands.dashboard import details
+from cloudless.ctl.commands.dashboard.actions import ActingScreen
+from cloudless.ctl.commands.dashboard.board import Key, key_of
+from cloudless.ctl.commands.dashboard.listing import Listing
+from cloudless.ctl.commands.dashboard.views import BY_KIND, REPLICAS
+from cloudless.ctl.commands.dashboard.wrapping import fold
+from cloudless.ctl.output import table
+from cloudless.ctl.resources import NODE, REPLICA, WORKLOAD, Moment, Resource
+
+PAUSE_MS: Final = 2_000  # at least, between two looks at a thing that keeps changing
+
+
+class DetailScreen(ActingScreen):
+    """Stays current: the list at once, the text when the thing itself has changed. Keys act on the selected replica
+    where they can, else on the thing."""
+
+    BINDINGS: ClassVar[list[BindingType]] = [
+        Binding("q,escape", "app.leave", "Back"),
+        Binding("tab", "app.focus_next", "Text", show=False),
+        Binding("J", "scroll(1)", show=False),
+        Binding("K", "scroll(-1)", show=False),
+    ]
+    DEFAULT_CSS = """
+    DetailScreen Listing { height: auto; max-height: 40%; margin-bottom: 1; }
+    DetailScreen Log { height: 1fr; overflow: auto; scrollbar-size: 1 1; }
+    """
+
+    def __init__(self, resource: Resource, key: Key, item: Any) -> None:
+        super().__init__()
+        self._resource = resource
+        self._key = key
+        self._thing = item  # as it is now, or was when it was last there
+        self._told: Any = None  # of which the text tells
+        self._text = ""
+        self._asking = False
+        self._ask_after_ms = 0
+        self._shown: object = None
+
+    @property
+    def _has_replicas(self) -> bool:
+        return self._resource in (WORKLOAD, NODE)
+
+    def compose(self) -> ComposeResult:
+        yield Static(markup=False, classes="title", id="title")
+        yield Static(id="outage", markup=False)
+        if self._has_replicas:
+            yield Listing(REPLICAS)
+        yield Log(auto_scroll=False)
+        yield Footer(compact=True, show_command_palette=False)
+
+    def on_mount(self) -> None:
+        self.query_one(Listing if self._has_replicas else Log).focus()
+        self.tick()
+
+    @property
+    def shows_nodes(self) -> bool:
+        return self._resource is NODE
+
+    @property
+    def target(self) -> tuple[Resource, Any]:
+        return self._resource, self._thing
+
+    def action_logs(self) -> None:
+        """Of the selected replica."""
+        selected = self.query_one(Listing).selected if self._has_replicas else None
+        if selected is None:
+            super().action_logs()
+        else:
+            self.open_logs(REPLICA, selected)
+
+    # keeping it current
+
+    def tick(self) -> None:
+        super().tick()
+        board, clock = self.app.board, self.app.ctl.clock
+        present = board.get(self._resource, self._key)
+        self._thing = present or self._thing
+        at = Moment(clock.now_ms(), board.away())
+        self._entitle(at, gone=present is None)
+        if self._has_replicas:
+            self._list(at)
+        now_ms = clock.monotonic_ms()
+        if self._thing is not self._told and not self._asking and now_ms >= self._ask_after_ms and not board.outage:
+            self._asking, self._ask_after_ms = True, now_ms + PAUSE_MS
+            thing, replicas = self._thing, board.items(REPLICA)
+            self.app.background(
+                lambda: details.text(self.app.ctl, self._resource, thing, replicas),
+                lambda text: self._tell(thing, text),
+            )
+
+    def _ask(self, thing: Any) -> None:
+        ctl, replicas = self.app.ctl, self.app.board.items(REPLICA)
+        self.app.background(
+            lambda: details.text(ctl, self._resource, thing, replicas), lambda text: self._tell(thing, text)
+        )
+
+    def _entitle(self, at: Moment, *, gone: bool) -> None:
+        fields = BY_KIND[self._resource.plural].fields[1:3]
+        state = "gone" if gone else "  ".join(filter(None, (field.cell(self._thing, at) for field in fields)))
+        text = table.safe(f"{self._resource.full_name(self._thing)}  {state}")
+        title = self.query_one("#title", Static)
+        if text != title.content:
+            title.update(text)
+
+    def _list(self, at: Moment) -> None:
+        listing, version = self.query_one(Listing), self.app.board.version(*REPLICAS.depends)
+        if version == self._shown:
+            listing.repaint(at)
+            return
+        self._shown = version
+        mine = [replica for replica in self.app.board.items(REPLICA) if self._is_mine(replica)]
+        scoped = self._resource is WORKLOAD
+        listing.show(REPLICAS, mine, at, words=(), scoped=scoped, empty=REPLICAS.when_empty)
+
+    def _is_mine(self, replica: Any) -> bool:
+        if self._resource is NODE:
+            return bool(replica.node_id == self._thing.node.id)
+        return (replica.namespace, replica.workload) == self._key
+
+    def _tell(self, thing: Any, text: str) -> None:
+        self._asking, self._told = False, thing
+        if text != self._text:
+            self._text = text
+            self._fill()
+
+    def _fill(self) -> None:
+        """The text for the present width; who has scrolled stays where they are."""
+        if self not in self.app.screen_stack:
+            return  # it was left before the answer came
+        log = self.query_one(Log)
+        place = log.scroll_offset
+        log.clear()
+        log.write_lines(list(fold(self._text, log.size.width - 1)), scroll_end=False)
+        log.scroll_to(place.x, place.y, animate=False)
+
+    def on_resize(self, _event: Resize) -> None:
+        self.call_after_refresh(self._fill)
+
+    def action_scroll(self, by: int) -> None:
+        self.query_one(Log).scroll_relative(y=by, animate=False)
+
+    def on_listing_opened(self) -> None:
+        selected = self.query_one(Listing).selected
+        self.app.push_screen(DetailScreen(REPLICA, key_of(REPLICA, selected), selected))

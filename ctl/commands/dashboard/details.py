@@ -1,0 +1,91 @@
+"""What Enter tells of a thing. Asks the coordinator: for threads, not for the screen."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import groupby
+from typing import Any
+
+from cloudless.ctl.app import App
+from cloudless.ctl.commands import describe as asking
+from cloudless.ctl.commands import placement
+from cloudless.ctl.output.formats import field_word
+from cloudless.ctl.resources import NODE, WORKLOAD, Resource, describe, rough_bytes, rough_cpu
+from cloudless.ctl.resources.node import device
+from cloudless.ctl.terminal.terminal import harmless
+from cloudless.errors import CloudlessError
+
+
+def text(app: App, resource: Resource, item: Any, replicas: Sequence[Any]) -> str:
+    """All about it. `replicas` are all that are known. Never raises for what the coordinator refuses: it is in the
+    text."""
+    return harmless("\n".join(_lines(app, resource, item, replicas)))
+
+
+def _lines(app: App, resource: Resource, item: Any, replicas: Sequence[Any]) -> Iterator[str]:
+    if resource is WORKLOAD:
+        now_ms, namespace, name = app.clock.now_ms(), item.metadata.namespace, item.metadata.name
+        yield from _asked(lambda: placement.lines(name, "", placement.ask(app, namespace, name)))
+        yield ""
+        yield from describe.workload_itself(item, now_ms)
+        yield from _asked(lambda: describe.workload_events(asking.workload_events(app, namespace, name), now_ms))
+        return
+    if resource is NODE:
+        yield from describe.block("More work", more_work(item, replicas))
+        yield ""
+    yield from _asked(lambda: asking.lines(app, resource, item))
+
+
+def _asked(lines: Any) -> Iterator[str]:
+    try:
+        yield from list(lines())
+    except CloudlessError as error:
+        yield from refusal(error)
+
+
+def refusal(error: CloudlessError) -> Iterator[str]:
+    """Why not, and what to do, as `cloudlessctl` says it everywhere."""
+    yield harmless(f"error: {error.message or error.reason}")
+    if error.remedy:
+        yield harmless(f"hint: {error.remedy}")
+
+
+def more_work(view: Any, replicas: Sequence[Any]) -> Iterator[str]:
+    """Why a node runs no more than it does: whether it takes work, what room it has, and what waits for a place and
+    does not fit there."""
+    yield describe.pair("takes new work", "; ".join(_obstacles(view)) or "yes")
+    capacity, reserved = view.node.device.capacity, view.reserved
+    cpu, memory = (max(getattr(capacity, name) - getattr(reserved, name), 0) for name in ("cpu_millis", "memory_bytes"))
+    yield describe.pair(
+        "not reserved",
+        f"cpu {rough_cpu(cpu)} of {rough_cpu(capacity.cpu_millis)}, "
+        f"memory {rough_bytes(memory)} of {rough_bytes(capacity.memory_bytes)}",
+    )
+    waiting = sorted((r for r in replicas if not r.node_id and not r.stopping), key=_workload)
+    if not waiting:
+        yield describe.pair("waiting", "nothing: every replica has its place")
+    for (namespace, name), group in groupby(waiting, key=_workload):
+        several = list(group)
+        yield describe.pair("waiting", f"{namespace}/{name} ({len(several)}): {_why_not(view.node.id, several[0])}")
+
+
+def _workload(replica: Any) -> tuple[str, str]:
+    return replica.namespace, replica.workload
+
+
+def _obstacles(view: Any) -> Iterator[str]:
+    node = view.node
+    if field_word(node, "state") != "Ready":
+        yield f"no: it is {field_word(node, 'state').lower()}"
+    if node.draining or node.cordoned:
+        yield "no: it is being drained" if node.draining else "no: it is cordoned"
+    if not device.accepts(node.device):
+        yield f"no: {node.device.owner.not_accepting_reason or 'its owner says so'}"
+    if view.usage.pressure:
+        yield f"no: it is short of {', '.join(view.usage.pressure)}"
+
+
+def _why_not(node: str, replica: Any) -> str:
+    """What ruled the node out when a place was looked for."""
+    reasons = [rejection.reason for rejection in replica.placement.rejections if node in rejection.node_ids]
+    return "; ".join(reasons) or replica.placement.summary or "no place was looked for yet"

@@ -1,0 +1,194 @@
+"""A table that holds any number of rows and paints those that are on the screen, when they read differently."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, ClassVar
+
+from rich.segment import Segment
+from rich.style import Style
+from textual.binding import Binding, BindingType
+from textual.events import Click, Resize
+from textual.geometry import Size
+from textual.message import Message
+from textual.scroll_view import ScrollView
+from textual.strip import Strip
+
+from cloudless.ctl.commands.dashboard import columns
+from cloudless.ctl.commands.dashboard.board import Key, key_of
+from cloudless.ctl.commands.dashboard.columns import Field
+from cloudless.ctl.commands.dashboard.views import View
+from cloudless.ctl.output import table
+from cloudless.ctl.resources import Moment
+
+_HEADER = Style(bold=True, dim=True)
+_CURSOR = Style(bold=True, reverse=True)
+
+
+class Listing(ScrollView, can_focus=True):
+    """The rows of one view. `show` gives it new ones; `repaint` looks whether time alone has changed what it says."""
+
+    BINDINGS: ClassVar[list[BindingType]] = [
+        Binding("up,k", "move(-1)", "Up", show=False),
+        Binding("down,j", "move(1)", "Down", show=False),
+        Binding("pageup,ctrl+b", "page(-1)", "Page up", show=False),
+        Binding("pagedown,ctrl+f", "page(1)", "Page down", show=False),
+        Binding("home,g", "move(-1_000_000)", "Top", show=False),
+        Binding("end,G", "move(1_000_000)", "Bottom", show=False),
+        Binding("enter,d", "open", "Details"),
+    ]
+    DEFAULT_CSS = "Listing { overflow-x: hidden; scrollbar-size-vertical: 1; }"
+
+    class Opened(Message):
+        """Somebody wants to know all about the selected thing."""
+
+    def __init__(self, view: View, *, id: str | None = None) -> None:
+        super().__init__(id=id)
+        self.view = view
+        self.rebuilt = 0  # how often rows were made, and how often painted: work that must not grow with the changes
+        self.repainted = 0
+        self._items: list[Any] = []
+        self._at = Moment(0)
+        self._fields: tuple[Field, ...] = view.fields
+        self._needed: list[int] = []
+        self._layout: list[tuple[int, int]] = []
+        self._cursor = 0
+        self._selected: Key | None = None
+        self._painted: list[list[str]] = []
+        self._empty = ""
+
+    @property
+    def selected(self) -> Any | None:
+        """The item under the cursor."""
+        return self._items[self._cursor] if self._items else None
+
+    # what it shows
+
+    def show(
+        self, view: View, items: Sequence[Any], at: Moment, *, words: Sequence[str], scoped: bool, empty: str
+    ) -> None:
+        """Takes the items in whose cells all `words` occur (of `!word`: does not). `scoped`: they are all of one
+        namespace. The selection stays with its thing. `empty` is said where there are none."""
+        self.rebuilt += 1
+        if view is not self.view:
+            self.view, self._selected, self._cursor = view, None, 0
+            self.scroll_to(y=0, animate=False)
+        self._fields = view.fields if scoped else (*view.fields[:1], _namespace(view), *view.fields[1:])
+        self._at, self._empty = at, empty
+        self._needed = [len(field.header) for field in self._fields]
+        self._items = []
+        for item in sorted(items, key=view.order):
+            cells = self._cells(item)
+            if words and not _matches(" ".join(cells).lower(), words):
+                continue
+            self._items.append(item)
+            self._measure(cells)
+        if view.newest_first and self._cursor == 0:
+            self._selected = None  # who looks at the newest goes on doing so
+        before, keys = self._cursor, {key_of(view.resource, item): at for at, item in enumerate(self._items)}
+        self._cursor = keys.get(self._selected or ("", ""), min(self._cursor, max(len(self._items) - 1, 0)))
+        self._remember()
+        self.virtual_size = Size(self.size.width, len(self._items) + 1)
+        self._arrange()
+        if self._cursor != before:
+            self._reveal()
+
+    def repaint(self, at: Moment) -> None:
+        """Paints anew where a visible cell reads differently by now."""
+        self._at = at
+        visible = self._visible()
+        if visible != self._painted:
+            for cells in visible:
+                self._measure(cells)  # an age grows wider with the time
+            self._layout = self._fitting()
+            self._painted = visible
+            self.repainted += 1
+            self.refresh()
+
+    def _cells(self, item: Any) -> list[str]:
+        return [table.safe(field.cell(item, self._at)) for field in self._fields]
+
+    def _visible(self) -> list[list[str]]:
+        first = self.scroll_offset.y
+        return [self._cells(item) for item in self._items[first : first + max(self.size.height - 1, 0)]]
+
+    def _measure(self, cells: Sequence[str]) -> None:
+        self._needed = [max(width, table.width(cell)) for width, cell in zip(self._needed, cells, strict=True)]
+
+    def _fitting(self) -> list[tuple[int, int]]:
+        return columns.fit(self._fields, self._needed, self.size.width - 1) if self._needed else []
+
+    def _arrange(self) -> None:
+        layout = self._fitting()
+        if layout != self._layout or not self._items:
+            self._layout = layout
+            self.refresh()
+        self.repaint(self._at)
+
+    def on_resize(self, _event: Resize) -> None:
+        self._arrange()
+        self._reveal()
+
+    # how it looks
+
+    def render_line(self, y: int) -> Strip:
+        width, base = self.size.width, self.rich_style
+        if y == 0:
+            cells = [field.header for field in self._fields]
+            return self._strip(cells, width, base, _HEADER)
+        row = self.scroll_offset.y + y - 1
+        if row >= len(self._items):
+            text = self._empty if y == 1 and not self._items else ""
+            return Strip([Segment(columns.cut(text, width), base)], width)
+        own = _CURSOR if row == self._cursor and (self.has_focus or not self.screen.focused) else None
+        return self._strip(self._cells(self._items[row]), width, base, own)
+
+    def _strip(self, cells: Sequence[str], width: int, base: Style, own: Style | None) -> Strip:
+        """`own` is the style of the whole line; without it, states have their colours."""
+        line, segments = base + own if own else base, []
+        for at, wide in self._layout:
+            colour = "" if own else table.style(cells[at])
+            segments.append(Segment(columns.cut(cells[at], wide), line + Style.parse(colour) if colour else line))
+            segments.append(Segment(" " * columns.GAP, line))
+        return Strip(segments).adjust_cell_length(width, line)
+
+    # where the cursor is
+
+    def action_move(self, by: int) -> None:
+        self._cursor = min(max(self._cursor + by, 0), max(len(self._items) - 1, 0))
+        self._remember()
+        self._reveal()
+        self.refresh()
+
+    def action_page(self, by: int) -> None:
+        self.action_move(by * max(self.size.height - 2, 1))
+
+    def action_open(self) -> None:
+        if self._items:
+            self.post_message(self.Opened())
+
+    def on_click(self, event: Click) -> None:
+        row = self.scroll_offset.y + event.y - 1
+        if event.y == 0 or row >= len(self._items):
+            return
+        if row == self._cursor and event.chain > 1:
+            self.action_open()
+        self.action_move(row - self._cursor)
+
+    def _remember(self) -> None:
+        self._selected = key_of(self.view.resource, self._items[self._cursor]) if self._items else self._selected
+
+    def _reveal(self) -> None:
+        first, rows = self.scroll_offset.y, max(self.size.height - 1, 1)
+        if self._cursor < first:
+            self.scroll_to(y=self._cursor, animate=False)
+        elif self._cursor >= first + rows:
+            self.scroll_to(y=self._cursor - rows + 1, animate=False)
+
+
+def _namespace(view: View) -> Field:
+    return Field("NAMESPACE", lambda item, _: view.resource.namespace(item), rank=1, least=8)
+
+
+def _matches(line: str, words: Sequence[str]) -> bool:
+    return all(word[1:] not in line if word[:1] == "!" and word[1:] else word in line for word in words)

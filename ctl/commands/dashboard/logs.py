@@ -1,0 +1,95 @@
+"""What replicas print, as it comes."""
+
+from __future__ import annotations
+
+import re
+import threading
+from collections import deque
+from typing import TYPE_CHECKING, Any, ClassVar, Final
+
+from textual.app import ComposeResult
+from textual.binding import Binding, BindingType
+from textual.screen import Screen
+from textual.widgets import Footer, Log, Static
+
+from cloudless.ctl.commands.dashboard.details import refusal
+from cloudless.ctl.commands.logs.command import Reader, request_of
+from cloudless.ctl.output import table
+
+if TYPE_CHECKING:
+    from cloudless.ctl.commands.dashboard.program import Dashboard
+
+LINES_KEPT: Final = 5_000
+LINES_FIRST: Final = 500  # of each replica
+REPLICAS_MOST: Final = 10
+_ESCAPE: Final = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]*(?:\x07|\x1b\\)?|.)?")
+
+
+def clean(line: bytes) -> str:
+    """A line without anything that could steer the terminal, colours included."""
+    return table.safe(_ESCAPE.sub("", line.decode(errors="replace").expandtabs()))
+
+
+class LogScreen(Screen[None]):
+    """The logs of some replicas of one thing, followed until the screen is left. It stays at the end while it is
+    there; who scrolls up stays where they are."""
+
+    app: Dashboard
+    BINDINGS: ClassVar[list[BindingType]] = [
+        Binding("q,escape", "app.leave", "Back"),
+        Binding("j", "scroll(1)", show=False),
+        Binding("k", "scroll(-1)", show=False),
+        Binding("g", "scroll(-1_000_000)", "Top", show=False),
+        Binding("G", "scroll(1_000_000)", "End"),
+        Binding("question_mark", "app.help", "Help", key_display="?"),
+    ]
+    DEFAULT_CSS = "LogScreen Log { overflow: auto; scrollbar-size: 1 1; }"
+
+    shows_nodes = False
+
+    def __init__(self, title: str, replicas: list[Any]) -> None:
+        super().__init__()
+        more = f" (the first {REPLICAS_MOST} of {len(replicas)})" if len(replicas) > REPLICAS_MOST else ""
+        self._title = f"Logs of {title}{more}"
+        self._replicas = replicas[:REPLICAS_MOST]
+        self._readers: list[Reader] = []
+        self._arrived: deque[str] = deque(maxlen=LINES_KEPT)
+
+    def compose(self) -> ComposeResult:
+        yield Static(f"{self._title}: nothing yet", markup=False, classes="title")
+        yield Log(max_lines=LINES_KEPT)
+        yield Footer(compact=True, show_command_palette=False)
+
+    def on_mount(self) -> None:
+        for replica in self._replicas:
+            request = request_of(replica, container="", follow=True, tail=LINES_FIRST)
+            reader = Reader(self.app.ctl, replica, request, note=self._arrived.append)
+            prefix = f"[{replica.id}] " if len(self._replicas) > 1 else ""
+            self._readers.append(reader)
+            threading.Thread(target=self._read, args=(reader, prefix), daemon=True).start()
+
+    def on_unmount(self) -> None:
+        for reader in self._readers:
+            reader.stop()
+
+    def tick(self) -> None:
+        """Shows what came since the last one, all at once."""
+        lines = [self._arrived.popleft() for _ in range(len(self._arrived))]
+        if lines:
+            self.query_one(".title", Static).update(self._title)
+            self.query_one(Log).write_lines(lines)
+
+    def action_scroll(self, by: int) -> None:
+        self.query_one(Log).scroll_relative(y=by, animate=False)
+
+    def _read(self, reader: Reader, prefix: str) -> None:
+        rest = b""
+        for data in reader.chunks():
+            *lines, rest = (rest + data).split(b"\n")
+            self._arrived.extend(prefix + clean(line) for line in lines)
+        if rest:
+            self._arrived.append(prefix + clean(rest))
+        if reader.error is not None:
+            self._arrived.extend(prefix + line for line in refusal(reader.error))
+        else:
+            self._arrived.append(f"{prefix}-- the log ends here")

@@ -1,0 +1,203 @@
+"""The lists, one at a time: nodes, workloads, replicas, events."""
+
+from __future__ import annotations
+
+from typing import Any, ClassVar, Final
+
+from textual.app import ComposeResult
+from textual.binding import Binding, BindingType
+from textual.content import Content
+from textual.suggester import SuggestFromList
+from textual.widgets import Footer, Input, Static
+
+from cloudless.ctl import resources
+from cloudless.ctl.commands.dashboard.actions import ActingScreen
+from cloudless.ctl.commands.dashboard.board import key_of
+from cloudless.ctl.commands.dashboard.details import refusal
+from cloudless.ctl.commands.dashboard.listing import Listing
+from cloudless.ctl.commands.dashboard.views import BY_KIND, NODES, VIEWS, View
+from cloudless.ctl.resources import Moment, Resource
+from cloudless.errors import CloudlessError
+
+WIDE: Final = 76  # columns from which on the lists have their whole names above
+QUIT: Final = ("q", "q!", "quit", "exit")
+
+
+class Overview(ActingScreen):
+    """The first screen. What is typed behind `/` stays in force, and in sight, until it is cleared."""
+
+    BINDINGS: ClassVar[list[BindingType]] = [
+        Binding("slash", "find", "Filter", key_display="/"),
+        Binding("q", "app.quit", "Quit"),
+        Binding("escape", "clear", show=False),
+        Binding("colon", "command", show=False),
+        Binding("0", "namespaces", show=False),
+        Binding("tab,right", "next(1)", show=False),
+        Binding("shift+tab,left", "next(-1)", show=False),
+        *(Binding(str(number), f"view('{kind}')", show=False) for number, kind in enumerate(BY_KIND, 1)),
+    ]
+    DEFAULT_CSS = """
+    Overview {
+        #tabs { height: 1; link-style: none; link-style-hover: bold; }
+        Input { display: none; height: 1; }
+        Input.-open { display: block; }
+    }
+    """
+
+    def __init__(self, first: Resource, namespace: str) -> None:
+        super().__init__()
+        self._view = BY_KIND[first.plural]
+        self._namespace = namespace
+        self._shown: object = None  # what the list was made of
+        self._counted: tuple[Any, ...] = ()
+
+    def compose(self) -> ComposeResult:
+        yield Static(id="tabs")
+        yield Static(id="outage", markup=False)
+        yield Listing(self._view)
+        yield Input(id="filter", placeholder="/ words, !without", compact=True)
+        names = [name for kind in BY_KIND for name in (kind, BY_KIND[kind].resource.short[0])]
+        yield Input(id="command", placeholder=": nodes, wl, q", compact=True, suggester=SuggestFromList(names))
+        yield Footer(compact=True, show_command_palette=False)
+
+    def on_mount(self) -> None:
+        self.query_one(Listing).focus()
+        self.tick()
+
+    @property
+    def target(self) -> tuple[Resource, Any] | None:
+        selected = self.query_one(Listing).selected if self.is_mounted else None
+        return None if selected is None else (self._view.resource, selected)
+
+    @property
+    def shows_nodes(self) -> bool:
+        return self._view is NODES
+
+    # keeping it current
+
+    def tick(self) -> None:
+        super().tick()
+        board, listing, view = self.app.board, self.query_one(Listing), self._view
+        at = Moment(self.app.ctl.clock.now_ms(), board.away())
+        words = self.query_one("#filter", Input).value.lower().split()
+        wanted = (view.resource, board.version(*view.depends), words, self._namespace)
+        if wanted != self._shown:
+            self._shown = wanted
+            had = listing.selected is not None
+            items = [item for item in board.items(view.resource) if self._is_here(view, item)]
+            scoped = bool(self._namespace) or not view.resource.namespaced
+            listing.show(view, items, at, words=words, scoped=scoped, empty=self._when_empty(view, words))
+            if had != (listing.selected is not None):
+                self.refresh_bindings()
+        else:
+            listing.repaint(at)
+        self._count(at)
+
+    def _is_here(self, view: View, item: Any) -> bool:
+        """Whether it is of the chosen namespace, or of none."""
+        return not self._namespace or view.resource.namespace(item) in ("", self._namespace)
+
+    def _when_empty(self, view: View, words: list[str]) -> str:
+        board = self.app.board
+        refused = board.refusals.get(view.resource.plural)
+        if refused is not None:
+            return "  ".join(refusal(refused))
+        if not board.is_complete(view.resource):
+            return "" if board.outage else "Loading..."
+        if words:
+            return f"No {view.resource.plural} with {' '.join(words)} in their lines. Esc shows all."
+        return view.when_empty
+
+    def _count(self, at: Moment) -> None:
+        """The line above: each list with how many things are well, of how many."""
+        board, wide = self.app.board, self.size.width >= WIDE
+        state = (board.version(*(view.resource for view in VIEWS)), wide, self._namespace, self._view.resource.plural)
+        if state == self._counted:
+            return
+        self._counted = state
+        tabs = []
+        for number, view in enumerate(VIEWS, 1):
+            kind = view.resource
+            count = ""
+            if view.is_well is not None:
+                items = [item for item in board.items(kind) if self._is_here(view, item)]
+                count = f" {sum(view.is_well(item, at) for item in items)}/{len(items)}"
+            text = f"{number} {kind.plural if wide else kind.short[0]}{count}"
+            look = "reverse bold" if view is self._view else "bold"
+            tabs.append(f"[@click=screen.view('{kind.plural}')][{look}]{text}[/][/]")
+        where = f"{self.app.ctl.context.name}: {self._namespace or 'all namespaces'}" if wide else ""
+        line = Content.from_markup(("  " if wide else " ").join(tabs) + "   [dim]$where[/]", where=where)
+        self.query_one("#tabs", Static).update(line)
+
+    # keys
+
+    def action_view(self, kind: str) -> None:
+        self._view = BY_KIND[kind]
+        self.query_one("#filter", Input).value = ""
+        self._close()
+        self.refresh_bindings()
+
+    def action_next(self, by: int) -> None:
+        self.action_view(VIEWS[(VIEWS.index(self._view) + by) % len(VIEWS)].resource.plural)
+
+    def action_namespaces(self) -> None:
+        own = self.app.namespace or self.app.ctl.namespace
+        self._namespace = "" if self._namespace else own
+        self.tick()
+
+    def action_find(self) -> None:
+        self._open("#filter")
+
+    def action_command(self) -> None:
+        self._open("#command")
+
+    def action_clear(self) -> None:
+        for line in self.query(Input):
+            line.value = ""
+        self._close()
+
+    def _open(self, which: str) -> None:
+        line = self.query_one(which, Input)
+        line.add_class("-open")
+        line.focus()
+
+    def _close(self) -> None:
+        """Back to the list. A filter that is in force stays in sight."""
+        for line in self.query(Input):
+            line.set_class(bool(line.value), "-open")
+        self.query_one(Listing).focus()
+        self.tick()
+
+    def on_input_changed(self, event: Input.Changed) -> None:
+        if event.input.id == "filter":
+            self.tick()
+
+    def on_input_submitted(self, event: Input.Submitted) -> None:
+        word = event.value.strip()
+        if event.input.id == "command":
+            event.input.value = ""
+            if word in QUIT:
+                self.app.exit()
+                return
+            self._go_to(word)
+        self._close()
+
+    def _go_to(self, word: str) -> None:
+        if not word:
+            return
+        try:
+            kind = resources.find(word).plural
+        except CloudlessError as error:
+            self.notify("\n".join(refusal(error)), severity="error", markup=False)
+            return
+        if kind in BY_KIND:
+            self.action_view(kind)
+        else:
+            self.notify(f"`cloudlessctl get {kind}` shows {kind}", severity="warning", markup=False)
+
+    def on_listing_opened(self) -> None:
+        from cloudless.ctl.commands.dashboard.detail_screen import DetailScreen
+
+        assert self.target is not None
+        resource, item = self.target
+        self.app.push_screen(DetailScreen(resource, key_of(resource, item), item))

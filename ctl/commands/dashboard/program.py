@@ -1,0 +1,132 @@
+"""The textual program: its screens, its clock, and what runs beside it."""
+
+from __future__ import annotations
+
+import queue
+import threading
+from collections.abc import Callable
+from typing import Any, ClassVar, Final, TypeVar
+
+from textual.app import App as Terminal
+from textual.binding import Binding, BindingType
+
+from cloudless.ctl.app import App
+from cloudless.ctl.commands.dashboard.board import Board
+from cloudless.ctl.commands.dashboard.dialogs import Say
+from cloudless.ctl.commands.dashboard.feeds import Feeds
+from cloudless.ctl.commands.dashboard.overview import Overview
+from cloudless.ctl.resources import Resource
+
+TICK_S: Final = 0.25
+TICK_SHARE: Final = 10  # ticks take at most one part in so many of the time, with much to show
+REST_MS_MAX: Final = 1_000
+
+T = TypeVar("T")
+
+HELP: Final = """\
+Lists
+  1 2 3 4  nodes, workloads,
+           replicas, events; or Tab
+  :        a list by name: :wl, :no
+           :q quits
+  /        only lines with these
+           words; !word: without
+  0        all namespaces, or yours
+  j k g G  move, as the arrows do
+  Enter    all about it, and why
+  q Esc    back; in a list q quits
+
+Workloads and replicas
+  l  logs
+  s  scale, asks first
+  r  restart, asks first
+
+Nodes
+  c  cordon
+  u  uncordon
+  r  drain, asks first
+"""
+
+
+class Dashboard(Terminal[None]):
+    """`first` is the list to begin with; `namespace` the one to show, empty for all."""
+
+    ENABLE_COMMAND_PALETTE = False
+    TITLE = "cloudlessctl dashboard"
+    BINDINGS: ClassVar[list[BindingType]] = [Binding("ctrl+c", "quit", show=False, priority=True)]
+    CSS = """
+    #outage { display: none; background: $warning; color: $text; text-style: bold; padding: 0 1; height: auto;
+              max-height: 3; }
+    .-stale #outage { display: block; }
+    .-stale Listing { color: $text-muted; }
+    .title { background: $primary; color: $text; text-style: bold; padding: 0 1; height: 1; }
+    Input { background: $surface; }
+    """
+
+    def __init__(self, ctl: App, *, first: Resource, namespace: str) -> None:
+        super().__init__()
+        self.ctl = ctl
+        self.board = Board()
+        self.feeds = Feeds(ctl.client, self.board, ctl.clock, on_fault=self.fail)
+        self.namespace = namespace
+        self.crash: Exception | None = None  # a fault of this program, for the caller to report
+        self._first = first
+        self._done: queue.SimpleQueue[Callable[[], None]] = queue.SimpleQueue()
+        self._rests_until_ms = 0
+
+    def on_mount(self) -> None:
+        self.feeds.start()
+        self.push_screen(Overview(self._first, self.namespace))
+        self.set_interval(TICK_S, self.tick)
+
+    def on_unmount(self) -> None:
+        self.feeds.stop()
+
+    def tick(self) -> None:
+        """Everything that changes the screen, but keys, happens here."""
+        if not self.is_running:
+            return
+        while not self._done.empty():
+            self._done.get()()
+        began_ms = self.ctl.clock.monotonic_ms()
+        if began_ms < self._rests_until_ms:
+            return
+        screens: list[Any] = [screen for screen in self.screen_stack if hasattr(screen, "tick")]
+        if screens and screens[-1].is_mounted:
+            if screens[-1].shows_nodes and not self.feeds.shows_nodes:
+                self.feeds.hurry()
+            self.feeds.shows_nodes = screens[-1].shows_nodes
+            screens[-1].tick()
+        ended_ms = self.ctl.clock.monotonic_ms()
+        self._rests_until_ms = ended_ms + min((ended_ms - began_ms) * TICK_SHARE, REST_MS_MAX)
+
+    def background(self, work: Callable[[], T], then: Callable[[T], None]) -> None:
+        """Runs `work` in a thread of its own, which nobody waits for at the end, and `then` with its result here."""
+
+        def run() -> None:
+            try:
+                result = work()
+            except Exception as error:  # what the fabric refuses is a result
+                self.fail(error)
+                return
+            self._done.put(lambda: then(result))
+
+        threading.Thread(target=run, daemon=True).start()
+
+    def fail(self, error: Exception) -> None:
+        """Ends the program with a fault that another thread met."""
+        self._done.put(lambda: self._handle_exception(error))
+
+    def action_help(self) -> None:
+        self.push_screen(Say(HELP))
+
+    def action_leave(self) -> None:
+        self.pop_screen()
+
+    def _handle_exception(self, error: Exception) -> None:
+        self.crash = self.crash or error
+        super()._handle_exception(error)
+
+    def _fatal_error(self) -> None:
+        """Ends without the traceback, and its variables, that textual would print."""
+        self._close_messages_no_wait()

@@ -1,0 +1,126 @@
+"""The lists of the dashboard: what each shows of a thing, in which order, and what counts as well."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any, Final
+
+from cloudless.ctl import resources
+from cloudless.ctl.commands.dashboard.columns import Field
+from cloudless.ctl.output.formats import field_word
+from cloudless.ctl.output.times import age
+from cloudless.ctl.resources import EVENT, NODE, REPLICA, WORKLOAD, Moment, Resource, rough_bytes, rough_cpu
+from cloudless.ctl.resources.workload import status as verdicts
+
+
+@dataclass(frozen=True)
+class View:
+    """`order` sorts the items; `is_well` says which of them are as they should be, where that is a question;
+    `depends` are the kinds whose changes may change what is shown."""
+
+    resource: Resource
+    fields: tuple[Field, ...]
+    order: Callable[[Any], Any]
+    is_well: Callable[[Any, Moment], bool] | None
+    depends: tuple[Resource, ...]
+    when_empty: str
+    newest_first: bool = False
+
+
+def battery(view: Any) -> str:
+    """`84%`, `84%+` while it is charged or kept by mains; empty where there is none, or nobody says."""
+    if not view.HasField("usage") or view.usage.battery_percent < 0:
+        return ""
+    return f"{view.usage.battery_percent}%" + ("" if view.usage.power_source == "battery" else "+")
+
+
+def _used(view: Any, amount: str, write: Callable[[int], str]) -> str:
+    used = write(getattr(view.usage, amount)) if view.HasField("usage") else "?"
+    return f"{used}/{write(getattr(view.node.device.capacity, amount))}"
+
+
+def rollout(workload: Any) -> str:
+    """How far the newest generation is: `Complete`, `Progressing 1/3`."""
+    phase = field_word(workload.rollout, "phase")
+    if phase in ("", "Complete"):
+        return phase
+    return f"{phase} {workload.status.updated}/{workload.status.desired}"
+
+
+def _why(replica: Any) -> str:
+    waiting = [container.message for container in replica.status.containers if container.message]
+    status = replica.status.message or (waiting[0] if waiting else "")
+    return str(status or ("" if replica.node_id else replica.placement.summary))
+
+
+NODES: Final = View(
+    NODE,
+    (
+        Field("NAME", lambda v, _: v.node.id, least=12),
+        Field("STATUS", lambda v, _: resources.node_status(v.node), least=11),
+        Field("CLASS", lambda v, _: field_word(v.node.device, "device_class"), rank=4),
+        Field("CPU", lambda v, _: _used(v, "cpu_millis", rough_cpu), rank=1),
+        Field("MEMORY", lambda v, _: _used(v, "memory_bytes", rough_bytes), rank=2),
+        Field("BATTERY", lambda v, _: battery(v), rank=3),
+        Field("REPLICAS", lambda v, _: str(v.replicas), rank=5),
+        Field("AGE", lambda v, at: age(v.node.enrolled_at_ms, at.now_ms), rank=6),
+        Field("ZONE", lambda v, _: v.node.zone, rank=7),
+    ),
+    lambda v: v.node.id,
+    lambda v, _: resources.node_status(v.node) == "Ready",
+    (NODE,),
+    "No nodes yet. `cloudlessctl token create` makes a token that lets one join.",
+)
+
+WORKLOADS: Final = View(
+    WORKLOAD,
+    (
+        Field("NAME", lambda w, _: w.metadata.name, least=12),
+        Field("READY", lambda w, _: verdicts.ready(w)),
+        Field("STATUS", lambda w, _: "Terminating" if w.deleting else verdicts.status(w), least=11),
+        Field("ROLLOUT", lambda w, _: rollout(w), rank=2),
+        Field("AGE", lambda w, at: age(w.created_at_ms, at.now_ms), rank=3),
+        Field("TYPE", lambda w, _: field_word(w.spec, "type"), rank=4),
+        Field("MESSAGE", lambda w, _: w.status.message or w.rollout.message, rank=5, least=16),
+    ),
+    lambda w: (w.metadata.namespace, w.metadata.name),
+    lambda w, _: verdicts.is_available(w),
+    (WORKLOAD,),
+    "No workloads yet. `cloudlessctl apply -f FILE` brings one.",
+)
+
+REPLICAS: Final = View(
+    REPLICA,
+    (
+        Field("NAME", lambda r, _: r.id, least=12),
+        Field("STATUS", lambda r, at: resources.replica_status(r, at.away), least=18),
+        Field("NODE", lambda r, _: r.node_id, rank=1, least=10),
+        Field("RESTARTS", lambda r, _: str(resources.restarts(r)), rank=4),
+        Field("AGE", lambda r, at: age(r.created_at_ms, at.now_ms), rank=3),
+        Field("MESSAGE", lambda r, _: _why(r), rank=5, least=16),
+    ),
+    lambda r: (r.namespace, r.workload, r.id),
+    lambda r, at: resources.replica_status(r, at.away) in ("Ready", "Succeeded"),
+    (REPLICA, NODE),
+    "No replicas.",
+)
+
+EVENTS: Final = View(
+    EVENT,
+    (
+        Field("AGE", lambda e, at: age(e.time_ms, at.now_ms)),
+        Field("SEVERITY", lambda e, _: field_word(e, "severity"), rank=4),
+        Field("TYPE", lambda e, _: e.type, rank=3),
+        Field("RESOURCE", lambda e, _: e.resource, least=16),
+        Field("DESCRIPTION", lambda e, _: e.description, least=14),
+    ),
+    lambda e: (-e.index, -e.sequence),
+    None,
+    (EVENT,),
+    "Nothing has happened yet.",
+    newest_first=True,
+)
+
+VIEWS: Final = (NODES, WORKLOADS, REPLICAS, EVENTS)
+BY_KIND: Final[Mapping[str, View]] = {view.resource.plural: view for view in VIEWS}

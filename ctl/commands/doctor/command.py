@@ -1,0 +1,316 @@
+"""`doctor`: examines the fabric and names what to do. `cluster doctor`: only the coordinators, each asked by itself."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Final
+
+import click
+
+from cloudless.api.v1 import control_pb2
+from cloudless.ctl import renewal
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.client.client import gather
+from cloudless.ctl.commands.doctor import coordinators
+from cloudless.ctl.commands.doctor import nodes as node_findings
+from cloudless.ctl.output import formats
+from cloudless.ctl.output.times import span
+from cloudless.ctl.resources import NODE, Query
+from cloudless.errors import CloudlessError, DeadlineExceeded
+from cloudless.findings import OK, PROBLEM, WARNING, Finding, exit_code, in_words
+from cloudless.identity.credentials import NEW_FOR_A_PERSON
+
+SKEW_MS: Final = 2_000
+BEHIND_ENTRIES: Final = 10_000
+ASK_TIMEOUT_MS: Final = 3_000
+_format = click.option("-o", "--output", "format", default="table", metavar="FORMAT", help="table, json or yaml.")
+
+
+@dataclass(frozen=True)
+class Asked:
+    """What one coordinator answered, or why it did not."""
+
+    address: str
+    status: Any = None
+    error: CloudlessError | None = None
+    skew_ms: int = 0
+
+
+@command("doctor")
+@_format
+def doctor(app: App, format: str) -> int:
+    """Examine the fabric, and say what is wrong and what to do about it.
+
+    Your certificate and clock, the coordinators, and what each node tells of itself. On a device, `cloudless-agent
+    doctor` knows more of it. Ends with 1 when there is a problem; warnings alone are no failure.
+
+    \b
+    cloudlessctl doctor
+    cloudlessctl doctor -o json
+    """
+    _check(format)
+    app.settings.update({"stale": True})  # nodes are told of without a leader, too
+    asked = ask_all(app)
+    findings = [*_certificate(app), *_own_clock(asked), *_compare(asked), *_set_back(app, asked)]
+    if versions := [one.status.version for one in asked if one.status is not None]:
+        findings += _nodes(app, versions)
+    return _show(app, findings, format)
+
+
+@command("doctor")
+@_format
+def of_coordinators(app: App, format: str) -> int:
+    """Examine the coordinators, and say what is wrong and what to do about it.
+
+    Ends with 1 when there is a problem; warnings alone are no failure.
+
+    \b
+    cloudlessctl cluster doctor
+    """
+    _check(format)
+    asked = ask_all(app)
+    return _show(app, [*_compare(asked), *_set_back(app, asked)], format)
+
+
+def _check(format: str) -> None:
+    if format not in ("table", "json", "yaml"):
+        raise usage(f"-o: unknown format {format!r}", "use table, json or yaml")
+
+
+def _show(app: App, findings: list[Finding], format: str) -> int:
+    if format == "table":
+        for line in in_words(findings):
+            app.print(line)
+    else:
+        value = [vars(finding) for finding in findings]
+        app.print(formats.to_json(value) if format == "json" else formats.to_yaml(value).rstrip("\n"))
+    return exit_code(findings)
+
+
+def _certificate(app: App) -> list[Finding]:
+    """Of the chosen context. It is renewed by the way, while there is time: a failure is told here alone."""
+    not_renewed = renewal.renew_or_say_why(app)
+    expires_at_ms = app.context.expires_at_ms
+    left_ms = expires_at_ms - app.clock.now_ms()
+    whose = f"that of {app.context.user}"
+    if not expires_at_ms:
+        return []
+    if left_ms <= 0:
+        remedy = f"check the clock; if it is right, {NEW_FOR_A_PERSON}"
+        return [Finding(PROBLEM, "certificate", f"{whose} has expired", remedy)]
+    if not_renewed:
+        text = f"{whose} ends in {span(left_ms)}, and was not renewed: {not_renewed}"
+        return [Finding(WARNING, "certificate", text, f"mend that before its end; after it, {NEW_FOR_A_PERSON}")]
+    return [Finding(OK, "certificate", f"{whose} is good for {span(left_ms)} more")]
+
+
+def _own_clock(asked: list[Asked]) -> list[Finding]:
+    skews_ms = sorted(one.skew_ms for one in asked if one.status is not None)
+    if not skews_ms:
+        return []
+    skew_ms = skews_ms[len(skews_ms) // 2]
+    if abs(skew_ms) > SKEW_MS:
+        text = f"this machine is {span(abs(skew_ms))} {'behind' if skew_ms > 0 else 'ahead of'} the coordinators"
+        return [Finding(WARNING, "own clock", text, "synchronise it: timedatectl set-ntp true")]
+    return [Finding(OK, "own clock", "agrees with the coordinators")]
+
+
+def _nodes(app: App, versions: list[str]) -> list[Finding]:
+    """`versions`: of the coordinators."""
+    try:
+        views, _ = NODE.items(app, Query())
+    except CloudlessError as error:
+        return [Finding(PROBLEM, "nodes", f"cannot be listed: {error.message}", error.remedy)]
+    return [
+        *node_findings.of_all(views, now_ms=app.clock.now_ms()),
+        *node_findings.of_versions(views, coordinators=versions),
+    ]
+
+
+def _compare(asked: list[Asked]) -> list[Finding]:
+    """How the coordinators are, in a fixed order."""
+    answered = [one for one in asked if one.status is not None]
+    findings = [*_reachable(asked)]
+    if not answered:
+        # One that was started anew waits for a leader before it knows who may ask.
+        if any(isinstance(one.error, DeadlineExceeded) for one in asked):
+            text = "a coordinator runs, but has heard of no leader since its start"
+            findings.append(Finding(PROBLEM, "quorum", text, _after_loss("it")))
+        return findings
+    views = max((one.status for one in answered), key=lambda status: status.term).coordinators
+    return [
+        *findings,
+        *_quorum(answered, views),
+        *_leader(answered),
+        *_log(answered),
+        *_versions(views),
+        *_clocks(answered),
+        *coordinators.of_all([one.status for one in answered]),
+    ]
+
+
+def ask_all(app: App) -> list[Asked]:
+    """Every coordinator that the context or one of the others knows, each once."""
+    done: dict[str, Asked] = {}
+    waiting = list(dict.fromkeys(app.context.coordinators))
+    while waiting:
+        answers = gather([partial(_ask, app, address) for address in waiting])
+        done.update(zip(waiting, answers, strict=True))
+        known = [
+            view.coordinator.api_addresses
+            for one in answers
+            if one.status is not None
+            for view in one.status.coordinators
+            if view.role != "removed"
+        ]
+        waiting = [addresses[0] for addresses in known if addresses and not set(addresses) & set(done)]
+        waiting = list(dict.fromkeys(waiting))
+    # Several addresses may lead to the same one.
+    found: dict[str, Asked] = {}
+    for one in done.values():
+        found.setdefault(one.status.coordinator_id if one.status is not None else one.address, one)
+    reached = {address for one in found.values() if one.status for view in one.status.coordinators
+               if view.asked for address in view.coordinator.api_addresses}  # fmt: skip
+    return [one for one in found.values() if one.status is not None or one.address not in reached]
+
+
+def _ask(app: App, address: str) -> Asked:
+    client = app.client_at((address,), timeout_ms=ASK_TIMEOUT_MS)
+    try:
+        before_ms = app.clock.now_ms()
+        status = client.call("Cluster", "GetStatus", control_pb2.GetStatusRequest())
+        return Asked(address, status, skew_ms=status.wall_clock_ms - (before_ms + app.clock.now_ms()) // 2)
+    except CloudlessError as error:
+        return Asked(address, error=error)
+    finally:
+        client.close()
+
+
+def _reachable(asked: list[Asked]) -> list[Finding]:
+    found = []
+    views = [view.coordinator for one in asked if one.status is not None for view in one.status.coordinators]
+    ids = {address: known.id for known in views for address in known.api_addresses}
+    for one in asked:
+        if one.error is not None:
+            remedy = "start it, or check the way to it; if its disk is lost, remove it and add one under a new id"
+            if one.error.reason == "CoordinatorCertificateInvalid":  # it runs, and a clock is wrong
+                remedy = one.error.remedy
+            cause = one.error.message
+            text = cause if one.address in cause else f"{one.address}: {cause}"
+            text = f"{ids[one.address]}: {text}" if one.address in ids else text
+            found.append(Finding(PROBLEM, "reachable", text, remedy))
+    names = sorted(one.status.coordinator_id for one in asked if one.status is not None)
+    if names:
+        found.insert(0, Finding(OK, "reachable", f"{', '.join(names)} answer{'s' if len(names) == 1 else ''}"))
+    return found
+
+
+def _quorum(answered: list[Asked], views: Any) -> list[Finding]:
+    engine = answered[0].status.store_engine
+    if engine != "raft":
+        text = f"the engine is {engine}: " + (
+            "the quorum is etcd's" if engine == "etcd" else "one coordinator, no other"
+        )
+        remedy = "" if engine == "etcd" else "with store.engine raft, `cloudlessctl cluster add` makes it three"
+        return [Finding(OK if engine == "etcd" else WARNING, "quorum", text, remedy)]
+    voters = [view.coordinator.id for view in views if view.role in ("leader", "voter")]
+    here = {one.status.coordinator_id for one in answered}
+    alive = sum(name in here for name in voters)
+    needed = len(voters) // 2 + 1
+    text = f"{alive} of {len(voters)} voters answer, {needed} are needed"
+    if alive < needed:
+        # Nothing is newer than what a survivor has.
+        newest = max(answered, key=lambda one: one.status.applied_index).status.coordinator_id
+        return [Finding(PROBLEM, "quorum", text, _after_loss(newest))]
+    if len(voters) == 1:
+        return [Finding(WARNING, "quorum", "a single coordinator", "add two more: `cloudlessctl cluster add ID`")]
+    if alive == needed:
+        text += "; one more loss stops writes"
+    missing = [name for name in voters if name not in here]
+    if missing and (alive == needed or len(voters) % 2 == 0):
+        remedy = f"bring {', '.join(missing)} back; what is lost for good: `cloudlessctl cluster remove {missing[0]}`"
+        return [Finding(WARNING, "quorum", text, remedy)]
+    if len(voters) % 2 == 0:
+        remedy = "an even number survives no more losses than one fewer: add or remove one"
+        return [Finding(WARNING, "quorum", text, remedy)]
+    return [Finding(OK, "quorum", text)]
+
+
+def _after_loss(survivor: str) -> str:
+    """What to do without a majority."""
+    return (
+        f"bring voters back; if most are lost for good: stop {survivor}, then on its machine `cloudlessctl cluster "
+        "recover --data-dir FOLDER`, and start it: it goes on alone"
+    )
+
+
+def _leader(answered: list[Asked]) -> list[Finding]:
+    leaders = Counter(one.status.leader_id for one in answered)
+    named = sorted(name for name in leaders if name)
+    if not named:
+        remedy = "bring a majority of the voters back"
+        if answered[0].status.store_engine == "etcd":
+            remedy = "bring etcd back, or make room there: `etcdctl endpoint status --cluster`, `etcdctl alarm list`"
+        return [Finding(PROBLEM, "leader", "no coordinator knows a leader", remedy)]
+    if len(named) > 1 or "" in leaders:
+        said = ", ".join(f"{one.status.coordinator_id} says {one.status.leader_id or 'none'}" for one in answered)
+        return [Finding(WARNING, "leader", said, "ask again in a moment; if it stays, check the network between them")]
+    return [Finding(OK, "leader", f"{named[0]}, term {max(one.status.term for one in answered)}")]
+
+
+def _log(answered: list[Asked]) -> list[Finding]:
+    newest = max(one.status.commit_index for one in answered)
+    found = []
+    for one in answered:
+        behind = newest - one.status.applied_index
+        if behind > BEHIND_ENTRIES:
+            remedy = "check its disk and its network; it catches up by itself when both are well"
+            found.append(Finding(WARNING, "log", f"{one.status.coordinator_id} is {behind} entries behind", remedy))
+    hashes: dict[int, set[str]] = {}
+    for one in answered:
+        hashes.setdefault(one.status.applied_index, set()).add(one.status.state_hash)
+    if any(len(each) > 1 for each in hashes.values()):
+        return [Finding(PROBLEM, "log", "coordinators at the same entry hold different states",
+                        "this is a bug: keep the data folders, and restart from a backup")]  # fmt: skip
+    return found or [Finding(OK, "log", f"committed up to {newest}, nobody is far behind")]
+
+
+def _set_back(app: App, asked: list[Asked]) -> list[Finding]:
+    """Whether nodes have told of work that is newer than the log: until that has got further, they ignore it."""
+    led = [one.status for one in asked if one.status is not None and one.status.leader_id]
+    if not led:
+        return []
+    request = control_pb2.ListEventsRequest(all_namespaces=True, type_prefix="cluster.set_back")
+    try:
+        events = app.client.call("Event", "ListEvents", request).events
+    except CloudlessError:
+        return []  # of those who may not see it, and of a fabric that has other troubles
+    newest = max(status.applied_index for status in led)
+    nodes = sorted({event.resource for event in events if int(event.metadata.get("known", 0)) > newest})
+    if not nodes:
+        return []
+    text = f"the coordinators' disk was set back: no change reaches {', '.join(nodes[:5])}{', ...' * (len(nodes) > 5)}"
+    remedy = (
+        "stop the coordinators, `cloudlessctl cluster recover --data-dir FOLDER` on the machine of one, start that one"
+    )
+    return [Finding(PROBLEM, "nodes' work", text, remedy)]
+
+
+def _versions(views: Any) -> list[Finding]:
+    versions = sorted({view.coordinator.version for view in views if view.coordinator.version})
+    if len(versions) > 1:
+        remedy = "finish the upgrade: what only the newer version knows is refused until then"
+        return [Finding(WARNING, "versions", ", ".join(versions), remedy)]
+    return [Finding(OK, "versions", versions[0])] if versions else []
+
+
+def _clocks(answered: list[Asked]) -> list[Finding]:
+    low, high = min(one.skew_ms for one in answered), max(one.skew_ms for one in answered)
+    if high - low > SKEW_MS:
+        text = f"the coordinators' clocks differ by {span(high - low)}"
+        return [Finding(WARNING, "clocks", text, "synchronise them (NTP); times in events and certificates suffer")]
+    return [Finding(OK, "clocks", f"within {max(high - low, 1)} ms of each other")]

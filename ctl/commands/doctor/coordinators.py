@@ -1,0 +1,107 @@
+"""What the doctor says of coordinators' disks, backups and authority, and of those that never became members.
+
+From what each coordinator tells of itself. One that is too old to tell it causes no finding.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+from cloudless import disk_room
+from cloudless.ctl.output.times import span
+from cloudless.findings import OK, PROBLEM, WARNING, Finding
+
+FULL_BYTES: Final = 64 * 2**20
+BACKUP_INTERVALS_MAX: Final = 3
+AUTHORITY_LEFT_MS: Final = 90 * 24 * 3_600_000
+JOIN_TIME_MS: Final = 10 * 60_000  # by then, a new coordinator votes, or something keeps it from it
+
+
+def of_all(statuses: Sequence[Any]) -> list[Finding]:
+    """`statuses`: a GetStatusResponse of each that answers, at least one."""
+    return [*members(statuses), *_disks(statuses), *_backups(statuses), *_authority(statuses)]
+
+
+def members(statuses: Sequence[Any]) -> list[Finding]:
+    """Who was admitted and is no voter yet, long after. Only the leader knows how far a learner is."""
+    said = max(statuses, key=lambda status: (status.term, status.leader_id == status.coordinator_id))
+    if said.store_engine != "raft":
+        return []
+    found = []
+    for view in said.coordinators:
+        name = view.coordinator.id
+        since_ms = said.wall_clock_ms - view.coordinator.joined_at_ms
+        if view.role not in ("", "learner") or not view.coordinator.joined_at_ms or since_ms < JOIN_TIME_MS:
+            continue
+        if view.role == "learner":
+            behind = f", {max(0, said.last_index - view.match_index)} entries behind" if view.match_index >= 0 else ""
+            text = f"{name} was admitted {span(since_ms)} ago, and does not vote yet{behind}"
+            remedy = "look at its log, its disk and the way to its port 8444"
+        else:
+            text = f"{name} was admitted {span(since_ms)} ago, and never came"
+            remedy = "start it with its data folder and look at its log"
+        found.append(Finding(WARNING, "members", text, f"{remedy}; or give it up: cloudlessctl cluster remove {name}"))
+    return found
+
+
+def _disks(statuses: Sequence[Any]) -> list[Finding]:
+    telling = [status for status in statuses if status.data_total_bytes]
+    found = []
+    for status in telling:
+        free_bytes = status.data_free_bytes
+        left = f"{status.coordinator_id} has {_size(free_bytes)} left for its log"
+        if free_bytes < FULL_BYTES:
+            remedy = "free space on that disk now; without room, it accepts no writes"
+            found.append(Finding(PROBLEM, "disk", left, remedy))
+        elif disk_room.nearly_full(free_bytes=free_bytes, total_bytes=status.data_total_bytes):
+            remedy = "free space on that disk; until then it makes no scheduled backups there"
+            found.append(Finding(WARNING, "disk", left, remedy))
+    if telling and not found:
+        least = min(status.data_free_bytes for status in telling)
+        return [Finding(OK, "disk", f"{_size(least)} or more are left for each log")]
+    return found
+
+
+def _backups(statuses: Sequence[Any]) -> list[Finding]:
+    """Of those that make them. One that has just started, and has neither made one nor failed, is given time."""
+    found, ages_ms = [], []
+    for status in statuses:
+        interval_ms, made_at_ms = status.backup_interval_ms, status.last_backup_at_ms
+        if not interval_ms or not (made_at_ms or status.backup_failure):
+            continue
+        age_ms = max(0, status.wall_clock_ms - made_at_ms)
+        newest = f"the newest one of {status.coordinator_id} is {span(age_ms)} old"
+        newest = newest if made_at_ms else f"{status.coordinator_id} has none"
+        if status.backup_failure:
+            remedy = "mend that, and it tries again by itself; or save one elsewhere: cloudlessctl cluster backup FILE"
+            found.append(Finding(WARNING, "backups", f"{newest}: {status.backup_failure}", remedy))
+        elif age_ms > BACKUP_INTERVALS_MAX * interval_ms:
+            remedy = "look for `backup` in its log; meanwhile: cloudlessctl cluster backup FILE"
+            found.append(Finding(WARNING, "backups", f"{newest}, but one is due every {span(interval_ms)}", remedy))
+        else:
+            ages_ms.append(age_ms)
+    if ages_ms and not found:
+        return [Finding(OK, "backups", f"the newest one is {span(min(ages_ms))} old")]
+    return found
+
+
+def _authority(statuses: Sequence[Any]) -> list[Finding]:
+    """Each coordinator has a copy; the one that ends first says it."""
+    telling = [status for status in statuses if status.authority_expires_at_ms]
+    if not telling:
+        return []
+    first = min(telling, key=lambda status: status.authority_expires_at_ms)
+    left_ms = first.authority_expires_at_ms - first.wall_clock_ms
+    if left_ms > AUTHORITY_LEFT_MS:
+        return [Finding(OK, "authority", f"it can issue certificates for {span(left_ms)} more")]
+    remedy = "put root.key back into ca/ of its data folder, until its log says authority.issuing_renewed"
+    if left_ms <= 0:
+        text = f"the issuing certificate of {first.coordinator_id} has expired: nobody gets a certificate from it"
+        return [Finding(PROBLEM, "authority", text, remedy)]
+    text = f"the issuing certificate of {first.coordinator_id} ends in {span(left_ms)}; no certificate outlives it"
+    return [Finding(WARNING, "authority", text, remedy)]
+
+
+def _size(size_bytes: int) -> str:
+    return f"{size_bytes / 1e9:.1f} GB" if size_bytes >= 10**9 else f"{size_bytes / 1e6:.0f} MB"

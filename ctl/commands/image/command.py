@@ -1,0 +1,211 @@
+"""`image`: archives to nodes, through the coordinator, so that no node needs an open port or a registry."""
+
+from __future__ import annotations
+
+import json
+import threading
+from collections.abc import Callable, Iterator
+from typing import Any, Final
+
+import click
+
+from cloudless.api.v1 import control_pb2
+from cloudless.ctl import resources
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command, group
+from cloudless.ctl.client.client import gather
+from cloudless.ctl.commands.image.pulls import prefetch, prune, pull
+from cloudless.ctl.output import formats, table
+from cloudless.ctl.output.formats import field_word
+from cloudless.ctl.output.progress import Progress
+from cloudless.ctl.output.times import age
+from cloudless.ctl.resources import Query, rough_bytes
+from cloudless.errors import CloudlessError, FailedPrecondition
+
+NODES_AT_ONCE: Final = 4
+_MODULE: Final = b"\0asm"  # how a WebAssembly module begins
+
+image = group("image", "Bring images to nodes.")
+
+
+@command("import")
+@click.argument("archive", metavar="FILE", type=click.Path(dir_okay=False, allow_dash=True))
+@click.option("--node", "nodes", multiple=True, metavar="NODE", shell_complete=options.names_of("node"),
+              help="Node to bring it to; repeatable.  [default: all ready ones]")  # fmt: skip
+@click.option("--reference", default="", metavar="NAME", help="Name for an archive that carries none.")
+def import_(app: App, archive: str, nodes: tuple[str, ...], reference: str) -> int:
+    """Import an image archive or a WebAssembly module on nodes.
+
+    Archives are OCI or `docker save`, plain or compressed with gzip, xz or zstd, and at most 64 GiB uncompressed.
+    FILE `-` is standard input.
+
+    \b
+    cloudlessctl image import web.tar
+    cloudlessctl image import - < web.tar.zst
+    cloudlessctl image import hello.wasm --reference hello:1 --node phone
+    """
+    from cloudless.ctl.commands.image import (
+        source as image_source,  # not at the top: every other command would load the decoders
+    )
+
+    named = [resources.exact_node(app, name).node.id for name in nodes]
+    with image_source.opened(archive) as source:
+        module = source.starts_with(_MODULE)
+        if module and not reference:
+            raise usage(f"{source.name} is a module, and a module carries no name: give one with --reference")
+        wanted = named or _ready_nodes(app, module=module)
+        unreadable: list[CloudlessError] = []
+        with Progress(app) as progress:
+            meter = _Meter(progress, total=source.size_bytes * len(wanted))
+            importers = [_importer(app, source.chunks(meter.add), node, reference, unreadable) for node in wanted]
+            outcomes = gather(importers, threads=NODES_AT_ONCE)
+    if unreadable:
+        raise unreadable[0]
+    code = 0
+    for node, outcome in zip(wanted, outcomes, strict=True):
+        if isinstance(outcome, CloudlessError):
+            app.note(f"error: node/{node}: cannot import {source.name}: {outcome.message}")
+            if outcome.remedy:
+                app.note(f"hint: {outcome.remedy}")
+            code = code or outcome.exit_code
+            continue
+        names = ", ".join(found.reference or found.digest for found in outcome) or "nothing new"
+        app.print(f"node/{node}: imported {names}")
+    return code
+
+
+def _ready_nodes(app: App, *, module: bool = False) -> list[str]:
+    """Those that are ready and have a runtime for images, or for modules. Raises FailedPrecondition when there are
+    none."""
+    views, _ = resources.NODE.items(app, Query())
+    found = [
+        view.node.id
+        for view in views
+        if field_word(view.node, "state") == "Ready"
+        and any(r.available and _keeps(r.name, module=module) for r in view.node.device.runtimes)
+    ]
+    if not found:
+        raise FailedPrecondition(
+            f"no ready node has a runtime for {'modules' if module else 'images'}",
+            reason="NoNode",
+            remedy="`cloudlessctl get nodes -o wide` shows nodes and their runtimes",
+        )
+    return found
+
+
+def _keeps(runtime: str, *, module: bool) -> bool:
+    return runtime in ("wasm", "fake") if module else runtime not in ("process", "wasm")
+
+
+class _Meter:
+    """Progress over all nodes together."""
+
+    def __init__(self, progress: Progress, *, total: int) -> None:
+        self._progress, self._total, self._sent = progress, total, 0
+        self._lock = threading.Lock()
+
+    def add(self, count: int) -> None:
+        with self._lock:
+            self._sent += count
+            percent = 100 * self._sent // max(self._total, 1)
+            self._progress.show(f"{rough_bytes(self._sent)} of {rough_bytes(self._total)} sent ({percent} %)")
+
+
+def _importer(
+    app: App, chunks: Iterator[bytes], node: str, reference: str, unreadable: list[CloudlessError]
+) -> Callable[[], list[Any]]:
+    """`unreadable` collects the errors of `chunks`: gRPC would only log what a request iterator raises."""
+
+    def requests() -> Iterator[Any]:
+        start = control_pb2.ImportStart(node_id=node, reference=reference)
+        yield control_pb2.ImportImageRequest(start=start)
+        try:
+            for data in chunks:
+                yield control_pb2.ImportImageRequest(data=data)
+        except CloudlessError as error:
+            unreadable.append(error)
+            return  # without `end`, the node discards what it has received
+        yield control_pb2.ImportImageRequest(end=True)
+
+    def run() -> list[Any]:
+        if unreadable:
+            return []
+        messages, cancel = app.client.stream("Image", "ImportImage", requests())
+        found: list[Any] = []
+        try:
+            for message in messages:
+                found += message.images
+        finally:
+            cancel()
+        return found
+
+    return run
+
+
+@command("list")
+@click.option("--node", "nodes", multiple=True, metavar="NODE", shell_complete=options.names_of("node"),
+              help="Only of this node; repeatable.")  # fmt: skip
+@options.output
+@options.no_headers
+def list_(app: App, nodes: tuple[str, ...], format: str, no_headers: bool) -> int:
+    """List the images that nodes have.
+
+    \b
+    cloudlessctl image list --node pi-1
+    """
+    if format not in ("table", "wide", "json", "yaml", "name"):
+        raise usage(f"-o: unknown format {format!r}", "use table, wide, json, yaml or name")
+    wanted = [resources.NODE.get(app, name).node.id for name in nodes] or _ready_nodes(app)
+    answers = gather([_lister(app, node) for node in wanted], threads=NODES_AT_ONCE)
+    code = 0
+    rows: list[dict[str, Any]] = []
+    for node, answer in zip(wanted, answers, strict=True):
+        if isinstance(answer, CloudlessError):
+            app.note(f"error: node/{node}: {answer.message}")
+            if answer.remedy:
+                app.note(f"hint: {answer.remedy}")
+            code = code or answer.exit_code
+            continue
+        rows += [{"node": node} | formats.plain(found) for found in answer]
+    if format == "json":
+        app.print(json.dumps({"items": rows}, indent=2))
+    elif format == "yaml":
+        app.print("---\n".join(map(formats.to_yaml, rows)), end="")
+    elif format == "name":
+        for row in rows:
+            app.print(row["reference"])
+    else:
+        wide = format == "wide"
+        cells = [
+            [
+                row["node"],
+                row["reference"],
+                row["digest"] if wide else row["digest"][:19],
+                rough_bytes(row["sizeBytes"]),
+            ]
+            + ([_last_used(app, row)] if wide else [])
+            for row in rows
+        ]
+        header = ["NODE", "IMAGE", "DIGEST", "SIZE", *(["USED"] if wide else [])]
+        table.show(app, header, cells, show_header=not no_headers)
+    return code
+
+
+def _last_used(app: App, row: dict[str, Any]) -> str:
+    """How long ago, within a few minutes; and whether it is never removed to make room."""
+    used = age(row["usedAtMs"], app.clock.now_ms())
+    return f"{used} (pinned)" if row["pinned"] else used
+
+
+def _lister(app: App, node: str) -> Callable[[], list[Any]]:
+    request = control_pb2.ListImagesRequest(node_id=node)
+    return lambda: list(app.client.call("Image", "ListImages", request).images)
+
+
+image.add_command(import_)
+image.add_command(list_)
+image.add_command(pull)
+image.add_command(prefetch)
+image.add_command(prune)

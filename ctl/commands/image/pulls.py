@@ -1,0 +1,176 @@
+"""`image pull`, `image prefetch`, `image prune`: nodes fetch images from registries by themselves, and make room."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Sequence
+from typing import Any, Final
+
+import click
+
+from cloudless.api.v1 import control_pb2
+from cloudless.ctl import resources
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import duration_ms, usage
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.client.client import gather
+from cloudless.ctl.output.formats import field_word
+from cloudless.ctl.output.progress import Progress
+from cloudless.ctl.resources import Query, rough_bytes
+from cloudless.errors import CloudlessError, FailedPrecondition
+
+NODES_AT_ONCE: Final = 16
+_WITHOUT_IMAGES: Final = ("process", "wasm")
+
+_node = click.option("--node", "nodes", multiple=True, metavar="NODE", shell_complete=options.names_of("node"),
+                     help="Node; repeatable.")  # fmt: skip
+_selector = click.option("-l", "--selector", default="", metavar="SELECTOR", help="Nodes by label, as in zone=home.")
+_all = click.option("--all", "all_nodes", is_flag=True, help="Every ready node.")
+
+
+@command("pull")
+@click.argument("images", metavar="IMAGE...", nargs=-1, required=True)
+@_node
+@_selector
+@_all
+def pull(app: App, images: tuple[str, ...], nodes: tuple[str, ...], selector: str, all_nodes: bool) -> int:
+    """Have nodes pull images from their registry.
+
+    Also where an older one of the name is there.
+
+    \b
+    cloudlessctl image pull nginx:1.27 --node laptop
+    cloudlessctl image pull ghcr.io/team/app:2 -l zone=home
+    """
+    if not (nodes or selector or all_nodes):
+        raise usage("say on which nodes", "use --node NODE, -l SELECTOR or --all")
+    return _pull_on(app, images, _wanted(app, nodes, selector, all_nodes))
+
+
+@command("prefetch")
+@click.argument("images", metavar="IMAGE...", nargs=-1, required=True)
+@_node
+@_selector
+def prefetch(app: App, images: tuple[str, ...], nodes: tuple[str, ...], selector: str) -> int:
+    """Pull images while the link is good.
+
+    A start later needs no registry then. Without --node every ready node pulls.
+
+    \b
+    cloudlessctl image prefetch nginx:1.27 -l zone=home
+    """
+    return _pull_on(app, images, _wanted(app, nodes, selector, all_nodes=not (nodes or selector)))
+
+
+@command("prune")
+@_node
+@_selector
+@_all
+@click.option("--unused-for", default="24h", metavar="DURATION", show_default=True,
+              help="Keep what was used more recently; 0s: remove all that nothing uses.")  # fmt: skip
+def prune(app: App, nodes: tuple[str, ...], selector: str, all_nodes: bool, unused_for: str) -> int:
+    """Remove images that nothing uses from nodes.
+
+    Kept are those of containers and of assigned workloads; without --node every ready node is asked.
+
+    \b
+    cloudlessctl image prune --node pi-1 --unused-for 1h
+    """
+    unused_for_ms = duration_ms(unused_for, "--unused-for")
+    wanted = _wanted(app, nodes, selector, all_nodes=all_nodes or not (nodes or selector))
+
+    def pruner(node: str) -> Callable[[], Sequence[Any]]:
+        request = control_pb2.PruneImagesRequest(node_id=node, unused_for_ms=unused_for_ms)
+        return lambda: list(app.client.call("Image", "PruneImages", request).images)
+
+    code = 0
+    for node, outcome in zip(wanted, gather(map(pruner, wanted), threads=NODES_AT_ONCE), strict=True):
+        if isinstance(outcome, CloudlessError):
+            code = code or _tell_failure(app, node, outcome)
+            continue
+        for image in outcome:
+            app.print(f"node/{node}: removed {image.reference} ({rough_bytes(image.size_bytes)})")
+        if not outcome:
+            app.print(f"node/{node}: nothing to remove")
+    return code
+
+
+def _wanted(app: App, nodes: tuple[str, ...], selector: str, all_nodes: bool) -> list[str]:
+    """The ids of the nodes that were asked for. Raises FailedPrecondition when there are none."""
+    found = [resources.exact_node(app, name).node.id for name in nodes]
+    if selector or all_nodes:
+        views, _ = resources.NODE.items(app, Query(selector=selector))
+        found += [
+            view.node.id
+            for view in views
+            if field_word(view.node, "state") == "Ready"
+            and any(r.available and r.name not in _WITHOUT_IMAGES for r in view.node.device.runtimes)
+        ]
+    if not found:
+        raise FailedPrecondition(
+            "no ready node has a runtime for images" + (f" and the labels {selector}" if selector else ""),
+            reason="NoNode",
+            remedy="`cloudlessctl get nodes -o wide` shows nodes and their runtimes",
+        )
+    return list(dict.fromkeys(found))
+
+
+def _pull_on(app: App, images: tuple[str, ...], nodes: list[str]) -> int:
+    work = [(node, image) for node in nodes for image in images]
+    with Progress(app) as progress:
+        board = _Board(progress, total=len(work))
+        outcomes = gather([_puller(app, node, image, board) for node, image in work], threads=NODES_AT_ONCE)
+    code = 0
+    for (node, image), outcome in zip(work, outcomes, strict=True):
+        if isinstance(outcome, CloudlessError):
+            code = code or _tell_failure(app, node, outcome, image=image)
+            continue
+        size = rough_bytes(outcome.size_bytes)
+        where = f", from node {', '.join(outcome.from_nodes)}" if outcome.from_nodes else ""
+        app.print(f"node/{node}: pulled {outcome.reference} ({outcome.digest[:19]}, {size}{where})")
+    return code
+
+
+def _tell_failure(app: App, node: str, error: CloudlessError, *, image: str = "") -> int:
+    app.note(f"error: node/{node}: {f'{image}: ' if image else ''}{error.message}")
+    if error.remedy:
+        app.note(f"hint: {error.remedy}")
+    return error.exit_code
+
+
+class _Board:
+    """What is shown of all pulls in one line."""
+
+    def __init__(self, progress: Progress, *, total: int) -> None:
+        self._progress, self._total, self._done = progress, total, 0
+        self._lock = threading.Lock()
+
+    def tell(self, node: str, message: str) -> None:
+        with self._lock:
+            self._progress.show(f"{self._done} of {self._total} pulled; {node}: {message}")
+
+    def done(self) -> None:
+        with self._lock:
+            self._done += 1
+
+
+def _puller(app: App, node: str, image: str, board: _Board) -> Callable[[], Any]:
+    def run() -> Any:
+        request = control_pb2.PullImageRequest(node_id=node, image=image)
+        messages, cancel = app.client.stream("Image", "PullImage", request)
+        found = None
+        try:
+            for message in messages:
+                if message.HasField("image"):
+                    found = message.image
+                else:
+                    board.tell(node, message.progress.message)
+        finally:
+            cancel()
+        if found is None:
+            raise FailedPrecondition("the node ended the pull without an image", reason="PullIncomplete")
+        board.done()
+        return found
+
+    return run

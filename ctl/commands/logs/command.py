@@ -1,0 +1,250 @@
+"""`logs`: what replicas print, of one or of many at once."""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Callable, Iterator
+from typing import Any, Final
+
+import click
+
+from cloudless.api.v1 import control_pb2, types_pb2
+from cloudless.ctl import resources
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import duration_ms, usage
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.client import watch
+from cloudless.ctl.commands.logs import merge
+from cloudless.ctl.commands.logs.resume import Tail
+from cloudless.ctl.resources.replica import lookup
+from cloudless.ctl.terminal import terminal
+from cloudless.errors import CloudlessError, FailedPrecondition, NotFound, Unavailable
+
+REPLICAS_MAX: Final = 100  # logs that are followed or read at once
+_STOOD_MS: Final = 2_000  # a stream that lasted so long was opened, also where nothing was printed
+_OVERLAP_MS: Final = 10_000  # read again after a break: clocks differ
+
+
+@command("logs")
+@click.argument("what", required=False, default="", metavar="REPLICA | workload/NAME",
+                shell_complete=options.names_of("replica"))  # fmt: skip
+@options.selector
+@options.container
+@click.option("--all-containers", is_flag=True, help="All containers of each replica.")
+@click.option("--all-replicas", is_flag=True, help="Of a replica's whole workload; workload/NAME means that anyway.")
+@click.option("-f", "--follow", is_flag=True, help="Go on as more is printed.")
+@click.option("--tail", type=click.IntRange(-1), default=-1, metavar="LINES", help="Only the last lines.")
+@click.option("--since", default="", metavar="DURATION", help="Only what is younger, as in 5m.")
+@click.option("-p", "--previous", is_flag=True, help="What the run before the present one printed.")
+@click.option("--timestamps", is_flag=True, help="Begin each line with its time.")
+@click.option("--prefix/--no-prefix", default=None, help="Begin each line with its replica.  [default: for several]")
+def logs(
+    app: App,
+    what: str,
+    selector: str,
+    container: str,
+    all_containers: bool,
+    all_replicas: bool,
+    follow: bool,
+    tail: int,
+    since: str,
+    previous: bool,
+    timestamps: bool,
+    prefix: bool | None,
+) -> int:
+    """Show what replicas print.
+
+    Of a workload, the lines of all its replicas are shown in the order of their times, each with its replica's name;
+    times are those of the nodes' clocks. What cannot be reached is named at the end, after everything that could be
+    shown, and the exit code says so. A log that is followed goes on through another coordinator when one fails.
+
+    The log of a replica that is gone is kept on its node for a while, and shown when it is asked for by its whole id.
+
+    \b
+    cloudlessctl logs workload/web -f --since 10m
+    cloudlessctl logs web-x7k2p --previous --tail 50
+    """
+    if bool(what) is bool(selector):
+        raise usage("name a replica or workload/NAME, or select with -l")
+    if previous and follow:
+        raise usage("what an earlier run printed does not go on: leave out -f or -p")
+    if container and all_containers:
+        raise usage("-c names one container, --all-containers means all")
+    since_ms = duration_ms(since, "--since") if since else 0
+    found, single = _replicas(app, what, selector, all_replicas=all_replicas)
+    sources = [(replica, name) for replica in found for name in _containers(app, replica, container, all_containers)]
+    if len(sources) > REPLICAS_MAX:
+        raise usage(f"{len(sources)} logs are more than {REPLICAS_MAX}", "name some of them")
+    several = len(sources) > 1
+    readers = []
+    for replica, name in sources:
+        request = request_of(replica, container=name, follow=follow, tail=tail)
+        request.since_ms, request.previous, request.timestamps = since_ms, previous, timestamps
+        label = f"[{replica.id}{f' {name}' if all_containers or (container and several) else ''}] "
+        shown = prefix if prefix is not None else several and (all_containers or not single)
+        readers.append(Reader(app, replica, request, prefix=label if shown else ""))
+    if several:
+        to = _write_harmless if sys.stdout.isatty() else write
+        merge.together(readers, to, follow=follow, timestamps=timestamps)
+    else:
+        readers[0].run()
+    return _failures(app, readers, single=single and not several)
+
+
+def request_of(replica: Any, *, container: str, follow: bool, tail: int) -> Any:
+    return control_pb2.LogsRequest(
+        namespace=replica.namespace, replica_id=replica.id, container=container, follow=follow, tail_lines=tail
+    )
+
+
+def _replicas(app: App, what: str, selector: str, *, all_replicas: bool) -> tuple[list[Any], bool]:
+    """The replicas, and whether one was named by itself. A replica that is not known any more is taken by its id: its
+    node may have kept its log."""
+    try:
+        found, single = lookup.of(app, what, verb="logs", selector=selector)
+    except NotFound:
+        kind, slash, name = what.rpartition("/")
+        if selector or (slash and resources.find(kind) is not resources.REPLICA) or "-" not in name:
+            raise
+        return [types_pb2.Replica(id=name, namespace=app.namespace)], True
+    if single and all_replicas:
+        return lookup.of(app, f"workload/{found[0].workload}", verb="logs")
+    return found, single
+
+
+def _containers(app: App, replica: Any, container: str, all_containers: bool) -> list[str]:
+    """Names of containers; an empty one is the first of the replica."""
+    if not all_containers:
+        return [container]
+    names = [each.name for each in replica.status.containers]
+    if not names and replica.workload:
+        names = [each.name for each in resources.WORKLOAD.get(app, replica.workload).spec.containers]
+    return names or [""]
+
+
+class Reader:
+    """The log of one replica. `error` is set when it could not be read to its end. `note` is told what is to know
+    beside the log; without it, stderr is."""
+
+    def __init__(
+        self, app: App, replica: Any, request: Any, *, prefix: str = "", note: Callable[[str], None] | None = None
+    ) -> None:
+        self.replica = replica
+        self.error: CloudlessError | None = None
+        self.prefix = prefix.encode()
+        self._app = app
+        self._request = request
+        self._note = note or app.note
+        self._stopped = False
+        self._cancel: Callable[[], None] = lambda: None
+
+    def stop(self) -> None:
+        """Ends the reading, from another thread."""
+        self._stopped = True
+        self._cancel()
+
+    def run(self) -> None:
+        """Writes it all, as it comes. Never raises for what happens to the call."""
+        rest = b""
+        for data in self.chunks():
+            if not self.prefix:
+                write(data)
+                continue
+            *lines, rest = (rest + data).split(b"\n")
+            write(b"".join(self.prefix + line + b"\n" for line in lines))
+        if rest:
+            write(self.prefix + rest + b"\n")
+
+    def chunks(self, *, stamped: bool = False) -> Iterator[bytes]:
+        """What the replica prints; with `stamped` each line has its time, asked for or not. Ends where the log ends or
+        cannot be read on: then `error` is set."""
+        if stamped:
+            self._request.timestamps = True
+        try:
+            yield from self._data()
+        except CloudlessError as error:
+            self.error = error
+
+    def _data(self) -> Iterator[bytes]:
+        """What the replica prints. With --follow, a stream that breaks is opened again, with another coordinator where
+        there is one, from where it broke. Where the node does not tell where that is, from shortly before: a few lines
+        may come twice then, none is left out."""
+        app, request = self._app, self._request
+        if not request.follow:
+            yield from (message.data for message in self._open(request))
+            return
+        tail, position = Tail(timestamps=request.timestamps), 0
+        heard_ms, failures = app.clock.monotonic_ms(), 0
+        request.timestamps = True
+        while True:
+            began_ms = app.clock.monotonic_ms()
+            try:
+                for message in self._open(request):
+                    heard_ms, failures = app.clock.monotonic_ms(), 0
+                    position = message.position or position
+                    if message.missed_bytes:
+                        self._note(
+                            f"warning: {message.missed_bytes} bytes of the log of {self.replica.id} are missing: they "
+                            "were rotated away during a break"
+                        )
+                    yield tail.new(message.data)
+                    if tail.repeats:
+                        tail.repeats = False
+                        self._note(f"note: after a break in the log of {self.replica.id}, lines may come twice")
+                yield tail.end()
+                return
+            except CloudlessError as error:
+                stood = tail.begun or app.clock.monotonic_ms() - began_ms >= _STOOD_MS
+                failures += 1
+                if not (stood and _may_return(error)) or failures > watch.RECONNECT_ATTEMPTS_MAX:
+                    raise
+            if self._stopped:
+                return
+            if failures > 1:
+                time.sleep(min(watch.RECONNECT_MS_FIRST * 2**failures, watch.RECONNECT_MS_MAX) / 1000)
+            request = control_pb2.LogsRequest()
+            request.CopyFrom(self._request)
+            request.tail_lines = -1
+            if position:  # exactly from there
+                request.since_ms, request.from_position = 0, position
+                continue
+            request.since_ms = app.clock.monotonic_ms() - heard_ms + (_OVERLAP_MS if tail.begun else 1)
+            tail.resume()
+
+    def _open(self, request: Any) -> Iterator[Any]:
+        messages, self._cancel = self._app.client.stream("Workload", "Logs", request)
+        if self._stopped:
+            self._cancel()
+        return messages
+
+
+def _may_return(error: CloudlessError) -> bool:
+    """Whether it may be another moment's matter: a coordinator fell, or the node is on its way to another one."""
+    if isinstance(error, Unavailable):
+        return True
+    return isinstance(error, FailedPrecondition) and error.reason == "NodeNotConnected"
+
+
+def write(data: bytes) -> None:
+    sys.stdout.buffer.write(data)
+    sys.stdout.buffer.flush()
+
+
+def _write_harmless(lines: bytes) -> None:
+    write(terminal.harmless_lines(lines))
+
+
+def _failures(app: App, readers: list[Reader], *, single: bool) -> int:
+    """Names what could not be read, with its node; the exit code of the first failure, or 0."""
+    failed = [(reader.replica, reader.error) for reader in readers if reader.error is not None]
+    if not failed:
+        return 0
+    if single:
+        raise failed[0][1]
+    for replica, error in failed:
+        where = f" on node {replica.node_id}" if replica.node_id else ""
+        app.note(f"error: logs of {replica.id}{where}: {error.message}")
+    app.note(f"hint: {len(readers) - len(failed)} of {len(readers)} replicas were read; what is shown is not complete")
+    return failed[0][1].exit_code

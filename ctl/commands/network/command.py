@@ -1,0 +1,126 @@
+"""`network`: how nodes reach each other."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+import click
+
+from cloudless.api.v1 import control_pb2
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import duration_ms, usage
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command, group
+from cloudless.ctl.commands.network.ping import pinged, target_of, way
+from cloudless.ctl.output import formats
+from cloudless.findings import OK, Finding, exit_code, in_words
+
+PINGS_MAX: Final = 1000
+
+network = group("network", "Look at the network between nodes.")
+_format: Final[Callable[[Any], Any]] = click.option(
+    "-o", "--output", "format", default="table", metavar="FORMAT", help="table, json or yaml."
+)
+
+
+def _checked(format: str) -> str:
+    if format not in ("table", "json", "yaml"):
+        raise usage(f"-o: unknown format {format!r}", "use table, json or yaml")
+    return format
+
+
+def _print(app: App, format: str, value: Any) -> None:
+    app.print(formats.to_json(value) if format == "json" else formats.to_yaml(value).rstrip("\n"))
+
+
+@command("path")
+@click.argument("source", metavar="NODE", shell_complete=options.names_of("node"))
+@click.argument("target", metavar="NODE", shell_complete=options.names_of("node"))
+@_format
+def path(app: App, source: str, target: str, format: str) -> None:
+    """Try the way from one node to another, and show it.
+
+    \b
+    cloudlessctl network path pi-1 laptop
+    """
+    _checked(format)
+    request = control_pb2.GetPathRequest(source=source, target=target)
+    answer = app.client.call("Node", "GetPath", request)
+    if format == "table":
+        app.print(_words(answer))
+    else:
+        _print(app, format, formats.plain(answer))
+
+
+def _words(answer: Any) -> str:
+    found = answer.path
+    return (
+        f"{answer.source} reaches {answer.target} {way(found)}, "
+        f"{found.rtt_us / 1000:.1f} ms there and back (session begun by {found.begun_by})"
+    )
+
+
+@command("ping")
+@click.argument("source", metavar="NODE", shell_complete=options.names_of("node"))
+@click.argument("target", metavar="TARGET", shell_complete=options.names_of("node"))
+@click.option("-c", "--count", type=click.IntRange(1, PINGS_MAX), default=4, show_default=True, help="How many.")
+@click.option("--interval", default="1s", show_default=True, metavar="DURATION", help="From one to the next.")
+@click.option("--size", type=click.IntRange(0), default=0, metavar="BYTES", help="Of a message to a node.")
+@click.option("--port", type=click.IntRange(0, 65535), default=0, help="Of a service or replica; else its first one.")
+@_format
+def ping(
+    app: App, source: str, target: str, count: int, interval: str, size: int, port: int, format: str
+) -> int:  # fmt: skip
+    """Ask a node from another one, and say how long it takes and what is lost.
+
+    TARGET is a node, or a service or replica, as NAMESPACE/NAME or TYPE/NAME: to that, the node makes TCP connections.
+
+    Ends with 1 when nothing came back.
+
+    \b
+    cloudlessctl network ping pi-1 laptop
+    cloudlessctl network ping pi-1 default/web --count 10 --interval 200ms
+    """
+    _checked(format)
+    request = control_pb2.PingRequest(source=source, count=count, size_bytes=size, port=port)
+    request.interval_ms = duration_ms(interval, "--interval")
+    target_of(request, target, namespace=app.namespace)
+    summary = pinged(app, request, quiet=format != "table")
+    if format != "table":
+        _print(app, format, summary.data())
+    else:
+        app.print(summary.words())
+    return int(not summary.trips_us)
+
+
+@command("doctor")
+@click.argument("node", default="", metavar="[NODE]", shell_complete=options.names_of("node"))
+@_format
+def doctor(app: App, node: str, format: str) -> int:
+    """Have nodes examine the network between them, and say what is wrong.
+
+    Ends with 1 when there is a problem; warnings alone are no failure.
+
+    \b
+    cloudlessctl network doctor
+    cloudlessctl network doctor pi-1
+    """
+    _checked(format)
+    answers, _ = app.client.stream("Node", "DiagnoseNetwork", control_pb2.DiagnoseNetworkRequest(id=node))
+    every: list[tuple[str, Finding]] = []
+    for answer in answers:
+        findings = [Finding(each.level, each.check, each.text, each.remedy) for each in answer.findings]
+        every += [(answer.node_id, finding) for finding in findings]
+        if format == "table":
+            told = findings if node else [finding for finding in findings if finding.level != OK]
+            app.print(f"{answer.node_id}:" if told else f"{answer.node_id}: all is well")
+            for line in in_words(told):
+                app.print(f"  {line}")
+    if format != "table":
+        _print(app, format, [{"node": name, **vars(finding)} for name, finding in every])
+    return exit_code(finding for _, finding in every)
+
+
+for _command in (path, ping, doctor):
+    network.add_command(_command)

@@ -1,0 +1,90 @@
+"""`network ping`: whom to ask, a line for each answer, and what they come to."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
+from cloudless.ctl.output.formats import plain
+
+_KINDS: Final = ("node", "service", "replica", "name")
+_WORDS: Final = {"direct": "directly at", "punched": "through an opened NAT at", "relayed": "through the relay at"}
+
+
+def way(path: Any) -> str:
+    """How a node is reached, in words."""
+    return f"{_WORDS.get(path.kind, 'at')} {path.relay or path.endpoint}"
+
+
+def target_of(request: Any, text: str, *, namespace: str) -> None:
+    """Fills in whom a PingRequest is for: `n2`, `node/n2`, `service/web`, `service/default/web`, `default/web`. Raises
+    InvalidArgument for anything else."""
+    from cloudless.ctl.resources import RESOURCES
+
+    kinds = {word: each.singular for each in RESOURCES for word in (each.singular, each.plural, *each.short)}
+    parts = text.split("/")
+    kind = kinds.get(parts[0], "name") if len(parts) > 1 else "node"
+    *where, name = parts if kind == "name" or len(parts) == 1 else parts[1:]
+    if kind not in _KINDS or not all(parts) or len(where) > (kind != "node"):
+        raise usage(f"{text!r} is nothing to ask", "name a node, NAMESPACE/NAME, service/NAME or replica/NAME")
+    request.namespace = where[0] if where else "" if kind == "node" else namespace
+    setattr(request, kind, name)
+
+
+@dataclass
+class Summary:
+    """`trips_us`: of what came back."""
+
+    source: str = ""
+    target: str = ""
+    sent: int = 0
+    trips_us: list[int] = field(default_factory=list)
+    pongs: list[dict[str, Any]] = field(default_factory=list)
+
+    @property
+    def lost_percent(self) -> int:
+        return round(100 * (self.sent - len(self.trips_us)) / self.sent) if self.sent else 0
+
+    def words(self) -> str:
+        counted = f"{self.sent} sent, {len(self.trips_us)} answered, {self.lost_percent} % lost"
+        if not self.trips_us:
+            return counted
+        least, mean, most = (each / 1000 for each in self._figures())
+        return f"{counted}; {least:.1f}/{mean:.1f}/{most:.1f} ms (least, mean, most)"
+
+    def data(self) -> dict[str, Any]:
+        found: dict[str, Any] = {"source": self.source, "target": self.target, "sent": self.sent}
+        found |= {"received": len(self.trips_us), "lostPercent": self.lost_percent}
+        if self.trips_us:
+            found["rttUs"] = dict(zip(("min", "mean", "max"), self._figures(), strict=True))
+        return found | {"pongs": self.pongs}
+
+    def _figures(self) -> tuple[int, int, int]:
+        return min(self.trips_us), round(sum(self.trips_us) / len(self.trips_us)), max(self.trips_us)
+
+
+def pinged(app: App, request: Any, *, quiet: bool) -> Summary:
+    """Asks, and prints each answer unless `quiet`. Ctrl-C ends it early."""
+    answers, cancel = app.client.stream("Node", "Ping", request)
+    summary = Summary()
+    app.flush_lines()
+    try:
+        for answer in answers:
+            summary.source, summary.target, pong = answer.source, answer.target, answer.pong
+            summary.sent += 1
+            summary.pongs.append(plain(pong))
+            if not pong.lost:
+                summary.trips_us.append(pong.rtt_us)
+            if not quiet:
+                app.print(f"{answer.target}: {_line(pong)}")
+    except KeyboardInterrupt:
+        cancel()
+    return summary
+
+
+def _line(pong: Any) -> str:
+    if pong.lost:
+        return str(pong.lost)
+    return f"{pong.rtt_us / 1000:.1f} ms" + (f", {way(pong.path)}" if pong.HasField("path") else "")

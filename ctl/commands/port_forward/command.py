@@ -1,0 +1,68 @@
+"""`port-forward`: ports of this machine that lead to a replica, wherever its node is."""
+
+from __future__ import annotations
+
+import threading
+
+import click
+
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands.port_forward.listener import Forwarder, Target, listen
+
+_PORT_MAX = 65_535
+
+
+@command("port-forward")
+@click.argument("what", metavar="TYPE/NAME | REPLICA", shell_complete=options.names_of("replica"))
+@click.argument("ports", nargs=-1, required=True, metavar="[LOCAL:]REMOTE...")
+@click.option("--address", "addresses", default="127.0.0.1", show_default=True, metavar="ADDRESS,...",
+              help="Where to listen on this machine.")  # fmt: skip
+def port_forward(app: App, what: str, ports: tuple[str, ...], addresses: str) -> None:
+    """Reach a replica's TCP ports from this machine, until Ctrl-C.
+
+    REMOTE is a port's number, or its name in the manifest; LOCAL is the same number unless given, and 0 or nothing
+    (`:80`) takes a free one. Of a workload, the first ready replica is taken, and another one when that has gone. When
+    a coordinator fails, connections that went through it end with a line that says so; new ones go through another.
+
+    \b
+    cloudlessctl port-forward workload/web 8080:80
+    """
+    target = Target(app, what)
+    pairs = [_pair(text) for text in ports]
+    remotes = [target.port(remote) for _, remote in pairs]
+    hosts = [host.strip() for host in addresses.split(",") if host.strip()]
+    if not hosts:
+        raise usage("--address names no address")
+    forwarder = Forwarder(app, target)
+    app.flush_lines()
+    try:
+        for (local, remote), number in zip(pairs, remotes, strict=True):
+            for host in hosts:
+                wanted = number if local is None else local
+                listener = listen(host, wanted)
+                shown = f"[{host}]" if ":" in host else host
+                forwarder.add(listener, number)
+                named = f"{remote} ({number})" if remote != str(number) else str(number)
+                app.print(f"Forwarding {shown}:{listener.getsockname()[1]} -> {target.name}, port {named}")
+        forwarder.run(threading.Event())
+    finally:
+        forwarder.close()
+
+
+def _pair(text: str) -> tuple[int | None, str]:
+    """(local port, remote port as given); local is None where it is to be the same, 0 for a free one."""
+    local, colon, remote = text.rpartition(":")
+    if not remote or ":" in local:
+        raise usage(f"{text!r} is not of the form [LOCAL:]REMOTE", "write 8080:80, :80 for a free port, or 80")
+    if remote.isdigit() and not 0 < int(remote) <= _PORT_MAX:
+        raise usage(f"{text!r}: a port is 1 to {_PORT_MAX}")
+    if not colon:
+        return None, remote
+    if not local:
+        return 0, remote
+    if not local.isdigit() or int(local) > _PORT_MAX:
+        raise usage(f"{text!r}: the local port is a number up to {_PORT_MAX}")
+    return int(local), remote

@@ -1,0 +1,314 @@
+"""Listening sockets of this machine, each of whose connections is a call to a replica's port.
+
+One call for each connection: HTTP/2 carries many over one connection to the coordinator, and its flow control reaches
+from the program here to the one in the replica, so that nothing piles up in between. Before the replica's side is
+connected nothing was read from the program here: until then another coordinator, or another replica, can be tried.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import queue
+import socket
+import struct
+import threading
+import time
+from collections.abc import Iterator
+from typing import Any, Final
+
+from cloudless.api.v1 import control_pb2
+from cloudless.ctl import resources
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
+from cloudless.ctl.resources.replica import lookup
+from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound, Unavailable
+from cloudless.flow import Receipts, Window
+
+CONNECTIONS_MAX: Final = 120  # at once; a node serves 128 channels
+RETRY_MS: Final = 10_000  # for a coordinator to take over
+_RETRY_DELAY_S: Final = 0.2
+_CHUNK_BYTES: Final = 64 * 1024
+_BACKLOG: Final = 128
+_ABORT: Final = struct.pack("ii", 1, 0)  # SO_LINGER: close with a reset
+# What another replica of the workload may not suffer from.
+_OF_THIS_REPLICA: Final = frozenset(
+    {"ReplicaNotFound", "ReplicaNotPlaced", "ReplicaNotRunning", "NodeNotConnected", "PortUnreachable"}
+)
+
+
+def listen(host: str, port: int) -> socket.socket:
+    """A listening socket. Raises InvalidArgument for an address that is none here, FailedPrecondition (`PortInUse`)."""
+    try:
+        (family, kind, protocol, _, address), *_ = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    except OSError as error:
+        raise InvalidArgument(f"--address {host}: {error.strerror}", reason="BadAddress") from None
+    listener = socket.socket(family, kind, protocol)
+    try:
+        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        listener.bind(address)
+        listener.listen(_BACKLOG)
+    except OSError as error:
+        listener.close()
+        raise FailedPrecondition(
+            f"cannot listen on {host}:{port}: {error.strerror}",
+            reason="PortInUse",
+            remedy="choose another local port, as in 8081:80, or let the system choose: `:80`",
+        ) from None
+    return listener
+
+
+class Target:
+    """Where connections lead: a replica, or whichever one of a workload. Safe to use from several threads."""
+
+    def __init__(self, app: App, word: str) -> None:
+        """Raises NotFound, FailedPrecondition (`ReplicaNotRunning`)."""
+        self._app = app
+        self._word = word
+        self._lock = threading.Lock()
+        found, self.single = lookup.of(app, word, verb="port-forward")
+        self._replica: Any = found[0] if self.single else lookup.one(app, word, verb="port-forward")
+        self.name = str(self._replica.id) if self.single else f"{word} ({self._replica.id})"
+
+    def port(self, text: str) -> int:
+        """The number of a port that is given by number or by its name in the manifest."""
+        if text.isdigit():
+            return int(text)
+        spec = resources.WORKLOAD.get(self._app, self._replica.workload).spec
+        named = {port.name: port.container_port for c in spec.containers for port in c.ports if port.name}
+        if text not in named:
+            has = ", ".join(sorted(named)) or "none"
+            raise usage(f"workload/{self._replica.workload} has no port {text!r}", f"its named ports: {has}")
+        return int(named[text])
+
+    def replica(self) -> Any:
+        with self._lock:
+            if self._replica is None:
+                self._replica = lookup.one(self._app, self._word, verb="port-forward")
+                self._app.note(f"now to replica {self._replica.id}")
+            return self._replica
+
+    def left(self, replica: Any) -> None:
+        """This replica does not serve: the next connection takes another one, where a workload was named."""
+        with self._lock:
+            if not self.single and self._replica is replica:
+                self._replica = None
+
+
+class Forwarder:
+    """Accepts and forwards until told to stop."""
+
+    def __init__(self, app: App, target: Target) -> None:
+        self._app = app
+        self._target = target
+        self._listeners: list[tuple[socket.socket, int]] = []
+        self._room = threading.BoundedSemaphore(CONNECTIONS_MAX)
+        self._stopped = threading.Event()
+        self._fatal: CloudlessError | None = None
+        self._hinted: set[str] = set()
+
+    def add(self, listener: socket.socket, port: int) -> None:
+        self._listeners.append((listener, port))
+
+    def run(self, stop: threading.Event) -> None:
+        """Returns when `stop` is set. Raises NotFound when the only replica that was asked for is gone."""
+        for listener, port in self._listeners:
+            threading.Thread(target=self._accept, args=(listener, port), daemon=True).start()
+        while not stop.wait(0.2):
+            if self._fatal is not None:
+                raise self._fatal
+
+    def close(self) -> None:
+        self._stopped.set()
+        for listener, _ in self._listeners:
+            with contextlib.suppress(OSError):
+                listener.shutdown(socket.SHUT_RDWR)
+            listener.close()
+
+    def _accept(self, listener: socket.socket, port: int) -> None:
+        while not self._stopped.is_set():
+            self._room.acquire()
+            try:
+                accepted, address = listener.accept()
+            except OSError:
+                self._room.release()
+                if self._stopped.wait(0.1):  # else out of file descriptors: others will end
+                    return
+                continue
+            threading.Thread(target=self._serve, args=(accepted, address, port), daemon=True).start()
+
+    def _serve(self, accepted: socket.socket, address: Any, port: int) -> None:
+        try:
+            Connection(self._app, self._target, accepted, port).run()
+        except CloudlessError as error:
+            self._say(f"{address[0]}:{address[1]}", port, error)
+            if isinstance(error, NotFound) and self._target.single:
+                self._fatal = error
+        finally:
+            self._room.release()
+
+    def _say(self, source: str, port: int, error: CloudlessError) -> None:
+        self._app.note(f"error: {source} -> {self._target.name}, port {port}: {error.message}")
+        if error.remedy and error.reason not in self._hinted:
+            self._hinted.add(error.reason)
+            self._app.note(f"hint: {error.remedy}")
+
+
+class Connection:
+    """One accepted connection, whose socket it closes: with a reset where it did not end in good order."""
+
+    def __init__(self, app: App, target: Target, accepted: socket.socket, port: int) -> None:
+        self._app = app
+        self._target = target
+        self._socket = accepted
+        self._port = port
+
+    def run(self) -> None:
+        """Returns when both sides have ended. Raises what kept it from being connected, and Unavailable (`Cut`)."""
+        whole = False
+        try:
+            self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            with _Call(self) as call:
+                call.open()
+                whole = call.move()
+        finally:
+            if not whole:
+                with contextlib.suppress(OSError):
+                    self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _ABORT)
+            with contextlib.suppress(OSError):
+                self._socket.shutdown(socket.SHUT_RD)  # wakes the thread that reads it
+            self._socket.close()
+
+
+class _Call:
+    """The call behind one connection, tried again for as long as nothing was sent over it."""
+
+    def __init__(self, connection: Connection) -> None:
+        self._connection = connection
+        self._app = connection._app
+        self._target = connection._target
+        self._socket = connection._socket
+        self._messages: Iterator[Any] = iter(())
+        self._cancel: Any = None
+        self._over = threading.Event()
+        self._client_left = False
+        self._outgoing: queue.SimpleQueue[Any] = queue.SimpleQueue()
+        self._window = Window()
+
+    def __enter__(self) -> _Call:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._end()
+        self._window.close()
+
+    def _end(self) -> None:
+        self._over.set()
+        self._outgoing.put(None)
+        if self._cancel is not None:
+            self._cancel()
+            self._cancel = None
+
+    def open(self) -> None:
+        """Returns once the replica's side is connected."""
+        began_ms = self._app.clock.monotonic_ms()
+        while True:
+            replica = None
+            try:
+                replica = self._target.replica()
+                return self._try(replica)
+            except CloudlessError as error:
+                self._end()
+                if replica is not None and error.reason in _OF_THIS_REPLICA:
+                    self._target.left(replica)
+                elsewhere = error.reason in _OF_THIS_REPLICA and not self._target.single
+                again = elsewhere or isinstance(error, Unavailable) or error.reason == "NodeNotConnected"
+                if not again or self._app.clock.monotonic_ms() - began_ms >= RETRY_MS:
+                    raise
+            time.sleep(_RETRY_DELAY_S)
+
+    def _try(self, replica: Any) -> None:
+        start = control_pb2.PortForwardStart(
+            namespace=replica.namespace, replica_id=replica.id, port=self._connection._port
+        )
+        outgoing: queue.SimpleQueue[Any] = queue.SimpleQueue()
+        self._outgoing = outgoing
+        self._over = threading.Event()
+        outgoing.put(control_pb2.PortForwardRequest(start=start))
+        self._messages, self._cancel = self._app.client.stream("Workload", "PortForward", _all(outgoing))
+        for message in self._messages:
+            if message.WhichOneof("message") == "connected":
+                return
+        raise Unavailable("the coordinator ended the call before the connection stood", reason="Cut")
+
+    def _read(self, over: threading.Event) -> None:
+        """From the program here, on a thread of its own; no more than a window ahead of what the replica took."""
+        while not over.is_set():
+            try:
+                data = self._socket.recv(_CHUNK_BYTES)
+            except OSError:
+                if not over.is_set():  # the program here went away: nobody is left to answer to
+                    self._client_left = True
+                    self._end()
+                return
+            if not data:
+                break
+            if not self._window.take(len(data)):
+                return
+            self._outgoing.put(control_pb2.PortForwardRequest(data=data))
+        self._outgoing.put(control_pb2.PortForwardRequest(data_end=True))
+
+    def _write(self, incoming: queue.SimpleQueue[bytes | None]) -> None:
+        """To the program here, on a thread of its own, so that acknowledgements are never held up. Ends with
+        nothing (the replica's end) or None (the call's, in whatever order)."""
+        receipts = Receipts()
+        try:
+            while data := incoming.get():
+                self._socket.sendall(data)
+                if total := receipts.add(len(data)):
+                    self._outgoing.put(control_pb2.PortForwardRequest(received_bytes=total))
+            if data is not None:
+                self._socket.shutdown(socket.SHUT_WR)
+        except OSError:  # the program here has closed it
+            if not self._over.is_set():
+                self._client_left = True
+                self._end()
+
+    def move(self) -> bool:
+        """Both ways, to the end. Returns whether both sides ended in good order."""
+        incoming: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
+        reader = threading.Thread(target=self._read, args=(self._over,), daemon=True)
+        writer = threading.Thread(target=self._write, args=(incoming,), daemon=True)
+        ended = False
+        reader.start()
+        writer.start()
+        try:
+            for message in self._messages:
+                kind = message.WhichOneof("message")
+                if kind == "data":
+                    incoming.put(message.data)
+                elif kind == "received_bytes":
+                    self._window.acknowledge(message.received_bytes)
+                elif kind == "data_end":
+                    ended = True
+                    incoming.put(b"")
+            if ended:
+                writer.join()  # what came is still to be written
+        except CloudlessError as error:
+            if self._client_left:
+                return False
+            if isinstance(error, Unavailable):
+                raise Unavailable(
+                    f"the connection was cut: {error.message}",
+                    reason="Cut",
+                    remedy="connect again: new connections go through another coordinator",
+                ) from None
+            raise
+        finally:
+            incoming.put(None)
+        return ended and not self._client_left
+
+
+def _all(outgoing: queue.SimpleQueue[Any]) -> Iterator[Any]:
+    """Consumed by gRPC on a thread of its own. None: the end."""
+    while (request := outgoing.get()) is not None:
+        yield request

@@ -1,0 +1,46 @@
+"""Events: what happened, and to what."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from cloudless.api.v1 import control_pb2
+from cloudless.ctl.app import App
+from cloudless.ctl.output.formats import field_word
+from cloudless.ctl.output.times import age
+from cloudless.ctl.resources.resource import Column, Query, Resource, by_prefix
+
+EVENTS_MAX: Final = 1000
+
+
+def _list_events(app: App, query: Query) -> tuple[list[Any], int]:
+    request = control_pb2.ListEventsRequest(
+        namespace=query.namespace, all_namespaces=query.all_namespaces, limit=EVENTS_MAX
+    )
+    answer = app.client.call("Event", "ListEvents", request)
+    return list(answer.events), answer.revision
+
+
+def event_name(event: Any) -> str:
+    return f"{event.index}.{event.sequence}"
+
+
+def _get_event(app: App, name: str) -> Any:
+    events, _ = _list_events(app, Query(all_namespaces=True))
+    return by_prefix(events, event_name, name, "event")
+
+
+EVENT_COLUMNS: Final = (
+    Column("AGE", lambda e, at: age(e.time_ms, at.now_ms)),
+    Column("SEVERITY", lambda e, _: field_word(e, "severity")),
+    Column("TYPE", lambda e, _: e.type),
+    Column("RESOURCE", lambda e, _: e.resource),
+    Column("DESCRIPTION", lambda e, _: e.description),
+    Column("ACTOR", lambda e, _: e.actor, wide=True),
+    Column("INDEX", lambda e, _: event_name(e), wide=True),
+    Column("REQUEST", lambda e, _: e.request_id, wide=True),
+)
+
+EVENT: Final = Resource(
+    "event", "events", ("ev",), True, EVENT_COLUMNS, _list_events, _get_event, event_name, lambda e: e.namespace
+)

@@ -1,0 +1,130 @@
+"""Manifests from files, folders and stdin: all of them, or every problem and nothing else."""
+
+from __future__ import annotations
+
+import shlex
+import sys
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
+from cloudless.ctl.resources.namespace import manifests as namespaces
+from cloudless.errors import InvalidArgument, NotFound
+
+if TYPE_CHECKING:
+    from cloudless.manifest import Manifest, Parsed, Source
+
+SUFFIXES: Final = (".yaml", ".yml", ".json")
+KUSTOMIZATIONS: Final = ("kustomization.yaml", "kustomization.yml", "Kustomization")
+PROBLEMS_SHOWN: Final = 100
+
+
+def read(app: App, files: Sequence[str], *, recursive: bool) -> tuple[Manifest, ...]:
+    """The workloads of all files. Leaves out services and secrets, of which nothing is placed, and says so; refuses
+    anything else but namespaces. As `read_all`."""
+    from cloudless.manifest.documents import WORDS, SecretManifest, ServiceManifest
+
+    parsed = read_all(app, files, recursive=recursive)
+    namespaces.told(app, parsed.namespaces)
+    for other in parsed.others:
+        if not isinstance(other, ServiceManifest | SecretManifest):
+            raise InvalidArgument(
+                f"{other.file}:{other.line}: a {WORDS[type(other)]} has no place here", remedy="name files without one"
+            )
+    if parsed.others:
+        kinds = " and ".join(sorted({f"{WORDS[type(other)]}s" for other in parsed.others}, reverse=True))
+        app.note(f"{kinds} are left out, for no replica comes of them: `cloudlessctl diff` shows what would change")
+    return parsed.manifests
+
+
+def read_all(app: App, files: Sequence[str], *, recursive: bool, consequence: str = "") -> Parsed:
+    """What all files hold. Prints every problem and raises InvalidArgument, which ends with the `consequence`, where
+    there is one."""
+    from cloudless.manifest import NodeManifest, parse
+
+    if not files:
+        raise usage("no manifest is named", "name files or folders with -f, or - for stdin")
+    sources = list(_sources(files, recursive, app.command))
+    # Where every manifest says its namespace, no context is needed to read them.
+    parsed = parse(sources, namespace=app.settings.text("namespace", "CLOUDLESS_NAMESPACE") or _namespace(app))
+    problems = list(parsed.problems)
+    wanted = app.explicit_namespace
+    if wanted and not problems:
+        for manifest in (*parsed.manifests, *parsed.others):
+            if manifest.metadata.namespace != wanted and not isinstance(manifest, NodeManifest):
+                raise InvalidArgument(
+                    f"{manifest.file}:{manifest.line}: the manifest is for namespace "
+                    f"{manifest.metadata.namespace!r}, -n says {wanted!r}",
+                    remedy="leave out -n, or the manifest's namespace"
+                    if manifest.metadata.namespace
+                    else "leave out -n for a policy of the whole fabric, or give it the namespace",
+                )
+    if problems:
+        for problem in problems[:PROBLEMS_SHOWN]:
+            app.note(str(problem))
+        if len(problems) > PROBLEMS_SHOWN:
+            app.note(f"... and {len(problems) - PROBLEMS_SHOWN} more")
+        count = "1 problem" if len(problems) == 1 else f"{len(problems)} problems"
+        raise InvalidArgument(f"{count} in the manifests{consequence}", reason="BadManifest")
+    if not parsed.every:
+        raise InvalidArgument(
+            f"there is no manifest in {', '.join(files)}",
+            reason="BadManifest",
+            remedy="write one: `cloudlessctl explain` shows what it has",
+        )
+    return parsed
+
+
+def _namespace(app: App) -> str:
+    try:
+        return app.context.namespace
+    except NotFound:
+        return "default"
+
+
+def _kustomized(command: str, folder: Path) -> InvalidArgument:
+    return InvalidArgument(
+        f"{folder} is a folder of Kustomize, which makes its manifests",
+        reason="Kustomized",
+        remedy=f"kubectl kustomize {shlex.quote(str(folder))} | {command} -f -",
+    )
+
+
+def _sources(files: Sequence[str], recursive: bool, command: str) -> Iterator[Source]:
+    from cloudless.manifest import Source
+
+    for name in files:
+        if name == "-":
+            yield Source("stdin", sys.stdin.buffer.read())
+            continue
+        if name.startswith(("http://", "https://")):
+            remedy = f"curl -fsSL {shlex.quote(name)} | {command} -f -"
+            raise InvalidArgument("manifests are read from files, folders and stdin, not from the web", remedy=remedy)
+        path = Path(name)
+        if path.name in KUSTOMIZATIONS and path.is_file():
+            raise _kustomized(command, path.parent)
+        if path.is_dir():
+            every = sorted(path.rglob("*") if recursive else path.glob("*"))
+            for made in every:
+                if made.name in KUSTOMIZATIONS:
+                    raise _kustomized(command, made.parent)
+            found = [p for p in every if p.suffix in SUFFIXES]
+            if not found:
+                deeper = "" if recursive else ", or use -R to look into its folders"
+                raise InvalidArgument(
+                    f"{name} holds no manifests", remedy=f"put files that end in {', '.join(SUFFIXES)} there{deeper}"
+                )
+            yield from (Source(str(p), _bytes(p)) for p in found if p.is_file())
+        else:
+            yield Source(name, _bytes(path))
+
+
+def _bytes(path: Path) -> bytes:
+    try:
+        return path.read_bytes()
+    except FileNotFoundError:
+        raise InvalidArgument(f"{path} does not exist", remedy="check the path") from None
+    except OSError as error:
+        raise InvalidArgument(f"cannot read {path}: {error.strerror}") from None

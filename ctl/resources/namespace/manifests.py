@@ -1,0 +1,63 @@
+"""Namespaces as manifests name them. There is one as soon as something is in it: none is ever made, or deleted."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from cloudless.ctl import resources
+from cloudless.ctl.app import App
+from cloudless.ctl.client.client import gather
+from cloudless.ctl.resources import Query
+from cloudless.errors import CloudlessError, FailedPrecondition
+
+if TYPE_CHECKING:
+    from cloudless.manifest import NamespaceManifest
+
+_HELD: Final = (resources.WORKLOAD, resources.SERVICE, resources.SECRET, resources.POLICY)
+_NAMED: Final = 10
+
+
+def told(app: App, manifests: Iterable[NamespaceManifest]) -> None:
+    """Says that there is nothing to do for them, and what of them is not kept."""
+    lost: dict[str, bool] = {}
+    for each in manifests:
+        metadata = each.metadata
+        lost[metadata.name] = lost.get(metadata.name, False) or bool(metadata.labels or metadata.annotations)
+    for name, more in lost.items():
+        line = f"namespace/{name} needs no making: it exists as soon as something is in it"
+        app.note(line + ("; its labels and annotations are not kept" if more else ""))
+
+
+def ended(app: App, manifests: Sequence[NamespaceManifest]) -> int:
+    """Says of each whether it is gone, after what the same files name was deleted. Kubernetes would delete all that is
+    in it as well: here that stays, and is named. The exit code: 0 where nothing is left."""
+    code = 0
+    for name in dict.fromkeys(each.metadata.name for each in manifests):
+        left = _left(app, name)
+        if not left:
+            app.note(f"namespace/{name} is gone: nothing is in it")
+            continue
+        named = left[:_NAMED]
+        more = f" and {len(left) - _NAMED} more" if len(left) > _NAMED else ""
+        app.note(f"error: namespace/{name} stays, for there is still {', '.join(named)}{more}")
+        app.note(f"hint: delete what is not needed: cloudlessctl -n {name} delete {' '.join(named)}")
+        code = FailedPrecondition.exit_code
+    return code
+
+
+def _left(app: App, namespace: str) -> list[str]:
+    """What is in the namespace, as `TYPE/NAME`, but for what is being deleted."""
+    query = Query(namespace)
+    found = []
+    for kind, answer in zip(_HELD, gather([partial(kind.items, app, query) for kind in _HELD]), strict=True):
+        if isinstance(answer, CloudlessError):
+            raise answer
+        items, _ = answer
+        found += [
+            kind.full_name(item)
+            for item in items
+            if kind.namespace(item) == namespace and not getattr(item, "deleting", False)
+        ]
+    return found

@@ -1,0 +1,122 @@
+"""Nodes as manifests name them: labels and taints that they are to have. What a manifest does not name stays."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Any, Final
+
+from cloudless.api.v1 import control_pb2, types_pb2
+from cloudless.ctl.app import App
+from cloudless.ctl.client.client import gather
+from cloudless.errors import CloudlessError, NotFound, PermissionDenied
+
+if TYPE_CHECKING:
+    from cloudless.core.node_spec import NodeSpec
+    from cloudless.core.spec import Metadata
+    from cloudless.manifest import NodeManifest
+
+_EVERYWHERE: Final = "*"
+
+
+class Change:
+    """What a manifest asks of a node, as the node is now. It is put in two steps, with the workloads between them: what
+    keeps new replicas away holds for the workloads beside it, and their tolerations are there before a taint drives
+    replicas out."""
+
+    def __init__(self, app: App, manifest: NodeManifest, node: Any) -> None:
+        from cloudless.api.v1.convert import fill, from_proto
+        from cloudless.core.model import Taint
+        from cloudless.core.spec import TaintEffect
+
+        self.manifest = manifest
+        self.changed = "unchanged"  # or "updated", as soon as something was put
+        self.error: CloudlessError | None = None  # of the second step
+        self.revision: int = node.revision
+        self._app = app
+        self._labels = dict(node.labels)
+        self._taints = {(taint.key, taint.effect): taint for taint in (from_proto(t, Taint) for t in node.taints)}
+        self._first = control_pb2.UpdateNodeRequest(id=node.id)
+        self._last = control_pb2.UpdateNodeRequest(id=node.id)
+        for key, value in manifest.metadata.labels.items():
+            if self._labels.get(key) != value:
+                self._first.set_labels[key] = value
+        for taint in manifest.spec.taints:
+            if self._taints.get((taint.key, taint.effect)) != taint:
+                drives_out = taint.effect is TaintEffect.NO_EXECUTE
+                fill(taint, (self._last if drives_out else self._first).set_taints.add())
+
+    @property
+    def is_due(self) -> bool:
+        return any(request.set_labels or request.set_taints for request in (self._first, self._last))
+
+    def put_before_workloads(self, *, dry_run: bool) -> None:
+        """Labels, and taints that keep new replicas away. Raises CloudlessError."""
+        self._put(self._first, dry_run=dry_run)
+
+    def put_after_workloads(self, *, accepted: bool, dry_run: bool) -> None:
+        """Taints that drive replicas out: unless a workload was refused, which may be one that was to tolerate them. An
+        error is kept: by now there is more to tell."""
+        if not accepted and self._last.set_taints:
+            taints = ", ".join(f"{taint.key}:NoExecute" for taint in self._last.set_taints)
+            name = self.manifest.metadata.name
+            self._app.note(f"node/{name} gets its taint {taints} once the workloads beside it are accepted")
+            return
+        try:
+            self._put(self._last, dry_run=dry_run)
+        except CloudlessError as error:
+            self.error = error
+
+    def _put(self, request: Any, *, dry_run: bool) -> None:
+        if not (request.set_labels or request.set_taints):
+            return
+        if not dry_run:
+            self.revision = self._app.client.call("Node", "UpdateNode", request, write=True).node.node.revision
+        self.changed = "updated"
+
+    def before(self) -> tuple[Metadata, NodeSpec]:
+        """Of the node, as much as the manifest is about, in the manifest's order."""
+        from cloudless.core.node_spec import NodeSpec
+        from cloudless.core.spec import Metadata
+
+        metadata, asked = self.manifest.metadata, [(taint.key, taint.effect) for taint in self.manifest.spec.taints]
+        labels = {key: self._labels[key] for key in metadata.labels if key in self._labels}
+        return Metadata(metadata.name, labels=labels), NodeSpec(
+            tuple(self._taints[key] for key in asked if key in self._taints)
+        )
+
+
+def changes(app: App, manifests: Sequence[NodeManifest], *, consequence: str = "") -> list[Change]:
+    """For each manifest, in order. Raises NotFound, which ends with the `consequence`, for the first whose node is no
+    member: a manifest makes none."""
+
+    def job(manifest: NodeManifest) -> Callable[[], Any]:
+        request = control_pb2.GetNodeRequest(id=manifest.metadata.name)
+        return lambda: app.client.call("Node", "GetNode", request)
+
+    found = []
+    for manifest, answer in zip(manifests, gather(list(map(job, manifests))), strict=True):
+        # A coordinator also finds nodes by the beginning of their names; a manifest names one exactly.
+        missing = isinstance(answer, CloudlessError) and (
+            isinstance(answer, NotFound) or answer.reason == "AmbiguousPrefix"
+        )
+        if isinstance(answer, CloudlessError) and not missing:
+            raise answer
+        if missing or answer.node.node.id != manifest.metadata.name:
+            raise NotFound(
+                f"{manifest.file}:{manifest.line}: there is no node {manifest.metadata.name}{consequence}",
+                reason="NodeNotFound",
+                remedy="a device becomes a node by joining: cloudlessctl join",
+            )
+        found.append(Change(app, manifest, answer.node.node))
+    return found
+
+
+def check_role(app: App) -> None:
+    """Raises PermissionDenied where the coordinator would refuse to change a node: it has no dry run of that."""
+    answer = app.client.call("User", "WhoAmI", control_pb2.WhoAmIRequest())
+    if not any(b.role == types_pb2.ROLE_ADMIN and b.namespace == _EVERYWHERE for b in answer.bindings):
+        raise PermissionDenied(
+            f"changing nodes needs role admin in every namespace ({_EVERYWHERE})",
+            reason="RoleRequired",
+            remedy="ask an administrator for the role",
+        )

@@ -1,0 +1,106 @@
+"""Nodes: the devices that run replicas, and how much of each is reserved."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from cloudless.api.v1 import control_pb2
+from cloudless.ctl.app import App
+from cloudless.ctl.output.formats import field_word
+from cloudless.ctl.output.times import age
+from cloudless.ctl.resources.cells import labels, rough_bytes, rough_cpu
+from cloudless.ctl.resources.node import device
+from cloudless.ctl.resources.resource import Column, Query, Resource, Watch
+from cloudless.errors import NotFound
+
+
+def node_status(node: Any) -> str:
+    """`Ready`, `Ready,Cordoned`, `Unreachable,Draining`, `Ready,NotAccepting` where its owner admits no work now."""
+    words = [field_word(node, "state")]
+    if node.draining:
+        words.append("Draining")
+    elif node.cordoned:
+        words.append("Cordoned")
+    if not device.accepts(node.device):
+        words.append("NotAccepting")
+    return ",".join(words)
+
+
+def _list_nodes(app: App, query: Query) -> tuple[list[Any], int]:
+    request = control_pb2.ListNodesRequest(options=control_pb2.ListOptions(label_selector=query.selector))
+    return app.client.pages("Node", "ListNodes", request, "nodes")
+
+
+def _get_node(app: App, name: str) -> Any:
+    return app.client.call("Node", "GetNode", control_pb2.GetNodeRequest(id=name)).node
+
+
+def exact_node(app: App, name: str) -> Any:
+    """The node of exactly this name, for what acts on it or relies on it: a coordinator finds nodes by the beginning of
+    their names, too. Raises NotFound."""
+    view = _get_node(app, name)
+    if view.node.id != name:
+        raise NotFound(
+            f"node {name!r} was not found",
+            reason="NodeNotFound",
+            remedy=f"did you mean {view.node.id!r}? Give its whole name",
+        )
+    return view
+
+
+def _reliability(view: Any) -> str:
+    node = view.node
+    return device.percent(node.reliability.available_permille) if node.HasField("reliability") else ""
+
+
+def _runtimes(view: Any) -> str:
+    return ",".join(runtime.name for runtime in view.node.device.runtimes if runtime.available)
+
+
+def _share(used: str, capacity: str) -> str:
+    return f"{used}/{capacity}"
+
+
+NODE: Final = Resource(
+    "node",
+    "nodes",
+    ("no",),
+    False,
+    (
+        Column("NAME", lambda v, _: v.node.id),
+        Column("STATUS", lambda v, _: node_status(v.node)),
+        Column("CLASS", lambda v, _: field_word(v.node.device, "device_class")),
+        Column("ZONE", lambda v, _: v.node.zone),
+        Column(
+            "CPU",
+            lambda v, _: _share(rough_cpu(v.reserved.cpu_millis), rough_cpu(v.node.device.capacity.cpu_millis)),
+        ),
+        Column(
+            "MEMORY",
+            lambda v, _: _share(rough_bytes(v.reserved.memory_bytes), rough_bytes(v.node.device.capacity.memory_bytes)),
+        ),
+        Column("REPLICAS", lambda v, _: str(v.replicas)),
+        Column("AGE", lambda v, at: age(v.node.enrolled_at_ms, at.now_ms)),
+        Column("RELIABILITY", lambda v, _: _reliability(v), wide=True),
+        Column("REGION", lambda v, _: v.node.region, wide=True),
+        Column("ARCH", lambda v, _: v.node.device.arch, wide=True),
+        Column("RUNTIMES", lambda v, _: _runtimes(v), wide=True),
+        Column("KERNEL", lambda v, _: v.node.device.kernel, wide=True),
+        Column("VERSION", lambda v, _: v.node.device.agent_version, wide=True),
+        Column("HEARTBEAT", lambda v, _: f"{v.heartbeat_age_ms} ms" if v.heartbeat_age_ms >= 0 else "", wide=True),
+        Column("ADDRESSES", lambda v, _: ",".join(v.node.device.addresses), wide=True),
+        Column("LABELS", lambda v, _: labels(v.node.labels), wide=True),
+    ),
+    _list_nodes,
+    _get_node,
+    lambda v: v.node.id,
+    watch=Watch(
+        "Node",
+        "WatchNodes",
+        lambda query, revision: control_pb2.WatchNodesRequest(
+            options=control_pb2.ListOptions(label_selector=query.selector), from_revision=revision
+        ),
+        "node",
+        lambda message: message.deleted_id,
+    ),
+)

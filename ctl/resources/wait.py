@@ -1,0 +1,329 @@
+"""Blocking until something is true: workloads available or gone, nodes ready or empty."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator, Mapping
+from typing import Any, Final
+
+from cloudless.api.v1 import control_pb2
+from cloudless.ctl import resources
+from cloudless.ctl.app import App
+from cloudless.ctl.client.client import deadline
+from cloudless.ctl.client.watch import follow
+from cloudless.ctl.output.formats import field_word
+from cloudless.ctl.output.progress import Progress
+from cloudless.ctl.resources.workload import status as verdicts
+from cloudless.errors import CloudlessError, DeadlineExceeded, FailedPrecondition, Unplaceable
+from cloudless.identity.channel import LINEARIZABLE
+
+Key = tuple[str, str]  # namespace, name
+EXPLAINED_MAX: Final = 5
+
+
+def available(app: App, keys: Collection[Key], *, timeout_ms: int, done: Callable[[Any], None]) -> None:
+    """Until each workload is available (`verdicts.is_available`); `done` is called for each as it becomes so.
+
+    Raises FailedPrecondition (RolloutFailed, RolledBack, RunFailed) as soon as one will not get there by itself,
+    Unplaceable when the time is over and a replica fits nowhere, DeadlineExceeded when it is over otherwise; all say
+    what is wrong. Raises NotFound for a workload that is deleted meanwhile.
+    """
+    _until(app, keys, verdicts.is_available, timeout_ms=timeout_ms, done=done)
+
+
+def rolled_out(app: App, key: Key, *, timeout_ms: int) -> None:
+    """Until the workload is available, or its rollout goes on only when somebody says so. Raises as `available`."""
+
+    def settled(workload: Any) -> bool:
+        return verdicts.is_available(workload) or bool(verdicts.next_word(workload))
+
+    _until(app, [key], settled, timeout_ms=timeout_ms, done=lambda workload: None)
+
+
+def complete(app: App, key: Key, *, timeout_ms: int) -> None:
+    """Until the newest run of a job or cron succeeded. Raises as `available`."""
+    _until(app, [key], verdicts.is_complete, timeout_ms=timeout_ms, done=lambda workload: None, of_runs=True)
+
+
+def _until(
+    app: App,
+    keys: Collection[Key],
+    condition: Callable[[Any], bool],
+    *,
+    timeout_ms: int,
+    done: Callable[[Any], None],
+    of_runs: bool = False,
+) -> None:
+    left = set(keys)
+    latest: dict[Key, Any] = {}
+    since: dict[Key, int] = {}  # their generations when the waiting began
+    with Progress(app) as progress:
+        try:
+            for message in _workloads(app, keys, timeout_ms, lists_anew=latest.clear):
+                if message.HasField("workload"):
+                    workload = message.workload
+                    key = workload.metadata.namespace, workload.metadata.name
+                    latest[key] = workload
+                    first = since.setdefault(key, workload.generation)
+                    if key in left and (failure := verdicts.failure(workload, since_generation=first, of_runs=of_runs)):
+                        progress.clear()
+                        raise failure
+                    if key in left and condition(workload):
+                        left.discard(key)
+                        progress.clear()
+                        done(workload)
+                elif message.deleted_name and (message.deleted_namespace, message.deleted_name) in left:
+                    raise _gone(message.deleted_name)
+                elif message.synced:
+                    for _, name in sorted(left - set(latest)):
+                        raise _gone(name)
+                if not left:
+                    return
+                progress.show(_summary(left, latest))
+        except DeadlineExceeded:
+            progress.clear()
+            raise _late(app, left, latest, timeout_ms) from None
+
+
+def _workloads(app: App, keys: Collection[Key], timeout_ms: int, *, lists_anew: Callable[[], None]) -> Iterator[Any]:
+    """Changes of these workloads: watched by name where there is one, else by namespace."""
+    namespaces = {namespace for namespace, _ in keys}
+    options = control_pb2.ListOptions(
+        namespace=next(iter(namespaces)) if len(namespaces) == 1 else "", all_namespaces=len(namespaces) != 1
+    )
+    name = next(iter(keys))[1] if len(keys) == 1 else ""
+
+    def request(revision: int) -> Any:
+        return control_pb2.WatchWorkloadsRequest(options=options, name=name, from_revision=revision)
+
+    left_ms = deadline(app.clock, timeout_ms)
+    return follow(app.client, "Workload", "WatchWorkloads", request, left_ms=left_ms, lists_anew=lists_anew)
+
+
+def _summary(left: Collection[Key], latest: dict[Key, Any]) -> str:
+    if len(left) > 1:
+        return f"waiting for {len(left)} workloads"
+    (key,) = left
+    workload = latest.get(key)
+    if workload is None:
+        return f"waiting for workload/{key[1]}"
+    status = workload.status
+    if verdicts.has_runs(workload):
+        return f"workload/{key[1]}: {status.message or 'no run yet'}"
+    text = f"workload/{key[1]}: {status.ready} of {status.desired} ready, {status.updated} updated"
+    return f"{text} ({status.message})" if status.message else text
+
+
+def _gone(name: str) -> CloudlessError:
+    from cloudless.errors import NotFound
+
+    return NotFound(f"workload {name!r} was deleted meanwhile", reason="WorkloadNotFound")
+
+
+def _late(app: App, left: Collection[Key], latest: dict[Key, Any], timeout_ms: int) -> CloudlessError:
+    """Why the workloads are not available, from their replicas."""
+    from cloudless.ctl.output.times import span
+
+    reasons: list[str] = []
+    words: list[str] = []
+    placed = True
+    for namespace, name in sorted(left)[:EXPLAINED_MAX]:
+        workload = latest.get((namespace, name))
+        state = "not seen"
+        if workload:
+            status = workload.status
+            state = f"{status.ready} of {status.desired} ready, {status.updated} of generation {workload.generation}"
+            if verdicts.has_runs(workload):
+                state = status.message or "no run yet"
+            if word := verdicts.next_word(workload):
+                words.append(f"`{word}`")
+                state += f"; {workload.rollout.message}"
+        reasons.append(f"workload/{name}: {state}")
+        request = control_pb2.ListReplicasRequest(options=control_pb2.ListOptions(namespace=namespace), workload=name)
+        for replica in app.client.pages("Workload", "ListReplicas", request, "replicas")[0][:EXPLAINED_MAX]:
+            ready = field_word(replica.status, "phase") == "Ready"
+            if replica.stopping or (ready and workload and replica.generation == workload.generation):
+                continue
+            nowhere = not replica.node_id and replica.status.reason == "Unplaceable"
+            placed = placed and not nowhere
+            why = replica.placement.summary if not replica.node_id else replica.status.message
+            if ready:
+                why = f"still of generation {replica.generation}"
+            reasons.append(f"replica/{replica.id}: {resources.replica_status(replica)}{f': {why}' if why else ''}")
+        told = workload and verdicts.has_runs(workload)
+        if workload and not told and workload.status.message and reasons[-1].startswith("workload/"):
+            reasons[-1] += f": {workload.status.message}"
+    more = f"\n  and {len(left) - EXPLAINED_MAX} more" if len(left) > EXPLAINED_MAX else ""
+    message = f"not available after {span(timeout_ms)}:\n  " + "\n  ".join(reasons) + more
+    name = sorted(left)[0][1]
+    remedy = f"`cloudlessctl describe workload {name}` tells more; it goes on being tried"
+    if words:
+        remedy = f"it goes on with {', '.join(words)}"
+    if not placed:
+        return Unplaceable(message, reason="Unplaceable", remedy=remedy)
+    return DeadlineExceeded(message, reason="NotAvailable", remedy=remedy)
+
+
+class _Seen:
+    """The replicas that a watch has told of, and whether it has told of all."""
+
+    def __init__(self) -> None:
+        self.replicas: dict[str, Any] = {}
+        self._synced = False
+
+    def forget(self) -> None:
+        """It tells of all anew."""
+        self.replicas.clear()
+        self._synced = False
+
+    def take(self, message: Any) -> None:
+        self.replicas.pop(message.deleted_id, None)
+        self._synced = self._synced or message.synced
+
+    @property
+    def is_empty(self) -> bool:
+        return self._synced and not self.replicas
+
+
+def gone(app: App, key: Key, *, timeout_ms: int) -> None:
+    """Until a workload and its last replica are gone. Raises DeadlineExceeded."""
+    namespace, name = key
+    options = control_pb2.ListOptions(namespace=namespace)
+
+    def request(revision: int) -> Any:
+        return control_pb2.WatchWorkloadsRequest(options=options, name=name, from_revision=revision)
+
+    def replicas(revision: int) -> Any:
+        return control_pb2.WatchReplicasRequest(options=options, workload=name, from_revision=revision)
+
+    left_ms = deadline(app.clock, timeout_ms)
+    deleting = True
+    with Progress(app) as progress:
+        progress.show(f"waiting for workload/{name} to be gone")
+        try:
+            present: set[str] = set()
+            for message in follow(
+                app.client, "Workload", "WatchWorkloads", request, left_ms=left_ms, lists_anew=present.clear
+            ):
+                if message.HasField("workload"):
+                    present.add(name)
+                    deleting = message.workload.deleting
+                if message.deleted_name or (message.synced and not present):
+                    break
+            deleting = True
+            there = _Seen()
+            for message in follow(
+                app.client, "Workload", "WatchReplicas", replicas, left_ms=left_ms, lists_anew=there.forget
+            ):
+                if message.HasField("replica"):
+                    there.replicas[message.replica.id] = message.replica
+                there.take(message)
+                if there.is_empty:
+                    return
+                progress.show(f"workload/{name}: {len(there.replicas)} replicas stop")
+        except DeadlineExceeded:
+            listed = control_pb2.ListReplicasRequest(options=options, workload=name)
+            left, _ = app.client.pages("Workload", "ListReplicas", listed, "replicas")
+            still = "".join(
+                f"\n  replica/{r.id}: {resources.replica_status(r)} on {r.node_id or 'no node'}" for r in left
+            )
+            raise DeadlineExceeded(
+                f"workload/{name} is not gone yet{still}",
+                reason="NotGone",
+                remedy="it goes on being removed; a node that is away removes its replicas when it returns"
+                if deleting
+                else f"nobody has deleted it: `cloudlessctl delete workload {name}` does",
+            ) from None
+
+
+def node_drained(app: App, name: str, *, timeout_ms: int) -> None:
+    """Until a node that takes no new work runs no replica. Raises NotFound for what is no node, FailedPrecondition
+    where it takes new work, DeadlineExceeded as `node_empty`."""
+    node = resources.exact_node(app, name).node
+    if not (node.cordoned or node.draining):
+        raise FailedPrecondition(
+            f"node/{name} is not being drained: it takes new work",
+            reason="NotDraining",
+            remedy=f"drain it: `cloudlessctl drain {name}`",
+        )
+    node_empty(app, name, timeout_ms=timeout_ms)
+
+
+def node_empty(app: App, node: str, *, timeout_ms: int) -> dict[str, Key]:
+    """Until no replica runs on a node; returns those that did, each with its workload. Raises DeadlineExceeded that
+    names those that stay."""
+    there = _Seen()
+    left: dict[str, Key] = {}
+    app.client.consistency = LINEARIZABLE  # a coordinator that lags behind may not know yet what was placed there
+
+    def request(revision: int) -> Any:
+        return control_pb2.WatchReplicasRequest(
+            options=control_pb2.ListOptions(all_namespaces=True), node_id=node, from_revision=revision
+        )
+
+    with Progress(app) as progress:
+        try:
+            left_ms = deadline(app.clock, timeout_ms)
+            for message in follow(
+                app.client, "Workload", "WatchReplicas", request, left_ms=left_ms, lists_anew=there.forget
+            ):
+                if message.HasField("replica"):
+                    replica = message.replica
+                    if replica.node_id == node and not _ended(replica):
+                        there.replicas[replica.id] = replica
+                        left[replica.id] = (replica.namespace, replica.workload)
+                    else:
+                        there.replicas.pop(replica.id, None)
+                there.take(message)
+                if there.is_empty:
+                    return left
+                progress.show(f"node/{node}: {len(there.replicas)} replicas left")
+        except DeadlineExceeded:
+            progress.clear()
+            stay = list(there.replicas.values())
+            names = ", ".join(f"{r.namespace}/{r.id}" for r in stay[:EXPLAINED_MAX])
+            raise DeadlineExceeded(
+                f"{len(stay)} {'replica still runs' if len(stay) == 1 else 'replicas still run'} on {node}: {names}",
+                reason="NotDrained",
+                remedy=f"draining goes on; `cloudlessctl describe node {node}` shows them, "
+                f"`cloudlessctl uncordon {node}` ends it",
+            ) from None
+    return left
+
+
+def nowhere(app: App, replicas: Mapping[str, Key]) -> dict[Key, int]:
+    """Of the workloads whose replicas left a node: how many have found no other node, at most as many as left."""
+    wanted = Counter(replicas.values())
+    options = control_pb2.ListOptions(all_namespaces=True)
+    request = control_pb2.ListReplicasRequest(options=options)
+    every = app.client.pages("Workload", "ListReplicas", request, "replicas")[0] if wanted else []
+    pending = Counter((r.namespace, r.workload) for r in every if not r.node_id and not r.stopping)
+    return {key: min(count, pending[key]) for key, count in sorted(wanted.items()) if pending[key]}
+
+
+def _ended(replica: Any) -> bool:
+    return field_word(replica.status, "phase") in ("Succeeded", "Failed", "Lost")
+
+
+def node_ready(app: App, name: str, *, timeout_ms: int) -> None:
+    """Until a node is connected and ready; it may have to join yet. Raises DeadlineExceeded with its state."""
+    state = "not known"
+
+    def request(revision: int) -> Any:
+        return control_pb2.WatchNodesRequest(from_revision=revision)
+
+    with Progress(app) as progress:
+        try:
+            for message in follow(app.client, "Node", "WatchNodes", request, left_ms=deadline(app.clock, timeout_ms)):
+                if message.HasField("node") and message.node.node.id == name:
+                    state = field_word(message.node.node, "state")
+                    if state == "Ready":
+                        return
+                elif message.synced and state == "not known":
+                    state = "no node of this name has joined"
+                progress.show(f"node/{name}: {state}")
+        except DeadlineExceeded:
+            raise DeadlineExceeded(
+                f"node/{name} is not ready: {state}",
+                remedy=f"`cloudlessctl get nodes` lists them, `cloudlessctl describe node {name}` tells more",
+            ) from None

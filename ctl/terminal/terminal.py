@@ -1,0 +1,132 @@
+"""This end's terminal: what may be shown on it, and for interactive programs raw mode, its size and keys."""
+
+from __future__ import annotations
+
+import os
+import re
+import select
+import signal
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Final
+
+from cloudless.ctl.terminal import signals
+
+CHUNK_BYTES: Final = 64 * 1024
+# Control characters and the sequences that they begin, but not colours.
+_STEERING: Final = re.compile(
+    r"\x1b(?!\[[0-9;:]*m)(?:\[[0-?]*[ -/]*[@-~]|[\]PX^_][^\x07\x1b\n]*(?:\x07|\x1b\\)?|.)?"
+    r"|[\x00-\x08\x0b-\x1a\x1c-\x1f\x7f-\x9f]"
+)
+_COLOURED: Final = re.compile(r"(\x1b[^\n]*)\n")
+
+
+def harmless(text: str) -> str:
+    """Text that may be of others, without what could steer the terminal; lines and tabs stay."""
+    return text if text.isprintable() else "".join(c if c.isprintable() or c in "\n\t" else " " for c in text)
+
+
+def harmless_lines(lines: bytes) -> bytes:
+    """Whole lines of several programs, so that none changes how another's are shown. Colours stay, each in its line."""
+    text = _STEERING.sub("", lines.decode(errors="replace"))
+    return _COLOURED.sub("\\1\x1b[0m\n", text).encode()
+
+
+def size() -> tuple[int, int]:
+    """(columns, rows) of the terminal on stdout, or 80 x 24."""
+    try:
+        found = os.get_terminal_size(sys.stdout.fileno())
+    except (OSError, ValueError):
+        return 80, 24
+    return found.columns or 80, found.lines or 24
+
+
+@contextmanager
+def raw(descriptor: int) -> Iterator[None]:
+    """Every key goes to the program, Ctrl-C too; the terminal is as before afterwards."""
+    import termios
+    import tty
+
+    before = termios.tcgetattr(descriptor)
+    with signals.restoring(lambda: termios.tcsetattr(descriptor, termios.TCSANOW, before)):
+        try:
+            tty.setraw(descriptor, termios.TCSADRAIN)  # what was typed already is for the program, too
+            yield
+        finally:
+            termios.tcsetattr(descriptor, termios.TCSADRAIN, before)
+
+
+@contextmanager
+def on_resize(report: Callable[[int, int], None]) -> Iterator[None]:
+    """Calls `report(columns, rows)` whenever the terminal changes its size. Only in the main thread."""
+
+    def handle(_number: int, _frame: object) -> None:
+        report(*size())
+
+    before = signal.signal(signal.SIGWINCH, handle)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGWINCH, before)
+
+
+@contextmanager
+def on_signals(report: Callable[[int], bool]) -> Iterator[None]:
+    """Calls `report(number)` for the first interrupt or request to end, which then does nothing else where it returns
+    True; the next one, of either kind, does what it always does. Only in the main thread; elsewhere it does nothing."""
+    if threading.current_thread() is not threading.main_thread():
+        yield
+        return
+    before = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
+    heard_s: float | None = None
+
+    def handle(number: int, _frame: object) -> None:
+        nonlocal heard_s
+        if heard_s is not None and signals.is_same(heard_s):
+            return
+        if heard_s is None and report(number):
+            heard_s = time.monotonic()
+            return
+        for each, handler in before.items():
+            signal.signal(each, handler)
+        signal.raise_signal(number)
+
+    for number in before:
+        signal.signal(number, handle)
+    try:
+        yield
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
+
+
+@contextmanager
+def lent() -> Iterator[None]:
+    """Another program has the terminal, an editor for instance, and Ctrl-C is for that one alone, though both get it.
+    Only in the main thread; elsewhere it does nothing."""
+    if threading.current_thread() is not threading.main_thread():
+        yield
+        return
+    before = signal.signal(signal.SIGINT, lambda *_: None)  # not SIG_IGN, which the other one would inherit
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGINT, before)
+
+
+def chunks(descriptor: int, stopped: Callable[[], bool], *, poll_s: float = 0.2) -> Iterator[bytes]:
+    """What is read from a descriptor until its end, or until `stopped`."""
+    while not stopped():
+        try:
+            ready, _, _ = select.select([descriptor], [], [], poll_s)
+        except (OSError, ValueError):
+            ready = [descriptor]  # a plain file on some systems
+        if not ready:
+            continue
+        data = os.read(descriptor, CHUNK_BYTES)
+        if not data:
+            return
+        yield data
