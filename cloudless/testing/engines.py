@@ -34,10 +34,10 @@ from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.files import Filesystem
 from cloudless.errors import CloudlessError
 from cloudless.testing import simloop
-from cloudless.testing.disk import PowerCut, SimDisk
-from cloudless.testing.etcd import MortalClient, shared_etcd
-from cloudless.testing.ledger import Ledger, LedgerMachine, Put
-from cloudless.testing.member_network import MemberNetwork
+from cloudless.testing.fakes.disk import PowerCut, SimDisk
+from cloudless.testing.fakes.ledger import Ledger, LedgerMachine, Put
+from cloudless.testing.fakes.member_network import MemberNetwork
+from cloudless.testing.fixtures.etcd import MortalClient, shared_etcd
 
 WAIT_S = 20.0  # for what has to happen; on virtual time for most engines
 

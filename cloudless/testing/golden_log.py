@@ -66,11 +66,11 @@ from cloudless.core.spec import (
     Volume,
     WorkloadType,
 )
-from cloudless.testing.fabric_model import device, service
+from cloudless.testing.fakes.fabric_model import device, service
+from cloudless.testing.fakes.job_fabric import job
 from cloudless.testing.golden_policies import policy_commands
 from cloudless.testing.golden_secrets import secret_commands
 from cloudless.testing.golden_services import service_commands
-from cloudless.testing.job_fabric import job
 
 TRUST_DOMAIN = "golden.local"
 _START_MS = 1_750_000_000_000

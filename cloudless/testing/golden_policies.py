@@ -22,7 +22,7 @@ from cloudless.core.policy import (
     SELinuxCondition,
 )
 from cloudless.core.spec import Metadata, ResourceAmounts
-from cloudless.testing.fabric_model import service
+from cloudless.testing.fakes.fabric_model import service
 
 _BASE = PolicySpec(
     description="what nobody may",

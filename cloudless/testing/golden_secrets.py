@@ -18,7 +18,7 @@ from cloudless.core.spec import (
     ValueSource,
     Volume,
 )
-from cloudless.testing.fabric_model import service
+from cloudless.testing.fakes.fabric_model import service
 
 _ENTRIES = (SecretEntry("password", 6), SecretEntry("server", 7), SecretEntry("username", 3))
 

@@ -11,7 +11,7 @@ from typing import Any
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
 
-from cloudless.testing.registry import MANIFEST, RemoteImage, descriptor, digest_of
+from cloudless.testing.fixtures.registry import MANIFEST, RemoteImage, descriptor, digest_of
 
 _PAYLOAD = "application/vnd.dev.cosign.simplesigning.v1+json"
 

@@ -36,8 +36,8 @@ from cloudless.identity.credentials import Credentials
 from cloudless.identity.csr import make_csr
 from cloudless.identity.keys import key_pem, new_private_key
 from cloudless.identity.spiffe import NODE, SpiffeId
-from cloudless.testing.agent_load import LoadAgent
-from cloudless.testing.grpc_load import UnaryLoad, latencies_of
+from cloudless.testing.load.agents import LoadAgent
+from cloudless.testing.load.grpc_calls import UnaryLoad, latencies_of
 
 OUT = Path(__file__).parents[2] / "build" / "bench" / "agents.json"
 AT_ONCE = 64

@@ -33,7 +33,7 @@ from cloudless.clock import SystemClock
 from cloudless.coordinator.etcd.api import rpc_pb2, rpc_pb2_grpc
 from cloudless.ctl.client.client import Client
 from cloudless.dev.fabric import LocalFabric
-from cloudless.testing.etcd import EtcdMember, running_etcd
+from cloudless.testing.fixtures.etcd import EtcdMember, running_etcd
 
 OUT = Path(__file__).parents[2] / "build" / "bench" / "failover.json"
 MEDIAN_S, P95_S, GRACEFUL_S = 0.8, 1.5, 0.2

@@ -56,10 +56,10 @@ from cloudless.identity import credentials as stored
 from cloudless.identity.channel import SERVER_OPTIONS, ServerCertificate, server_credentials
 from cloudless.identity.credentials import Credentials
 from cloudless.identity.spiffe import COORDINATOR, USER
-from cloudless.testing.etcd import running_etcd
-from cloudless.testing.etcd_load import etcd_commits, etcd_leader
-from cloudless.testing.grpc_load import UnaryLoad, latencies_of
+from cloudless.testing.fixtures.etcd import running_etcd
 from cloudless.testing.identity import Fabric
+from cloudless.testing.load.etcd import etcd_commits, etcd_leader
+from cloudless.testing.load.grpc_calls import UnaryLoad, latencies_of
 
 IN_FLIGHT = (1, 64)
 BATCH = 100

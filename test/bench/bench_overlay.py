@@ -25,8 +25,8 @@ from pathlib import Path
 from typing import Any
 
 from cloudless.dev.bench import Report, cpu_s, sample
+from cloudless.testing.fixtures.underlay import Underlay
 from cloudless.testing.identity import Fabric
-from cloudless.testing.underlay import Underlay
 
 HOSTS = ("a", "b")
 ENDS = [sys.executable, str(Path(__file__).with_name("overlay_ends.py"))]

@@ -19,8 +19,15 @@ from cloudless.clock import SystemClock
 from cloudless.config import RegistriesConfig
 from cloudless.dev import containerd
 from cloudless.dev.bench import Report, sample
-from cloudless.testing.containerd import ContainerdMachine
-from cloudless.testing.registry import DebianRegistry, RemoteImage, make_image, make_layer, running, shell_layer
+from cloudless.testing.fixtures.containerd import ContainerdMachine
+from cloudless.testing.fixtures.registry import (
+    DebianRegistry,
+    RemoteImage,
+    make_image,
+    make_layer,
+    running,
+    shell_layer,
+)
 
 ROUNDS = 7
 LAYERS = (40, 20, 12, 8)  # MiB, incompressible

@@ -22,8 +22,8 @@ from typing import Any
 
 from cloudless.clock import SystemClock
 from cloudless.identity.ca import CertificateAuthority
-from cloudless.testing.etcd import free_ports, running_etcd
-from cloudless.testing.etcd_load import etcd_commits, etcd_leader
+from cloudless.testing.fixtures.etcd import free_ports, running_etcd
+from cloudless.testing.load.etcd import etcd_commits, etcd_leader
 
 IN_FLIGHT = (1, 64, 512)
 SNAPSHOT_OBJECTS = 150

@@ -47,7 +47,7 @@ from cloudless.core.spec import (
     WorkloadSpec,
 )
 from cloudless.dev.bench import Report, Sample, sample
-from cloudless.testing.fabric_model import MIB, START_MS, device, service
+from cloudless.testing.fakes.fabric_model import MIB, START_MS, device, service
 from cloudless.testing.plain_scheduler import PlainBoard
 
 SIZES = (100, 1_000, 5_000, 20_000, 100_000)

@@ -21,7 +21,7 @@ from cloudless.clock import SystemClock
 from cloudless.core.spec import Container, ResourceAmounts, Resources, WorkloadSpec
 from cloudless.dev import containerd
 from cloudless.dev.bench import Report, sample
-from cloudless.testing.containerd import BOX, ContainerdMachine
+from cloudless.testing.fixtures.containerd import BOX, ContainerdMachine
 
 ONES = 20
 MANY = 50

@@ -31,8 +31,8 @@ from cloudless.config import TracingConfig
 from cloudless.coordinator import main as coordinator
 from cloudless.dev.bench import RESULTS, Report, cpu_s, sample
 from cloudless.observe import tracing
-from cloudless.testing.collector import running_collector
-from cloudless.testing.grpc_load import UnaryLoad, latencies_of
+from cloudless.testing.fixtures.collector import running_collector
+from cloudless.testing.load.grpc_calls import UnaryLoad, latencies_of
 
 SERVICE = "/cloudless.api.v1.WorkloadService/"
 IN_FLIGHT = 64

@@ -11,8 +11,8 @@ from itertools import combinations
 from pathlib import Path
 
 from cloudless.dev.bench import Report, sample
-from cloudless.testing.routers import CONE, RESTRICTED, SYMMETRIC
-from cloudless.testing.traversal import fabric_behind_nats, needs_relay, way
+from cloudless.testing.fixtures.routers import CONE, RESTRICTED, SYMMETRIC
+from cloudless.testing.fixtures.traversal import fabric_behind_nats, needs_relay, way
 
 KINDS = {"n1": CONE, "n2": CONE, "n3": RESTRICTED, "n4": RESTRICTED, "n5": SYMMETRIC, "n6": SYMMETRIC}
 

@@ -32,7 +32,7 @@ from cloudless.identity.credentials import Credentials
 from cloudless.identity.csr import make_csr
 from cloudless.identity.keys import key_pem, new_private_key
 from cloudless.identity.spiffe import COORDINATOR, SpiffeId, server_name
-from cloudless.testing.bytes_map import BytesMap, put
+from cloudless.testing.fakes.bytes_map import BytesMap, put
 
 COMMAND = put("k" * 16, os.urandom(178))  # 200 bytes in the log
 

@@ -25,8 +25,8 @@ from cloudless.coordinator.wal.inspect import Inspector
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.coordinator.wal.record import is_internal
 from cloudless.dev.fabric import AgentPlan, LocalFabric
-from cloudless.testing.cluster_writers import Writers, tokens_by_pattern, wait_for_one_state
 from cloudless.testing.fabric import running_fabric
+from cloudless.testing.load.cluster_writers import Writers, tokens_by_pattern, wait_for_one_state
 
 pytestmark = [pytest.mark.xdist_group("cluster-backup"), pytest.mark.timeout(1200)]
 

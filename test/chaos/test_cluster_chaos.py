@@ -19,9 +19,9 @@ import pytest
 
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_image
-from cloudless.testing.cluster_writers import Writers
 from cloudless.testing.fabric import require_containerd, running_fabric
-from cloudless.testing.underlay import Underlay
+from cloudless.testing.fixtures.underlay import Underlay
+from cloudless.testing.load.cluster_writers import Writers
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-fabric"), pytest.mark.timeout(3000)]
 

@@ -26,9 +26,9 @@ from cloudless.coordinator.main import EXIT_DAMAGED, EXIT_REMOVED
 from cloudless.dev.fabric import LocalFabric
 from cloudless.identity.credentials import Credentials
 from cloudless.identity.spiffe import COORDINATOR, NODE
-from cloudless.testing.cluster_writers import Writers
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.identity import Fabric
+from cloudless.testing.load.cluster_writers import Writers
 
 pytestmark = [pytest.mark.xdist_group("cluster-members"), pytest.mark.timeout(1200)]
 

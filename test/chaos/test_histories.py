@@ -23,11 +23,11 @@ import pytest
 from cloudless.api.v1 import control_pb2
 from cloudless.dev.fabric import LocalFabric
 from cloudless.errors import CloudlessError
+from cloudless.testing.checkers.histories import History
+from cloudless.testing.checkers.history_clients import Clients
 from cloudless.testing.fabric import running_fabric
-from cloudless.testing.histories import History
-from cloudless.testing.history_clients import Clients
+from cloudless.testing.fixtures.underlay import Underlay
 from cloudless.testing.missing import missing
-from cloudless.testing.underlay import Underlay
 
 pytestmark = [pytest.mark.xdist_group("histories"), pytest.mark.timeout(3000)]
 

@@ -24,7 +24,7 @@ from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_image
 from cloudless.identity.channel import open_sync_channel
 from cloudless.testing.fabric import require_containerd, running_fabric
-from cloudless.testing.underlay import Underlay
+from cloudless.testing.fixtures.underlay import Underlay
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-fabric"), pytest.mark.timeout(300)]
 

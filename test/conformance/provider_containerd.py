@@ -12,7 +12,7 @@ from cloudless.clock import SystemClock
 from cloudless.core.spec import Container
 from cloudless.dev import containerd
 from cloudless.testing import runtime_provider as programs
-from cloudless.testing.containerd import BOX, ContainerdMachine
+from cloudless.testing.fixtures.containerd import BOX, ContainerdMachine
 
 
 class Device(programs.ShellDevice):

@@ -7,7 +7,7 @@ from cloudless.clock import SystemClock
 from cloudless.core.spec import Container
 from cloudless.errors import InvalidArgument
 from cloudless.testing import runtime_provider as programs
-from cloudless.testing.runtime import Behaviour, FakeDevice, FakeExec, FakeRuntime
+from cloudless.testing.fakes.runtime import Behaviour, FakeDevice, FakeExec, FakeRuntime
 
 
 class Device(programs.RuntimeDevice):

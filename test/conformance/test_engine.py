@@ -19,9 +19,9 @@ from cloudless.errors import (
     Unavailable,
 )
 from cloudless.testing import engines
-from cloudless.testing.disk import PowerCut
 from cloudless.testing.engines import Cluster
-from cloudless.testing.ledger import LedgerMachine
+from cloudless.testing.fakes.disk import PowerCut
+from cloudless.testing.fakes.ledger import LedgerMachine
 
 
 def on(**wanted):

@@ -10,9 +10,9 @@ import pytest
 
 from cloudless.coordinator.wal.files import Filesystem, OsFilesystem
 from cloudless.errors import FailedPrecondition
-from cloudless.testing.disk import SimDisk
+from cloudless.testing.fakes.disk import SimDisk
 from cloudless.testing.missing import missing
-from cloudless.testing.raft_engines import LimitedDisk
+from cloudless.testing.raft.engines import LimitedDisk
 
 
 @pytest.fixture(params=[OsFilesystem, SimDisk, LimitedDisk])

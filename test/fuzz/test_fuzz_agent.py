@@ -21,7 +21,7 @@ from cloudless.agent.supervisor.supervisor import Supervisor
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.core.model import DeviceInfo, NodeUsage
 from cloudless.errors import CloudlessError, Corrupt
-from cloudless.testing.runtime import FakeDevice, FakeRuntime
+from cloudless.testing.fakes.runtime import FakeDevice, FakeRuntime
 from cloudless.testing.simloop import SimClock, run
 
 json_values = st.recursive(

@@ -20,8 +20,8 @@ from cloudless.core.model import Assignment
 from cloudless.core.spec import Container, Disruption, WorkloadSpec
 from cloudless.errors import Corrupt, Unauthenticated
 from cloudless.identity.signing import ASSIGNMENT_LEASE
+from cloudless.testing.fakes.leased import Coordinator, grants
 from cloudless.testing.identity import Fabric
-from cloudless.testing.leased import Coordinator, grants
 
 WANTED = Assignment("r1", "web", "default", 4, WorkloadSpec(containers=(Container("main", "image"),)))
 TIMES = st.integers(-(2**63), 2**63 - 1)

@@ -9,7 +9,7 @@ from cloudless.api.v1 import raft_pb2 as pb
 from cloudless.coordinator.raft import wire
 from cloudless.coordinator.raft.core.messages import AppendEntries, AppendResponse, SnapshotChunk
 from cloudless.coordinator.wal.record import LogEntry
-from cloudless.testing.raft_messages import any_message
+from cloudless.testing.raft.messages import any_message
 
 
 @st.composite

@@ -12,7 +12,7 @@ from cloudless.coordinator.wal import record, snapshots
 from cloudless.coordinator.wal.log import Log
 from cloudless.coordinator.wal.record import BadRecord, Kind, LogEntry
 from cloudless.errors import Corrupt
-from cloudless.testing.disk import SimDisk
+from cloudless.testing.fakes.disk import SimDisk
 
 DIR = Path("/wal")
 SALT = 77

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from cloudless.dev import demo
-from cloudless.testing.guest_node import PAGE, GuestNode
+from cloudless.testing.fixtures.guest_node import PAGE, GuestNode
 
 LABEL = "/proc/self/attr/apparmor/current"
 DEFAULT = "cloudless-default (enforce)"

@@ -6,7 +6,7 @@ import pytest
 
 from cloudless.agent.cli import doctor
 from cloudless.dev import demo
-from cloudless.testing.guest_node import PAGE, GuestNode
+from cloudless.testing.fixtures.guest_node import PAGE, GuestNode
 
 WARNING = "memory limits of containers do not hold: no memory controller"
 

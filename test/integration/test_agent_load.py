@@ -8,8 +8,8 @@ from cloudless.core import defaults
 from cloudless.core.model import NodeState
 from cloudless.core.policy import Admission
 from cloudless.core.spec import Container, Disruption, Metadata, WorkloadSpec
-from cloudless.testing.agent_load import LoadAgent
 from cloudless.testing.coordinator import running_coordinator
+from cloudless.testing.load.agents import LoadAgent
 
 
 def device() -> types_pb2.DeviceInfo:

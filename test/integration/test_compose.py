@@ -11,8 +11,8 @@ import pytest
 import yaml
 
 from cloudless.dev.image import build_web_image
-from cloudless.testing.docker import ROOT, program, running_docker
-from cloudless.testing.docker_base import write_base
+from cloudless.testing.fixtures.docker import ROOT, program, running_docker
+from cloudless.testing.fixtures.docker_base import write_base
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("compose"), pytest.mark.timeout(900)]
 

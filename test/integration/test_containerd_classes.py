@@ -19,8 +19,8 @@ from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
 from cloudless.clock import SystemClock
 from cloudless.core.spec import Container, SecurityContext, WorkloadSpec
 from cloudless.errors import CloudlessError
-from cloudless.testing.containerd import BOX, ContainerdMachine
 from cloudless.testing.fabric import require_containerd
+from cloudless.testing.fixtures.containerd import BOX, ContainerdMachine
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-recovery")]
 

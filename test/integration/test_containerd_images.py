@@ -17,8 +17,8 @@ from cloudless.clock import SystemClock
 from cloudless.core.spec import Container, WorkloadSpec
 from cloudless.dev.image import build_image, build_web_image
 from cloudless.errors import Corrupt, FailedPrecondition, InvalidArgument
-from cloudless.testing.containerd import BOX, ContainerdMachine
 from cloudless.testing.fabric import require_containerd
+from cloudless.testing.fixtures.containerd import BOX, ContainerdMachine
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-isolation")]
 

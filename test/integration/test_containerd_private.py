@@ -11,8 +11,8 @@ import pytest
 from cloudless.dev import containerd, mounts
 from cloudless.dev.image import build_image
 from cloudless.dev.processes import ProcessId, end, with_arguments
-from cloudless.testing.containerd import BOX
 from cloudless.testing.fabric import require_containerd
+from cloudless.testing.fixtures.containerd import BOX
 from cloudless.testing.missing import missing
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-private")]

@@ -16,8 +16,8 @@ from cloudless.clock import SystemClock
 from cloudless.core.model import Assignment
 from cloudless.core.spec import Container, ExecProbe, Probe, WorkloadSpec
 from cloudless.errors import FailedPrecondition, Internal
-from cloudless.testing.containerd import BOX, ContainerdMachine
 from cloudless.testing.fabric import require_containerd
+from cloudless.testing.fixtures.containerd import BOX, ContainerdMachine
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-probes")]
 

@@ -23,8 +23,8 @@ from cloudless.clock import SystemClock
 from cloudless.core.spec import Container, ContainerPort, EnvVar, Protocol, SecurityContext, WorkloadSpec
 from cloudless.dev import mounts
 from cloudless.errors import DeadlineExceeded, FailedPrecondition, NotFound, Unavailable
-from cloudless.testing.containerd import BOX, ContainerdMachine
 from cloudless.testing.fabric import require_containerd
+from cloudless.testing.fixtures.containerd import BOX, ContainerdMachine
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-recovery")]
 

@@ -31,8 +31,8 @@ from cloudless.core.spec import (
 )
 from cloudless.dev import mounts
 from cloudless.errors import InvalidArgument
-from cloudless.testing.containerd import BOX, ContainerdMachine
 from cloudless.testing.fabric import require_containerd
+from cloudless.testing.fixtures.containerd import BOX, ContainerdMachine
 from cloudless.testing.leaks import holding
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-recovery")]

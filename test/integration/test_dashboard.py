@@ -6,9 +6,9 @@ from pathlib import Path
 
 from cloudless.api.v1 import types_pb2
 from cloudless.ctl.app import App
-from cloudless.testing.agent_load import LoadAgent
 from cloudless.testing.coordinator import running_coordinators
 from cloudless.testing.dashboard import shown
+from cloudless.testing.load.agents import LoadAgent
 
 
 def device() -> types_pb2.DeviceInfo:

@@ -7,8 +7,8 @@ import pytest
 from cloudless.api.v1 import control_pb2
 from cloudless.coordinator.main import EXIT_DAMAGED
 from cloudless.dev.fabric import AgentPlan
-from cloudless.testing.etcd import running_etcd
 from cloudless.testing.fabric import running_fabric
+from cloudless.testing.fixtures.etcd import running_etcd
 
 pytestmark = [pytest.mark.xdist_group("etcd"), pytest.mark.timeout(300)]
 

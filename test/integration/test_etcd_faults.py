@@ -20,7 +20,7 @@ from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.coordinator.wal.snapshots import StoredSnapshot
 from cloudless.core.model import Role, RoleBinding, User
 from cloudless.errors import CloudlessError, Compacted, DiskFull, ResourceExhausted, Unavailable
-from cloudless.testing.etcd import running_etcd
+from cloudless.testing.fixtures.etcd import running_etcd
 
 pytestmark = pytest.mark.xdist_group("etcd")
 MACHINE = FabricMachine("etcd.test")

@@ -10,8 +10,8 @@ import pytest
 import yaml
 
 from cloudless.testing.coordinator import running_coordinator
-from cloudless.testing.etcd import running_etcd
-from cloudless.testing.prometheus import running_prometheus
+from cloudless.testing.fixtures.etcd import running_etcd
+from cloudless.testing.fixtures.prometheus import running_prometheus
 
 pytestmark = pytest.mark.xdist_group("etcd")
 DEPLOYMENTS = Path(__file__).parents[2] / "deployments"

@@ -20,7 +20,7 @@ from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.model import Role, RoleBinding, User
 from cloudless.errors import Corrupt, InvalidArgument
 from cloudless.testing.coordinator import Cluster, eventually
-from cloudless.testing.etcd import running_etcd, shared_etcd
+from cloudless.testing.fixtures.etcd import running_etcd, shared_etcd
 
 pytestmark = pytest.mark.xdist_group("etcd")
 MACHINE = FabricMachine("etcd.test")

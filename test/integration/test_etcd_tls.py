@@ -14,7 +14,7 @@ from cryptography.x509.oid import NameOID
 from cloudless.config import EtcdConfig
 from cloudless.coordinator.etcd.client import EtcdClient, put
 from cloudless.errors import Unavailable
-from cloudless.testing.etcd import running_etcd
+from cloudless.testing.fixtures.etcd import running_etcd
 
 pytestmark = pytest.mark.xdist_group("etcd")
 DAY = datetime.timedelta(days=1)

@@ -16,7 +16,7 @@ from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.model import Role, RoleBinding, User
 from cloudless.errors import CloudlessError, InvalidArgument, PermissionDenied, Unavailable
-from cloudless.testing.etcd import running_etcd
+from cloudless.testing.fixtures.etcd import running_etcd
 
 pytestmark = pytest.mark.xdist_group("etcd")
 ROOT = "--user=root:of-root"

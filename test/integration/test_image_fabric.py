@@ -10,9 +10,9 @@ import signal
 import pytest
 
 from cloudless.dev.fabric import AgentPlan
-from cloudless.testing import registry as registries
 from cloudless.testing.fabric import require_containerd, running_fabric
-from cloudless.testing.registry import DebianRegistry, make_image, make_layer, running
+from cloudless.testing.fixtures import registry as registries
+from cloudless.testing.fixtures.registry import DebianRegistry, make_image, make_layer, running
 from cloudless.testing.signing import ImageSigner, signature_tag, signatures_image
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-fabric"), pytest.mark.timeout(240)]

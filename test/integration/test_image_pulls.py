@@ -15,10 +15,17 @@ from cloudless.config import RegistriesConfig
 from cloudless.core.model import SignatureDemand
 from cloudless.core.spec import Container, ImagePullPolicy, WorkloadSpec
 from cloudless.errors import CloudlessError
-from cloudless.testing import registry as registries
-from cloudless.testing.containerd import ContainerdMachine
 from cloudless.testing.fabric import require_containerd
-from cloudless.testing.registry import CuttingProxy, DebianRegistry, TokenServer, make_image, make_layer, running
+from cloudless.testing.fixtures import registry as registries
+from cloudless.testing.fixtures.containerd import ContainerdMachine
+from cloudless.testing.fixtures.registry import (
+    CuttingProxy,
+    DebianRegistry,
+    TokenServer,
+    make_image,
+    make_layer,
+    running,
+)
 from cloudless.testing.signing import ImageSigner, signature_tag, signatures_image
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("image-pulls")]

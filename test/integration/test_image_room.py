@@ -13,9 +13,16 @@ from cloudless.agent.runtime.containerd import ContainerdRuntime, client
 from cloudless.clock import SystemClock
 from cloudless.config import RegistriesConfig
 from cloudless.errors import CloudlessError
-from cloudless.testing.containerd import ContainerdMachine
 from cloudless.testing.fabric import require_containerd
-from cloudless.testing.registry import CuttingProxy, DebianRegistry, make_image, make_layer, running, write_layout
+from cloudless.testing.fixtures.containerd import ContainerdMachine
+from cloudless.testing.fixtures.registry import (
+    CuttingProxy,
+    DebianRegistry,
+    make_image,
+    make_layer,
+    running,
+    write_layout,
+)
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("image-room")]
 

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.testing import booted
-from cloudless.testing.booted import Machine
 from cloudless.testing.fabric import require_containerd
+from cloudless.testing.fixtures import booted
+from cloudless.testing.fixtures.booted import Machine
 from cloudless.testing.missing import missing
 
 pytestmark = [pytest.mark.containerd, pytest.mark.timeout(600)]

@@ -33,8 +33,8 @@ from cloudless.core.spec import (
 )
 from cloudless.testing import isolation_table as expected
 from cloudless.testing import python_image
-from cloudless.testing.containerd import ContainerdMachine, enterable_directory
 from cloudless.testing.fabric import require_containerd
+from cloudless.testing.fixtures.containerd import ContainerdMachine, enterable_directory
 from cloudless.testing.processor import favour
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("isolation-table")]

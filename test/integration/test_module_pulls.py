@@ -18,7 +18,14 @@ from cloudless.config import RegistriesConfig
 from cloudless.core.model import SignatureDemand
 from cloudless.core.spec import Container, ImagePullPolicy, WorkloadSpec
 from cloudless.errors import CloudlessError, FailedPrecondition
-from cloudless.testing.registry import CuttingProxy, DebianRegistry, make_image, make_layer, make_module, running
+from cloudless.testing.fixtures.registry import (
+    CuttingProxy,
+    DebianRegistry,
+    make_image,
+    make_layer,
+    make_module,
+    running,
+)
 from cloudless.testing.signing import ImageSigner, signature_tag, signatures_image
 
 pytestmark = pytest.mark.xdist_group("module-pulls")

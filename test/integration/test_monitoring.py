@@ -12,7 +12,7 @@ import pytest
 import yaml
 
 from cloudless.testing.fabric import WEB
-from cloudless.testing.prometheus import program, running_prometheus
+from cloudless.testing.fixtures.prometheus import program, running_prometheus
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-fabric"), pytest.mark.timeout(300)]
 

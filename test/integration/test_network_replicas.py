@@ -36,8 +36,8 @@ from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePor
 from cloudless.core.spec import Egress, EgressRule, Protocol
 from cloudless.dev import mounts
 from cloudless.errors import FailedPrecondition
-from cloudless.testing.containerd import spare_subnet
 from cloudless.testing.fabric import require_containerd
+from cloudless.testing.fixtures.containerd import spare_subnet
 from cloudless.testing.missing import missing
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("replica-networks")]

@@ -16,7 +16,7 @@ from cloudless.dev.fabric import AgentPlan
 from cloudless.dev.image import build_image
 from cloudless.errors import CloudlessError
 from cloudless.testing.fabric import require_containerd, running_fabric
-from cloudless.testing.underlay import Underlay
+from cloudless.testing.fixtures.underlay import Underlay
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-fabric"), pytest.mark.timeout(300)]
 

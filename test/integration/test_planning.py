@@ -16,8 +16,8 @@ import pytest
 from cloudless.api.v1 import types_pb2
 from cloudless.core.model import NodeState
 from cloudless.errors import FailedPrecondition
-from cloudless.testing.agent_load import LoadAgent
 from cloudless.testing.coordinator import RunningCoordinator, eventually, running_coordinator
+from cloudless.testing.load.agents import LoadAgent
 
 NODES = {"desk": ("home", "study", 1000), "laptop": ("home", "kitchen", 2000), "vps": ("cloud", "fsn1", 4000)}
 WORKLOAD = """\

@@ -31,7 +31,7 @@ from cloudless.testing.coordinator import (
     running_coordinator,
     running_coordinators,
 )
-from cloudless.testing.fabric_model import service
+from cloudless.testing.fakes.fabric_model import service
 
 IMAGE = "docker.io/library/web:1"
 

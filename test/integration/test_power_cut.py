@@ -18,8 +18,8 @@ from cloudless.coordinator.wal.files import OsFilesystem
 from cloudless.coordinator.wal.log import Log
 from cloudless.coordinator.wal.record import LogEntry
 from cloudless.core.spec import Container, ContainerPort, WorkloadSpec
-from cloudless.testing.containerd import ContainerdMachine
 from cloudless.testing.fabric import require_containerd
+from cloudless.testing.fixtures.containerd import ContainerdMachine
 from cloudless.testing.missing import missing
 
 

@@ -43,8 +43,8 @@ from cloudless.core.spec import (
     WorkloadSpec,
 )
 from cloudless.errors import Unavailable
-from cloudless.testing.containerd import BOX, ContainerdMachine
 from cloudless.testing.fabric import require_containerd
+from cloudless.testing.fixtures.containerd import BOX, ContainerdMachine
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("replica-life")]
 

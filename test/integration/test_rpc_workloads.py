@@ -17,7 +17,7 @@ from cloudless.coordinator.rpc.grpcio_server import GrpcioServer
 from cloudless.core.model import NodeState, Role
 from cloudless.identity.channel import error_from_rpc
 from cloudless.testing.coordinator import RunningCoordinator, failure_of, running_coordinator
-from cloudless.testing.fabric_model import device
+from cloudless.testing.fakes.fabric_model import device
 
 
 @pytest.fixture

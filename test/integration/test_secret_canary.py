@@ -13,8 +13,8 @@ import pytest
 
 from cloudless.dev.fabric import AgentPlan
 from cloudless.dev.image import build_image
-from cloudless.testing.collector import running_collector
 from cloudless.testing.fabric import BOX, require_containerd, running_fabric
+from cloudless.testing.fixtures.collector import running_collector
 from cloudless.testing.leaks import holding
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("secret-canary"), pytest.mark.timeout(300)]

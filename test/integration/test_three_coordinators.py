@@ -23,7 +23,7 @@ from cloudless.identity.enrollment import enroll
 from cloudless.identity.keys import key_pem, new_private_key
 from cloudless.identity.spiffe import COORDINATOR, NODE, SpiffeId, server_name
 from cloudless.testing.coordinator import Cluster, RunningCoordinator, eventually, failure_of, running_coordinators
-from cloudless.testing.etcd import shared_etcd
+from cloudless.testing.fixtures.etcd import shared_etcd
 from cloudless.testing.identity import Fabric
 
 

@@ -11,8 +11,8 @@ import pytest
 from prometheus_client.openmetrics.parser import text_string_to_metric_families
 
 from cloudless.dev.fabric import AgentPlan, LocalFabric
-from cloudless.testing.collector import Collector, SeenSpan, running_collector
 from cloudless.testing.fabric import running_fabric
+from cloudless.testing.fixtures.collector import Collector, SeenSpan, running_collector
 
 pytestmark = pytest.mark.xdist_group("traces")
 

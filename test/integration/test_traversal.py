@@ -8,8 +8,8 @@ import pytest
 
 from cloudless.errors import CloudlessError
 from cloudless.testing.fabric import require_containerd
-from cloudless.testing.routers import CONE, RESTRICTED, SYMMETRIC
-from cloudless.testing.traversal import fabric_behind_nats, needs_relay, server_program, way
+from cloudless.testing.fixtures.routers import CONE, RESTRICTED, SYMMETRIC
+from cloudless.testing.fixtures.traversal import fabric_behind_nats, needs_relay, server_program, way
 
 pytestmark = [pytest.mark.containerd, pytest.mark.timeout(300)]
 

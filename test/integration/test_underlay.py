@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from cloudless.testing.underlay import Underlay
+from cloudless.testing.fixtures.underlay import Underlay
 
 pytestmark = pytest.mark.containerd  # needs root
 

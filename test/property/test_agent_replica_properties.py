@@ -20,7 +20,7 @@ from cloudless.core.spec import (
     Termination,
     WorkloadSpec,
 )
-from cloudless.testing.replica_world import Harness
+from cloudless.testing.fakes.replica_world import Harness
 
 EXEC = ExecProbe(command=("true",))
 

@@ -24,7 +24,7 @@ from cloudless.core.model import (
     User,
 )
 from cloudless.core.spec import Metadata, TaintEffect, WorkloadType
-from cloudless.testing.fabric_model import MIB, device, service
+from cloudless.testing.fakes.fabric_model import MIB, device, service
 from cloudless.testing.strategies import instances
 
 NODES = st.sampled_from(["a", "b", "c"])

@@ -1,4 +1,4 @@
-"""Whole clusters of cores under everything that may go wrong; `python -m cloudless.testing.raft_core` runs more."""
+"""Whole clusters of cores under everything that may go wrong; `python -m cloudless.testing.raft.core` runs more."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from cloudless.coordinator.raft.core import messages as msg
 from cloudless.coordinator.raft.core.model import NO_OP, Member, encode_configuration
 from cloudless.coordinator.raft.core.step import step
 from cloudless.coordinator.wal.record import LogEntry
-from cloudless.testing.raft_core import Cluster, run_seed
-from cloudless.testing.raft_core_member import configuration
+from cloudless.testing.raft.core import Cluster, run_seed
+from cloudless.testing.raft.member import configuration
 
 SEEDS_PER_TEST = 10
 

@@ -22,7 +22,7 @@ from cloudless.core.model import (
     ReplicaStatus,
 )
 from cloudless.core.spec import AntiAffinity, Metadata, Placement, SpreadConstraint
-from cloudless.testing.fabric_model import MIB, NAMESPACE, START_MS, Fabric, device, service
+from cloudless.testing.fakes.fabric_model import MIB, NAMESPACE, START_MS, Fabric, device, service
 
 NODES = ("a", "b", "c", "d", "e")
 ZONES = st.sampled_from(["x", "y", "z"])

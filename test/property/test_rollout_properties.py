@@ -30,7 +30,7 @@ from cloudless.core.spec import (
     SpreadConstraint,
     WorkloadType,
 )
-from cloudless.testing.fabric_model import NAMESPACE, Fabric, device, service
+from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric, device, service
 
 NODES = ("a", "b", "c", "d")
 KEY = (NAMESPACE, "web")

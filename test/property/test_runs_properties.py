@@ -14,8 +14,8 @@ from cloudless.coordinator.core.workloads.runs import is_unfinished
 from cloudless.core import cron
 from cloudless.core.model import NodeState, ReplicaPhase, RunPhase
 from cloudless.core.spec import ConcurrencyPolicy, Disruption, MissedRuns, ReconnectRule, Schedule
-from cloudless.testing.fabric_model import NAMESPACE, device
-from cloudless.testing.job_fabric import JobFabric, job
+from cloudless.testing.fakes.fabric_model import NAMESPACE, device
+from cloudless.testing.fakes.job_fabric import JobFabric, job
 
 NODES = ("a", "b", "c")
 KEY = (NAMESPACE, "work")

@@ -14,7 +14,7 @@ from cloudless.coordinator.core.workloads.priority import PRIORITY_GAP
 from cloudless.core.model import Node, NodeState, Replica, ReplicaPhase, ReplicaStatus, WorkloadRecord, WorkloadRevision
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata, Placement, Rollout, SpreadConstraint
-from cloudless.testing.fabric_model import device, service
+from cloudless.testing.fakes.fabric_model import device, service
 from cloudless.testing.random_clusters import NAMES, NOW_MS, cluster
 
 SEEDS = st.integers(0, 2**32)

@@ -21,7 +21,7 @@ from cloudless.coordinator.rpc.services import secret_proposals
 from cloudless.core.model import Node, Replica, ReplicaPhase, ReplicaStatus
 from cloudless.core.secret import REGISTRY
 from cloudless.core.spec import Metadata, SecretReference
-from cloudless.testing.fabric_model import service
+from cloudless.testing.fakes.fabric_model import service
 
 ENVELOPE = Envelope(lambda purpose: hashlib.sha256(purpose.encode()).digest())
 NAMES = st.sampled_from(["a", "b"])

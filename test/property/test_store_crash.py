@@ -14,8 +14,8 @@ from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.inspect import inspect
 from cloudless.errors import CloudlessError, Conflict, DiskFull
 from cloudless.testing import simloop
-from cloudless.testing.disk import PowerCut, SimDisk
-from cloudless.testing.ledger import LedgerMachine, Put
+from cloudless.testing.fakes.disk import PowerCut, SimDisk
+from cloudless.testing.fakes.ledger import LedgerMachine, Put
 
 DIR = Path("/data")
 CONFIG = StoreConfig(segment_bytes=3000, snapshot_entries=15)

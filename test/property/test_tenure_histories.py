@@ -15,9 +15,9 @@ from hypothesis import strategies as st
 from cloudless.core.model import Assignment
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Backoff
-from cloudless.testing.leased import LeasedNode, leased
+from cloudless.testing.fakes.leased import LeasedNode, leased
+from cloudless.testing.fakes.supervised import assignment
 from cloudless.testing.simloop import run
-from cloudless.testing.supervised import assignment
 
 LEASE_S = 600
 SETTLED_S = 20  # a look, a stop in good order, a start after a reboot

@@ -21,7 +21,7 @@ from cloudless.coordinator.wal.log import Log
 from cloudless.coordinator.wal.record import HardState, LogEntry
 from cloudless.coordinator.wal.snapshots import StoredSnapshot
 from cloudless.errors import DiskFull
-from cloudless.testing.disk import PowerCut, SimDisk
+from cloudless.testing.fakes.disk import PowerCut, SimDisk
 
 DIR = Path("/wal")
 

@@ -10,7 +10,7 @@ from cloudless.coordinator.core.reconcile import reconcile
 from cloudless.coordinator.core.scheduler import Weights
 from cloudless.core.model import NodeState, PlacementDecision
 from cloudless.core.spec import AntiAffinity, Placement, Rollout, RolloutStrategy
-from cloudless.testing.fabric_model import NAMESPACE, Fabric, service
+from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric, service
 from cloudless.testing.sim import checks
 from cloudless.testing.sim.lifecycle import Lifecycle
 

@@ -9,7 +9,7 @@ from cloudless.coordinator.core.health.duplicate_identity import Answer
 from cloudless.coordinator.sessions import duplicate_identity
 from cloudless.core.model import RolloutAction
 from cloudless.core.spec import Rollout, RolloutStrategy
-from cloudless.testing.fabric_model import NAMESPACE, Fabric, service
+from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric, service
 from cloudless.testing.sim.lifecycle import Lifecycle
 from cloudless.testing.sim.profile import Profile
 from cloudless.testing.sim.scenario import SimulationFailed, run_seed

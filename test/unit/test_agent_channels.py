@@ -25,7 +25,7 @@ from cloudless.core.model import Assignment, ReplicaPhase
 from cloudless.core.spec import Container, WorkloadSpec
 from cloudless.errors import FailedPrecondition, InvalidArgument, Unavailable
 from cloudless.flow import WINDOW_BYTES
-from cloudless.testing.runtime import FakeDevice, FakeExec, FakeRuntime
+from cloudless.testing.fakes.runtime import FakeDevice, FakeExec, FakeRuntime
 
 
 class Pipe:

@@ -16,8 +16,8 @@ from cloudless.core.model import Assignment
 from cloudless.core.spec import Container, WorkloadSpec
 from cloudless.errors import Corrupt, Unauthenticated
 from cloudless.identity.spiffe import NODE, USER, SpiffeId
+from cloudless.testing.fakes.leased import Coordinator, grants
 from cloudless.testing.identity import Fabric
-from cloudless.testing.leased import Coordinator, grants
 
 WANTED = Assignment("r1", "web", "default", 4, WorkloadSpec(containers=(Container("main", "image"),)))
 HOUR_MS = 3_600_000

@@ -23,7 +23,7 @@ from cloudless.core.model import Assignment, ReplicaPhase, Role
 from cloudless.core.spec import Container, WorkloadSpec
 from cloudless.errors import FailedPrecondition, Unavailable
 from cloudless.flow import WINDOW_BYTES
-from cloudless.testing.runtime import FakeDevice, FakeRuntime
+from cloudless.testing.fakes.runtime import FakeDevice, FakeRuntime
 
 
 class Pipe:

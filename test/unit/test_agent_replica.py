@@ -23,7 +23,7 @@ from cloudless.core.spec import (
     Termination,
     WorkloadSpec,
 )
-from cloudless.testing.replica_world import Harness
+from cloudless.testing.fakes.replica_world import Harness
 
 P = ReplicaPhase
 PROBE = Probe(exec=ExecProbe(("x",)), period_ms=1_000)

@@ -17,7 +17,7 @@ from cloudless.clock import SystemClock
 from cloudless.core.model import Assignment, ReplicaPhase
 from cloudless.core.spec import Container, WorkloadSpec
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, Unavailable
-from cloudless.testing.runtime import FakeDevice, FakeRuntime
+from cloudless.testing.fakes.runtime import FakeDevice, FakeRuntime
 from cloudless.testing.simloop import SimClock, run
 
 IMAGE = Container("main", "image")

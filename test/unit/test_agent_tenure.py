@@ -16,9 +16,9 @@ from cloudless.core.leases import LEASE_MS, LEASE_MS_MAX, LEASE_MS_MIN, lease_ms
 from cloudless.core.model import Assignment, ReplicaPhase
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Disruption, RestartPolicyKind, WorkloadSpec
-from cloudless.testing.leased import LeasedNode, leased
+from cloudless.testing.fakes.leased import LeasedNode, leased
+from cloudless.testing.fakes.supervised import assignment
 from cloudless.testing.simloop import run
-from cloudless.testing.supervised import assignment
 
 HOUR_MS = 3_600_000
 DAY_S = 24 * 3600

@@ -28,12 +28,12 @@ from cloudless.core.model import (
 from cloudless.core.spec import Container, Disruption, Metadata, ResourceAmounts, WorkloadSpec
 from cloudless.errors import Unavailable
 from cloudless.identity.spiffe import COORDINATOR
-from cloudless.testing.disk import SimDisk
+from cloudless.testing.fakes.disk import SimDisk
+from cloudless.testing.fakes.leased import Coordinator, LeasedNode, grants, leased
+from cloudless.testing.fakes.streams import pair
+from cloudless.testing.fakes.supervised import assignment
 from cloudless.testing.identity import Fabric
-from cloudless.testing.leased import Coordinator, LeasedNode, grants, leased
 from cloudless.testing.simloop import SimClock, run
-from cloudless.testing.streams import pair
-from cloudless.testing.supervised import assignment
 
 WANTED = Assignment("r1", "web", "default", 4, WorkloadSpec(containers=(Container("main", "image"),)))
 

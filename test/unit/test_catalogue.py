@@ -15,7 +15,7 @@ from cloudless.coordinator.sessions import service_catalog as told
 from cloudless.core.service import ServicePort, ServiceSpec
 from cloudless.core.service_rules import with_defaults
 from cloudless.core.spec import Metadata
-from cloudless.testing.fabric_model import NAMESPACE, Fabric
+from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric
 from cloudless.testing.simloop import run
 
 NETWORK = "10.192.0.0/16"

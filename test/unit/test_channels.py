@@ -9,8 +9,8 @@ from cloudless.api.v1 import session_pb2 as pb
 from cloudless.coordinator.sessions import channels as module
 from cloudless.coordinator.sessions.channels import ChannelTable
 from cloudless.errors import FailedPrecondition, PermissionDenied, ResourceExhausted, Unavailable
+from cloudless.testing.fakes.streams import pair
 from cloudless.testing.simloop import run
-from cloudless.testing.streams import pair
 
 LOGS = pb.OpenChannel(logs=pb.LogsOpen(replica_id="r1", follow=True))
 

@@ -10,7 +10,7 @@ from cloudless.core.model import Feature
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Disruption, EphemeralVolume, Metadata, Placement, Volume
 from cloudless.manifest import Source, parse
-from cloudless.testing.fabric_model import Fabric, device, service
+from cloudless.testing.fakes.fabric_model import Fabric, device, service
 
 
 def compose(**fields):

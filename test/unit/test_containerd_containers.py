@@ -11,7 +11,7 @@ from cloudless.agent.runtime.containerd import containers, labels
 from cloudless.agent.runtime.containerd.api import containers_pb2, process_pb2
 from cloudless.agent.runtime_api import ContainerState, ContainerView, SandboxView
 from cloudless.core.spec import RestartPolicyKind
-from cloudless.testing.supervised import assignment
+from cloudless.testing.fakes.supervised import assignment
 
 RECORD = containers_pb2.Container(
     id="job-1.main",

@@ -10,7 +10,7 @@ from cloudless.core.spec import (
     Rollout,
     WorkloadSpec,
 )
-from cloudless.testing.fabric_model import service
+from cloudless.testing.fakes.fabric_model import service
 
 
 @pytest.mark.parametrize(

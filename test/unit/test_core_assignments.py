@@ -18,7 +18,7 @@ from cloudless.core.policy import (
     SignatureCondition,
 )
 from cloudless.core.spec import Metadata
-from cloudless.testing.fabric_model import NAMESPACE, Fabric, service
+from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric, service
 from cloudless.testing.signing import ImageSigner
 
 KEY, OTHER_KEY = ImageSigner().public_pem, ImageSigner().public_pem

@@ -9,7 +9,7 @@ from cloudless.coordinator.fsm import log_entry, machine, snapshot
 from cloudless.core.spec import Metadata
 from cloudless.errors import Corrupt
 from cloudless.testing import golden_log
-from cloudless.testing.fabric_model import Fabric, service
+from cloudless.testing.fakes.fabric_model import Fabric, service
 
 
 def test_a_state_survives_its_snapshot_at_every_step_of_the_golden_log():

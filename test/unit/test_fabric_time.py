@@ -14,7 +14,7 @@ from cloudless.coordinator.core.fabric_time import FAR_MS, LEADER_ACTOR, SLEW, F
 from cloudless.coordinator.core.persistent import Map
 from cloudless.core.model import Event
 from cloudless.testing.engines import KINDS, Cluster, conformance
-from cloudless.testing.ledger import LedgerMachine, Put
+from cloudless.testing.fakes.ledger import LedgerMachine, Put
 
 EPOCH_MS = 1_800_000_000_000
 MINUTE = 60_000

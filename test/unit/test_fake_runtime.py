@@ -9,7 +9,7 @@ from cloudless.agent.runtime_api import ContainerState, ExecRequest, Image, Sand
 from cloudless.core.spec import Container, ContainerPort, WorkloadSpec
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, Unavailable
 from cloudless.testing import simloop
-from cloudless.testing.runtime import Behaviour, FakeDevice, FakeRuntime
+from cloudless.testing.fakes.runtime import Behaviour, FakeDevice, FakeRuntime
 
 CONTAINER = Container(name="main", image="web:1", ports=(ContainerPort("http", 80),))
 

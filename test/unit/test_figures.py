@@ -9,7 +9,7 @@ from cloudless.coordinator.core.commands import ReportNode
 from cloudless.coordinator.metrics import collector
 from cloudless.coordinator.sessions.connected_nodes import LiveNode
 from cloudless.core.model import NodeState, NodeUsage
-from cloudless.testing.fabric_model import Fabric, service
+from cloudless.testing.fakes.fabric_model import Fabric, service
 
 
 def live(node_id):

@@ -1,4 +1,4 @@
-"""What `cloudless.testing.histories` finds wrong in what clients were answered."""
+"""What `cloudless.testing.checkers.histories` finds wrong in what clients were answered."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from cloudless.errors import CloudlessError, Conflict, DeadlineExceeded, DiskFull, NotFound, Unavailable
-from cloudless.testing.histories import Attempt, History, Outcome, as_a_person_reads_it, outcome_of
+from cloudless.testing.checkers.histories import Attempt, History, Outcome, as_a_person_reads_it, outcome_of
 
 KNOWN, FAILED, UNKNOWN = Outcome.KNOWN, Outcome.FAILED, Outcome.UNKNOWN
 

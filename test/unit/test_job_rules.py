@@ -24,7 +24,7 @@ from cloudless.core.spec import (
 )
 from cloudless.core.validation import validate_spec
 from cloudless.manifest import Source, parse
-from cloudless.testing.job_fabric import JobFabric, job
+from cloudless.testing.fakes.job_fabric import JobFabric, job
 
 JOB = WorkloadSpec(WorkloadType.JOB, 1, 50, (Container("main", image="busybox:1"),))
 CRON = replace(JOB, type=WorkloadType.CRON, schedule=Schedule("*/5 * * * *"))

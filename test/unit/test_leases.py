@@ -9,7 +9,7 @@ from cloudless.coordinator.sessions.failure_detector import HERE, Leases
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.model import JoinToken, NodeState
-from cloudless.testing.disk import SimDisk
+from cloudless.testing.fakes.disk import SimDisk
 from cloudless.testing.simloop import SimClock, run
 
 

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cloudless.testing.linearizability import (
+from cloudless.testing.checkers.linearizability import (
     UNKNOWN,
     Journal,
     Operation,

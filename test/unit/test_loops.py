@@ -15,8 +15,8 @@ from cloudless.coordinator.store import watch as feed
 from cloudless.coordinator.store.store import Store
 from cloudless.errors import FailedPrecondition, Unavailable
 from cloudless.testing import simloop
-from cloudless.testing.disk import SimDisk
-from cloudless.testing.ledger import LedgerMachine, Put
+from cloudless.testing.fakes.disk import SimDisk
+from cloudless.testing.fakes.ledger import LedgerMachine, Put
 
 WANTED = 5
 

@@ -19,7 +19,7 @@ from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.model import Coordinator, JoinToken, Severity
 from cloudless.errors import FailedPrecondition
-from cloudless.testing.fabric_model import Fabric, refusal
+from cloudless.testing.fakes.fabric_model import Fabric, refusal
 
 ALICE = "user/alice"
 

@@ -12,7 +12,7 @@ from cloudless.coordinator.core.network import subnets as places
 from cloudless.coordinator.fsm import snapshot
 from cloudless.core.model import Coordinator, JoinToken
 from cloudless.core.overlay import subnets
-from cloudless.testing.fabric_model import START_MS, Fabric, refusal
+from cloudless.testing.fakes.fabric_model import START_MS, Fabric, refusal
 
 REPLICAS = "10.160.0.0/11"
 

@@ -10,7 +10,7 @@ from cloudless.coordinator.fsm import snapshot
 from cloudless.coordinator.fsm.apply.tokens import RETENTION_MS, pattern_admits
 from cloudless.core.model import JoinToken, NodeState, Taint
 from cloudless.core.spec import TaintEffect
-from cloudless.testing.fabric_model import START_MS, Fabric, device, refusal, service
+from cloudless.testing.fakes.fabric_model import START_MS, Fabric, device, refusal, service
 
 DAY_MS = 24 * 3_600_000
 TOKEN = JoinToken("t", "edge-*", "eu", "z1", {"rack": "r1"}, max_uses=2, expires_at_ms=START_MS + 60_000)

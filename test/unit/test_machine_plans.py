@@ -19,7 +19,7 @@ from cloudless.core.model import (
     RolloutProgress,
 )
 from cloudless.core.spec import ContainerPort, Protocol, ResourceAmounts, Rollout
-from cloudless.testing.fabric_model import MIB, NAMESPACE, Fabric, device, service
+from cloudless.testing.fakes.fabric_model import MIB, NAMESPACE, Fabric, device, service
 
 P = ReplicaPhase
 

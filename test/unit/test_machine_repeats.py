@@ -17,7 +17,7 @@ from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.model import Coordinator, Event
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
-from cloudless.testing.fabric_model import service
+from cloudless.testing.fakes.fabric_model import service
 
 RESTART = c.RestartWorkload("default", "web")
 

@@ -15,7 +15,7 @@ from cloudless.coordinator.fsm.snapshot import state_hash
 from cloudless.core.model import Role, RoleBinding, User
 from cloudless.core.spec import Container, Metadata, ResourceAmounts, Resources, Rollout, WorkloadSpec, WorkloadType
 from cloudless.errors import Conflict
-from cloudless.testing.fabric_model import NAMESPACE, Fabric, refusal, service
+from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric, refusal, service
 
 KEY = (NAMESPACE, "web")
 META = Metadata("web", NAMESPACE)

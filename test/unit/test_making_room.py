@@ -20,8 +20,8 @@ from cloudless.core.spec import (
     Schedule,
     WorkloadType,
 )
-from cloudless.testing.fabric_model import MIB, NAMESPACE, Fabric, device, service
-from cloudless.testing.job_fabric import JobFabric, job
+from cloudless.testing.fakes.fabric_model import MIB, NAMESPACE, Fabric, device, service
+from cloudless.testing.fakes.job_fabric import JobFabric, job
 
 HOUR = 3_600_000
 

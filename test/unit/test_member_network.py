@@ -7,7 +7,7 @@ import pytest
 
 from cloudless.coordinator.raft.core.messages import TimeoutNow
 from cloudless.testing import simloop
-from cloudless.testing.member_network import MemberLinkQuality, MemberNetwork
+from cloudless.testing.fakes.member_network import MemberLinkQuality, MemberNetwork
 
 IDS = ("a", "b", "c")
 

@@ -10,7 +10,7 @@ import yaml
 
 from cloudless.agent.core import containers, leases, owner
 from cloudless.agent.owner import enforcer
-from cloudless.testing.prometheus import program
+from cloudless.testing.fixtures.prometheus import program
 
 ROOT = Path(__file__).parents[2]
 PROMETHEUS = ROOT / "deployments/prometheus"

@@ -12,7 +12,7 @@ from cloudless.coordinator.sessions.image_peers import Neighbours
 from cloudless.core.model import NodeUsage
 from cloudless.errors import CloudlessError, Unavailable
 from cloudless.testing import simloop
-from cloudless.testing.fabric_model import Fabric, service
+from cloudless.testing.fakes.fabric_model import Fabric, service
 from cloudless.testing.simloop import SimClock
 
 DIGEST = "sha256:" + "a" * 64

@@ -25,7 +25,7 @@ from cloudless.core.model import (
     Severity,
 )
 from cloudless.core.spec import Placement
-from cloudless.testing.fabric_model import Fabric, device, refusal, service
+from cloudless.testing.fakes.fabric_model import Fabric, device, refusal, service
 from cloudless.testing.simloop import SimClock, run
 
 HOUR_MS = 3_600_000

@@ -13,7 +13,7 @@ from cloudless.agent.core.owner import Terms, Verdict
 from cloudless.agent.owner.enforcer import OwnerRules
 from cloudless.core.model import ReplicaPhase
 from cloudless.core.spec import ResourceAmounts, Resources
-from cloudless.testing.supervised import Node, assignment, tell
+from cloudless.testing.fakes.supervised import Node, assignment, tell
 
 PAUSED = Verdict(False, "Paused", "the owner has paused this device", evicting=True)
 

@@ -5,7 +5,7 @@ import pytest
 from cloudless.core import defaults
 from cloudless.core.spec import Affinity, AntiAffinity, Metadata, Placement, SpreadConstraint
 from cloudless.core.validation import validate_spec
-from cloudless.testing.fabric_model import service
+from cloudless.testing.fakes.fabric_model import service
 
 
 def found(**placement):

@@ -18,7 +18,7 @@ from cloudless.coordinator.fsm import log_entry, machine, snapshot
 from cloudless.core.model import NodeState, RolloutAction
 from cloudless.core.policy import ImageCondition, Policy, PolicyEffect, PolicyMatch, PolicyRule, PolicySpec
 from cloudless.core.spec import Metadata
-from cloudless.testing.fabric_model import Fabric, service
+from cloudless.testing.fakes.fabric_model import Fabric, service
 
 DENY_ALL = PolicySpec(rules=(PolicyRule("all", PolicyEffect.DENY, images=ImageCondition(("*",))),))
 FEW = PolicySpec(rules=(PolicyRule("few", PolicyEffect.DENY, cel="spec.replicas > 3"),))

@@ -10,7 +10,7 @@ from cloudless.coordinator.core.scheduler.preemption import Preemption, room_to_
 from cloudless.coordinator.core.workloads import resources
 from cloudless.core.model import Feature, WorkloadRecord, WorkloadRevision
 from cloudless.core.spec import ContainerPort, Metadata, Placement, Protocol, Rollout
-from cloudless.testing.fabric_model import NAMESPACE, START_MS, Fabric, device, service
+from cloudless.testing.fakes.fabric_model import NAMESPACE, START_MS, Fabric, device, service
 
 
 def prioritised(priority, *, node="", cpu_millis=1000, replicas=1, min_available=0):

@@ -28,7 +28,7 @@ from cloudless.core.spec import (
     TcpProbe,
     WorkloadSpec,
 )
-from cloudless.testing.runtime import FakeDevice, FakeExec, FakeRuntime
+from cloudless.testing.fakes.runtime import FakeDevice, FakeExec, FakeRuntime
 
 
 @asynccontextmanager

@@ -10,7 +10,7 @@ from cloudless.coordinator.raft.core import events as ev
 from cloudless.coordinator.raft.core.messages import AppendEntries, Message, ReadRequest
 from cloudless.coordinator.raft.core.model import Member
 from cloudless.coordinator.raft.core.sending import BATCH_ENTRIES
-from cloudless.testing.raft_core_member import CoreMember
+from cloudless.testing.raft.member import CoreMember
 
 DEFER_MS = 10.0
 

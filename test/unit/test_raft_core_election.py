@@ -16,7 +16,7 @@ from cloudless.coordinator.raft.core.messages import (
 )
 from cloudless.coordinator.raft.core.model import Role
 from cloudless.coordinator.wal.record import HardState
-from cloudless.testing.raft_core_member import CoreMember
+from cloudless.testing.raft.member import CoreMember
 
 
 def test_a_single_voter_elects_itself_when_its_vote_is_on_the_disk() -> None:

@@ -27,7 +27,7 @@ from cloudless.coordinator.raft.core.model import (
 )
 from cloudless.coordinator.raft.core.start import initial
 from cloudless.coordinator.wal.record import HardState, LogEntry
-from cloudless.testing.raft_core_member import CoreMember, configuration, entries, pump
+from cloudless.testing.raft.member import CoreMember, configuration, entries, pump
 
 NEW = Member("d", "d:1", False)
 

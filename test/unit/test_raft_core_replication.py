@@ -13,7 +13,7 @@ from cloudless.coordinator.raft.core.messages import AppendEntries, AppendRespon
 from cloudless.coordinator.raft.core.model import Mode, Role
 from cloudless.coordinator.raft.core.sending import BATCH_ENTRIES, BATCHES_IN_FLIGHT
 from cloudless.coordinator.wal.record import HardState
-from cloudless.testing.raft_core_member import CoreMember, entries, pump
+from cloudless.testing.raft.member import CoreMember, entries, pump
 
 LEADER = [1, 1, 1, 4, 4, 5, 5, 6, 6, 6]
 FIGURE_7 = {

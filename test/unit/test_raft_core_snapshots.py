@@ -8,7 +8,7 @@ from cloudless.coordinator.raft.core import effects as fx
 from cloudless.coordinator.raft.core import events as ev
 from cloudless.coordinator.raft.core.messages import AppendEntries, AppendResponse, SnapshotChunk, SnapshotResponse
 from cloudless.coordinator.raft.core.model import LogShape, Mode, Role, encode_configuration
-from cloudless.testing.raft_core_member import CoreMember, configuration, entries
+from cloudless.testing.raft.member import CoreMember, configuration, entries
 
 MEMBERS = encode_configuration(configuration("abcd"))
 

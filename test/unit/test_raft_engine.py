@@ -10,7 +10,7 @@ from cloudless.coordinator.raft import engine as raft_engine
 from cloudless.coordinator.wal.log import Log
 from cloudless.coordinator.wal.record import LogEntry
 from cloudless.errors import DiskFull, FailedPrecondition, InvalidArgument, ResourceExhausted, Unavailable
-from cloudless.testing.raft_engines import Members, run
+from cloudless.testing.raft.engines import Members, run
 
 
 def scenario(test):

@@ -28,7 +28,7 @@ from cloudless.coordinator.wal.record import HardState, LogEntry
 from cloudless.coordinator.wal.snapshots import Snapshots, StoredSnapshot
 from cloudless.errors import FailedPrecondition, Unavailable
 from cloudless.testing import simloop
-from cloudless.testing.raft_engines import LimitedDisk
+from cloudless.testing.raft.engines import LimitedDisk
 
 
 def entries(first, count, *, term=1, size=10):

@@ -18,7 +18,7 @@ from cloudless.coordinator.raft.link import (
 )
 from cloudless.coordinator.wal.record import LogEntry
 from cloudless.testing.missing import missing
-from cloudless.testing.raft_messages import any_message
+from cloudless.testing.raft.messages import any_message
 
 
 @pytest.fixture(scope="module", autouse=True, params=["in_C", "by_protobuf"])

@@ -19,7 +19,7 @@ from cloudless.core.service import ServicePort, ServiceSpec
 from cloudless.core.service_rules import with_defaults
 from cloudless.core.spec import Container, ContainerPort, Metadata, Protocol, SecurityContext
 from cloudless.errors import CloudlessError
-from cloudless.testing.fabric_model import NAMESPACE, Fabric, service
+from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric, service
 
 PORTS = (ServicePort("http", 80, "8080"), ServicePort("dns", 53, "5353", Protocol.UDP))
 

@@ -36,7 +36,7 @@ from cloudless.core.spec import (
     WorkloadType,
 )
 from cloudless.core.validation import validate_metadata
-from cloudless.testing.fabric_model import NAMESPACE, Fabric, device, service
+from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric, device, service
 
 KEY = (NAMESPACE, "web")
 MINUTE = 60_000

@@ -7,7 +7,7 @@ import pytest
 from cloudless.coordinator.core import commands as c
 from cloudless.core.model import ReplicaPhase, ReplicaStatus, RolloutAction, RolloutPhase
 from cloudless.core.spec import Canary, CanaryStep, Rollout, RolloutStrategy
-from cloudless.testing.fabric_model import NAMESPACE, Fabric, device, service
+from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric, device, service
 
 MINUTE = 60_000
 ONE_BY_ONE = Rollout(RolloutStrategy.ROLLING_UPDATE, max_surge=1, progress_deadline_ms=MINUTE, auto_rollback=True)

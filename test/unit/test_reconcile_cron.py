@@ -13,8 +13,8 @@ from cloudless.coordinator.core.scheduler import Weights
 from cloudless.coordinator.core.workloads.runs import CLOCK_TOLERANCE_MS, UNFINISHED_MAX
 from cloudless.core.model import JobRun, ReplicaPhase, RunPhase
 from cloudless.core.spec import ConcurrencyPolicy, MissedRuns, Schedule
-from cloudless.testing.fabric_model import NAMESPACE, refusal
-from cloudless.testing.job_fabric import JobFabric, job
+from cloudless.testing.fakes.fabric_model import NAMESPACE, refusal
+from cloudless.testing.fakes.job_fabric import JobFabric, job
 
 KEY = (NAMESPACE, "work")
 SECOND, MINUTE, HOUR = 1_000, 60_000, 3_600_000

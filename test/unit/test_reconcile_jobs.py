@@ -10,8 +10,8 @@ from cloudless.coordinator.core.reconcile.jobs import RESULTS_KEPT
 from cloudless.coordinator.fsm.apply.runs import number_in
 from cloudless.core.model import NodeState, OwnerTerms, ReplicaPhase, ReplicaStatus, RunPhase, Taint
 from cloudless.core.spec import Disruption, ReconnectRule, TaintEffect
-from cloudless.testing.fabric_model import NAMESPACE, device, refusal, service
-from cloudless.testing.job_fabric import JobFabric, job
+from cloudless.testing.fakes.fabric_model import NAMESPACE, device, refusal, service
+from cloudless.testing.fakes.job_fabric import JobFabric, job
 
 KEY = (NAMESPACE, "work")
 FAILED, SUCCEEDED = ReplicaPhase.FAILED, ReplicaPhase.SUCCEEDED

@@ -8,7 +8,7 @@ from cloudless.coordinator.core.health.records import with_health
 from cloudless.core import defaults
 from cloudless.core.model import NodeState
 from cloudless.core.spec import AUTO, Disruption, WorkloadType
-from cloudless.testing.fabric_model import NAMESPACE, Fabric, service
+from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric, service
 
 SECOND, DAY = 1000, 86_400_000
 READY, UNREACHABLE, LOST = NodeState.READY, NodeState.UNREACHABLE, NodeState.LOST

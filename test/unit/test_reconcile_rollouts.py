@@ -33,7 +33,7 @@ from cloudless.core.spec import (
     Toleration,
     WorkloadType,
 )
-from cloudless.testing.fabric_model import NAMESPACE, Fabric, device, refusal, service
+from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric, device, refusal, service
 
 KEY = (NAMESPACE, "web")
 MINUTE = 60_000

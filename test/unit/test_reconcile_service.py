@@ -23,7 +23,7 @@ from cloudless.core.spec import (
     Toleration,
     WorkloadType,
 )
-from cloudless.testing.fabric_model import MIB, NAMESPACE, Fabric, device, service
+from cloudless.testing.fakes.fabric_model import MIB, NAMESPACE, Fabric, device, service
 
 KEY = (NAMESPACE, "web")
 ROLLING = RolloutStrategy.ROLLING_UPDATE

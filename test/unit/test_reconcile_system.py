@@ -19,7 +19,7 @@ from cloudless.core.spec import (
     TaintEffect,
     WorkloadType,
 )
-from cloudless.testing.fabric_model import MIB, NAMESPACE, Fabric, device, service
+from cloudless.testing.fakes.fabric_model import MIB, NAMESPACE, Fabric, device, service
 
 ROLLING = RolloutStrategy.ROLLING_UPDATE
 

@@ -11,8 +11,8 @@ from cloudless.coordinator.fsm import log_entry
 from cloudless.core.model import Coordinator, NodeState, ReplicaPhase, ReplicaStatus, RolloutPhase, RunPhase
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Canary, CanaryStep, Disruption, MissedRuns, Rollout, RolloutStrategy, Schedule
-from cloudless.testing.fabric_model import NAMESPACE, Fabric, service
-from cloudless.testing.job_fabric import JobFabric, job
+from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric, service
+from cloudless.testing.fakes.job_fabric import JobFabric, job
 
 SECOND, MINUTE, HOUR = 1_000, 60_000, 3_600_000
 WEB, WORK = (NAMESPACE, "web"), (NAMESPACE, "work")

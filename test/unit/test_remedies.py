@@ -18,7 +18,7 @@ from cloudless.core.spec import (
     SpreadConstraint,
     TaintEffect,
 )
-from cloudless.testing.fabric_model import MIB, NAMESPACE, START_MS, Fabric, device, service
+from cloudless.testing.fakes.fabric_model import MIB, NAMESPACE, START_MS, Fabric, device, service
 
 
 def remedies(fabric, spec, *, name="web", usage=None):

@@ -6,8 +6,8 @@ from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.views import workload_view
 from cloudless.core.model import ReplicaPhase, WorkloadPhase
 from cloudless.core.spec import Schedule
-from cloudless.testing.fabric_model import NAMESPACE
-from cloudless.testing.job_fabric import JobFabric, job
+from cloudless.testing.fakes.fabric_model import NAMESPACE
+from cloudless.testing.fakes.job_fabric import JobFabric, job
 
 KEY = (NAMESPACE, "work")
 MINUTE, HOUR = 60_000, 3_600_000

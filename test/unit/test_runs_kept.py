@@ -14,8 +14,8 @@ from cloudless.coordinator.core.scheduler import Weights
 from cloudless.coordinator.core.schemas import KEPT_RUNS_SCHEMA
 from cloudless.core.model import NodeState, ReplicaPhase, ReplicaStatus, Taint
 from cloudless.core.spec import Placement, Schedule, TaintEffect, Toleration
-from cloudless.testing.fabric_model import NAMESPACE, device, service
-from cloudless.testing.job_fabric import JobFabric, job
+from cloudless.testing.fakes.fabric_model import NAMESPACE, device, service
+from cloudless.testing.fakes.job_fabric import JobFabric, job
 
 HOUR = 3_600_000
 HOURLY = Schedule(cron="0 * * * *", time_zone="UTC")

@@ -9,7 +9,7 @@ from cloudless.coordinator.core.scheduler import Weights, place
 from cloudless.coordinator.core.scheduler.eligibility import eligible_nodes
 from cloudless.core.model import FilterRejection, NodeUsage, OwnerTerms, WorkloadRecord
 from cloudless.core.spec import Affinity, AntiAffinity, Metadata, Placement, SpreadConstraint
-from cloudless.testing.fabric_model import NAMESPACE, START_MS, Fabric, device, service
+from cloudless.testing.fakes.fabric_model import NAMESPACE, START_MS, Fabric, device, service
 
 
 def decide(fabric, placement, count=1, *, name="web", labels=None, usage=None, namespace=NAMESPACE):

@@ -40,7 +40,7 @@ from cloudless.core.spec import (
     Toleration,
     Volume,
 )
-from cloudless.testing.fabric_model import MIB, NAMESPACE, START_MS, Fabric, device, service
+from cloudless.testing.fakes.fabric_model import MIB, NAMESPACE, START_MS, Fabric, device, service
 
 _OWNER = ("features", "privileged is not available: its owner")
 NO, PREFER, EXECUTE = TaintEffect.NO_SCHEDULE, TaintEffect.PREFER_NO_SCHEDULE, TaintEffect.NO_EXECUTE

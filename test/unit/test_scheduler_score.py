@@ -17,7 +17,7 @@ from cloudless.core.model import (
     WorkloadRecord,
 )
 from cloudless.core.spec import AntiAffinity, Metadata, Placement, ResourceAmounts, SpreadConstraint, TaintEffect
-from cloudless.testing.fabric_model import NAMESPACE, START_MS, Fabric, device, service
+from cloudless.testing.fakes.fabric_model import NAMESPACE, START_MS, Fabric, device, service
 
 
 def decide(fabric, spec, count=1, *, usage=None, now_ms=START_MS, weights=None):

@@ -34,7 +34,7 @@ from cloudless.core.spec import (
 )
 from cloudless.errors import Corrupt
 from cloudless.identity.tokens import TokenSigner
-from cloudless.testing.fabric_model import service
+from cloudless.testing.fakes.fabric_model import service
 
 VARIABLE = EnvVar("PASSWORD", value_from=ValueSource(SecretKeyReference("db", "password")))
 KNOWING = dataclasses.replace(service(), containers=(dataclasses.replace(service().containers[0], env=(VARIABLE,)),))

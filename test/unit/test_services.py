@@ -25,7 +25,7 @@ from cloudless.core.model import NodeState, ReplicaPhase, ReplicaStatus
 from cloudless.core.service import ServiceBackend, ServiceEndpoint, ServicePort, ServiceSpec
 from cloudless.core.service_rules import with_defaults
 from cloudless.core.spec import ContainerPort, Metadata, Protocol
-from cloudless.testing.fabric_model import NAMESPACE, Fabric, service
+from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric, service
 
 NETWORK = "10.192.0.0/16"
 

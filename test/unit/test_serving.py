@@ -12,7 +12,7 @@ import pytest
 from cloudless.core.model import ReplicaPhase
 from cloudless.core.spec import ExecProbe, PreStop
 from cloudless.errors import Internal
-from cloudless.testing.supervised import PROBE, Node, assignment, tell
+from cloudless.testing.fakes.supervised import PROBE, Node, assignment, tell
 
 Story = Callable[[Node], Awaitable[None]]
 

@@ -22,8 +22,8 @@ from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1 import types_pb2
 from cloudless.core.model import Assignment, DeviceClass, DeviceInfo, NodeUsage, ReplicaPhase, ReplicaStatus
 from cloudless.errors import FailedPrecondition, Unavailable
+from cloudless.testing.fakes.simnet import LinkQuality, SimNetwork, SimStream
 from cloudless.testing.simloop import SimClock, run
-from cloudless.testing.simnet import LinkQuality, SimNetwork, SimStream
 
 
 class FakeNode:

@@ -17,9 +17,9 @@ from cloudless.core import defaults
 from cloudless.core.model import DeviceInfo, JoinToken, PlacementDecision, ReplicaPhase, ReplicaStatus
 from cloudless.core.spec import Container, Metadata, ResourceAmounts, WorkloadSpec
 from cloudless.errors import Unavailable
-from cloudless.testing.disk import SimDisk
+from cloudless.testing.fakes.disk import SimDisk
+from cloudless.testing.fakes.streams import pair
 from cloudless.testing.simloop import SimClock, run
-from cloudless.testing.streams import pair
 
 DEVICE = DeviceInfo(arch="amd64", capacity=ResourceAmounts(cpu_millis=4000, memory_bytes=2**32))
 

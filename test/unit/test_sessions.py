@@ -45,9 +45,9 @@ from cloudless.errors import (
     PermissionDenied,
     Unavailable,
 )
-from cloudless.testing.disk import SimDisk
+from cloudless.testing.fakes.disk import SimDisk
+from cloudless.testing.fakes.streams import pair
 from cloudless.testing.simloop import SimClock, run
-from cloudless.testing.streams import pair
 
 CONFIG = SessionConfig(heartbeat_interval_ms=1000, heartbeat_misses=4, node_lease_ms=60_000)
 DEVICE = DeviceInfo(

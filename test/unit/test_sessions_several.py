@@ -33,10 +33,10 @@ from cloudless.core.model import (
 )
 from cloudless.core.spec import Container, Metadata, ResourceAmounts, WorkloadSpec
 from cloudless.errors import FailedPrecondition, Unavailable
-from cloudless.testing.disk import SimDisk
-from cloudless.testing.peers import LocalPeers, MemberView
+from cloudless.testing.fakes.disk import SimDisk
+from cloudless.testing.fakes.peers import LocalPeers, MemberView
+from cloudless.testing.fakes.streams import pair
 from cloudless.testing.simloop import SimClock, run
-from cloudless.testing.streams import pair
 
 CONFIG = SessionConfig(heartbeat_interval_ms=1000, heartbeat_misses=4, node_lease_ms=60_000)
 DEVICE = DeviceInfo(arch="amd64", capacity=ResourceAmounts(cpu_millis=4000, memory_bytes=2**32))

@@ -8,7 +8,8 @@ import time
 import pytest
 
 from cloudless.errors import Unavailable
-from cloudless.testing import simloop, simnet
+from cloudless.testing import simloop
+from cloudless.testing.fakes import simnet
 
 
 def test_hours_pass_in_no_time_and_timers_fire_in_order():

@@ -26,8 +26,8 @@ from cloudless.errors import (
     Unavailable,
     WatchLagged,
 )
-from cloudless.testing.disk import SimDisk
-from cloudless.testing.ledger import LedgerMachine, Put
+from cloudless.testing.fakes.disk import SimDisk
+from cloudless.testing.fakes.ledger import LedgerMachine, Put
 
 DIR = Path("/data")
 

@@ -15,8 +15,8 @@ from cloudless.core.spec import (
     RestartPolicyKind,
 )
 from cloudless.errors import FailedPrecondition, InvalidArgument, Unavailable
-from cloudless.testing.runtime import Behaviour
-from cloudless.testing.supervised import PROBE, Node, assignment, tell
+from cloudless.testing.fakes.runtime import Behaviour
+from cloudless.testing.fakes.supervised import PROBE, Node, assignment, tell
 
 ALWAYS = Behaviour()
 

@@ -13,8 +13,8 @@ from cloudless.agent.supervisor.storage_limits import StorageWatch
 from cloudless.core.model import ReplicaPhase, ReplicaStatus
 from cloudless.core.spec import EphemeralVolume, RestartPolicyKind, Volume
 from cloudless.errors import Unavailable
-from cloudless.testing.runtime import Behaviour, FakeRuntime
-from cloudless.testing.supervised import Node, assignment, tell
+from cloudless.testing.fakes.runtime import Behaviour, FakeRuntime
+from cloudless.testing.fakes.supervised import Node, assignment, tell
 
 Story = Callable[[Node], Awaitable[None]]
 

@@ -13,7 +13,7 @@ from cloudless.agent.supervisor.supervisor import Supervisor
 from cloudless.core.model import ReplicaPhase
 from cloudless.core.spec import Container
 from cloudless.errors import FailedPrecondition, InvalidArgument
-from cloudless.testing.supervised import Node, assignment, tell
+from cloudless.testing.fakes.supervised import Node, assignment, tell
 
 Tell = Callable[[str, str], None]
 

@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from cloudless.agent.state import journal
-from cloudless.testing.leased import LeasedNode
+from cloudless.testing.fakes.leased import LeasedNode
+from cloudless.testing.fakes.supervised import assignment
 from cloudless.testing.simloop import run
-from cloudless.testing.supervised import assignment
 
 HOUR_S = 3_600
 OLD, NEW = assignment("old-1"), assignment("new-1")

@@ -18,8 +18,8 @@ from cloudless.agent.supervisor.eviction import PressureWatch
 from cloudless.config import PressureConfig
 from cloudless.core.model import ReplicaPhase
 from cloudless.errors import Unavailable
-from cloudless.testing.runtime import Behaviour, FakeRuntime
-from cloudless.testing.supervised import Node, assignment, tell
+from cloudless.testing.fakes.runtime import Behaviour, FakeRuntime
+from cloudless.testing.fakes.supervised import Node, assignment, tell
 
 GIB = 2**30
 SIZE = 100 * GIB

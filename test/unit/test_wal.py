@@ -13,7 +13,7 @@ from cloudless.coordinator.wal.record import HardState, Kind, LogEntry
 from cloudless.coordinator.wal.snapshots import Snapshots, StoredSnapshot
 from cloudless.coordinator.wal.snapshots import file_name as snapshot_name
 from cloudless.errors import Compacted, Corrupt, DiskFull, Unavailable
-from cloudless.testing.disk import PowerCut, SimDisk
+from cloudless.testing.fakes.disk import PowerCut, SimDisk
 
 DIR = Path("/data/wal")
 

@@ -6,7 +6,7 @@ from pathlib import Path
 from cloudless.coordinator.wal import snapshots
 from cloudless.coordinator.wal.log import Log
 from cloudless.coordinator.wal.record import HardState, LogEntry
-from cloudless.testing.disk import SimDisk
+from cloudless.testing.fakes.disk import SimDisk
 
 GOLDEN = Path(__file__).parents[1] / "golden" / "wal"
 DIR = Path("/wal")

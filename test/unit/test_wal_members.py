@@ -18,8 +18,8 @@ from cloudless.coordinator.wal.record import HardState, LogEntry
 from cloudless.coordinator.wal.snapshots import Snapshots, StoredSnapshot
 from cloudless.errors import Corrupt, InvalidArgument
 from cloudless.testing import simloop
-from cloudless.testing.bytes_map import put
-from cloudless.testing.raft_engines import MapHost, Member, Members, run
+from cloudless.testing.fakes.bytes_map import put
+from cloudless.testing.raft.engines import MapHost, Member, Members, run
 
 
 async def alone(member: Member, host: MapHost) -> SingleEngine:

@@ -11,7 +11,7 @@ import pytest
 from cloudless.coordinator.wal.log import Log
 from cloudless.coordinator.wal.record import HardState, LogEntry
 from cloudless.errors import Unavailable
-from cloudless.testing.disk import PowerCut, SimDisk
+from cloudless.testing.fakes.disk import PowerCut, SimDisk
 
 WAL = Path("/data/wal")
 

@@ -14,8 +14,8 @@ from cloudless.coordinator.wal.log import ROOM_BYTES, Log
 from cloudless.coordinator.wal.record import HEADER_BYTES, HardState, LogEntry
 from cloudless.coordinator.wal.segment import file_name, read_segment
 from cloudless.errors import Corrupt, DiskFull
-from cloudless.testing.bytes_map import BytesMap, put
-from cloudless.testing.disk import SimDisk
+from cloudless.testing.fakes.bytes_map import BytesMap, put
+from cloudless.testing.fakes.disk import SimDisk
 
 DATA = Path("/data")
 DIR = DATA / "wal"
@@ -195,7 +195,7 @@ def test_a_file_system_that_gives_no_room_is_written_without(disk, monkeypatch, 
     def refuse(*_):
         raise OSError(code, "no")
 
-    monkeypatch.setattr("cloudless.testing.disk._SimFile.reserve", refuse)
+    monkeypatch.setattr("cloudless.testing.fakes.disk._SimFile.reserve", refuse)
     with capture_logs() as said:
         log = opened(disk, segment_bytes=2000)
         for entry in entries(1, 100):

@@ -16,7 +16,7 @@ from cloudless.coordinator.wal.record import HardState, LogEntry
 from cloudless.coordinator.wal.segment import read_head
 from cloudless.coordinator.wal.snapshots import Snapshots, StoredSnapshot
 from cloudless.errors import Corrupt, DiskFull
-from cloudless.testing.disk import PowerCut, SimDisk
+from cloudless.testing.fakes.disk import PowerCut, SimDisk
 
 DIR = Path("/data")
 GOLDEN = Path(__file__).parents[1] / "golden" / "wal"

@@ -9,7 +9,7 @@ from cloudless.coordinator.fsm.dry_run import Outlook, WhatIf
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata, Placement, Rollout, RolloutStrategy, SpreadConstraint
 from cloudless.errors import NotFound, ResourceExhausted
-from cloudless.testing.fabric_model import NAMESPACE, Fabric, device, service
+from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric, device, service
 
 SPREAD = Placement(spread=(SpreadConstraint("zone", 1),))
 

@@ -20,7 +20,7 @@ from cloudless.agent.supervisor.leases import Tenure
 from cloudless.agent.supervisor.supervisor import Supervisor
 from cloudless.core.model import Assignment, DeviceClass, DeviceInfo, NodeUsage, ReplicaPhase, RuntimeInfo
 from cloudless.core.spec import Container, ResourceAmounts
-from cloudless.testing.runtime import Behaviour, FakeDevice, FakeRuntime
+from cloudless.testing.fakes.runtime import Behaviour, FakeDevice, FakeRuntime
 from cloudless.testing.sim import authority, workloads
 from cloudless.testing.sim.hosts import Host
 from cloudless.testing.sim.networks import NetworkRuntime, NodeNetwork

@@ -30,13 +30,13 @@ from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.coordinator.wal.record import HardState, LogEntry
 from cloudless.errors import CloudlessError, Unavailable
 from cloudless.identity.csr import CertificateInfo
-from cloudless.testing.disk import SimDisk
+from cloudless.testing.fakes.disk import SimDisk
+from cloudless.testing.fakes.simnet import SimStream
 from cloudless.testing.sim import authority
 from cloudless.testing.sim.authority import TRUST_DOMAIN
 from cloudless.testing.sim.hosts import Host
 from cloudless.testing.sim.networks import VIRTUAL_IPS
 from cloudless.testing.sim_raft.process_transport import ProcessTransport
-from cloudless.testing.simnet import SimStream
 
 if TYPE_CHECKING:
     from cloudless.testing.sim.ledger import Ledger

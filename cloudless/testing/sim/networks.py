@@ -20,7 +20,7 @@ from cloudless.core.model import ReplicaPhase
 from cloudless.core.replacing import replace
 from cloudless.core.service import ServicePort, ServiceSpec
 from cloudless.core.spec import Metadata, WorkloadType
-from cloudless.testing.runtime import FakeDevice, FakeRuntime
+from cloudless.testing.fakes.runtime import FakeDevice, FakeRuntime
 from cloudless.testing.sim.authority import TRUST_DOMAIN
 from cloudless.testing.sim.workloads import NAMESPACE
 

@@ -22,7 +22,7 @@ from cloudless.testing import simloop
 from cloudless.testing.sim import checks
 from cloudless.testing.sim.clients import EventReader, Work
 from cloudless.testing.sim.faults import Nemesis
-from cloudless.testing.sim.people import People
+from cloudless.testing.sim.operators import People
 from cloudless.testing.sim.profile import Profile, draw, widened
 from cloudless.testing.sim.world import World
 from cloudless.testing.sim_raft.processes import PROCESS, ProcessLoop

@@ -50,7 +50,7 @@ from cloudless.core.spec import (
     WorkloadType,
 )
 from cloudless.core.validation import validate_spec
-from cloudless.testing.runtime import Behaviour
+from cloudless.testing.fakes.runtime import Behaviour
 
 NAMESPACE: Final = "default"
 BROKEN: Final = ("unready", "crash")  # versions that never work

@@ -18,16 +18,16 @@ from cloudless.config import RaftConfig, SessionConfig, StoreConfig
 from cloudless.coordinator.core import commands
 from cloudless.core.model import JoinToken
 from cloudless.errors import CloudlessError, Unavailable
-from cloudless.testing.member_network import MemberLinkQuality, MemberNetwork
+from cloudless.testing.fakes.member_network import MemberLinkQuality, MemberNetwork
+from cloudless.testing.fakes.simnet import SimNetwork, SimStream
 from cloudless.testing.sim import networks
 from cloudless.testing.sim.agents import SimAgent
 from cloudless.testing.sim.coordinators import SimCoordinator
 from cloudless.testing.sim.departures import Farewells
+from cloudless.testing.sim.leases import Tenures
 from cloudless.testing.sim.ledger import Ledger
 from cloudless.testing.sim.profile import Profile
-from cloudless.testing.sim.tenures import Tenures
 from cloudless.testing.sim_raft.processes import PROCESS, ProcessLoop, outside
-from cloudless.testing.simnet import SimNetwork, SimStream
 
 ZONES: Final = 3
 _WRITE_S: Final = 5.0

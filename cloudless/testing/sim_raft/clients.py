@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from cloudless.errors import CloudlessError, Corrupt, DiskFull, Internal, ResourceExhausted
-from cloudless.testing.linearizability import UNKNOWN, Operation
+from cloudless.testing.checkers.linearizability import UNKNOWN, Operation
 from cloudless.testing.sim_raft.registers import Put
 from cloudless.testing.sim_raft.world import SimMember, World
 

@@ -22,7 +22,7 @@ import structlog
 
 from cloudless.coordinator.raft.core.step import step
 from cloudless.coordinator.wal import gc_tuning
-from cloudless.testing.linearizability import Journal, Register, Undecided, check, narrowed
+from cloudless.testing.checkers.linearizability import Journal, Register, Undecided, check, narrowed
 from cloudless.testing.sim_raft.clients import Client, History
 from cloudless.testing.sim_raft.faults import Nemesis
 from cloudless.testing.sim_raft.oracle import Oracle, Violation

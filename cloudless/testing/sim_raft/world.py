@@ -23,8 +23,8 @@ from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.log import Log
 from cloudless.coordinator.wal.record import HardState, LogEntry
 from cloudless.errors import CloudlessError, Corrupt, Internal
-from cloudless.testing.disk import PowerCut, SimDisk
-from cloudless.testing.member_network import MemberLinkQuality, MemberNetwork
+from cloudless.testing.fakes.disk import PowerCut, SimDisk
+from cloudless.testing.fakes.member_network import MemberLinkQuality, MemberNetwork
 from cloudless.testing.sim_raft.oracle import Oracle
 from cloudless.testing.sim_raft.process_transport import ProcessTransport
 from cloudless.testing.sim_raft.processes import DriftingClock, Process, ProcessLoop, outside

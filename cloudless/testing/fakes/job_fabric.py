@@ -23,7 +23,7 @@ from cloudless.core.spec import (
     WorkloadSpec,
     WorkloadType,
 )
-from cloudless.testing.fabric_model import NAMESPACE, Fabric, service
+from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric, service
 
 
 def job(

@@ -23,10 +23,10 @@ from cloudless.core.spec import Disruption
 from cloudless.identity.channel import ServerCertificate
 from cloudless.identity.signing import Signer
 from cloudless.identity.spiffe import COORDINATOR, NODE, SpiffeId
+from cloudless.testing.fakes.runtime import FakeRuntime
+from cloudless.testing.fakes.supervised import Node
 from cloudless.testing.identity import Fabric
-from cloudless.testing.runtime import FakeRuntime
 from cloudless.testing.simloop import SimClock
-from cloudless.testing.supervised import Node
 
 NAME: Final = "n1"
 

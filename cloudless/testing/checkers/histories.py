@@ -27,7 +27,7 @@ from cloudless.errors import (
     NotFound,
     Unavailable,
 )
-from cloudless.testing.linearizability import UNKNOWN, Operation, check_keys
+from cloudless.testing.checkers.linearizability import UNKNOWN, Operation, check_keys
 
 
 class Outcome(Enum):

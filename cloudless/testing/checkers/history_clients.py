@@ -23,9 +23,8 @@ from cloudless.ctl.client.client import Client
 from cloudless.dev.fabric import LocalFabric
 from cloudless.errors import CloudlessError, from_code
 from cloudless.identity.channel import ERROR_TRAILER, REQUEST_ID_METADATA, error_from_rpc, open_sync_channel
-from cloudless.testing.cluster_writers import wait_for_one_state
-from cloudless.testing.histories import Attempt, History, Outcome, as_a_person_reads_it, outcome_of
-from cloudless.testing.history_watchers import (
+from cloudless.testing.checkers.histories import Attempt, History, Outcome, as_a_person_reads_it, outcome_of
+from cloudless.testing.checkers.history_watchers import (
     EventWatcher,
     IndexReader,
     Watcher,
@@ -33,6 +32,7 @@ from cloudless.testing.history_watchers import (
     stub,
     workload_events,
 )
+from cloudless.testing.load.cluster_writers import wait_for_one_state
 
 NAMES: Final = 3  # workloads that all of them fight for
 CALLS: Final = {"read": 5, "create": 2, "update": 2, "compare": 4, "apply": 1, "delete": 1}  # how often each is made

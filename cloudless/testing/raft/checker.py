@@ -7,7 +7,7 @@ from typing import Any
 from cloudless.coordinator.raft.core import events as ev
 from cloudless.coordinator.raft.core import messages as msg
 from cloudless.coordinator.raft.core.model import Role, State
-from cloudless.testing.raft_core_disk import Log, Node
+from cloudless.testing.raft.disk import Log, Node
 
 
 class Violation(AssertionError):

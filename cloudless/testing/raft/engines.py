@@ -26,8 +26,8 @@ from cloudless.coordinator.wal.record import LogEntry, is_internal
 from cloudless.coordinator.wal.snapshots import StoredSnapshot
 from cloudless.errors import CloudlessError
 from cloudless.testing import simloop
-from cloudless.testing.bytes_map import BytesMap, put
-from cloudless.testing.member_network import MemberLinkQuality, MemberNetwork
+from cloudless.testing.fakes.bytes_map import BytesMap, put
+from cloudless.testing.fakes.member_network import MemberLinkQuality, MemberNetwork
 
 WAIT_S = 20.0
 

@@ -15,7 +15,7 @@ from cloudless.errors import CloudlessError, Compacted, DeadlineExceeded, Unavai
 from cloudless.identity.channel import CONSISTENCY_METADATA, STALE, error_from_rpc, open_sync_channel
 
 if TYPE_CHECKING:
-    from cloudless.testing.history_clients import Clients
+    from cloudless.testing.checkers.history_clients import Clients
 
 OF_WORKLOADS: Final = "workload."
 EVENTS_MAX: Final = 5_000  # that one list has

@@ -3,7 +3,7 @@
 No event loop, no store, no files: messages wait in one heap of virtual time, a disk is what survives a crash, a
 snapshot is an index. So a second of a cluster's life costs milliseconds, and a seed is the whole story of a failure:
 
-    python -m cloudless.testing.raft_core --seeds 1000 [--first N] [--members 5]
+    python -m cloudless.testing.raft.core --seeds 1000 [--first N] [--members 5]
 
 `Checker` looks at every step: election safety, log matching, leader completeness, state machine safety, votes and
 acknowledgements that leave only when they are on the disk, reads that are not older than what was committed when they
@@ -37,9 +37,9 @@ from cloudless.coordinator.raft.core.model import (
 from cloudless.coordinator.raft.core.start import initial
 from cloudless.coordinator.raft.core.step import step
 from cloudless.coordinator.wal.record import LogEntry
-from cloudless.testing.raft_core_checker import Checker, Violation
-from cloudless.testing.raft_core_disk import Disk, Log, Node, Snapshot, Write
-from cloudless.testing.raft_core_faults import Faults
+from cloudless.testing.raft.checker import Checker, Violation
+from cloudless.testing.raft.disk import Disk, Log, Node, Snapshot, Write
+from cloudless.testing.raft.faults import Faults
 
 SNAPSHOT_BYTES: Final = 5
 PIECE_BYTES: Final = 2

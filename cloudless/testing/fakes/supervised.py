@@ -27,7 +27,7 @@ from cloudless.core.spec import (
     Termination,
     WorkloadSpec,
 )
-from cloudless.testing.runtime import FakeDevice, FakeRuntime
+from cloudless.testing.fakes.runtime import FakeDevice, FakeRuntime
 from cloudless.testing.simloop import SimClock, run
 
 PROBE = Probe(exec=ExecProbe(("check",)), period_ms=1_000, failure_threshold=2)

@@ -18,7 +18,7 @@ from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.store.store import Snapshot, Store
 from cloudless.coordinator.store.watch import Watch
 from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
-from cloudless.testing.streams import MemoryStream, pair
+from cloudless.testing.fakes.streams import MemoryStream, pair
 
 
 class MemberView:
