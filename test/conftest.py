@@ -47,9 +47,9 @@ SLOW = {
     "integration/test_traversal.py",
     "integration/test_wasm_fabric.py",
     "sim/test_*mutants.py",
-    "unit/test_codec_memory.py",
-    "unit/test_fastpath_memory.py",
-    "unit/test_http2_memory.py",
+    "unit/shared/api/test_codec_memory.py",
+    "unit/agent/overlay/test_fastpath_memory.py",
+    "unit/coordinator/rpc/http2/test_memory.py",
 }
 
 

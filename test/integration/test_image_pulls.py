@@ -48,7 +48,7 @@ def registry(tmp_path_factory):
 
 @pytest.fixture(autouse=True)
 def hurried(monkeypatch):
-    """Pauses between attempts are under test elsewhere (test/unit/test_image_registry.py)."""
+    """Pauses between attempts are under test elsewhere (test/unit/agent/images/test_registry.py)."""
     monkeypatch.setattr(client, "_DELAY_S", 0.1)
 
 

@@ -1,0 +1,32 @@
+"""deployments/install refuses what it does not understand, before it does anything."""
+
+import subprocess
+from pathlib import Path
+
+import pytest
+
+INSTALL = Path(__file__).parents[3] / "deployments" / "install"
+
+
+@pytest.mark.parametrize(
+    ("arguments", "words"),
+    [
+        ("", "--role is agent or coordinator"),
+        ("--role server", "--role is agent or coordinator"),
+        ("--role", "--role needs a value"),
+        ("--role agent --purge", "--purge goes with --uninstall"),
+        ("--uninstall --role agent", "--uninstall removes both roles"),
+        ("--rolle agent", "unknown argument --rolle"),
+        ("--role agent --restore f.backup", "--restore goes with --role coordinator"),
+        ("--role coordinator --restore f.backup --join-token-file t", "and without --join-token-file"),
+    ],
+)
+def test_wrong_usage(arguments, words):
+    done = subprocess.run([INSTALL, *arguments.split()], capture_output=True, text=True, check=False)
+    assert done.returncode == 2
+    assert words in done.stderr
+    assert "usage: install" in done.stderr
+
+
+def test_help():
+    assert subprocess.run([INSTALL, "--help"], capture_output=True, text=True, check=True).stdout.startswith("usage:")

@@ -1,0 +1,37 @@
+"""The systemd units: systemd understands every line, and they stay as confined as docs/install.md says."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+UNITS = Path(__file__).parents[3] / "deployments" / "systemd"
+
+
+def analyze(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
+    if shutil.which("systemd-analyze") is None:
+        (pytest.fail if os.environ.get("CI") else pytest.skip)("systemd is not installed")
+    return subprocess.run(["systemd-analyze", *arguments], capture_output=True, text=True, check=False)
+
+
+@pytest.mark.parametrize("role", ["coordinator", "agent"])
+def test_systemd_understands_every_line(role: str, tmp_path: Path) -> None:
+    unit = tmp_path / f"cloudless-{role}.service"
+    text, programs = re.subn(r"^ExecStart=\S+", "ExecStart=/bin/true", (UNITS / unit.name).read_text(), flags=re.M)
+    assert programs == 1
+    unit.write_text(text)
+    done = analyze("verify", unit)
+    assert (done.returncode, done.stdout + done.stderr) == (0, "")
+
+
+# Tenths of systemd's exposure level, from 0 to 100. The agent is root and makes networks and mounts for containerd: why
+# that leaves it at 6.9 is in its unit.
+@pytest.mark.parametrize(("role", "tenths"), [("coordinator", 15), ("agent", 69)])
+def test_exposure(role: str, tenths: int) -> None:
+    done = analyze("security", "--offline=true", f"--threshold={tenths}", UNITS / f"cloudless-{role}.service")
+    assert done.returncode == 0, done.stdout.splitlines()[-1]

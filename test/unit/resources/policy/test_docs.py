@@ -1,0 +1,37 @@
+"""docs/policy.md tells of every rule type and every field of it, and of nothing else."""
+
+import dataclasses
+import re
+from pathlib import Path
+
+from cloudless.coordinator.core.policy.defaults import default_policies
+from cloudless.core.policy import CONDITIONS, PolicyMatch, PolicyRule
+from cloudless.core.policy_rules import RULES_MAX
+from cloudless.core.security_rules import DANGEROUS_CAPABILITIES
+from cloudless.manifest import schema
+
+TEXT = (Path(__file__).parents[4] / "docs" / "policy.md").read_text()
+
+
+def test_every_condition_has_a_row_and_every_field_of_it_a_word():
+    rows = {found[1]: found[0] for found in re.finditer(r"^\| `(\w+)` \|.*$", TEXT, re.MULTILINE)}
+    keys = {field.attribute: field for field in schema.fields(PolicyRule)}
+    assert set(rows) == {keys[name].key for name in CONDITIONS}
+    for name in CONDITIONS:
+        field = keys[name]
+        if field.type.kind == "object":
+            for inner in schema.fields(field.type.cls):
+                assert f"`{inner.key}`" in rows[field.key], (field.key, inner.key)
+
+
+def test_every_field_of_a_match_is_told_of():
+    assert all(f"`{field.key}`" in TEXT for field in schema.fields(PolicyMatch))
+
+
+def test_the_default_policies_are_those_that_are_told_of():
+    for policy in default_policies():
+        assert f"`{policy.metadata.name}`" in TEXT
+        assert policy.spec.match == PolicyMatch()
+    assert {"SYS_ADMIN", "SYS_MODULE", "SYS_PTRACE", "SYS_RAWIO", "NET_ADMIN", "BPF"} <= set(DANGEROUS_CAPABILITIES)
+    assert f"{RULES_MAX} rules" in TEXT
+    assert dataclasses.is_dataclass(PolicyRule)

@@ -1,0 +1,89 @@
+"""Services as people write them: each problem with its place and remedy, and the way back to YAML."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from cloudless.manifest import Source, parse
+from cloudless.manifest.encode import service_manifest, to_yaml
+
+EXAMPLE = Path(__file__).parents[4] / "config" / "examples" / "services" / "web.yaml"
+HEAD = "apiVersion: cloudless.dev/v1\nkind: Service\nmetadata: {name: web}\nspec:\n"
+
+
+@pytest.mark.parametrize(
+    ("spec", "problem"),
+    [
+        ("  workload: web\n  ports: [{port: 80}]\n", ""),
+        ("  workload: web\n  headless: true\n", ""),
+        ("  ports: [{port: 80}]\n", "spec: the service does not say whose replicas serve"),
+        ("  workload: web\n  selector: {a: b}\n  ports: [{port: 80}]\n", "not both"),
+        ("  workload: web\n", "spec.ports: a service needs a port"),
+        ("  workload: web\n  ports: [{port: 0}]\n", "spec.ports[0].port: 0 is out of range"),
+        ("  workload: web\n  ports: [{port: 80, targetPort: 99999}]\n", "spec.ports[0].targetPort"),
+        ("  workload: web\n  ports: [{port: 80, targetPort: No_name}]\n", "neither a port nor a name"),
+        ("  workload: web\n  ports: [{port: 80}, {port: 81, name: b}]\n", "spec.ports[0].name: a name is required"),
+        ("  workload: web\n  ports: [{port: 80, name: a}, {port: 80, name: b}]\n", "TCP port 80 is there already"),
+        ("  workload: web\n  ports: [{port: 80, name: a}, {port: 80, name: b, protocol: UDP}]\n", ""),
+        ("  workload: web\n  headless: true\n  sessionAffinity: ClientIP\n", "balances nothing"),
+        ("  workload: web\n  ports: [{port: 80}]\n  allowFrom: [shop, '*']\n", ""),
+        ("  workload: web\n  ports: [{port: 80}]\n  allowFrom: [No_name]\n", "allowFrom[0]: 'No_name' is not"),
+        ("  workload: web\n  headless: true\n  allowFrom: [shop]\n", "spec.allowFrom: there are no ports"),
+        ("  backends: [{workload: a, weight: 90}, {selector: {a: b}}]\n  ports: [{port: 80}]\n", ""),
+        ("  backends: [{weight: 9}]\n  ports: [{port: 80}]\n", "spec.backends[0]: the backend does not say whose"),
+        ("  backends: [{workload: a, weight: -1}]\n  ports: [{port: 80}]\n", "spec.backends[0].weight: -1 is out of"),
+        ("  backends: [{workload: a}]\n  workload: b\n  ports: [{port: 80}]\n", "spec.backends: a service has"),
+        ("  backends: [{addresses: [192.168.1.20]}]\n  ports: [{port: 80}]\n", ""),
+        (
+            "  backends: [{addresses: [192.168.1.20], workload: a}]\n  ports: [{port: 80}]\n",
+            "spec.backends[0].addresses: the backend has addresses or replicas, not both",
+        ),
+        (
+            "  backends: [{addresses: [db.example.com]}]\n  ports: [{port: 80}]\n",
+            "spec.backends[0].addresses[0]: 'db.example.com' leads nowhere",
+        ),
+        (
+            "  backends: [{addresses: [10.0.0.7]}, {addresses: [10.0.0.7]}]\n  ports: [{port: 80}]\n",
+            "spec.backends[1].addresses[0]: 10.0.0.7 is in spec.backends[0].addresses[0] already",
+        ),
+        (
+            "  backends: [{addresses: [10.0.0.7]}]\n  ports: [{port: 80, targetPort: http}]\n",
+            "spec.ports[0].targetPort: ports of addresses have no names",
+        ),
+        (
+            "  backends: [{addresses: [10.0.0.7]}]\n  ports: [{port: 80, nodePort: 80}]\n",
+            "spec.ports[0].nodePort: ports of the nodes lead to replicas alone",
+        ),
+        (
+            f"  backends: [{{addresses: {[f'10.0.0.{n}' for n in range(65)]}}}]\n  ports: [{{port: 80}}]\n",
+            "spec.backends: 65 addresses are too many",
+        ),
+        ("  workload: web\n  headless: true\n  preferClose: true\n", "spec.preferClose: a headless service balances"),
+        ("  workload: web\n  ports: [{port: 80, nodePort: 99999}]\n", "spec.ports[0].nodePort: 99999 is out of range"),
+        ("  workload: web\n  headless: true\n  ports: [{port: 80, nodePort: 80}]\n", "no way in from outside"),
+        ("  workload: web\n  ports: [{port: 80}]\n  nodeSelector: {a: b}\n", "it is about node ports"),
+        (
+            "  workload: web\n  ports: [{port: 1, name: a, nodePort: 9}, {port: 2, name: b, nodePort: 9}]\n",
+            "spec.ports[1].nodePort: TCP port 9 is there already",
+        ),
+        ("  workload: web\n  ports: [{port: 80}]\n  ipFamilies: [IPv4, IPv6]\n", ""),
+        ("  workload: web\n  ports: [{port: 80}]\n  ipFamilies: [IPv5]\n", "spec.ipFamilies: 'IPv5' are not versions"),
+        ("  backends: [{addresses: [10.0.0.7]}]\n  ports: [{port: 80}]\n  ipFamilies: [IPv6]\n", "by IPv4 alone"),
+        ("  workload: web\n  clusterIP: None\n  ports: [{port: 80}]\n", "did you mean 'headless'?"),
+    ],
+)
+def test_each_problem_has_its_place(spec: str, problem: str) -> None:
+    found = [str(each) for each in parse([Source("web.yaml", HEAD + spec)]).problems]
+    assert len(found) == (1 if problem else 0), found
+    assert problem in "".join(found)
+
+
+def test_the_example_reads_back_as_it_was() -> None:
+    parsed = parse([Source("service.yaml", EXAMPLE.read_bytes())])
+    (service,) = parsed.services
+    assert (parsed.problems, parsed.manifests, service.metadata.namespace) == ((), (), "default")
+    written = to_yaml(service_manifest(service.metadata, service.spec))
+    (again,) = parse([Source("again.yaml", written)]).services
+    assert (again.metadata, again.spec) == (service.metadata, service.spec)

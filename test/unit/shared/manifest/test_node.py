@@ -1,0 +1,201 @@
+"""Nodes in manifests: they get labels and taints, and keep what nobody names."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from cloudless.api.v1 import spec_pb2, types_pb2
+from cloudless.coordinator.rpc.access import TABLE, Scope
+from cloudless.core.model import Role
+from cloudless.errors import PermissionDenied
+from cloudless.manifest import Source, parse
+from cloudless.manifest.encode import node_manifest, to_yaml
+from cloudless.testing.ctl import Ctl
+from cloudless.testing.fake_control import FakeControl
+
+EXAMPLE = Path(__file__).parents[4] / "config" / "examples" / "nodes" / "pi-1.yaml"
+HEAD = "apiVersion: cloudless.dev/v1\nkind: Node\n"
+
+
+@pytest.mark.parametrize(
+    ("text", "problem"),
+    [
+        ("metadata: {name: a}\n", ""),
+        ("metadata: {name: a, labels: {b: c}}\nspec: {taints: [{key: b, effect: NoExecute}]}\n", ""),
+        ("metadata: {labels: {b: c}}\n", "metadata.name: a name is required"),
+        ("metadata: {name: a, namespace: b}\n", "metadata.namespace: a node is in no namespace"),
+        ("metadata: {name: a, annotations: {b: c}}\n", "metadata.annotations: a node has no annotations"),
+        ("metadata: {name: a, labels: {b: '/'}}\n", "metadata.labels.b: "),
+        ("metadata: {name: a}\nspec: {taints: [{key: b}]}\n", "spec.taints[0]: b= is no taint"),
+        ("metadata: {name: a}\nspec: {taints: [{key: b, effect: Never}]}\n", "'Never' is not one of NoSchedule"),
+        (
+            "metadata: {name: a}\nspec: {taints: [{key: b, effect: NoExecute}, {key: b, value: c, effect: NoExecute}]}",
+            "spec.taints: b:NoExecute is there 2 times",
+        ),
+        ("metadata: {name: a}\nspec: {unschedulable: true}\n", "use cloudlessctl cordon"),
+        ("metadata: {name: a}\nspec: {limits: {cpu: 1}}\n", "the device's owner sets them there"),
+        ("metadata: {name: a}\nspec: {labels: {b: c}}\n", "spec.labels: unknown field 'labels'"),
+    ],
+)
+def test_each_mistake_is_one_problem(text: str, problem: str) -> None:
+    found = [str(each) for each in parse([Source("n.yaml", HEAD + text)]).problems]
+    assert len(found) == bool(problem)
+    assert not problem or problem in found[0]
+
+
+def test_what_is_written_reads_back() -> None:
+    (node,) = parse([Source("n.yaml", EXAMPLE.read_bytes())]).nodes
+    (again,) = parse([Source("n.yaml", to_yaml(node_manifest(node.metadata, node.spec)))]).nodes
+    assert (again.metadata, again.spec) == (node.metadata, node.spec)
+
+
+def test_a_namespace_needs_no_making() -> None:
+    parsed = parse([Source("n.yaml", "apiVersion: cloudless.dev/v1\nkind: Namespace\nmetadata: {name: team}\n")])
+    assert (parsed.problems, parsed.manifests, parsed.others) == ((), (), ())
+
+
+def test_apply_sets_what_is_named_and_leaves_the_rest(ctl: Ctl, control: FakeControl) -> None:
+    battery = types_pb2.Taint(key="battery", effect=spec_pb2.TAINT_EFFECT_NO_SCHEDULE)
+    control.add_node("pi-1", labels={"room": "cellar", "rack": "r1"}, taints=[battery])
+    shown = ctl("diff", "-f", str(EXAMPLE))
+    assert shown.code == 1
+    assert {"-    room: cellar", "+    room: attic", "+    - key: slow"} <= set(shown.out.splitlines())
+    assert "rack" not in shown.out
+    assert ctl("apply", "-f", str(EXAMPLE), "--dry-run=server").out == "node/pi-1 configured (server dry run)\n"
+    assert control.nodes["pi-1"].node.labels["room"] == "cellar"
+    assert ctl("apply", "-f", str(EXAMPLE)).out == "node/pi-1 configured\n"
+    node = control.nodes["pi-1"].node
+    assert dict(node.labels) == {"room": "attic", "rack": "r1", "disk": "ssd"}
+    assert {taint.key for taint in node.taints} == {"battery", "slow"}
+    assert ctl("apply", "-f", str(EXAMPLE)).out == "node/pi-1 unchanged\n"
+    assert ctl("diff", "-f", str(EXAMPLE)).code == 0
+
+
+def test_a_device_that_never_joined_is_no_node(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
+    """Nor is one whose name begins alike; and nothing else in the files is applied."""
+    control.add_node("pi-10")
+    both = tmp_path / "both.yaml"
+    both.write_text(EXAMPLE.read_text() + "---\n" + (EXAMPLE.parents[1] / "services" / "web.yaml").read_text())
+    refused = ctl("apply", "-f", str(both))
+    assert refused.code == 3
+    assert f"{both}:5: there is no node pi-1; nothing was applied" in refused.err
+    assert "cloudlessctl join" in refused.err
+    assert not any(method.startswith(("Put", "Update")) for method, _, _ in control.calls)
+
+
+@pytest.mark.parametrize("others", [["ab-1"], ["ab-1", "ab-2"]])
+def test_a_manifest_names_a_node_exactly(ctl: Ctl, control: FakeControl, others: list[str]) -> None:
+    """However many begin alike."""
+    for name in others:
+        control.add_node(name)
+    text = f"{HEAD}metadata: {{name: ab, labels: {{room: attic}}}}\n".encode()
+    refused = ctl("apply", "-f", "-", stdin=text)
+    assert refused.code == 3
+    assert refused.err.startswith("error: stdin:1: there is no node ab; nothing was applied\nhint: a device becomes")
+    shown = ctl("diff", "-f", "-", stdin=text)
+    assert shown.code == 3
+    assert shown.err.startswith("error: stdin:1: there is no node ab\n")
+    assert not any(control.nodes[name].node.labels for name in others)
+
+
+def test_the_order_of_taints_is_no_difference(ctl: Ctl, control: FakeControl) -> None:
+    """The fabric sorts them, a manifest does not."""
+    control.add_node("pi-1")
+    taints = "[{key: slow, effect: PreferNoSchedule}, {key: battery, effect: NoSchedule}]"
+    text = f"{HEAD}metadata: {{name: pi-1}}\nspec: {{taints: {taints}}}\n"
+    assert ctl("apply", "-f", "-", stdin=text.encode()).code == 0
+    assert [taint.key for taint in control.nodes["pi-1"].node.taints] == ["battery", "slow"]
+    same = ctl("diff", "-f", "-", stdin=text.encode())
+    assert (same.code, same.out) == (0, "")
+    other = ctl("diff", "-f", "-", stdin=text.replace("key: slow,", "key: slow, value: very,").encode())
+    assert [line for line in other.out.splitlines()[2:] if line[0] in "+-"] == ["+      value: very"]
+
+
+WORKLOAD = """---
+apiVersion: cloudless.dev/v1
+kind: Workload
+metadata: {name: web}
+spec:
+  containers: [{name: web, image: nginx}]
+  placement: {tolerations: [{key: maintenance, operator: Exists}]}
+"""
+TAINTED = f"""{HEAD}metadata: {{name: pi-1, labels: {{room: attic}}}}
+spec: {{taints: [{{key: maintenance, effect: NoExecute}}, {{key: slow, effect: NoSchedule}}]}}
+{WORKLOAD}"""
+
+
+def test_tolerations_arrive_before_the_taint_that_drives_replicas_out(ctl: Ctl, control: FakeControl) -> None:
+    """What only keeps new replicas away comes before them."""
+    control.add_node("pi-1")
+    assert ctl("apply", "-f", "-", stdin=TAINTED.encode()).out == "node/pi-1 configured\nworkload/web created\n"
+    writes = [(method, request) for method, request, _ in control.calls if method.startswith(("Update", "Apply"))]
+    assert [method for method, _ in writes] == ["UpdateNode", "ApplyWorkloads", "UpdateNode"]
+    first, last = writes[0][1], writes[2][1]
+    assert (dict(first.set_labels), [taint.key for taint in first.set_taints]) == ({"room": "attic"}, ["slow"])
+    assert (dict(last.set_labels), [taint.key for taint in last.set_taints]) == ({}, ["maintenance"])
+
+
+def test_where_a_workload_is_refused_nothing_is_driven_out(ctl: Ctl, control: FakeControl) -> None:
+    control.add_node("pi-1", labels={"room": "attic"})
+    control.refused["default", "web"] = PermissionDenied("denied by policy mine")
+    refused = ctl("apply", "-f", "-", stdin=TAINTED.encode())
+    assert (refused.code, refused.out) == (4, "node/pi-1 configured\n")
+    assert "node/pi-1 gets its taint maintenance:NoExecute once the workloads beside it are accepted" in refused.err
+    assert [taint.key for taint in control.nodes["pi-1"].node.taints] == ["slow"]
+
+
+def test_what_became_of_workloads_is_told_though_the_node_is_refused_after_them(ctl: Ctl, control: FakeControl) -> None:
+    control.add_node("pi-1")
+    text = f"{HEAD}metadata: {{name: pi-1}}\nspec: {{taints: [{{key: maintenance, effect: NoExecute}}]}}\n{WORKLOAD}"
+    control.fail("UpdateNode", PermissionDenied("user/ann needs role admin", remedy="ask an administrator"))
+    refused = ctl("apply", "-f", "-", stdin=text.encode())
+    assert (refused.code, refused.out) == (4, "workload/web created\n")
+    assert refused.err == "error: node/pi-1: user/ann needs role admin\nhint: ask an administrator\n"
+
+
+@pytest.mark.parametrize(
+    ("role", "namespace"),
+    [(types_pb2.ROLE_VIEWER, "*"), (types_pb2.ROLE_OPERATOR, "*"), (types_pb2.ROLE_ADMIN, "shop")],
+)
+def test_a_server_dry_run_refuses_whom_the_apply_would_refuse(
+    ctl: Ctl, control: FakeControl, role: types_pb2.Role, namespace: str
+) -> None:
+    control.add_node("pi-1")
+    control.bindings = [types_pb2.RoleBinding(role=role, namespace=namespace)]
+    refused = ctl("apply", "-f", str(EXAMPLE), "--dry-run=server")
+    assert (refused.code, refused.out) == (4, "")
+    assert refused.err == (
+        "error: changing nodes needs role admin in every namespace (*)\nhint: ask an administrator for the role\n"
+    )
+    control.nodes["pi-1"].node.labels.update({"disk": "ssd", "room": "attic"})
+    control.nodes["pi-1"].node.taints.add(key="slow", effect=spec_pb2.TAINT_EFFECT_PREFER_NO_SCHEDULE)
+    assert ctl("apply", "-f", str(EXAMPLE), "--dry-run=server").out == "node/pi-1 unchanged (server dry run)\n"
+
+
+def test_who_may_change_nodes_is_what_the_coordinator_says() -> None:
+    rule = TABLE["/cloudless.api.v1.NodeService/UpdateNode"]
+    assert (rule.role, rule.scope) == (Role.ADMIN, Scope.CLUSTER)
+
+
+def test_a_taint_replaces_the_one_of_its_key_and_effect(ctl: Ctl, control: FakeControl) -> None:
+    """The fake does as the coordinator."""
+    control.add_node("pi-1", taints=[types_pb2.Taint(key="slow", effect=spec_pb2.TAINT_EFFECT_NO_SCHEDULE)])
+    taints = (
+        "[{key: slow, effect: NoExecute}, {key: slow, value: very, effect: NoSchedule}, {key: a, effect: NoExecute}]"
+    )
+    ctl("apply", "-f", "-", stdin=f"{HEAD}metadata: {{name: pi-1}}\nspec: {{taints: {taints}}}\n".encode())
+    assert [(taint.key, taint.value, taint.effect) for taint in control.nodes["pi-1"].node.taints] == [
+        ("a", "", spec_pb2.TAINT_EFFECT_NO_EXECUTE),
+        ("slow", "", spec_pb2.TAINT_EFFECT_NO_EXECUTE),
+        ("slow", "very", spec_pb2.TAINT_EFFECT_NO_SCHEDULE),
+    ]
+
+
+def test_deleting_a_manifest_takes_no_device_out_of_the_fabric(ctl: Ctl, control: FakeControl) -> None:
+    control.add_node("pi-1")
+    answer = ctl("delete", "-f", str(EXAMPLE))
+    assert (answer.code, answer.out) == (0, "")
+    assert "node/pi-1 stays" in answer.err
+    assert "pi-1" in control.nodes
