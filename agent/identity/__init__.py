@@ -1,0 +1,4 @@
+"""The node's certificate: enrollment with a join token, and renewal.
+
+May import: `state`.
+"""

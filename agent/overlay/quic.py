@@ -1,7 +1,8 @@
 """QUIC connections between nodes, on aioquic: TLS 1.3 with a certificate of the fabric on both sides.
 
 aioquic has a server ask for no certificate; that it can is not part of its public interface. What is used beyond that
-interface is in this module, each with its test (`test/unit/agent/overlay/test_quic.py`), and the version is pinned exactly.
+interface is in this module, each with its test (`test/unit/agent/overlay/test_quic.py`), and the version is pinned
+exactly.
 
 Both ends of a connection see one fixed address (`PEER`): where datagrams really go is decided below it, so that a node
 may change its address whichever side began the connection.

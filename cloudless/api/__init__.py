@@ -1,0 +1,4 @@
+"""The gRPC API, one subpackage for each version.
+
+May import: `cloudless.core`.
+"""

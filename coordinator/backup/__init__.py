@@ -1,0 +1,4 @@
+"""Backup, scheduled backups, restore, and recovery from the loss of quorum.
+
+May import: `cluster`, `store` and the layers below them.
+"""

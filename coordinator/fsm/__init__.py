@@ -1,0 +1,5 @@
+"""The replicated state machine: applies log entries to the state, and encodes entries and snapshots. Pure and
+deterministic.
+
+May import: `core`.
+"""

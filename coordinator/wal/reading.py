@@ -34,7 +34,7 @@ from cloudless.errors import Corrupt
 @dataclass(slots=True)
 class LogContent:
     """`salts`: of each segment that counts, by its number, ascending. `internal`: the entries that are an engine's own
-    (`engine.INTERNAL`). `newest`: the segment to go on with; None: there is no log. `void`: numbers of the files that
+    (`record.INTERNAL`). `newest`: the segment to go on with; None: there is no log. `void`: numbers of the files that
     count no more, ascending."""
 
     index: Index = field(default_factory=Index)

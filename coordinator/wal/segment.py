@@ -50,7 +50,7 @@ class Torn:
 @dataclass(frozen=True, slots=True)
 class Entries:
     """Entries of one term that stand one behind the other, from `first_index` on: where the record of each starts and
-    ends. `internal`: those among them that are an engine's own (`engine.INTERNAL`)."""
+    ends. `internal`: those among them that are an engine's own (`record.INTERNAL`)."""
 
     first_index: int
     term: int

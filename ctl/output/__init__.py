@@ -1,0 +1,4 @@
+"""Output: tables, JSON, YAML, JSONPath, times and progress.
+
+May import: `app` and `arguments`.
+"""

@@ -1,0 +1,4 @@
+"""The local terminal: raw mode, standard streams and signals.
+
+May import: no other package of `ctl`.
+"""

@@ -1,0 +1,1 @@
+"""Records client histories and checks them for linearizability."""

@@ -1,0 +1,1 @@
+"""In-memory runtimes, disks, networks and fabric models, most of them on virtual time."""

@@ -1,0 +1,1 @@
+"""Load generators: agents, gRPC writers and an etcd client."""

@@ -1,0 +1,1 @@
+"""Test harnesses for the Raft core and the Raft engine."""

@@ -11,7 +11,7 @@ from typing import Final
 
 from cloudless.core.quick import quick_frozen
 
-CONFIGURATION: Final = b"\x00c"  # how an entry that changes the members begins (see `coordinator.engine.INTERNAL`)
+CONFIGURATION: Final = b"\x00c"  # how an entry that changes the members begins (see `wal.record.INTERNAL`)
 NO_OP: Final = b"\x00n"  # the first entry of a term (§6.4)
 
 

@@ -1,0 +1,1 @@
+"""`cp`: copies files to and from replicas."""

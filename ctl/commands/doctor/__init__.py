@@ -1,0 +1,1 @@
+"""`doctor`: health checks of coordinators, nodes and workloads."""

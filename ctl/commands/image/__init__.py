@@ -1,0 +1,1 @@
+"""`image`: imports, pulls, lists and prunes images on nodes."""

@@ -1,0 +1,1 @@
+"""`logs`: reads, merges and resumes container logs."""

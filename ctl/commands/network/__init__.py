@@ -1,0 +1,1 @@
+"""`network`: overlay status, ping and diagnostics."""

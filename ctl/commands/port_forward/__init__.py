@@ -1,0 +1,1 @@
+"""`port-forward`: forwards local ports to a replica."""

@@ -1,4 +1,4 @@
-"""Policies: what administrators deny, allow or have reported. Their calls are in `cloudless.ctl.resources.policy.calls`."""
+"""The Policy resource: names and table columns."""
 
 from __future__ import annotations
 

@@ -1,0 +1,1 @@
+"""Users and join tokens in `cloudlessctl`."""
