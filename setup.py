@@ -1,7 +1,7 @@
 """What pyproject.toml cannot say yet: parts in C are built where there is a compiler, and left out where there is none.
 
 The mesh's fast path and the thread that syncs the log are plain libraries, found at run time:
-docs/adr/0028-fast-path.md and docs/adr/0042-thrifty-leader.md. The coordinator's HTTP/2 and the converter of messages
+docs/adr/0028-fast-path.md and docs/adr/0036-write-path.md. The coordinator's HTTP/2 and the converter of messages
 are extensions, and need Python's headers, too: docs/adr/0038-http2-server.md and docs/adr/0039-wire-codec.md."""
 
 from setuptools import Extension, setup
