@@ -1,0 +1,62 @@
+"""The registry of resource kinds. One entry in `KINDS` registers a kind with the parser, coordinator and CLI.
+
+Each side finds a kind's code by name, in a package called `kind.singular`:
+
+    cloudless.resources.<kind>               the manifest: decoding, validation and field docs
+    cloudless.coordinator.resources.<kind>   storage and API
+    cloudless.ctl.resources.<kind>           table columns and `describe`
+
+This package is pure, and imports only `cloudless.core` and `cloudless.yamlfile`. This module imports neither, because
+every `cloudlessctl` command loads it.
+"""
+
+from __future__ import annotations
+
+import importlib
+from dataclasses import dataclass
+from types import ModuleType
+from typing import Final
+
+
+@dataclass(frozen=True, slots=True)
+class Kind:
+    """The names and scope of a resource kind."""
+
+    name: str  # as in a manifest's `kind:`
+    plural: str
+    apply_order: int = 0  # `apply` writes lower numbers first
+    aliases: tuple[str, ...] = ()  # further names on the command line
+    namespaced: bool = True
+    namespace_optional: bool = False  # without a namespace, a resource is fabric-wide instead of in the default one
+    command_help: str = ""  # if set, `cloudless.ctl.commands.<kind>` has a command group with this summary
+
+    @property
+    def singular(self) -> str:
+        return self.name.lower()
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """Every word for this kind on the command line."""
+        return self.singular, self.plural, *self.aliases
+
+    def load(self, package: str, module: str) -> ModuleType:
+        """Imports `<package>.<kind>.<module>`."""
+        return importlib.import_module(f"{package}.{self.singular}.{module}")
+
+
+KINDS: Final[tuple[Kind, ...]] = (
+    Kind("Policy", "policies", 20, ("pol",), namespace_optional=True, command_help="Manage and test policies."),
+    Kind("Secret", "secrets", 30, command_help="Manage secrets and their master key."),
+    Kind("Service", "services", 40, ("svc",)),
+)
+
+# These have manifests but no entry in KINDS: the scheduler depends on how nodes and workloads are stored, and
+# namespaces are not stored at all.
+NAMESPACE: Final = Kind("Namespace", "namespaces", 0, ("ns",), namespaced=False)
+NODE: Final = Kind("Node", "nodes", 10, ("no",), namespaced=False)
+WORKLOAD: Final = Kind("Workload", "workloads", 100, ("wl",))
+
+
+def registered(name: str) -> Kind:
+    """The entry of `KINDS` with this name. Raises KeyError."""
+    return {kind.name: kind for kind in KINDS}[name]
