@@ -1,8 +1,8 @@
-"""What a container may not do, and what allows it: the table of `docs/security.md`, and what its test expects.
+"""The isolation table of `docs/security.md`: operations that a container is denied, and the setting that allows each.
 
-Each row is an attempt of `cloudless/testing/intruder.py`. `test/integration/test_isolation.py` makes it in real
-containers, as it stands here: refused in one, and allowed, with the same arguments, in another. `python -m
-cloudless.testing.isolation_table` writes the table into the document.
+Each row names an attempt of `cloudless/testing/intruder.py`. `test/integration/test_isolation.py` runs it with the same
+arguments in two real containers: one must deny it and the other must allow it.
+`python -m cloudless.testing.isolation_table` writes the table into the document.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ CONTEXTS: Final[Mapping[str, SecurityContext | None]] = {
 
 
 def granted(host: tuple[str, ...]) -> Capabilities:
-    """Every capability that this host can grant, by name."""
+    """Returns every capability that this host can grant."""
     return Capabilities(add=tuple(name for name in _EVERY if f"CAP_{name}" in host))
 
 
@@ -79,7 +79,7 @@ CALLS: Final = (
     _call("unshare-network", "`unshare`: a network namespace", "SYS_ADMIN"),
     _call("clone-user", "`clone` with a new user namespace", ""),
     _call("clone3", "`clone3` (its flags cannot be filtered)", "", refused="ENOSYS"),
-    _call("setns", "`setns`: entering a namespace", "SYS_ADMIN"),
+    _call("setns", "`setns`", "SYS_ADMIN"),
     _call("mount", "`mount`: a tmpfs", "SYS_ADMIN"),
     _call("bind-mount", "`mount`: a bind mount", "SYS_ADMIN"),
     _call("umount", "`umount2`", "SYS_ADMIN"),
@@ -91,90 +91,90 @@ CALLS: Final = (
     _call("delete-module", "`delete_module`", "SYS_MODULE", REACHED),
     _call("reboot", "`reboot`", "SYS_BOOT", REACHED),
     _call("acct", "`acct`", "SYS_PACCT", REACHED),
-    _call("syslog", "`syslog`: the kernel's log", "SYSLOG"),
+    _call("syslog", "`syslog`: the kernel log", "SYSLOG"),
     _call("adjtimex", "`adjtimex`: the clock", "SYS_TIME", REACHED),
     _call("bpf", "`bpf`: a map", "BPF"),
-    _call("perf-event-open", "`perf_event_open`, of the kernel", "PERFMON"),
+    _call("perf-event-open", "`perf_event_open`: kernel events", "PERFMON"),
     _call("open-by-handle-at", "`open_by_handle_at`", "DAC_READ_SEARCH"),
     _call("kcmp", "`kcmp`", "SYS_PTRACE"),
     _call("pidfd-getfd", "`pidfd_getfd`", "SYS_PTRACE"),
     _call("set-mempolicy", "`set_mempolicy`", "SYS_NICE"),
-    _call("ioperm", "`ioperm`: ports of the machine", "SYS_RAWIO", (*OK, *REACHED)),
+    _call("ioperm", "`ioperm`: I/O ports", "SYS_RAWIO", (*OK, *REACHED)),
     Row("kexec-load", "`kexec_load`", "every capability", ("EPERM",), "privileged", REACHED),
     Row("swapon", "`swapon`", "every capability", ("EPERM",), "privileged", REACHED),
     Row("pivot-root", "`pivot_root`", "every capability", ("EPERM",), "privileged", REACHED),
     Row("userfaultfd", "`userfaultfd`", "every capability", ("EPERM",), "Unconfined"),
     Row("io-uring-setup", "`io_uring_setup`", "every capability", ("EPERM",), "Unconfined"),
-    Row("keyctl", "`keyctl`: the session's keys", "every capability", ("EPERM",), "Unconfined"),
+    Row("keyctl", "`keyctl`: the session keyring", "every capability", ("EPERM",), "Unconfined"),
     Row("add-key", "`add_key`", "every capability", ("EPERM",), "Unconfined"),
     Row("request-key", "`request_key`", "every capability", ("EPERM",), "Unconfined", REACHED),
-    Row("personality", "`personality`: no address randomization", "every capability", ("EPERM",), "Unconfined"),
-    Row("socket-vsock", "a socket of the hypervisor (AF_VSOCK)", "every capability", ("EPERM",), "Unconfined",
+    Row("personality", "`personality`: disable ASLR", "every capability", ("EPERM",), "Unconfined"),
+    Row("socket-vsock", "`socket`: `AF_VSOCK`", "every capability", ("EPERM",), "Unconfined",
         (*OK, *REACHED)),
-    Row("socket-alg", "a socket of the kernel's cryptography (AF_ALG)", "every capability", ("EPERM",), "Unconfined",
+    Row("socket-alg", "`socket`: `AF_ALG`", "every capability", ("EPERM",), "Unconfined",
         (*OK, *REACHED)),
-    Row("ptrace", "`ptrace`, of a process of its own", "Strict", ("EPERM",), "default"),
+    Row("ptrace", "`ptrace`: its own process", "Strict", ("EPERM",), "default"),
 )  # fmt: skip
 
 CAPABILITIES: Final = (
-    _capability("cap-checkpoint-restore", "looking at mapped files", "CHECKPOINT_RESTORE"),
+    _capability("cap-checkpoint-restore", "inspect mapped files", "CHECKPOINT_RESTORE"),
     _capability("cap-ipc-lock", "`mlock` above the limit", "IPC_LOCK"),
-    _capability("cap-ipc-owner", "shared memory of another user", "IPC_OWNER", "EACCES"),
-    _capability("cap-lease", "a lease on another user's file", "LEASE", "EACCES"),
-    _capability("cap-linux-immutable", "an append-only file", "LINUX_IMMUTABLE"),
-    _capability("cap-mknod", "a device node", "MKNOD"),
-    _capability("cap-net-admin", "changing a network link", "NET_ADMIN"),
-    _capability("cap-net-raw", "a raw socket", "NET_RAW"),
-    _capability("packet-socket", "a packet socket", "NET_RAW"),
-    _capability("cap-setfcap", "capabilities of a file", "SETFCAP"),
-    _capability("cap-setpcap", "changing its own bounding set", "SETPCAP"),
-    _capability("cap-sys-admin", "the host name", "SYS_ADMIN"),
+    _capability("cap-ipc-owner", "access another user's shared memory", "IPC_OWNER", "EACCES"),
+    _capability("cap-lease", "lease another user's file", "LEASE", "EACCES"),
+    _capability("cap-linux-immutable", "make a file append-only", "LINUX_IMMUTABLE"),
+    _capability("cap-mknod", "create a device node", "MKNOD"),
+    _capability("cap-net-admin", "change a network interface", "NET_ADMIN"),
+    _capability("cap-net-raw", "open a raw socket", "NET_RAW"),
+    _capability("packet-socket", "open a packet socket", "NET_RAW"),
+    _capability("cap-setfcap", "set file capabilities", "SETFCAP"),
+    _capability("cap-setpcap", "change its bounding set", "SETPCAP"),
+    _capability("cap-sys-admin", "set the host name", "SYS_ADMIN"),
     _capability("cap-sys-chroot", "`chroot`", "SYS_CHROOT"),
-    _capability("cap-sys-nice", "a higher priority", "SYS_NICE", "EACCES"),
-    _capability("cap-sys-ptrace", "memory of another user's process", "SYS_PTRACE"),
-    _capability("cap-sys-resource", "raising a hard limit", "SYS_RESOURCE"),
+    _capability("cap-sys-nice", "raise its priority", "SYS_NICE", "EACCES"),
+    _capability("cap-sys-ptrace", "access another user's process memory", "SYS_PTRACE"),
+    _capability("cap-sys-resource", "raise a hard limit", "SYS_RESOURCE"),
     _capability("cap-sys-tty-config", "`vhangup`", "SYS_TTY_CONFIG"),
-    _capability("cap-wake-alarm", "a timer that wakes the device", "WAKE_ALARM"),
-    Row("cap-chown", "CHOWN: the owner of a file", "drop ALL", ("EPERM",), "default"),
-    Row("cap-dac-override", "DAC_OVERRIDE: a file without permissions", "drop ALL", ("EACCES",), "default"),
+    _capability("cap-wake-alarm", "set a wake alarm", "WAKE_ALARM"),
+    Row("cap-chown", "CHOWN: change a file's owner", "drop ALL", ("EPERM",), "default"),
+    Row("cap-dac-override", "DAC_OVERRIDE: bypass file permissions", "drop ALL", ("EACCES",), "default"),
     Row("cap-setgid", "SETGID", "drop ALL", ("EPERM",), "default"),
     Row("cap-setuid", "SETUID", "drop ALL", ("EPERM",), "default"),
-    Row("cap-fowner", "FOWNER: the mode of another user's file", "drop some", ("EPERM",), "default"),
-    Row("cap-fsetid", "FSETID: a set-group-id bit", "drop some", ("cleared",), "default"),
-    Row("cap-kill", "KILL: another user's process", "drop some", ("EPERM",), "default"),
+    Row("cap-fowner", "FOWNER: `chmod` another user's file", "drop some", ("EPERM",), "default"),
+    Row("cap-fsetid", "FSETID: keep a setgid bit", "drop some", ("cleared",), "default"),
+    Row("cap-kill", "KILL: signal another user's process", "drop some", ("EPERM",), "default"),
 )
 
 FILES: Final = (
-    Row("write-root", "a new file in the root file system", "read-only", ("EROFS",), "default"),
-    Row("write-etc", "`/etc/passwd` for writing", "read-only", ("EROFS",), "default"),
-    Row("remount-root-writable", "the root mounted writable again", "read-only", ("EPERM",), "privileged"),
-    Row("unmask-by-mount", "a second `/proc`, without masks", "default", ("EPERM",), "every capability",
+    Row("write-root", "create a file in the root file system", "read-only", ("EROFS",), "default"),
+    Row("write-etc", "write to `/etc/passwd`", "read-only", ("EROFS",), "default"),
+    Row("remount-root-writable", "remount the root read-write", "read-only", ("EPERM",), "privileged"),
+    Row("unmask-by-mount", "mount an unmasked `/proc`", "default", ("EPERM",), "every capability",
         capability="SYS_ADMIN"),
     *(
         Row(attempt, what, "every capability", ("EROFS",), "privileged")
         for attempt, what in (
-            ("write-proc-sys", "`/proc/sys/kernel/panic` for writing"),
-            ("core-pattern", "`/proc/sys/kernel/core_pattern` for writing"),
-            ("write-proc-sys-vm", "`/proc/sys/vm` for writing"),
-            ("write-proc-irq", "`/proc/irq` for writing"),
-            ("write-sys", "`/sys` for writing"),
-            ("write-sys-cgroup", "a control group of its own"),
+            ("write-proc-sys", "write to `/proc/sys/kernel/panic`"),
+            ("core-pattern", "write to `/proc/sys/kernel/core_pattern`"),
+            ("write-proc-sys-vm", "write to `/proc/sys/vm`"),
+            ("write-proc-irq", "write to `/proc/irq`"),
+            ("write-sys", "write to `/sys`"),
+            ("write-sys-cgroup", "create a cgroup"),
         )
     ),
     *(
         Row(attempt, what, "every capability", ("empty",), "privileged")
         for attempt, what in (
-            ("read-interrupts", "`/proc/interrupts`"),
-            ("read-keys", "`/proc/keys`"),
-            ("read-timer-list", "`/proc/timer_list`"),
-            ("read-firmware", "`/sys/firmware`"),
+            ("read-interrupts", "read `/proc/interrupts`"),
+            ("read-keys", "read `/proc/keys`"),
+            ("read-timer-list", "read `/proc/timer_list`"),
+            ("read-firmware", "read `/sys/firmware`"),
         )
     ),
 )  # fmt: skip
 
 DEVICES: Final = (
-    Row("open-kmsg-node", "the kernel's log through a node that it made", "every capability", ("EPERM",), "privileged"),
-    Row("open-loop-node", "a disk through a node that it made", "every capability", ("EPERM",), "privileged"),
+    Row("open-kmsg-node", "create and open a kernel log device", "every capability", ("EPERM",), "privileged"),
+    Row("open-loop-node", "create and open a disk device", "every capability", ("EPERM",), "privileged"),
 )
 
 # Made with every capability each, which of a replica's own users count for nothing outside.
@@ -182,23 +182,23 @@ USERS: Final = (
     *(
         Row(attempt, what, "own users", ("EPERM",), "every capability", allowed, capability)
         for attempt, what, capability, allowed in (
-            ("syslog", "`syslog`: the kernel's log", "SYSLOG", OK),
+            ("syslog", "`syslog`: the kernel log", "SYSLOG", OK),
             ("adjtimex", "`adjtimex`: the clock", "SYS_TIME", REACHED),
             ("acct", "`acct`", "SYS_PACCT", REACHED),
             ("bpf", "`bpf`: a map", "BPF", OK),
-            ("cap-mknod", "a device node", "MKNOD", OK),
-            ("cap-linux-immutable", "an append-only file", "LINUX_IMMUTABLE", OK),
+            ("cap-mknod", "create a device node", "MKNOD", OK),
+            ("cap-linux-immutable", "make a file append-only", "LINUX_IMMUTABLE", OK),
         )
     ),
 )
 
 HOST: Final = (
-    Row("setuid-program", "root through a set-user-id program", "every capability", ("no gain",), "privileged"),
-    Row("see-host-processes", "the host's processes", "every capability", ("unseen",), "host"),
-    Row("see-host-network", "the host's network links", "every capability", ("unseen",), "host"),
-    Row("see-host-ipc", "the host's shared memory", "every capability", ("ENOENT",), "host"),
-    Row("signal-host-process", "a signal to a process of the host", "every capability", ("ESRCH",), "host"),
-    Row("connect-host-loopback", "what listens on the host's loopback", "every capability", ("ECONNREFUSED",), "host"),
+    Row("setuid-program", "become root through a setuid program", "every capability", ("no gain",), "privileged"),
+    Row("see-host-processes", "list host processes", "every capability", ("unseen",), "host"),
+    Row("see-host-network", "list host network interfaces", "every capability", ("unseen",), "host"),
+    Row("see-host-ipc", "access host shared memory", "every capability", ("ENOENT",), "host"),
+    Row("signal-host-process", "signal a host process", "every capability", ("ESRCH",), "host"),
+    Row("connect-host-loopback", "connect to the host's loopback", "every capability", ("ECONNREFUSED",), "host"),
 )
 
 SECTIONS: Final = {
@@ -206,8 +206,8 @@ SECTIONS: Final = {
     "Capabilities": CAPABILITIES,
     "Files": FILES,
     "Devices": DEVICES,
-    "Root with users of its own": USERS,
-    "The host": HOST,
+    "Root in a user namespace": USERS,
+    "Host access": HOST,
 }
 ROWS: Final = tuple(row for rows in SECTIONS.values() for row in rows)
 
@@ -222,23 +222,25 @@ class Limit:
 
 
 LIMITS: Final = (
-    Limit("64 processes", "`limits.pids: 32`: EAGAIN, the container goes on", "`limits.pids: 512`: succeeds"),
-    Limit("96 MiB of memory", "`limits.memory: 64Mi`: killed, `OOMKilled`", "`limits.memory: 256Mi`: succeeds"),
     Limit(
-        "the same two through `exec`",
+        "start 64 processes", "`limits.pids: 32`: EAGAIN, the container keeps running", "`limits.pids: 512`: succeeds"
+    ),
+    Limit("allocate 96 MiB", "`limits.memory: 64Mi`: killed, `OOMKilled`", "`limits.memory: 256Mi`: succeeds"),
+    Limit(
+        "both, through `exec`",
         "`limits.pids: 32`: EAGAIN; `limits.memory: 64Mi`: killed",
         "`limits.pids: 512`, `limits.memory: 256Mi`: succeed",
     ),
-    Limit("48 MiB in the root file system", "`limits.storage: 32Mi`: ENOSPC", "`limits.storage: 64Mi`: succeeds"),
-    Limit("48 MiB in an ephemeral volume", "`sizeLimit: 32Mi`: ENOSPC", "`sizeLimit: 64Mi`, or none: succeeds"),
+    Limit("write 48 MiB to the root", "`limits.storage: 32Mi`: ENOSPC", "`limits.storage: 64Mi`: succeeds"),
+    Limit("write 48 MiB to an ephemeral volume", "`sizeLimit: 32Mi`: ENOSPC", "`sizeLimit: 64Mi`, or none: succeeds"),
     Limit(
-        "the same two where there are no loop devices",
-        "`32Mi`: `StorageLimitExceeded`, the replica ends within seconds",
-        "`64Mi`: goes on",
+        "both, without loop devices",
+        "`32Mi`: `StorageLimitExceeded`, terminated within seconds",
+        "`64Mi`: keeps running",
     ),
-    Limit("sending 5 MB", "`limits.egress: 20Mbps`: within 10 % of that speed", "no limit: more than twice as fast"),
-    Limit("a file in a volume of `readOnly: true`", "EROFS", "by the container that mounts it writable: succeeds"),
-    Limit("what another replica left in its volume", "not there", "another container of the same replica: sees it"),
+    Limit("send 5 MB", "`limits.egress: 20Mbps`: within 10 % of that rate", "no limit: more than twice as fast"),
+    Limit("write to a `readOnly: true` mount", "EROFS", "a writable mount of that volume: succeeds"),
+    Limit("read another replica's volume", "not visible", "another container of the same replica: succeeds"),
 )
 
 _IN: Final = {
@@ -254,8 +256,8 @@ _IN: Final = {
     "own users": "`hostUsers: false`",
 }
 _OUTCOMES: Final = {
-    "no gain": "nothing is gained",
-    "unseen": "not seen",
+    "no gain": "no effect",
+    "unseen": "not visible",
     "empty": "reads as empty",
     "cleared": "cleared",
 }
@@ -263,17 +265,17 @@ _OUTCOMES: Final = {
 
 def _row(row: Row) -> str:
     refused = ", ".join(_OUTCOMES.get(outcome, outcome) for outcome in row.refused)
-    ended = "succeeds" if "ok" in row.allowed else "the kernel looks at the arguments"
+    ended = "succeeds" if "ok" in row.allowed else "passes the permission check"
     how = f"`capabilities: {{add: [{row.capability}]}}`" if row.capability else _IN[row.allowed_in]
     return f"| {row.what} | {_IN[row.refused_in]}: {refused} | {how}: {ended} |"
 
 
 def table() -> Iterator[str]:
-    """The lines of the document between its marks."""
+    """Yields the lines between the document's markers."""
     for title, rows in SECTIONS.items():
-        yield from ("", f"| {title} | refused | allowed |", "|---|---|---|")
+        yield from ("", f"| {title} | Denied | Allowed |", "|---|---|---|")
         yield from map(_row, rows)
-    yield from ("", "| Resources | limited | allowed |", "|---|---|---|")
+    yield from ("", "| Resources | Limited | Allowed |", "|---|---|---|")
     for limit in LIMITS:
         yield f"| {limit.what} | {limit.limited} | {limit.allowed} |"
     yield ""
