@@ -3,7 +3,7 @@ rule_files: [recording.yml, alerts.yml]
 evaluation_interval: 30s
 
 tests:
-  - name: a fabric that is well raises no alert, whichever devices come and go
+  - name: a healthy fabric with intermittent devices raises no alert
     interval: 30s
     input_series:
       - {series: 'up{component="coordinator", instance="c1"}', values: 1x60}
@@ -42,7 +42,7 @@ tests:
         eval_time: 30m
         exp_samples: [{labels: 'fabric:cloudless_grpc_failed:ratio_rate5m', value: 0}]
 
-  - name: each trouble raises its alert
+  - name: each fault raises its alert
     interval: 30s
     input_series:
       - {series: 'up{component="coordinator", instance="c3"}', values: 0x60}
@@ -130,7 +130,7 @@ tests:
         eval_time: 30m
         exp_samples: [{labels: '{alertname="CloudlessBackupFailing", instance="c1"}', value: 1}]
 
-  - name: a steady device that stays away raises its alert until it is back, whoever leads meanwhile
+  - name: the alert for an offline node fires until it returns, across leader changes
     interval: 2m
     input_series:
       - {series: 'cloudless_node_ready{instance="c1", node="vps"}', values: 1x10 0x49}
@@ -146,7 +146,7 @@ tests:
         exp_samples: [{labels: '{node="vps"}', value: 1}]
       - {expr: 'count by (node) (ALERTS)', eval_time: 180m}
 
-  - name: a container that crashes for hours raises its alert for as long
+  - name: a container that crashes for hours keeps its alert firing
     interval: 1m
     input_series:
       - {series: 'cloudless_replica_restarts_total{instance="pi-1", reason="Error"}', values: 1 5 7 8 9 9 10 10 10 10 11x4 12x4 13x4 14x4 15x4 16x4 17x4 18x4 19x4 20x4 21x4 22x4 23x4 24x4 25x4 26x4 27x4 28x4}
@@ -168,7 +168,7 @@ tests:
     promql_expr_test:
       - {expr: 'count(ALERTS)', eval_time: 10m}
 
-  - name: an election is no alert, a fabric without a leader is one after half a minute
+  - name: an election raises no alert, but 30 s without a leader does
     interval: 30s
     input_series:
       - {series: 'cloudless_raft_state{state="leader", instance="c1"}', values: 1 1 0 0 0 0 0 0}
@@ -180,6 +180,6 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations:
-              summary: No coordinator leads
-              description: Nothing can be written and nothing is replaced. What runs goes on running until its leases expire.
+              summary: The coordinators have no leader
+              description: Writes fail and replicas are not rescheduled. Running replicas continue until their leases expire.
               runbook_url: docs/alerts.md#cloudlessnoleader
