@@ -17,7 +17,7 @@ from cloudless.testing.ctl import Ctl
 from cloudless.testing.fake_control import FakeControl
 
 # What would end the program anyway, only later, is out of the way.
-PATIENT = "from cloudless.ctl import ending\nending.GRACE_S = 600\n"
+PATIENT = "from cloudless.ctl.terminal import signals\nsignals.GRACE_S = 600\n"
 # `at` is (end of a file's name, function): its first call once gRPC is there is interrupted at its very beginning. With
 # a caller as well: the first call from there, at its very end.
 INTERRUPTED_AT = """\
@@ -85,7 +85,7 @@ SWALLOWED = """\
 try: signal.raise_signal(signal.SIGINT)
 except BaseException: pass
 """
-PREPARED = f"{PATIENT}ending.prepare()\n"
+PREPARED = f"{PATIENT}signals.prepare()\n"
 
 
 @pytest.mark.parametrize(
@@ -124,16 +124,16 @@ def test_one_interrupt_ends_a_command_wherever_it_is(
 
 BUSY = """\
 import sys, time
-from cloudless.ctl import ending
-ending.GRACE_S, ending._SAME_WITHIN_S = {grace_s}, {same_s}
-ending.prepare()
+from cloudless.ctl.terminal import signals
+signals.GRACE_S, signals._SAME_WITHIN_S = {grace_s}, {same_s}
+signals.prepare()
 while True:
     try:
         print("ready", flush=True)
         for _ in range(12_000):  # a signal that comes just before a sleep is handled only after it
             time.sleep(0.05)
     except KeyboardInterrupt as heard:
-        ending.keep(heard)
+        signals.keep(heard)
 """
 
 
@@ -160,7 +160,8 @@ def test_what_does_not_heed_the_first_signal_is_ended_all_the_same() -> None:
 def test_what_it_was_started_to_ignore_stays_ignored() -> None:
     code = (
         "import signal\nsignal.signal(signal.SIGHUP, signal.SIG_IGN)\n"
-        "from cloudless.ctl import ending\nending.prepare()\nsignal.raise_signal(signal.SIGHUP)\nprint('goes on')\n"
+        "from cloudless.ctl.terminal import signals\nsignals.prepare()\n"
+        "signal.raise_signal(signal.SIGHUP)\nprint('goes on')\n"
     )
     assert ended(start(code)) == (0, "goes on\n", "")
 
@@ -176,7 +177,7 @@ def test_exec_hands_on_one_signal_and_ends_with_the_next(control: FakeControl, t
             yield control_pb2.ExecResponse(stdout=b"heard %d\n" % request.signal)
 
     control.program = deaf
-    code = f"{PATIENT}ending._SAME_WITHIN_S = 0\n{WHOLE}"
+    code = f"{PATIENT}signals._SAME_WITHIN_S = 0\n{WHOLE}"
     process = start(code, "exec", "web-00000", "--", "sh", CLOUDLESS_CONFIG=str(ctl.config))
     assert process.stdout is not None
     assert process.stdout.readline() == "ready\n"
