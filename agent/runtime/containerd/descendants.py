@@ -28,8 +28,8 @@ class _Process:
 
 
 def kill_session(leader: int, *, container_id: str) -> None:
-    """Kills the descendants of `leader`; the caller kills `leader` itself. Signals no process outside the container's
-    cgroup. Blocks for up to 1.5 s: call it in a thread.
+    """Kills `leader` and its descendants, including those that start meanwhile. Signals no process outside the
+    container's cgroup. Blocks for up to 1.5 s: call it in a thread.
 
     Children are killed before their parents, which then reap them. An orphan would pass to the container's first
     process, which often reaps nothing, and its zombie would count against the pids limit permanently."""
@@ -40,9 +40,10 @@ def kill_session(leader: int, *, container_id: str) -> None:
         sessions |= family.keys()  # one that called setsid leads the session with its own id
         alive = {pid for pid, process in family.items() if not process.is_zombie and _is_in(pid, container_id)}
         parents = {process.parent for process in family.values()} & alive
-        if alive <= {leader} and not parents:
+        if not alive:
             return
-        _kill(alive - parents - {leader} if elapsed_s < _REAP_S else alive)
+        leaves = alive - parents
+        _kill((leaves - {leader} or leaves) if elapsed_s < _REAP_S else alive)
         time.sleep(_PAUSE_S)
 
 
