@@ -216,8 +216,9 @@ async def test_half_sent_requests_time_out_and_idle_streams_stay_open(impatient:
 
         await peer.round_trip()
         with impatient.growing_less_than(80 * MIB):  # of 120 MiB that are sent on one connection
-            for first in range(1, 80, 20):
-                streams = range(first, first + 20, 2)
+            # Five streams at a time: grpcio's threads each keep a heap as large as the most that they held at once.
+            for first in range(1, 80, 10):
+                streams = range(first, first + 10, 2)
                 for stream in streams:
                     peer.send(client.request(stream, path=APPLY))
                     await peer.send_data(stream, half)
