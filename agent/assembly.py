@@ -1,4 +1,4 @@
-"""One agent, put together from its configuration."""
+"""Builds one agent from its configuration."""
 
 from __future__ import annotations
 

@@ -1,12 +1,12 @@
-"""The process that reads or writes files of one container: `python -I -m cloudless.agent.copier PLAN`.
+"""The process that reads or writes the files of one container: `python -I -m cloudless.agent.copier PLAN`.
 
-It opens the container's root, then gives up everything that the container does not have: it joins its cgroups and,
-where it has one, its user namespace, takes its user, and keeps of its capabilities those that concern files. Only then
-it looks at a path, which is resolved inside that root whatever links say (openat2). PLAN is a JSON object (`Plan`).
+It opens the container's root, then drops every privilege that the container lacks: it joins the container's cgroups and
+user namespace (if any), switches to its user, and keeps only those of its capabilities that concern files. Only then
+does it resolve a path, which symbolic links cannot lead out of that root (openat2). PLAN is a JSON object (`Plan`).
 
-On standard error one line `opened`, and at the end one line of JSON: files, bytes, left_out, left_out_count, and
-where it failed error (a word of cloudless.errors), message, reason, remedy. It begins when it has read one byte on
-standard input, after which an upload's archive follows; a download's comes on standard output.
+It writes the line `opened` to standard error, and at the end one line of JSON: files, bytes, left_out, left_out_count,
+and on failure error (a code of cloudless.errors), message, reason and remedy. It starts after reading one byte from
+standard input. An upload's archive follows that byte; a download's archive goes to standard output.
 """
 
 from __future__ import annotations

@@ -1,10 +1,11 @@
-"""`cloudless-agent`: puts the agent together and runs it until it is told to end.
+"""`cloudless-agent`: builds the agent and runs it until it is stopped.
 
-SIGTERM and SIGINT end it gracefully: the coordinator is told, workloads go on running. SIGHUP has it read again what
-the owner of the device allows. `cloudless-agent owner` and `cloudless-agent doctor` are programs of their own.
+SIGTERM and SIGINT stop it gracefully: it notifies the coordinator, and workloads keep running. SIGHUP reloads the
+owner's terms. `cloudless-agent owner` and `cloudless-agent doctor` are separate programs.
 
-Exit codes: 0 ended in good order; 1 failed; 2 bad settings; 3 the metrics address is in use; 4 the data folder is in
-use; 5 stored data is damaged; 6 not admitted: no join token, or one that is refused. A restart helps after 1 and 3.
+Exit codes: 0 graceful shutdown; 1 failure; 2 invalid settings; 3 the metrics address is in use; 4 the data directory is
+in use; 5 stored data is corrupt; 6 not admitted (the join token is missing or rejected). A restart can help after 1 and
+3.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Less memory for the same work, where the C library is glibc: an agent shares its device with what it runs."""
+"""Tunes glibc's malloc to use less memory, because the agent shares its device with the workloads."""
 
 from __future__ import annotations
 

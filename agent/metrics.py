@@ -1,4 +1,4 @@
-"""Metrics that several modules of the agent move. Labels are bounded: no replica or node in them."""
+"""Metrics that several agent modules update. Label cardinality is bounded: no label names a replica or node."""
 
 from __future__ import annotations
 

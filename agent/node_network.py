@@ -1,5 +1,7 @@
-"""What this node has of the fabric's network: addresses for its replicas, services by name, a proxy for replicas that
-have no network of their own, and the overlay. Each part is there where the device can have it."""
+"""Assembles the node's networking: replica addresses, services, the proxy and the overlay.
+
+The proxy serves replicas that have no network namespace. Each part is enabled only if the device supports it.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Paths that may not exist yet."""
+"""Helpers for paths that may not exist yet."""
 
 from __future__ import annotations
 

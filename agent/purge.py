@@ -1,10 +1,10 @@
-"""Removes everything that an agent has made on its device: the way back from an installation.
+"""Removes everything that an agent created on its device, for uninstallation.
 
     python -m cloudless.agent.purge --yes --data-dir /var/lib/cloudless/agent
 
-Takes the agent's own settings (flags, environment, `--config`). Containers, images and the containerd namespace,
-processes, networks with their bridge and nftables table, cgroups, logs. What it keeps: the identity and the journal in
-the data folder, and net.ipv4.ip_forward. The agent must not be running.
+It takes the agent's settings (flags, environment, `--config`). It removes containers, images and the containerd
+namespace, processes, networks with their bridge and nftables table, cgroups and logs. It keeps the identity and the
+journal in the data directory, and leaves net.ipv4.ip_forward unchanged. The agent must not be running.
 """
 
 from __future__ import annotations

@@ -1,16 +1,16 @@
-"""The Runtime protocol: how an agent runs replicas, whatever the device has for it.
+"""The Runtime protocol: the interface through which an agent runs replicas on any runtime.
 
-A *sandbox* is what one replica owns on the node: its network, its containers, its logs. Its id is the replica
-id. Every implementation (containerd, process, fake) passes `test/conformance/test_runtime.py`.
+A *sandbox* holds one replica's resources on the node: its network, containers and logs. Its id is the replica id. Every
+implementation (containerd, process, fake) passes `test/conformance/test_runtime.py`.
 
-All calls are idempotent: `ensure_*` of what exists changes nothing, removing what is gone succeeds. State that
-must survive the agent (what runs, under which spec) lives in the runtime itself: `list` after a restart tells
-all, so that the agent adopts what runs. Events may be missed (there is no replay): after `events` (re)connects,
-list and compare.
+All calls are idempotent: `ensure_*` changes nothing if the object exists, and removing an absent object succeeds. State
+that must survive the agent (what runs, with which spec) is stored in the runtime itself, so a restarted agent calls
+`list` and adopts the running replicas. Events may be missed and are not replayed: after `events` (re)connects, list and
+compare.
 
-Errors: `FailedPrecondition(reason="ImageMissing" | "RuntimeUnavailable" | "FeatureMissing")` when waiting or
-another node would help; `InvalidArgument` when the spec can never start here; `NotFound` for an unknown replica
-or container; `Unavailable` when the runtime does not answer: repeat.
+Errors: `FailedPrecondition(reason="ImageMissing" | "RuntimeUnavailable" | "FeatureMissing")` when waiting or another
+node would help; `InvalidArgument` when the spec can never start here; `NotFound` for an unknown replica or container;
+`Unavailable` when the runtime does not respond and the call should be retried.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""The runtimes that this device has, found at start and again while one is missing.
+"""Discovers this device's runtimes at start, and retries while one is missing.
 
-A runtime that this agent has used before is waited for, however long: starting without it would read as "everything
-it ran is gone". One that was never used and is not there is left out, with the reason in the node's description.
+The agent waits indefinitely for a runtime that it has used before, because starting without it would report all its
+replicas as gone. A missing runtime that was never used is skipped, and the node's description gives the reason.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
-"""Files in and out of a container, over a channel. The work is done by a process of its own (`copier`), which has only
-the container's rights; here its streams are joined to the channel, nothing more.
+"""Copies files into and out of a container over a channel.
 
-What one side sends waits until the other took what came before, so that a copy of any size takes no memory.
+A separate process (`copier`) does the copying with only the container's privileges; this module connects its streams to
+the channel. Each side waits until the other has consumed the previous data, so memory use does not depend on the size
+of the copy.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""How this node reaches others, asked over a channel: the way to a node, pings, and what is wrong with the network."""
+"""Serves network diagnostics over a channel: the path to a node, pings, and the network's problems."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""One channel's frames, as those who serve it send and receive them.
+"""Sends and receives the frames of one channel.
 
-How a channel ended is told apart: the other side hung up, the stream broke, or the work itself failed, which alone is
-something to tell the other side.
+A channel can end in three ways: the peer disconnected, the stream broke, or the operation failed. Only the last is
+reported to the peer.
 """
 
 from __future__ import annotations

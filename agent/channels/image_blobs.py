@@ -1,7 +1,7 @@
-"""Gives blobs of images that are here to other nodes, as far as the owner, the link and the power of this device allow.
+"""Serves local image blobs to other nodes, when the owner's terms, the link and the power source allow it.
 
-The coordinator asks, over a channel; it has seen to it that the other node may have the image. What is sent waits for
-the receiver, so that a slow one holds nothing but its own place.
+The coordinator sends the request over a channel, after it has authorized the other node for the image. Sending is
+flow-controlled, so a slow receiver occupies only its own slot.
 """
 
 from __future__ import annotations

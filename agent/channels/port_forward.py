@@ -1,7 +1,7 @@
-"""A TCP connection to a replica's port, joined to a channel.
+"""Connects a channel to a replica's TCP port.
 
-Each side ends its own direction (`data_end`), as TCP does. Nothing piles up here: what the replica sends is read only
-when the channel took what came before, and the other way round.
+Each side closes its own direction (`data_end`), like a TCP half-close. Nothing is buffered: data is read from one side
+only after the other has accepted the previous data.
 """
 
 from __future__ import annotations

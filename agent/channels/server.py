@@ -1,9 +1,9 @@
-"""Serves the channels that a coordinator asks for: logs, exec, ports, files, usage and images.
+"""Serves the channels that a coordinator requests: logs, exec, ports, files, usage and images.
 
-The agent dials each channel itself, beside its session, so that a node needs no open port. Every channel ends with
-a ChannelEnd that says how it went, unless the other side hung up; whatever happens, the process of an exec is
-ended and the file of an import is deleted. Sending waits for the transport, which is the back-pressure: a slow
-reader slows a log's reading or a program's output, and nothing piles up here.
+The agent dials each channel itself, alongside its session, so a node needs no open port. Every channel ends with a
+ChannelEnd that carries the result, unless the peer disconnected. In every case, the process of an exec is terminated
+and the file of an import is deleted. Sending waits for the transport, which provides back-pressure: a slow reader slows
+the log read or the program's output, and nothing is buffered here.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What containers use now: their counters, read twice a moment apart."""
+"""Measures the current resource usage of containers from two readings of their counters."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
 """Subcommands of `cloudless-agent`: `doctor` and `owner`.
 
-May import: every package of the agent.
+May import: `core`, `device`, `identity`, `network`, `owner`, `runtime`, `state` and `supervisor`.
 """

@@ -1,8 +1,8 @@
-"""`cloudless-agent doctor`: examines this device, and says what is wrong and what to do about it.
+"""`cloudless-agent doctor`: checks this device and reports each problem with its remedy.
 
-It changes nothing, works with and without a running agent, and needs no coordinator to say what is wrong here.
+It changes nothing, and works without a running agent or a reachable coordinator.
 
-Exit codes: 0 no problem (warnings are none); 1 a problem; 2 wrong usage or bad settings.
+Exit codes: 0 no problems (warnings do not count); 1 a problem; 2 usage error or invalid settings.
 """
 
 from __future__ import annotations

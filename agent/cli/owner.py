@@ -1,8 +1,9 @@
-"""`cloudless-agent owner`: the owner of a device says, on the device, what the fabric may do with it.
+"""`cloudless-agent owner`: shows and changes the owner's terms, which limit how the fabric uses this device.
 
-It only writes the owner's files; the agent takes notice within a second, and a coordinator is not needed.
+It only writes the owner's files. The agent picks up a change within a second and needs no coordinator for it.
 
-Exit codes: 0 done; 1 failed (a file cannot be written; `show`: the terms are bad); 2 wrong usage or a bad value.
+Exit codes: 0 success; 1 failure (a file cannot be written; for `show`, the terms are invalid); 2 usage error or invalid
+value.
 """
 
 from __future__ import annotations

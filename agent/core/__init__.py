@@ -1,9 +1,9 @@
-"""The agent's decisions, pure: what one replica needs next, which probes are due, what a node adopts or removes.
+"""The agent's pure decision logic: each replica's next step, probe schedules, leases, eviction and service routing.
 
-`plan.plan` compares what is assigned with what was found on the node and says for each replica whether to
-start, adopt, stop or remove it. From then on `replica.step` drives that replica: events in (what the runtime
-did, what a probe said, a timer), effects out (make the sandbox, start, stop, probe, report). `probes` holds the
-thresholds and gating of health checks, `backoff` the delays, `stopping` how a container is ended in good order,
-`lifecycle` the table of phases. What the node itself needs comes in as events, too: a replica is evicted for good, or
-held for a while. The supervisor runs the effects and feeds back what happened; the same code runs in the simulator.
+`plan.plan` compares the assignments with the replicas found on the node, and decides whether to start, adopt, stop or
+remove each. `replica.step` then drives one replica: it takes events (runtime changes, probe results, timers, evictions,
+holds) and returns effects (create the sandbox, start, stop, probe, report). The supervisor executes the effects and
+feeds the results back. The simulator runs the same code.
+
+May import: `runtime_api`.
 """

@@ -1,4 +1,4 @@
-"""Which replicas get the connections to each port of each service, as seen from one node."""
+"""Computes the backend replicas of each service port, as seen from one node."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Exponential delays, the randomness passed in."""
+"""Computes exponential backoff delays. The caller supplies the randomness."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How one container's track changes with what is seen of it: starts, ends, restart policy, adoption."""
+"""Updates one container's tracked state from observations: starts, exits, restart policy and adoption."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""DNS messages (RFC 1035, EDNS of RFC 6891), as far as a resolver for replicas needs them.
+"""Parses and builds the DNS messages that the replicas' resolver needs (RFC 1035; EDNS, RFC 6891).
 
-Reading is strict: one question, written out, and nothing that a stub resolver would not send. Answers are written with
-the question's name as the owner, compressed. Of messages that other servers made, only the times to live are looked at.
+Parsing is strict: it accepts one uncompressed question, and nothing that a stub resolver would not send. Answers use
+the question's name, compressed, as the owner name. In messages from other servers, only the TTLs are inspected.
 """
 
 from __future__ import annotations

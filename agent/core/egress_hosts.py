@@ -1,4 +1,4 @@
-"""Addresses that names stand for, as replicas were told them: what `host` in `spec.egress` opens."""
+"""Tracks the addresses that replicas resolved for each name. A `host` rule in `spec.egress` allows these addresses."""
 
 from __future__ import annotations
 

@@ -1,13 +1,14 @@
-"""For how long a node may run what it was assigned, on a clock that a device without a battery clock has, too.
+"""Decides how long a node may run its assignments, without relying on a battery-backed clock.
 
-Trusted time is what a coordinator said last, and the time that has passed since on the boot clock, which counts sleep.
-The wall clock has no say while the agent knows better: a jump of it ends no lease and lengthens none. After a restart:
+Trusted time is the last time received from a coordinator, plus the time elapsed since on the boot clock, which includes
+suspend. While the agent has trusted time, a jump of the wall clock neither expires nor extends a lease. After a
+restart:
 
-- in the same boot, the saved trusted time goes on by the boot clock;
-- after a reboot, it is the latest of the wall clock, the saved trusted time plus the uptime, and the time at which the
-  lease was issued. A device whose wall clock is right counts the time it was off. One whose clock is behind does not:
-  each time it is off extends its leases by that time, and by what had not been saved. A wall clock that is ahead
-  at a reboot ends leases early.
+- In the same boot, the saved trusted time advances by the boot clock.
+- After a reboot, trusted time is the latest of the wall clock, the saved trusted time plus the uptime, and the lease's
+  issue time. With a correct wall clock, the time that the device was off counts. With a clock that is behind it does
+  not: each power-off extends the leases by its duration, and by the time since the last save. A wall clock that is
+  ahead at a reboot expires leases early.
 """
 
 from __future__ import annotations

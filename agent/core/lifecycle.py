@@ -1,10 +1,10 @@
-"""The phases of a replica as its node sees them, as a table.
+"""Defines the phases of a replica on its node, and the allowed transitions.
 
     Assigned -> Preparing -> Starting -> Running <-> Ready
     any of them -> Succeeded | Failed -> Stopping -> (gone)
 
-A restart leads back to Starting; a sandbox that vanished (the device rebooted) back to Preparing. Pending is
-the coordinator's word for "placed nowhere", Lost its word for "its node is gone": no agent enters either.
+A restart returns to Starting; a lost sandbox (after a reboot) returns to Preparing. Only the coordinator uses Pending
+(not placed) and Lost (the node is gone).
 """
 
 from __future__ import annotations

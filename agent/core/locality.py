@@ -1,4 +1,4 @@
-"""Which replicas of a service are close to a node: on it, in its zone, in its region, or elsewhere."""
+"""Ranks a service's replicas by locality: same node, same zone, same region, or elsewhere."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""What the agent keeps of one replica, what can happen to it, and what it asks of the world.
+"""Defines the agent's state of one replica, the events that change it, and the effects that it requests.
 
-Events are in the past tense, effects are imperatives. Times named `*_at_ms` of this module are monotonic
-unless they say "wall"; the wall clock is only ever reported, and used to tell how long a run lasted.
+Events are named in the past tense, effects as imperatives. Times named `*_at_ms` are monotonic unless marked "wall".
+The wall clock is used only for reporting and to compute how long a run lasted.
 """
 
 from __future__ import annotations

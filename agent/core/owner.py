@@ -1,4 +1,4 @@
-"""What the owner of the device allows now: terms and the situation of the device in, a verdict out."""
+"""Evaluates the owner's terms against the device's current conditions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a node does about the replicas assigned to it, known to it and found on it."""
+"""Decides whether to start, adopt, stop or remove each replica that is assigned to, known to or found on the node."""
 
 from __future__ import annotations
 

@@ -1,9 +1,10 @@
-"""What the node runs short of, and which replica goes first.
+"""Detects node pressure and selects the replica to evict first.
 
-Each word has a threshold and a release level above it. A word is said when its measure has been below the threshold
-for `SETTLE_MS`, and taken back when it has been at or above the release level for `RELEASE_MS`; between the two levels
-nothing changes. So noise around either level says nothing, and a word changes at most twice in the sum of both times.
-A battery is no noise: its word has the two levels and no times, and mains end it at once.
+Each pressure condition has a threshold and a higher release level. It is set after its measure has stayed below the
+threshold for `SETTLE_MS`, and cleared after the measure has stayed at or above the release level for `RELEASE_MS`.
+Between the two levels nothing changes. Noise around either level therefore has no effect, and a condition changes at
+most twice within the sum of both times. The battery level is not noisy, so its condition has both levels but no delays,
+and mains power clears it immediately.
 """
 
 from __future__ import annotations

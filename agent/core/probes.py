@@ -1,8 +1,8 @@
-"""Health checks of one container as pure bookkeeping: when each is due and what its results add up to.
+"""Schedules one container's probes and applies their thresholds. Pure.
 
-The startup probe gates the others: until it has passed, neither liveness nor readiness runs. A startup or
-liveness probe that fails `failure_threshold` times in a row asks for a restart; readiness only gates traffic.
-One check of a kind runs at a time. The shell runs each check once and feeds the result back.
+Liveness and readiness probes do not run until the startup probe has passed. A startup or liveness probe that fails
+`failure_threshold` times in a row requests a restart; readiness only gates traffic. At most one check of each kind runs
+at a time. The supervisor runs each check once and feeds the result back.
 """
 
 from __future__ import annotations

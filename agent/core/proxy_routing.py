@@ -1,5 +1,8 @@
-"""Where a replica gets that asks the node's proxy for a name and a port: the services of its own namespace, and those
-that let its namespace in. The same endpoints, weights and closeness as in the kernel's tables."""
+"""Resolves a name and port that a replica requests from the node's proxy to service endpoints.
+
+A replica may reach the services of its own namespace and those that allow its namespace. Endpoints, weights and
+locality are the same as in the kernel's tables.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Folding events into a replica's state: what each thing that happened changes, and nothing of what to do next."""
+"""Applies an event to a replica's state. `replica` decides the next action."""
 
 from __future__ import annotations
 

@@ -1,16 +1,16 @@
-"""One replica's reconcile step: level-triggered, repeatable, one decision at a time.
+"""One replica's reconcile step: level-triggered, idempotent, one decision at a time.
 
-`step` first folds the event into the state, then decides from the state alone what to do next, so that a lost or
-repeated event does no harm: the next look tells the same. Rules that always hold:
+`step` applies the event to the state, then decides the next action from the state alone. A lost or duplicate event is
+therefore harmless: the next resync gives the same result. Invariants:
 
-- nothing is started before the runtime was looked at; all that a look may have missed is an end, and another follows;
-- one operation per container and one per sandbox at a time;
-- a run's number (`attempt`) is used once: the next start has a higher one, unless the runtime said that the
-  start did not happen;
-- what exited for good stays so, across restarts of the agent and the device;
-- a replica that is held runs nothing and loses nothing: once released it goes on;
-- stopping is one-way: containers get their grace, then the sandbox is removed, then the replica is gone;
-- an evicted replica keeps its sandbox for the coordinator to remove, unless the node needs the space.
+- Nothing starts before the runtime has been listed. A listing can miss only an exit, and another listing follows.
+- At most one operation runs per container, and one per sandbox.
+- A run's number (`attempt`) is used once. The next start has a higher number, unless the runtime reported that the
+  start did not happen.
+- A container that has exited permanently stays exited across restarts of the agent and the device.
+- A held replica runs nothing and keeps its state. It resumes when released.
+- Stopping is irreversible: containers get their grace period, then the sandbox is removed, then the replica is gone.
+- An evicted replica keeps its sandbox until the coordinator removes it, unless the node needs the space.
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
-"""What the names of services mean: a function of the node's copy of the catalogue.
+"""Resolves service names from the node's copy of the service catalog.
 
-web.shop.svc.cloudless                 the virtual IP; of a headless service, every ready replica
+web.shop.svc.cloudless                 the virtual IP; for a headless service, every ready replica
 web-x7k2p.web.shop.svc.cloudless       one ready replica
-_http._tcp.web.shop.svc.cloudless      SRV: port and name of the service; of a headless one, of each replica
+_http._tcp.web.shop.svc.cloudless      SRV: port and name of the service; for a headless service, of each replica
 1.0.192.10.in-addr.arpa                PTR: the service of a virtual IP
 
-Names have IPv4 addresses, and others where the service says so. What is outside of the fabric has no other.
+Names have IPv4 addresses, and IPv6 addresses if the service specifies them. External endpoints have only IPv4.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What a replica's node reports of it, drawn from its state."""
+"""Derives a replica's status report from its state."""
 
 from __future__ import annotations
 

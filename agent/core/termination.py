@@ -1,8 +1,8 @@
-"""Ending a container in good order: its hook, then the request to stop, then being killed, within one grace period.
+"""Terminates a container gracefully: preStop hook, stop signal, then kill, all within one grace period.
 
-As in Kubernetes the hook's time is part of the grace, and what follows it gets two seconds at least. The beginning of a
-stop and the end of its hook are facts: a restarted agent goes on with what is left. A hook that was cut short by it is
-run again; one that fails is said so and delays nothing.
+As in Kubernetes, the hook's time counts against the grace period, and the stop that follows gets at least two seconds.
+The start of the termination and the end of the hook are journaled, so a restarted agent continues with the remaining
+time. A hook interrupted by that restart runs again. A failed hook is reported and delays nothing.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Shares of a whole as an order of turns, as even as it can be: what gets a third has about every third."""
+"""Builds a smooth weighted round-robin order: an entry with a third of the weight gets about every third turn."""
 
 from __future__ import annotations
 

@@ -1,7 +1,9 @@
-"""What this device is, what it offers, and how much of that is in use.
+"""Detects the device's class, capacity and features, and samples its usage.
 
-`detect` is slow (a probe of the kernel, a short measurement of the disk: up to 0.4 s) and for the start of the agent
-and for changes; `UsageSampler.sample` is cheap and for every heartbeat. Everything is read below `System.root`.
+`detect` is slow (up to 0.4 s, for a kernel probe and a short disk measurement) and runs at agent start and on changes.
+`UsageSampler.sample` is cheap and runs for every heartbeat. All files are read below `System.root`.
+
+May import: `paths` and `runtime`.
 """
 
 from cloudless.agent.device.conditions import Conditions

@@ -1,4 +1,4 @@
-"""What this device has for the fabric: CPUs, memory, storage, processes, less what its owner keeps."""
+"""Computes the CPU, memory, storage and processes available to the fabric, minus what the owner reserves."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Phone, laptop, desktop, server, gateway or vps: the first sign that is there decides."""
+"""Classifies the device as phone, laptop, desktop, server, gateway or vps. The first matching indicator decides."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Power and link as they change from minute to minute, read once for all who ask."""
+"""Reads the current power and link conditions once for all callers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The composition of what the other modules find into a DeviceInfo."""
+"""Combines the results of the other modules into a DeviceInfo."""
 
 from __future__ import annotations
 

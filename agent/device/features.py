@@ -1,4 +1,4 @@
-"""What the kernel can enforce here, and why not more: schedulable facts of a node."""
+"""Detects the kernel features that scheduling depends on, and the reason for each one that is missing."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""How many small writes a second the data folder takes, measured for a moment and remembered.
+"""Briefly measures the small-write IOPS of the data directory and caches the result.
 
-4 KiB writes with O_DIRECT, or with fdatasync where the file system refuses that (tmpfs, some FUSE): what a database
-or the agent's journal would feel, and an SD card is told from a solid-state disk in a tenth of a second.
+It uses 4 KiB writes with O_DIRECT, or with fdatasync where the file system rejects O_DIRECT (tmpfs, some FUSE). This
+resembles the load of a database or the agent's journal, and distinguishes an SD card from an SSD in 0.1 s.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Addresses, the link to the outside and whether its traffic costs money."""
+"""Detects the device's addresses, its uplink, and whether the uplink is metered."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Where the power comes from (Documentation/ABI/testing/sysfs-class-power)."""
+"""Detects the power source (Documentation/ABI/testing/sysfs-class-power)."""
 
 from __future__ import annotations
 

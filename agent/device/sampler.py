@@ -1,4 +1,4 @@
-"""Live use of the device, for heartbeats."""
+"""Samples the device's current resource usage for heartbeats."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The device as files and a few system calls, so that tests can put another one in its place."""
+"""Wraps the device's files and a few system calls, so that tests can substitute a fake device."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""From a data folder, and perhaps a join token, to this node's credentials."""
+"""Loads the node's credentials from the data directory, or enrolls with a join token."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ async def obtain(
         )
     if clock.now_ms() >= known.expires_at_ms and has_token(config):
         # Out for longer than the certificate lived. The token may be the old one: then it stays as it was. Nor does the
-        # node's work wait for a coordinator: `renewing.Reentry` goes on trying.
+        # node's work wait for a coordinator: `renewal.Reentry` goes on trying.
         try:
             return await _enroll(config, jitter=jitter, patient=False)
         except CloudlessError as error:

@@ -1,5 +1,7 @@
-"""How a device keeps its certificate: on the session while that stands, through the door at which devices enrol once it
-has expired; and young, for as long as the device or its coordinator may be off for a part of each day."""
+"""Renews the node's certificate: over the session while it is valid, or at the enrollment endpoint after it expires.
+
+Renewal happens early, because the device or its coordinator may be off for part of each day.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""An image archive on its way to the runtime: streamed to a file, never to fill the disk, always deleted."""
+"""Streams an image archive to a temporary file for the runtime. The file never fills the disk and is always deleted."""
 
 from __future__ import annotations
 

@@ -1,5 +1,7 @@
-"""WWW-Authenticate: what a registry wants to be shown (RFC 9110, section 11.6.1; the distribution project's token
-specification). Pure."""
+"""Parses a registry's WWW-Authenticate challenge. Pure.
+
+Sources: RFC 9110, section 11.6.1, and the distribution project's token specification.
+"""
 
 from __future__ import annotations
 

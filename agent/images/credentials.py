@@ -1,7 +1,8 @@
-"""Who this node is to a registry.
+"""Looks up this node's credentials for a registry.
 
-`Credentials` is the seam: the secrets that a workload names, which a coordinator hands over when a registry asks for
-them; then the node's own file. A secret is held in memory only, and no repr, log line or error shows it.
+`Credentials` is the interface. It tries the workload's pull secrets, which are fetched from a coordinator when a
+registry requires them, and then the node's credentials file. Secrets are held only in memory and never appear in a
+repr, log line or error.
 """
 
 from __future__ import annotations

@@ -1,5 +1,7 @@
-"""The documents of an image (OCI image specification 1.1, and Docker's of the same shape): manifest, index, config.
-Outside bytes, read with limits. Pure."""
+"""Parses image manifests, indexes and configs (OCI image specification 1.1, and Docker's equivalents). Pure.
+
+The input is untrusted and is read with limits.
+"""
 
 from __future__ import annotations
 

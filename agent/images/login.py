@@ -1,8 +1,8 @@
-"""What a registry is shown: nothing, a name and a password, or a token that was got for them.
+"""Authenticates registry requests: anonymously, with a user name and password, or with a bearer token.
 
-Nothing is shown before it is asked for (401 with WWW-Authenticate). Tokens are kept by host, repository and who asks,
-until shortly before they end; one that a registry no longer takes is replaced. Source: the distribution project's
-token authentication specification, and its OAuth2 one for identity tokens.
+No credentials are sent before the registry asks for them (401 with WWW-Authenticate). Tokens are cached by host,
+repository and identity until shortly before they expire; a token that the registry rejects is replaced. Sources: the
+distribution project's token authentication specification, and its OAuth2 specification for identity tokens.
 """
 
 from __future__ import annotations
@@ -187,7 +187,7 @@ def _secrets(credential: Credential | None) -> tuple[str, ...]:
 
 
 def _unauthorized(host: Host, repository: str, credential: Credential | None, text: str = "") -> FailedPrecondition:
-    """`text`: from `refusals.explanation`."""
+    """`text`: from `registry_errors.explanation`."""
     if credential is None:
         return FailedPrecondition(
             f"{host.address} wants to know who asks for {repository}{text}",

@@ -1,8 +1,7 @@
-"""Blobs of images from other nodes, by digest, for what no registry gives. The coordinator finds who has them and hands
-them on.
+"""Fetches image blobs by digest from other nodes when no registry serves them.
 
-What comes is another node's word. It counts only once it has the digest that was asked for; who sent something else is
-not asked for that blob again for a while, and the coordinator is told.
+The coordinator finds a node that has the blob and relays the data. The data is untrusted until it matches the requested
+digest. A node that sends other data is reported to the coordinator and is not asked for that blob again for a while.
 """
 
 from __future__ import annotations

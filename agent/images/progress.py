@@ -1,4 +1,4 @@
-"""How far a pull is. Pure."""
+"""Tracks and formats the progress of a pull. Pure."""
 
 from __future__ import annotations
 

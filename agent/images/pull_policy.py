@@ -1,7 +1,7 @@
-"""Whether a container's image is there, and what is done about it: the pull policy.
+"""Ensures that a container's image is present, according to its pull policy.
 
-`Always` asks what the name means now and pulls what is new; where the registry cannot be reached the image that is
-there is started, and that is said. `IfNotPresent` asks only for what is missing. `Never` asks nobody.
+`Always` resolves the reference again and pulls what changed; if the registry is unreachable, the cached image is
+started and the status says so. `IfNotPresent` pulls only a missing image. `Never` does not pull.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""One pull of an image at a time, however many replicas wait for it, and a pace for those that fail. Those with other
-secrets have a pull of their own: what one workload may have says nothing of the next.
+"""Deduplicates concurrent pulls of an image, and backs off after failures.
 
-A pull belongs to nobody: who waits may go, and the last one to go ends it. What failed is not tried again at once,
-whoever asks: the pause doubles from one second to half a minute, and a person who asks does not wait for it.
+Replicas share a pull only if they have the same pull secrets, because one workload's access implies nothing about
+another's. A pull is cancelled when its last waiter leaves. After a failure, the delay before the next attempt doubles
+from 1 s to 30 s for all replicas. A pull requested by a user skips the delay.
 """
 
 from __future__ import annotations

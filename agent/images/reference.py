@@ -1,4 +1,4 @@
-"""What an image's name means. Pure."""
+"""Parses image references. Pure."""
 
 from __future__ import annotations
 

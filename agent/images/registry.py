@@ -1,4 +1,4 @@
-"""The registry API (OCI distribution specification 1.1, "Pull"): manifests and blobs, from the first host that can."""
+"""Fetches manifests and blobs from the first host that serves them (OCI distribution specification 1.1, "Pull")."""
 
 from __future__ import annotations
 
@@ -316,7 +316,7 @@ def _said(response: Any) -> str:
 
 
 def _refusal(host: Host, reference: Reference, what: str, response: Any, text: str) -> CloudlessError:
-    """`text`: from `refusals.explanation`."""
+    """`text`: from `registry_errors.explanation`."""
     status = response.status_code
     if status == 404:
         kind = "image" if what.startswith("manifests/") else "layer"

@@ -1,4 +1,4 @@
-"""A registry's error responses: its own explanation, made safe to show, and the pause that it asks for."""
+"""Parses a registry's error responses: its explanation, sanitized for display, and the retry delay that it requests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which manifest of an index this device runs. Pure."""
+"""Selects the manifest of an image index that matches this device's platform. Pure."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which hosts answer for a registry, and how they are spoken to. Pure."""
+"""Lists the hosts for a registry, mirrors first, with their TLS settings. Pure."""
 
 from __future__ import annotations
 

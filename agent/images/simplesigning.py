@@ -1,11 +1,11 @@
-"""Signatures of images as cosign stores them, read with limits, and what they are worth. Pure.
+"""Parses and verifies cosign image signatures, with size limits. Pure.
 
-The signatures of the manifest (or index) `sha256:X` are the layers of a manifest with the tag `sha256-X.sig` in the
-same repository: each layer is a JSON document that names what is signed ("simple signing"), and its descriptor's
-annotation holds the signature of the document's bytes. Sources: cosign's SIGNATURE_SPEC.md, containers-signature(5).
+The signatures of the manifest (or index) `sha256:X` are the layers of the manifest tagged `sha256-X.sig` in the same
+repository. Each layer is a JSON document that names the signed image ("simple signing"), and an annotation on its
+descriptor holds the signature of the document's bytes. Sources: cosign's SIGNATURE_SPEC.md, containers-signature(5).
 
-cosign itself ignores which name a signature was made for. Here it counts: who can push to a registry must not pass a
-signed image off as another one that the same key signs.
+Unlike cosign, this module checks the name that a signature was made for. Otherwise anyone who can push to a registry
+could substitute one signed image for another that is signed with the same key.
 """
 
 from __future__ import annotations

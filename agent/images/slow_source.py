@@ -1,4 +1,4 @@
-"""When a sender of a blob is slow beyond reason, so that another one is tried. Pure."""
+"""Detects a blob source that is too slow, so that another source can be tried. Pure."""
 
 from __future__ import annotations
 

@@ -1,8 +1,7 @@
-"""Where the parts of an image are taken from, and in which order: mirrors, the registry, other nodes, and the registry
-again, with more patience.
+"""Orders the sources of a pull: mirrors, the registry, other nodes, then the registry again with more tolerance.
 
-Only a registry says what a tag means. What has a digest may come from anybody, unless the registry answers and does not
-give it to who asks: that stands.
+Only a registry resolves a tag. Content with a known digest may come from any source, unless the registry responds and
+denies it to the caller; that denial is final.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""One HTTP request to a registry, its answer as a stream. The library is loaded when the first image is pulled."""
+"""Sends one HTTP request to a registry and streams the response. The HTTP library is loaded at the first pull."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Whether an image is signed as policies ask: by what is kept beside it, else by what its registry has.
+"""Verifies that an image is signed as policies require, using cached signatures first and then the registry's.
 
-What was good once is kept, so that a node whose registry is away can verify it again. Who demands what comes with the
-signed assignment, and each start is verified anew: nothing is believed because it was believed before.
+Valid signatures are cached, so a node can verify the image again while its registry is unreachable. The requirements
+arrive with the signed assignment. Every start is verified again; an earlier result is never reused.
 """
 
 from __future__ import annotations

@@ -1,12 +1,12 @@
-"""Reading a container's log: the last lines, since a time, and following it.
+"""Reads container log files: the last lines, the lines since a time, and newly appended data.
 
-A log is a plain file that the runtime appends to. When it grows beyond its limit it is copied to `<log>.1` and
-truncated in place (`logwatch`), because containerd's `file://` log goes on writing to the file it opened. The file
-has no times; a sidecar `<log>.idx` of (size, time) pairs, written when the log grew, tells when a line was there at
-the latest. So `since` and `timestamps` are right to about a tenth of a second while the agent ran; lines written
-while it did not carry the time of the log's last change.
+A log is a plain file that the runtime appends to. When it exceeds its limit, `watcher` copies it to `<log>.1` and
+truncates it in place, because containerd's `file://` logger keeps writing to the file that it opened. The log has no
+timestamps. A sidecar `<log>.idx` of (size, time) pairs, written when the log grows, gives the latest time at which each
+line can have been written. `since` and `timestamps` are therefore accurate to about 0.1 s while the agent runs. Lines
+written while it is down get the log's last modification time.
 
-`logread` reads with these. Functions here are blocking file reads in bounded pieces, for threads.
+`reader` builds on these functions. They do blocking reads in bounded chunks; call them in a thread.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""One reader of one container's log: from its tail or a time, and on to its end or for as long as it grows."""
+"""Reads one container's log from its tail or a given time, up to the end or following new output."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Keeps the logs of containers readable beyond one run: marks where each run begins, and saves what a removal takes."""
+"""Preserves container logs across runs: marks where each run starts, and saves the logs before a replica is removed."""
 
 from __future__ import annotations
 

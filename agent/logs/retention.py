@@ -1,7 +1,6 @@
-"""Logs of replicas that are gone, for a while: `<folder>/<replica id>/` holds their files and `about`.
+"""Retains the logs of removed replicas. `<directory>/<replica id>/` holds their files and `about`.
 
-The folder is bounded in what it takes of the disk, and in time; the oldest go first. Everything here blocks: for
-threads.
+Retention is limited by size and age; the oldest logs are deleted first. All functions block; call them in a thread.
 """
 
 from __future__ import annotations

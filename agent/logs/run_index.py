@@ -1,7 +1,7 @@
-"""Where in a container's log each of its runs began, so that what the one before the present printed can be shown.
+"""Records where each run starts in a container's log, so that the previous run's output can be shown.
 
-A sidecar `<log>.runs` of (attempt, size of the log at its start) pairs. When the log is rotated it goes with it. All
-functions here block: for threads.
+The sidecar `<log>.runs` holds (attempt, log size at its start) pairs and is rotated with the log. All functions block;
+call them in a thread.
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
-"""Watches the logs of this node's containers: notes when they grew, rotates them, wakes who follows them.
+"""Watches this node's container logs: records when they grow, rotates them, and wakes their followers.
 
-On Linux inotify says when a log changed, so that an idle node costs nothing and a busy one at most ten wake-ups a
-second for all its logs together; elsewhere sizes are polled once a second. Rotation copies the log to `<log>.1`
-(replacing the previous one) and truncates it in place: the writer holds the file open and appends. What is written
-between the last byte copied and the truncation would be lost; copying goes on until nothing is left, which makes
-that window a few microseconds, and it opens once per `max_bytes` of output.
+On Linux, inotify reports changes, so an idle node costs nothing and a busy one at most ten wake-ups per second for all
+logs together. Elsewhere, sizes are polled once per second. Rotation copies the log to `<log>.1`, replacing the previous
+copy, and truncates it in place, because the writer keeps the file open and appends. Output written between the last
+copied byte and the truncation is lost. Copying continues until nothing is left, which reduces that window to a few
+microseconds, once per `max_bytes` of output.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
 """Networking on one node: the bridge, replica addresses, host ports, service load balancing, DNS and isolation.
 
-May import: `state` and `core`.
+May import: `core` and `state`.
 """

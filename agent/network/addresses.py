@@ -1,7 +1,7 @@
-"""Which replica has which address. Pure: a function of the subnet, the replica's id and what is taken.
+"""Allocates replica addresses. Pure: a function of the subnet, the replica id and the addresses in use.
 
-The place where the search begins is derived from the replica's id: a replica that is made anew usually gets its old
-address, and a freed address is not handed to the next replica at once.
+The search starts at an offset derived from the replica id. A recreated replica therefore usually gets its old address,
+and a freed address is not immediately reused for the next replica.
 """
 
 from __future__ import annotations

@@ -1,9 +1,10 @@
-"""The replicas' network on one node: a bridge, one namespace and one address for each replica, host ports.
+"""Manages the replicas' network on one node: a bridge, a network namespace and an address per replica, and host ports.
 
-Everything is named after the agent's bridge and lies in its data folder, so that several agents share a machine, and
-nothing else on it is touched but forwarding (`forwarding`).
+All objects are named after the agent's bridge and stored in its data directory, so several agents can share a machine.
+The only machine-wide change is IP forwarding (`forwarding`).
 
-What exists is the truth: a restarted agent passes in the replicas that it found, and `reconcile` removes the rest.
+The existing state is authoritative: a restarted agent passes in the replicas that it found, and `reconcile` removes the
+rest.
 """
 
 from __future__ import annotations

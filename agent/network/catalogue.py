@@ -1,5 +1,7 @@
-"""The node's copy of the fabric's services, and of whose each address is: what the coordinators said last, kept on disk
-for when none is in reach."""
+"""Holds the node's copy of the service catalog and of each address's namespace.
+
+The last version received from the coordinators is stored on disk, for use while none is reachable.
+"""
 
 from __future__ import annotations
 

@@ -1,8 +1,10 @@
-"""Tracked flows (ctnetlink) that have to be forgotten, since the kernel follows the decision that it made for the first
-packet for as long as a client keeps sending. Addresses of IPv6 that carry one of the fabric are told as that.
+"""Deletes stale connection-tracking entries (ctnetlink).
 
-A flow of UDP has no end: its datagrams go on being sent to an address where nobody is any more, or somebody else's
-replica is by then. A connection of TCP that nobody answers is tried at the same address again and again.
+The kernel keeps the NAT decision for a flow's first packet for as long as the client keeps sending. A UDP flow never
+ends, so its datagrams would keep going to an address that is unused or belongs to another replica by then. An
+unanswered TCP connection would keep retrying the same address.
+
+An IPv6 address that embeds a fabric address is reported as that fabric address.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What replicas were refused on their way out: counted, and told once for each place that they tried."""
+"""Counts the egress denials of replicas, and reports each denied destination once."""
 
 from __future__ import annotations
 

@@ -1,11 +1,11 @@
-"""Where replicas may connect to outside of the fabric, if their workload says so (`spec.egress`).
+"""Enforces a workload's egress rules (`spec.egress`) on connections that leave the fabric.
 
-A table of nftables looks at what a replica begins, after virtual IPs and host ports were translated, on its way to
-other machines and to this host alike. What goes to replicas is left to `isolation`, which also sees to it that none
-sends from an address other than its own. Names are always answered: the resolver of this host is open to its replicas.
-Where a workload may connect to a name, the addresses that its replicas were told for it are in a set.
+An nftables table filters the connections that a replica opens to other machines and to this host, after virtual IPs and
+host ports are translated. `isolation` filters traffic to replicas and prevents source address spoofing. DNS always
+works, because this host's resolver is open to its replicas. For a rule that allows a name, a set holds the addresses
+that the workload's replicas resolved for it.
 
-What is refused is noted in the kernel, in a set that `denied` reads.
+The kernel records denied connections in a set that `denied` reads.
 """
 
 from __future__ import annotations

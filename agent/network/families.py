@@ -1,5 +1,8 @@
-"""IPv4 and IPv6 as nftables writes them. Every table of the agent is there once for each that this node has, with the
-same rules: what an address of the fabric is in the one follows from the other (`core.overlay.embedded`)."""
+"""Describes IPv4 and IPv6 in nftables syntax.
+
+Each table of the agent exists once per address family of the node, with the same rules. A fabric address in one family
+is derived from that in the other (`core.overlay.embedded`).
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,8 @@
-"""Has the kernel pass packets on, from and to replicas. These settings belong to the whole machine: they are switched
-on where they are off, because replicas could not reach beyond the node otherwise, and never off again, since others may
-rely on them by then."""
+"""Enables IP forwarding to and from replicas.
+
+These settings are machine-wide. The agent enables them, because replicas could not otherwise reach beyond the node. It
+never disables them, because other software may depend on them by then.
+"""
 
 from __future__ import annotations
 

@@ -1,9 +1,9 @@
-"""Lets the traffic of replicas through iptables, which Docker, ufw and others set to drop by default.
+"""Allows replica traffic through iptables, which Docker, ufw and others set to drop by default.
 
 An accept in the agent's own tables cannot override a drop in another table. So the agent appends rules to a chain whose
 policy is DROP: to FORWARD for its links, to INPUT for DNS queries from its bridge. Explicit rules earlier in the chain
 still apply; `firewalls` reports those. The appended rules have the name of the agent's table as their comment, and are
-removed with it. iptables keeps its rules in nftables, or in the kernel's older filter (`legacy`).
+removed with it. iptables keeps its rules in nftables, or in the kernel's older filter (`iptables_legacy`).
 """
 
 from __future__ import annotations

@@ -1,5 +1,6 @@
-"""The packet filter that iptables had before nftables, which shows none of its rules. Some devices still use it, as
-`iptables-legacy`. The kernel tells whether it has any; only then the program is called, which takes some milliseconds.
+"""Accesses `iptables-legacy`, which some devices still use and whose rules are invisible to nftables.
+
+Running the program takes several milliseconds, so it runs only if the kernel reports that legacy tables exist.
 """
 
 from __future__ import annotations

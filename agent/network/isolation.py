@@ -1,17 +1,17 @@
-"""Namespaces are kept apart: who may connect to the replicas of this node, and to whom these may.
+"""Isolates namespaces: filters the connections to and from this node's replicas.
 
-Replicas of one namespace reach each other. Whoever is of another one reaches what a service opens to it (`allowFrom`),
-host ports, and nothing else. Two tables of nftables see to it, both named after the agent's bridge:
+Replicas in one namespace can reach each other. Other namespaces can reach only host ports and the services that allow
+them (`allowFrom`). Two nftables tables enforce this, both named after the agent's bridge:
 
-- one for the frames on the bridge. It hands all that a replica sends to this host, also what is for a neighbour on the
-  same bridge, so that packets are filtered in one place. What does not come from the replica's own address is dropped.
-- one for the packets that this host forwards, from and to the replicas.
+- The bridge table sends every frame from a replica to this host, including frames for a replica on the same bridge, so
+  that packets are filtered in one place. It drops frames whose source is not the replica's own address.
+- The forward table filters the packets that this host forwards to and from replicas.
 
-Of its own replicas a node knows at once whose they are, of the others from the catalogue. What it has not heard of yet
-is dropped without an answer, so that a connection that is only early succeeds when it is tried again. Each connection
-between nodes is looked at on both: an address that one of them takes for somebody else's opens nothing.
+A node knows the namespace of its own replicas immediately, and learns the others from the service catalog. Packets of
+unknown addresses are dropped silently, so a connection that is merely early succeeds on retry. Both nodes check a
+connection between nodes, so stale information on one of them grants no access.
 
-Connections that stand go on whatever changes. What the host itself sends to its replicas is not filtered.
+Established connections survive any change. Traffic from the host to its own replicas is not filtered.
 """
 
 from __future__ import annotations

@@ -1,13 +1,13 @@
-"""Virtual IPs: nftables leads each new connection to one of a service's ready replicas.
+"""Implements virtual IPs: nftables forwards each new connection to one of a service's ready replicas.
 
-A table of its own beside that of the host ports, named after the agent's bridge. A verdict map leads from address,
-protocol and port to one chain for each port of a service, so that a thousand services cost a packet no more than one.
-It is written as a whole when the agent starts, and afterwards only the chains that changed, each time in one
-transaction: no connection finds half of it. What kernel state there is survives the agent.
+The table is separate from the host port table and is named after the agent's bridge. A verdict map selects one chain
+per service port by address, protocol and port, so the cost per packet does not depend on the number of services. The
+agent writes the whole table at start, and afterwards only changed chains. Each write is one transaction, so no
+connection sees a partial update. The kernel state survives the agent.
 
-Connections come from the replicas on the bridge, from the node itself, and through the node's ports that services have.
-What no service serves is refused at once. Addresses are translated back for replicas of one bridge by the table of host
-ports, which masquerades them.
+Connections come from replicas on the bridge, from the node itself, and through node ports. A connection that no service
+serves is rejected immediately. Between replicas on one bridge, the host port table masquerades connections so that
+replies are translated back.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
-"""Network, IPC, UTS and user namespaces that outlive the agent: each is bound to a file.
+"""Creates network, IPC, UTS and user namespaces that outlive the agent, each bind-mounted to a file.
 
-The kernel keeps a namespace while something is mounted on it. A network namespace is made in a thread that ends right
-after, so that no other code of the process ever runs inside it (and nothing forks, which gRPC's threads forbid). A
-process with threads cannot enter a user namespace either: those, and the network namespaces that belong to one, are
-made by programs.
+The kernel keeps a namespace while it is mounted. A network namespace is created in a thread that exits right
+afterwards, so no other code of the process runs inside it and no fork is needed (gRPC's threads forbid one). A
+multithreaded process cannot enter a user namespace, so external programs create user namespaces and the network
+namespaces that they own.
 """
 
 from __future__ import annotations

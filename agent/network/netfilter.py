@@ -1,6 +1,6 @@
-"""What the kernel's packet filter has (nfnetlink), asked without a program: a question costs some microseconds.
+"""Queries the kernel's packet filter over nfnetlink, which takes microseconds and needs no subprocess.
 
-Connection tracking (`conntrack`) is asked the same way.
+`conntrack` uses the same mechanism.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Enough of rtnetlink (RFC 3549) to make bridges, veth pairs, addresses and routes.
+"""A minimal rtnetlink client (RFC 3549) for bridges, veth pairs, addresses and routes.
 
-A socket belongs to the network namespace of the thread that opened it, wherever it is used later. Written on its
-own because a replica starts within tens of milliseconds and an idle agent has little memory: the general library
-takes 90 ms and 23 MiB to import for the dozen messages that are needed here.
+A socket stays in the network namespace of the thread that opened it, wherever it is used later. The general-purpose
+library is not used because it takes 90 ms and 23 MiB to import, for the dozen messages needed here. A replica starts
+within tens of milliseconds, and an idle agent must stay small.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""nft, the program that brings a script into the kernel in one transaction."""
+"""Runs `nft` to apply a script to the kernel in one transaction."""
 
 from __future__ import annotations
 

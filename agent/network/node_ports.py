@@ -1,7 +1,7 @@
-"""Ports of this node's own addresses that lead to services, for clients outside of the fabric.
+"""Reserves node ports, which expose services on this node's addresses to clients outside the fabric.
 
-As with host ports, a socket that never listens holds each of them: a program of the device keeps its port, and one that
-comes later finds it taken. While no replica is ready, it is what refuses.
+As with host ports, a bound socket that never listens holds each port. A program that already uses the port keeps it,
+and a later one finds it in use. While no replica is ready, this socket makes the kernel refuse connections.
 """
 
 from __future__ import annotations

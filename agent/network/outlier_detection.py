@@ -1,8 +1,8 @@
-"""Where services lead to, and nobody answers: a replica whose node is cut off from this one alone, a machine outside of
-the fabric that is off.
+"""Detects unreachable service endpoints and removes them from load balancing.
 
-Who begins connections tells, at no cost: one that has had no answer for a while makes this node ask there itself. Who
-does not answer it either gets no new connections until it does, and those that wait are led to somebody else.
+Examples are a replica whose node is partitioned only from this node, and an external machine that is off. Detection is
+passive: when a client's connection stays unanswered for a while, the node probes the endpoint itself. An endpoint that
+fails the probe gets no new connections until it recovers, and pending connections move to another endpoint.
 """
 
 from __future__ import annotations

@@ -1,14 +1,14 @@
-"""Host ports: nftables forwards them to replicas, a bound socket keeps them from everybody else.
+"""Implements host ports: nftables forwards them to replicas, and a bound socket reserves them.
 
-One table per agent, named after its bridge, replaced as a whole in one transaction. Reached from other machines, from
-this host by any of its addresses including 127.0.0.1 (which is why the bridge has route_localnet, and why packets
-to 127.0.0.0/8 that come in from it are dropped), and from replicas, also the same one (hairpin).
+Each agent has one table, named after its bridge and replaced in one transaction. A host port is reachable from other
+machines, from replicas including the target itself (hairpin), and from this host at any of its addresses. That includes
+127.0.0.1, so the bridge has route_localnet set, and packets from the bridge to 127.0.0.0/8 are dropped.
 
-Replicas of one owner (a workload) may share a host port: each new connection goes to the next of those that serve. A
-replica that is told not to serve keeps the connections it has, which the kernel tracks, and gets no new one. Where
-none serves a connection is refused, by the socket below.
+Replicas of one workload may share a host port; new connections go round-robin to those that serve. A replica that stops
+serving keeps its existing connections, which the kernel tracks, and gets no new ones.
 
-The socket is bound and never listens: it makes the port visibly taken, for another agent on this machine as well.
+The socket is bound and never listens. It marks the port as in use, also for another agent on this machine, and makes
+the kernel refuse connections while no replica serves.
 """
 
 from __future__ import annotations

@@ -1,5 +1,4 @@
-"""Brings the host ports of an agent into the kernel: their table (`ports`), and what the kernel remembers of datagrams
-that went elsewhere before."""
+"""Applies an agent's host port table (`ports`) to the kernel, and deletes the UDP flows that it makes stale."""
 
 from __future__ import annotations
 

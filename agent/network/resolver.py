@@ -1,8 +1,7 @@
-"""The resolver that replicas ask: services from the node's own copy of the catalogue, everything else from upstream.
+"""The replicas' DNS resolver: answers service names from the local service catalog and forwards all others upstream.
 
-It listens on the bridge's own address, UDP and TCP, whether or not the bridge is there yet, and answers the replicas of
-this node and the node itself. Services are answered without asking anybody, so that their names work while no
-coordinator is in reach.
+It listens on the bridge's address over UDP and TCP, even before the bridge exists, and serves this node and its
+replicas. Service names resolve locally, so they keep working while no coordinator is reachable.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Reads the filter rules of other firewalls, for `verdicts`.
+"""Reads the filter rules of other firewalls, for `rule_evaluation`.
 
 nft shows the extensions of iptables without their arguments, so iptables' tables are read with iptables. Formats:
 libnftables-json(5), and the output of `iptables -S`.

@@ -1,8 +1,7 @@
-"""Services on one node: virtual IPs that lead to ready replicas, the resolver that knows their names, and what keeps
-namespaces apart.
+"""Runs services on one node: virtual IPs, the DNS resolver and namespace isolation.
 
-All follow the node's copy of the catalogue, and what the node itself knows better: one of its own replicas that is no
-longer ready gets no new connection, whether or not a coordinator is in reach.
+All three follow the node's copy of the service catalog, combined with local state: a local replica that is no longer
+ready gets no new connections, even while no coordinator is reachable.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""How fast a replica may send: a token bucket outside of its network, where nothing inside can change it.
+"""Limits a replica's egress bandwidth with a token bucket outside its network namespace, where it cannot be changed.
 
-What a replica sends arrives at the host's end of its link. From there it is led through a device of the kernel's kind
-`ifb` that has a token bucket (tc-tbf(8)): what is too fast waits there for a moment, then is dropped, as by a slow
-line. What the replica receives is not touched.
+The replica's traffic arrives at the host's end of its link and is redirected through an `ifb` device with a token
+bucket (tc-tbf(8)). Excess traffic is queued briefly and then dropped, as on a slow link. Traffic to the replica is not
+limited.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Which subnets the replicas of this node have, and which networks belong to the fabric.
+"""Holds the subnets of this node's replicas and the networks of the fabric.
 
-What the coordinators say, and what runs here, meet in one object: the runtime's networks read it and tell what they
-use, the overlay (`agent.overlay`) writes it.
+One object combines the coordinators' allocation with local use. The overlay (`agent.overlay`) writes it; the runtime's
+networks read it and report the subnets that they use.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""nftables tables as data, and the script that brings the kernel from one to another in one transaction. Pure."""
+"""Models nftables tables as data, and generates the script that changes one into another in one transaction. Pure."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""The names of the rest of the world: asked of the servers that the node itself asks, and remembered for a while.
+"""Forwards external DNS queries to the node's own name servers and caches the answers.
 
-A question goes out as it came, under a number and from a port that nobody can guess. Answers are kept by the question's
-bytes, no longer than their records live, and never more than a fixed number of them.
+A query is forwarded unchanged, except for a random id and source port. The cache is keyed by the query's bytes, honours
+the records' TTLs, and holds a fixed maximum number of answers.
 """
 
 from __future__ import annotations

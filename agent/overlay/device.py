@@ -1,6 +1,6 @@
-"""The TUN device: what the kernel routes to it is read here, what is written here the kernel takes as received.
+"""The TUN device: reads the packets that the kernel routes to it, and injects the packets received from peers.
 
-It lives as long as it is held open: when the agent ends, however it ends, the kernel removes it with its routes.
+The device exists only while it is open. However the agent exits, the kernel removes it and its routes.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What there is to see of the overlay on a node, for its diagnosis: ways are tried, servers asked, the kernel read."""
+"""Collects overlay diagnostics on a node: tests paths, queries servers and reads kernel state."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Beginning sessions: which ways to a peer are tried, in which order, and when again."""
+"""Opens sessions to peers: selects the paths to try, their order, and when to retry."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""The fast path (fastpath.c) as Python sees it: which sessions it carries packets of, and what it leaves to Python.
+"""Python interface of the fast path (fastpath.c): selects the sessions that it carries and handles what it passes back.
 
-Both work on the same QUIC connections, in turn and in one thread. `Channel.pull` has aioquic know what was sent and
-received without it, `Channel.push` tells the fast path what aioquic has changed.
+aioquic and the fast path take turns on the same QUIC connections, in one thread. `Channel.pull` updates aioquic with
+what the fast path sent and received; `Channel.push` updates the fast path with aioquic's changes.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""This node's place in the overlay network, and who else is in it, as the coordinators said it last.
+"""Holds this node's overlay configuration and the member list last received from the coordinators.
 
-Kept on disk, so that a device that restarts without a coordinator in reach still finds its peers.
+Both are stored on disk, so a device that restarts while no coordinator is reachable still finds its peers.
 """
 
 from __future__ import annotations

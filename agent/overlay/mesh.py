@@ -1,8 +1,8 @@
-"""The mesh: packets of replicas, carried between nodes in QUIC datagrams (RFC 9221).
+"""The mesh: carries replica packets between nodes in QUIC datagrams (RFC 9221).
 
-A session is begun when there is something to send, and ended when there was nothing for some minutes. Who may take part
-is what the coordinators say (`update`): a node shows a certificate for the key that they name, and sends only from its
-own subnets. Event loop only; time is `time.monotonic()`.
+A session opens on demand and closes after a few idle minutes. The coordinators define the membership (`update`): a node
+must present a certificate for its registered key, and may send only from its own subnets. Use only on the event loop;
+time is `time.monotonic()`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Figures of the overlay network, declared where they are moved."""
+"""Metrics of the overlay network."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""How this node looks from outside: the address that its UDP socket has behind a NAT, as STUN servers see it
-(RFC 8489), and the relays that can be used where no direct way leads to a peer. The coordinators are both; nodes may be
-relays, too.
+"""Discovers the public address of this node's UDP socket with STUN (RFC 8489), and the available relays.
+
+Relays are used when there is no direct path to a peer. Coordinators act as STUN servers and relays; nodes may also be
+relays.
 """
 
 from __future__ import annotations

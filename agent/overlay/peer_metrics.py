@@ -1,4 +1,4 @@
-"""What the mesh tells of its peers as metrics, counted now and then: by kind of path, and how far they are."""
+"""Periodically exports metrics on the mesh's peers: counts by path type, and round-trip times."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the mesh keeps of each peer that it talks to, or tries to: sessions, attempts, packets that wait for one."""
+"""Holds the mesh's state for each peer: sessions, connection attempts and queued packets."""
 
 from __future__ import annotations
 

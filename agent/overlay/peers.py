@@ -1,4 +1,4 @@
-"""Who the peers are: which addresses are whose, and whether somebody who shows a certificate is one of them."""
+"""Maps addresses to peers, and authenticates a peer's certificate against the member list."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Measures the way to a peer and back: a message in a session's datagram, which the other agent returns at once."""
+"""Measures the round-trip time to a peer with a datagram that the other agent echoes immediately."""
 
 from __future__ import annotations
 

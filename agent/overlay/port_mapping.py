@@ -1,5 +1,7 @@
-"""Asks the router before this device to let other nodes in, as many at home do on request: then the node is reached
-directly, whatever its NAT does otherwise. By NAT-PMP (RFC 6886), and where nobody answers to that, by UPnP."""
+"""Requests a port mapping from the local router, with NAT-PMP (RFC 6886) or, if that gets no response, UPnP.
+
+Many home routers grant one. Peers can then reach the node directly, whatever the type of its NAT.
+"""
 
 from __future__ import annotations
 

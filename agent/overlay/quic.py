@@ -1,11 +1,10 @@
-"""QUIC connections between nodes, on aioquic: TLS 1.3 with a certificate of the fabric on both sides.
+"""QUIC connections between nodes, on aioquic: mutual TLS 1.3 with certificates of the fabric.
 
-aioquic has a server ask for no certificate; that it can is not part of its public interface. What is used beyond that
-interface is in this module, each with its test (`test/unit/agent/overlay/test_quic.py`), and the version is pinned
-exactly.
+aioquic's public interface cannot make a server request a client certificate. Every use of its private interface is in
+this module and has a test (`test/unit/agent/overlay/test_quic.py`), and the version is pinned exactly.
 
-Both ends of a connection see one fixed address (`PEER`): where datagrams really go is decided below it, so that a node
-may change its address whichever side began the connection.
+Both ends of a connection see one fixed address (`PEER`). The layer below chooses the real destination, so a node may
+change its address no matter which side opened the connection.
 """
 
 from __future__ import annotations

@@ -1,5 +1,7 @@
-"""This node as a relay for others of the fabric, where its owner lets it (`mesh.relay`): on the mesh's own UDP
-port, and by the same rules as the coordinators' (`core.overlay.relay`)."""
+"""Relays traffic between other nodes of the fabric, if the owner enables it (`mesh.relay`).
+
+The relay uses the mesh's UDP port and follows the same rules as the coordinators' relay (`core.overlay.relay`).
+"""
 
 from __future__ import annotations
 

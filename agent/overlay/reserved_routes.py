@@ -1,4 +1,4 @@
-"""What this device itself needs a way to: no node of the fabric is given what is sent there."""
+"""Finds the networks that this device itself must reach. The overlay never routes them to another node."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""The overlay on this node, put together: UDP socket, TUN device, routes and mesh.
+"""Assembles the overlay on this node: UDP socket, TUN device, routes and mesh.
 
-The socket is there from the start, because peers are told its port. The rest, and the code for it, is loaded once there
-is somebody to talk to: a node that is alone pays for none of it.
+The socket is opened at start, because its port is advertised to peers. The other parts are imported and created when
+the first peer appears, so a single node does not pay for them.
 """
 
 from __future__ import annotations

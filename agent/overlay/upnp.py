@@ -1,8 +1,8 @@
-"""Asks a router by UPnP to let others in: `python -m cloudless.agent.overlay.upnp ROUTER PORT LIFETIME_S`.
+"""Requests a UPnP port mapping from a router: `python -m cloudless.agent.overlay.upnp ROUTER PORT LIFETIME_S`.
 
-A program of its own, which an agent runs every few minutes: what it needs for that takes more memory than all the rest
-of the mesh. It prints the address and port outside, or says on stderr why there are none and ends with 1. A lifetime
-of 0 gives the port back.
+The agent runs this as a separate program every few minutes, because its dependencies use more memory than the rest of
+the mesh. It prints the external address and port, or writes the error to stderr and exits with status 1. A lifetime of
+0 releases the port.
 """
 
 from __future__ import annotations

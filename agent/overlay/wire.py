@@ -1,4 +1,4 @@
-"""QUIC connections on the socket: which one a datagram is for, what is due to be sent, and their timers."""
+"""Multiplexes QUIC connections on the UDP socket: dispatches datagrams, sends pending data and runs timers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
 """The device owner's terms: their files, change detection and enforcement.
 
-May import: `device`, `state` and `core`.
+May import: `core`, `device` and `state`.
 """

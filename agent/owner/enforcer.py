@@ -1,9 +1,9 @@
-"""Holds the node to what its owner allows, with or without a coordinator.
+"""Enforces the owner's terms on the node, with or without a coordinator.
 
-While nothing may run, the supervisor stops what does in good order and starts nothing; afterwards it goes on, unless a
-coordinator moved the work meanwhile. A replica of a namespace that the owner does not allow is refused for good, and so
-is one that reaches beyond its containers where the owner did not agree to that, and what no longer fits into the
-owner's share: the coordinator places another one elsewhere.
+While the terms allow nothing to run, the supervisor stops replicas gracefully and starts none. They resume afterwards,
+unless a coordinator has moved them. A replica is rejected permanently if the owner does not allow its namespace or the
+privileged access that it needs, or if it no longer fits in the owner's share. The coordinator then places a replacement
+elsewhere.
 """
 
 from __future__ import annotations

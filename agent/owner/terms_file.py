@@ -1,8 +1,8 @@
-"""The files in which the owner of a device changes its terms while the agent runs.
+"""Reads and writes the files that hold the owner's terms, which may change while the agent runs.
 
-`owner.yaml` has the keys of the settings' section `owner`, each optional; what it says wins over the settings.
-`owner.pause` beside it pauses the device for as long as it is there, or until the time (RFC 3339) that it holds. The
-two are apart so that pausing always works, whatever the state of the first.
+`owner.yaml` has the keys of the `owner` settings section. Each is optional and overrides the setting. `owner.pause`, in
+the same directory, pauses the device while it exists, or until the time (RFC 3339) that it contains. The files are
+separate so that pausing works even if `owner.yaml` is invalid.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Keeps track of what the owner of the device allows now, and says when that changes.
+"""Evaluates the owner's terms continuously and reports changes.
 
-Looked at every second: the owner's files by their time stamps, the device's clock, power and link. A file that cannot
-be read changes nothing: the last good terms hold, also those of an earlier life of the agent.
+Every second it checks the modification times of the owner's files, and the device's clock, power and link. If a file is
+unreadable, the last valid terms stay in effect, also across agent restarts.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""Who may ask the proxy: each replica has a password, made from its id and a key of this node.
+"""Derives each replica's proxy password from its id and a key of this node.
 
-Replicas outlive the agent, and what they were told at their start has to hold afterwards: key and port are kept.
+Replicas outlive the agent and keep the environment that they started with, so the key and the port are persisted.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Connections for those who ask the proxy: to replicas, and to the outside.
+"""Opens the proxy's upstream connections, to replicas and to external hosts.
 
-A node of the network between nodes connects to replicas' addresses. One that is not in it, because its agent is not
-root, or has no way to the other node, goes through the coordinators, as `cloudlessctl port-forward` does.
+A node in the overlay connects to replica addresses directly. A node outside it (its agent is not root), or without a
+path to the other node, tunnels through the coordinators, as `cloudlessctl port-forward` does.
 """
 
 from __future__ import annotations

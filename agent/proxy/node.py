@@ -1,5 +1,4 @@
-"""The proxy with what it knows on its node: the services as the node sees them, whose replicas there are, and which way
-leads to others."""
+"""Connects the proxy to its node's state: the service catalog, the local replicas, and the paths to other nodes."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""What a program asks of a proxy: HTTP (RFC 9110, 9.3.6, and RFC 9112, 3.2.2) and SOCKS 5 (RFC 1928, 1929), told apart
-by the first byte.
+"""Parses and answers proxy requests: HTTP (RFC 9110, 9.3.6; RFC 9112, 3.2.2) and SOCKS5 (RFC 1928, 1929).
 
-Who asks has to say who it is, in both: nothing is looked at before `admit` has said yes.
+The first byte identifies the protocol. Both require authentication: a request is not processed until `admit` accepts
+its credentials.
 """
 
 from __future__ import annotations

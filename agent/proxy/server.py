@@ -1,4 +1,4 @@
-"""The proxy itself: listens on the loopback, admits replicas of this node, and joins them to what they ask for."""
+"""The proxy server: listens on the loopback, authenticates this node's replicas, and relays their connections."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""Implementations of `runtime_api` (containerd, process, WebAssembly), and the router that selects one for each
-container.
+"""Implementations of `runtime_api` (containerd, process, WebAssembly), and the router that selects one per container.
 
-May import: `images`, `network` and `runtime_api`.
+May import: `images`, `network`, `paths` and `runtime_api`.
 """

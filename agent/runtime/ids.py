@@ -1,7 +1,7 @@
-"""User ids of replicas, which are nobody else's on the device.
+"""Allocates user ids for replicas that nothing else on the device uses.
 
-All are of those that systemd leaves to containers, beyond what useradd(8) writes into /etc/subuid. Each runtime has a
-range of its own, so that they need not know of each other.
+All are in the range that systemd reserves for containers, above those that useradd(8) writes to /etc/subuid. Each
+runtime has its own range, so the runtimes need no coordination.
 """
 
 from __future__ import annotations

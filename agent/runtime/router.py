@@ -1,8 +1,8 @@
-"""Several runtimes behind one protocol: containers from images go to one, plain processes to another.
+"""Combines several runtimes behind one protocol, and routes each replica by its source: image, module or process.
 
-Which runtime holds a replica is read from the runtimes themselves (`list`), never guessed, so that a restarted agent
-finds everything again. While one runtime does not answer, `list` raises, for what it leaves out would read as "gone";
-the error has what the others told.
+The router asks the runtimes (`list`) which one holds a replica, so a restarted agent finds every replica. While a
+runtime does not respond, `list` raises, because omitted replicas would be treated as gone. The error carries the other
+runtimes' results.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""Variables that a workload may refer to in the values of its own: `$(CLOUDLESS_PROXY)`, as Kubernetes writes it.
+"""Expands references such as `$(CLOUDLESS_PROXY)` in a container's environment values, with Kubernetes syntax.
 
-A program gets exactly the bytes of each value, or is not started. Refusals name the variable and never quote a value.
+A program receives the exact bytes of each value, or is not started. Errors name the variable and never quote a value.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
 """The session with a coordinator: connection, heartbeats, assignments and status reports.
 
-May import: `overlay`, `owner`, `device` and the layers below them.
+May import: `device`, `images`, `metrics`, `network`, `overlay`, `owner`, `runtime_discovery` and `state`.
 """

@@ -1,12 +1,12 @@
-"""The agent's session with a coordinator: one outgoing stream, kept up for ever.
+"""Maintains the agent's session with a coordinator: one outgoing stream, reconnected indefinitely.
 
-`Session.run` dials, greets, and runs a `Link` until it breaks; then it tries another coordinator at once, in an order
-of its own, so that the agents of one that fell spread over the others; with growing and jittered pauses once all were
-tried. A second link is opened beside the first when the certificate was renewed, and to another coordinator when the
-present one is in doubt (silent, or without a leader); the first is let go of only when the second was welcomed. While
-no coordinator answers, the supervisor goes on from its journal.
+`Session.run` dials, sends Hello, and runs a `Link` until it breaks. It then tries another coordinator immediately. Each
+agent uses its own order, so the agents of a failed coordinator spread over the others. After all were tried, it backs
+off with jitter. A second link opens alongside the first after a certificate renewal, or to another coordinator when the
+current one is suspect (silent, or without a leader). The first link closes only after the second receives Welcome.
+While no coordinator responds, the supervisor continues from its journal.
 
-Written against `MessageStream`, the Clock and injected randomness: the simulator runs it as it is.
+The code depends only on `MessageStream`, the Clock and injected randomness, so the simulator runs it unchanged.
 """
 
 from __future__ import annotations

@@ -1,5 +1,7 @@
-"""What the coordinators are told of this device, kept up with what changes: runtimes, addresses, power, the link, what
-its owner allows, and how it is in the overlay."""
+"""Keeps the device description that the coordinators receive up to date.
+
+It covers runtimes, addresses, power, the link, the owner's terms and the overlay status.
+"""
 
 from __future__ import annotations
 

@@ -1,9 +1,9 @@
-"""One stream to a coordinator, from Hello to its end.
+"""Runs one stream to a coordinator, from Hello until it closes.
 
-Four concurrent duties: heartbeats (each with the node's use and the last round trip), reports (everything after
-the Welcome, then what changed, one at a time, repeated until acknowledged), changes of the device, and receiving.
-Only one message is sent at a time. A coordinator that acknowledges no heartbeat for some time counts as gone; before
-that, and when it knows no leader, it is in doubt: the session then looks for another one.
+Four tasks run concurrently: heartbeats (each with the node's usage and the last round-trip time), status reports (a
+full one after Welcome, then changes, one at a time and retried until acknowledged), device updates, and receiving. Only
+one message is sent at a time. A coordinator that acknowledges no heartbeat for a while is considered down. Before that,
+or when it knows no leader, it is suspect, and the session looks for another one.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The agent's streams over gRPC: one HTTP/2 connection to a coordinator carries its session and its channels."""
+"""Carries the agent's streams over gRPC: the session and its channels share one HTTP/2 connection to a coordinator."""
 
 from __future__ import annotations
 

@@ -1,20 +1,19 @@
-"""What an agent must still know after it, or the whole device, restarted: what it shall run, and how far it got.
+"""Persists the agent's assignments and their progress across restarts of the agent and the device.
 
-Files in one folder, each replaced in one durable step:
+The files are in one directory, and each is replaced atomically and durably:
 
-    assignments   the last set, as a coordinator signed it (SignedAssignments); written before it is acted on
-    lease         the newest renewal of its lease (SignedLease), where there was one
-    clock         trusted time at some moment (`core.tenure`)
-    facts         runs, restarts and last exits of containers, addresses of coordinators; follows what happened within
-                  a moment
+    assignments   the last set, as signed by a coordinator (SignedAssignments); written before it is acted on
+    lease         the newest renewal of its lease (SignedLease), if any
+    clock         a checkpoint of trusted time (`core.leases`)
+    facts         runs, restarts and last exits of containers, and coordinator addresses; written shortly after a change
 
-What the disk refuses (it is full) is written as soon as it can be, the newest word of each file.
+If a write fails (the disk is full), the newest content of each file is written as soon as possible.
 
-Each starts with a line `cloudless-journal VERSION CRC32 LENGTH FABRIC`; a file that does not match its line, or belongs
-to another fabric, is set aside with a warning and read as absent: the coordinator sends the assignments again, and what
-runs is adopted, not judged by a guess. So is a set that no coordinator signed for this node: nothing is started from
-it, and what runs goes on until a coordinator says what shall become of it. Version 1 of `assignments` is an unsigned
-AssignmentSet, of a coordinator or an agent of an earlier version.
+Each file starts with the line `cloudless-journal VERSION CRC32 LENGTH FABRIC`. A file that does not match this header,
+or belongs to another fabric, is moved aside with a warning and treated as absent. The coordinator then sends the
+assignments again, and running replicas are adopted in the meantime. The same applies to a set that no coordinator
+signed for this node: nothing is started from it, and running replicas continue until a coordinator decides. Version 1
+of `assignments` is an unsigned AssignmentSet, from an earlier version of the coordinator or agent.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""What a node makes of signed assignments: whether they are a coordinator's word, and meant for it.
+"""Verifies that assignments were signed by a coordinator and are addressed to this node.
 
-Checked when they arrive, and again when they are read from the journal: whoever can write to the node's disk, and has
-no coordinator's key, can neither alter what the node starts, nor use another node's set, nor make a lease last longer.
+They are verified on arrival and again when read from the journal. An attacker who can write to the node's disk but has
+no coordinator key cannot change what the node starts, reuse another node's set, or extend a lease.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""What the node has to say about its replicas, and how much of it the coordinator has confirmed.
+"""Holds the status of the node's replicas, and tracks how much of it the coordinator has acknowledged.
 
-The supervisor writes; a session reads: everything after each Welcome, then only what changed since what was
-acknowledged. Each change gets the next version number, so a report that must be repeated carries the newest word.
+The supervisor writes it. A session reads all of it after each Welcome, and then only the changes since the last
+acknowledgement. Each change gets the next version number, so a retried report carries the newest status.
 """
 
 from __future__ import annotations

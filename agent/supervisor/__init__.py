@@ -1,4 +1,4 @@
 """Runs replicas: feeds events to the pure core and executes its effects. Includes probes, leases and eviction.
 
-May import: `device`, `runtime`, `logs`, `state` and `core`.
+May import: `core`, `device`, `logs`, `metrics`, `paths`, `runtime`, `runtime_api` and `state`.
 """

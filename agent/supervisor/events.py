@@ -1,4 +1,4 @@
-"""What happened to replicas, said aloud: one line of the log and a metric for each announcement of the core."""
+"""Writes a log line and updates a metric for each replica event that the core announces."""
 
 from __future__ import annotations
 

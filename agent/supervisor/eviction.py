@@ -1,4 +1,4 @@
-"""Watches what the node runs short of (memory, disk, battery), tells it with each heartbeat, and evicts for it."""
+"""Monitors node pressure (memory, disk, battery), reports it with each heartbeat, and evicts replicas to relieve it."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""Carries out what a replica's step decided, and answers with events.
+"""Executes the effects of a replica's step and returns the results as events.
 
-What takes time (an operation on the runtime, a health check, a hook) is a task; there is at most one operation per
-container and one per sandbox, as the core never asks for a second. No container is asked to stop before new connections
-are led elsewhere, and no replica is reported as ready before its host ports lead to it.
+Slow work (a runtime operation, a probe, a hook) runs as a task. The core requests at most one operation per container
+and one per sandbox. A container is stopped only after new connections are routed elsewhere, and a replica is reported
+ready only after its host ports forward to it.
 
 Text from a runtime, registry, probe or hook enters a replica's state only through `_post`, which redacts secrets: the
 status, its events and the journal are all derived from that state.

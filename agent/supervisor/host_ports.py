@@ -1,10 +1,10 @@
-"""Keeps the runtime told which replicas get new connections through their host ports: those that are ready.
+"""Tells the runtime which replicas get new connections through their host ports: the ready ones.
 
-Where a workload has none on this node, those that were ready and wait for their hook before the request to stop go on:
-who sends requests here has to learn first that they leave, and that is what the hook's time is for.
+If a workload has no ready replica on this node, its previously ready replicas keep serving during their preStop hook.
+The hook's time lets clients learn that the replica is leaving.
 
-Level-triggered: the whole set is told whenever it changed, one call at a time, and again with each resync. Nothing is
-told before every replica on the node is known, so that an agent's restart takes nobody out of traffic.
+Level-triggered: the whole set is sent on every change, one call at a time, and again at each resync. Nothing is sent
+until every replica on the node is known, so an agent restart takes no replica out of service.
 """
 
 from __future__ import annotations

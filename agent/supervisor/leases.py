@@ -1,8 +1,8 @@
-"""The node's leases on what it runs: the shell around `core.tenure`, which has the rules.
+"""Enforces the node's leases on its replicas. The rules are in `core.leases`.
 
-Keeps trusted time, says which replicas may not run, and wakes when that changes. Trusted time is saved now and then
-(first soon, then seldom: a memory card shall live), so that a device that has no clock of its own counts on from
-there after a reboot.
+It maintains trusted time, reports which replicas may not run, and wakes when that changes. Trusted time is saved
+periodically, so a device without a battery-backed clock resumes from it after a reboot. The first saves come early and
+later ones rarely, to limit flash wear.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Carries one operation of the core out on the runtime, bounded in number and time, and says how it went."""
+"""Runs one operation of the core on the runtime, with a concurrency limit and a timeout, and reports the result."""
 
 from __future__ import annotations
 

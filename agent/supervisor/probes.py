@@ -1,8 +1,8 @@
-"""Runs one health check: HTTP, TCP, exec or gRPC. When each is due and what results add up to is the core's.
+"""Runs one probe: HTTP, TCP, exec or gRPC. `core.probes` schedules probes and applies their thresholds.
 
-Nothing here blocks the event loop or outlives its timeout, and no answer of a container can cost more than a few
-kilobytes: what it sends beyond the status is not read. A check that hangs holds nobody else's up: only the making of
-processes for exec checks is bounded, and waiting for one's turn there is not part of the timeout.
+No probe blocks the event loop or outlives its timeout. A response costs at most a few kilobytes, because nothing after
+the status is read. A hanging probe does not delay others: only process creation for exec probes has a concurrency
+limit, and the wait for it does not count against the timeout.
 """
 
 from __future__ import annotations

@@ -1,9 +1,8 @@
-"""Finds out what is so on the device: an event of the runtime only marks its replica, and one listing for all that are
-marked says what is true.
+"""Resyncs replica state with the runtime: an event marks its replica dirty, and one list call refreshes all dirty ones.
 
-Everything is listed when the agent starts, when the event stream was interrupted, and every resync. What a listing says
-of a replica is dropped, and looked up again, when one of its operations ended while the listing was under way: it may
-describe the time before. While one of several runtimes does not answer, those of the others are looked after.
+All replicas are listed at agent start, after the event stream was interrupted, and at every periodic resync. If an
+operation on a replica finishes during a listing, the result for that replica may be stale, so it is discarded and
+fetched again. While one runtime does not respond, the replicas of the others are still reconciled.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Holds replicas to their limits of storage where the kernel does not: looks now and then, and ends who has more.
+"""Enforces storage limits where the kernel does not: measures usage periodically and evicts replicas over their limit.
 
-A limit is hard on a device with loop devices: a write beyond it fails. Elsewhere a replica can exceed it for a moment,
-and is then replaced, as Kubernetes does it.
+On a device with loop devices, the limit is hard and a write beyond it fails. Elsewhere a replica can exceed it briefly
+and is then replaced, as in Kubernetes.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Runs replicas: steps each with the pure core, has the effects carried out (`effects`), and takes in what happened.
+"""Runs replicas: steps each one with the pure core, passes the effects to `executor`, and feeds the results back.
 
-Level-triggered: an event only says where to look (`looking`). There is no task per replica: an event steps the replica
-at once, and only what is under way for it is a task.
+Level-triggered: a runtime event only marks a replica for `resync`. There is no task per replica. An event steps the
+replica immediately, and only work in progress runs as a task.
 """
 
 from __future__ import annotations

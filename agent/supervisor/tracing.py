@@ -1,8 +1,8 @@
-"""Which trace the work for a replica is part of.
+"""Links the work for a replica to the trace that caused its assignment.
 
-A coordinator tells with an assignment what led to it. From then on, until the replica is ready, has ended or is gone,
-all that is done for it is below one span of that trace; what happens to it afterwards has causes of its own. A replica
-that does not come about keeps its span for `SPAN_S_MAX`, so that the trace is there to look at.
+The coordinator sends the trace context with the assignment. Until the replica is ready, has terminated or is removed,
+all work for it is recorded under one span of that trace; later events are not part of it. If the replica reaches none
+of these states, the span ends after `SPAN_S_MAX`, so that the trace can be inspected.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""AppArmor on this node: the loaded profiles, and loading the default profile of containers."""
+"""Lists the AppArmor profiles loaded on this node, and loads the default container profile."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""What an image archive holds: an OCI layout or the output of `docker save`, read as one list of images.
+"""Reads an image archive, an OCI layout or the output of `docker save`, as a list of images.
 
-Pure apart from reading the file. Everything in the archive is outside bytes: documents are bounded, digests are
-checked, and the manifest of this platform is chosen. Raises InvalidArgument(reason="BadArchive").
+Pure apart from reading the file. The archive is untrusted: documents are size-limited and digests are verified. The
+manifest for this platform is selected. Raises InvalidArgument(reason="BadArchive").
 """
 
 from __future__ import annotations

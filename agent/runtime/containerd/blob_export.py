@@ -1,5 +1,8 @@
-"""Blobs of images that are here, for other nodes: only those that are part of an image of the repository that is asked
-for, which is how far a registry's own permissions go."""
+"""Reads local image blobs for other nodes.
+
+A blob is served only if it belongs to an image of the requested repository, which matches the scope of a registry's
+permissions.
+"""
 
 from __future__ import annotations
 

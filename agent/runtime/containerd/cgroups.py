@@ -1,4 +1,4 @@
-"""The cgroups of this agent's containers: counters that survive their processes, and removing what is empty."""
+"""Reads the container cgroup counters that outlive their processes, and removes empty cgroups."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""Runtime classes: which of the ways to run a container this device has, found by looking for their programs.
+"""Detects the runtime classes of this device by looking for their executables.
 
-runc and crun are programs behind containerd's own shim; the others bring a shim, whose file name containerd derives
-from the runtime's name (its last two parts). containerd looks for it in the folders of its own PATH: those of the agent
-are taken to be the same.
+runc and crun run behind containerd's own shim. The others provide a shim, whose file name containerd derives from the
+last two parts of the runtime's name. containerd searches its own PATH for it; the agent assumes that its PATH is the
+same.
 """
 
 from __future__ import annotations

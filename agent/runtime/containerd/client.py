@@ -1,7 +1,7 @@
-"""containerd over its socket: one channel, one namespace, its errors as ours.
+"""The containerd gRPC client: one channel, one namespace, and errors mapped to `cloudless.errors`.
 
-Every call carries the namespace; calls inside `lease()` carry the lease as well. The channel reconnects by
-itself; a call that meets a dead daemon raises Unavailable, and the caller repeats it.
+Every call carries the namespace; calls inside `lease()` also carry the lease. The channel reconnects automatically.
+While the daemon is down, a call raises Unavailable and the caller retries.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""A replica's containers as containerd's records and tasks tell of them, and how each of them ended."""
+"""Derives the state and exit status of a replica's containers from containerd's records and tasks."""
 
 from __future__ import annotations
 

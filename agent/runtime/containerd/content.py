@@ -1,4 +1,4 @@
-"""containerd's content store: reading documents, streaming blobs in."""
+"""Reads documents from containerd's content store and streams blobs into it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""containerd's event stream, as far as tasks go."""
+"""Subscribes to containerd's task events."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A process beside a container's own, with the same restrictions, and its streams."""
+"""Runs an additional process in a container, with the same restrictions, and connects its streams."""
 
 from __future__ import annotations
 

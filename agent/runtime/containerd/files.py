@@ -1,4 +1,4 @@
-"""How the files of a container are reached, from its record: as the user that it starts as, with its capabilities."""
+"""Derives file access to a container from its record: the user that it starts as, and its capabilities."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What this device's kernel and containerd can do: found out, not assumed."""
+"""Detects the features that this device's kernel and containerd support."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Users of a replica's own (`hostUsers: false`): its ids are nobody's on the host, and its files belong to them.
+"""Implements user namespaces (`hostUsers: false`): a replica's ids are unused on the host and own its files.
 
-The image's layers are not copied or changed for it: the root file system is made of id-mapped clones of them
-(mount_setattr(2); overlayfs takes such since Linux 5.19). The clones are needed only until that is mounted.
+The image's layers are neither copied nor changed. The root file system is built from id-mapped clones of them
+(mount_setattr(2); overlayfs supports these since Linux 5.19). The clones are needed only until it is mounted.
 """
 
 from __future__ import annotations

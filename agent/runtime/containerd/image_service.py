@@ -1,4 +1,4 @@
-"""The images of this device: brought from registries and neighbours, checked, handed on, and pruned."""
+"""Manages this device's images: pulls them from registries and peers, verifies, serves and prunes them."""
 
 from __future__ import annotations
 

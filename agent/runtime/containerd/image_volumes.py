@@ -1,4 +1,4 @@
-"""Volumes that start with files of the image: its own `VOLUME`s, and ephemeral volumes with `fromImage`."""
+"""Populates volumes from the image: its own `VOLUME`s, and ephemeral volumes with `fromImage`."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Images of one containerd namespace: importing archives, finding what a workload names, unpacking.
+"""Imports, looks up and unpacks the images of one containerd namespace.
 
-An image is kept by its name: the name's target refers to config and layers, the config to the unpacked snapshot
-(containerd's garbage collection labels), so that deleting the name frees all of it.
+An image's name is its garbage collection root. Through containerd's labels, the name's target references the config and
+layers, and the config references the unpacked snapshot. Deleting the name frees all of them.
 """
 
 from __future__ import annotations

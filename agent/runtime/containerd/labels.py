@@ -1,7 +1,7 @@
-"""What an agent needs to know after a restart, written on containerd's records. Pure.
+"""Encodes the state that an agent needs after a restart as labels on containerd's records. Pure.
 
-A sandbox is a record without a task; each of its containers is a record beside it. Ids are readable where they can be
-(`web-1`, `web-1.main`) and a digest otherwise; only the labels are ever read back.
+A sandbox is a record without a task, and each of its containers is a separate record. Ids are readable where possible
+(`web-1`, `web-1.main`) and a digest otherwise. Only the labels are ever parsed.
 """
 
 from __future__ import annotations

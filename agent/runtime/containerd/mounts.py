@@ -1,4 +1,4 @@
-"""What a container finds beside its image: the volumes that it mounts, and the layer that it may write to."""
+"""Prepares a container's volume mounts and its writable layer."""
 
 from __future__ import annotations
 

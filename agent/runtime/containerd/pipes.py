@@ -1,8 +1,7 @@
-"""FIFOs between the agent and a process in a container, on the event loop.
+"""Non-blocking FIFOs between the agent and a process in a container, on the event loop.
 
-Nothing here blocks: the reading end is opened before the writer exists (a dummy writer keeps it from ending until
-`release`), and the writing end before the reader does. A full pipe makes the other side wait, which is the
-back-pressure: a reader that is not asked for more stops reading.
+The read end is opened before the writer exists (a dummy writer prevents EOF until `release`), and the write end before
+the reader exists. A full pipe provides back-pressure: a reader reads only on demand, so the other side waits.
 """
 
 from __future__ import annotations

@@ -1,5 +1,7 @@
-"""From a workload's container to the plan of one start. Pure, apart from looking for the runtime's program and reading
-the owner's profiles."""
+"""Builds the plan for one start of a container from its spec.
+
+Pure, apart from looking up the runtime's executable and reading the owner's profiles.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Where seccomp profiles are: the two of this package, and those of the device's owner in a folder of his.
+"""Locates seccomp profiles: the two built-in ones, and those in the device owner's profile directory.
 
-A workload names one of the owner's as `seccompProfile: {type: Localhost, path: NAME}`: the name of a file, nothing
-else, so that no workload reaches beyond the folder.
+A workload selects an owner's profile with `seccompProfile: {type: Localhost, path: NAME}`. NAME must be a plain file
+name, so a workload cannot read outside the directory.
 """
 
 from __future__ import annotations

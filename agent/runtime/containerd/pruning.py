@@ -1,4 +1,4 @@
-"""Making room: images that nothing uses, the least recently used first."""
+"""Frees disk space by removing unused images, least recently used first."""
 
 from __future__ import annotations
 

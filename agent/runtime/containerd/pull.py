@@ -1,8 +1,8 @@
-"""An image from a registry into containerd: documents, layers side by side, each unpacked once those below it are.
+"""Pulls an image into containerd: fetches layers concurrently, and unpacks each after the layers below it.
 
-What containerd must not collect meanwhile is held by a lease of the image's name. A pull that fails, or whose agent
-ends, leaves the lease for a week, so that the next attempt goes on at the byte that was reached. Source of the labels:
-containerd's documentation of garbage collection.
+A lease named after the image protects the partial pull from garbage collection. If the pull fails or the agent exits,
+the lease remains for a week, so the next attempt resumes at the same byte. The labels follow containerd's garbage
+collection documentation.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Emptying a containerd namespace that belongs to one agent alone."""
+"""Empties a containerd namespace that belongs to a single agent."""
 
 from __future__ import annotations
 

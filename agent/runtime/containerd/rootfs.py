@@ -1,7 +1,7 @@
-"""An image's root file system, read from the layer directories of a snapshot without mounting it.
+"""Reads an image's root file system from the layer directories of a snapshot, without mounting it.
 
-Symbolic links are resolved as they are inside the container: neither an absolute target nor `..` leaves the image.
-No container writes to these directories while they are read, so a path cannot change after it was resolved.
+Symbolic links are resolved as they are inside the container: neither an absolute target nor `..` leaves the image. No
+container writes to these directories while they are read, so a path cannot change after it was resolved.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""ContainerdRuntime: replicas as containers, each with a network of its own.
+"""ContainerdRuntime: runs replicas as containers, each replica with its own network.
 
-What runs is written on containerd's records (see labels.py): a restarted agent reads them and knows everything. The
-sandboxes are cached in memory; records are changed under the replica's lock only.
+All state is stored on containerd's records (see `labels`), from which a restarted agent recovers it. Sandboxes are
+cached in memory; records are changed only under the replica's lock.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The files of a replica on the node: logs, and what its containers see as /etc/hosts and the like."""
+"""Manages a replica's files on the node: its logs, and the /etc/hosts and similar files that its containers see."""
 
 from __future__ import annotations
 

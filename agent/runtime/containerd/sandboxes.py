@@ -1,5 +1,7 @@
-"""What a replica has before its first container runs: an address and a network, files, users of its own, and a record
-of containerd's that says so to the next agent (see labels.py)."""
+"""Creates a replica's sandbox: its address, network, files and user namespace.
+
+A containerd record describes the sandbox, so that a restarted agent finds it (see `labels`).
+"""
 
 from __future__ import annotations
 

@@ -1,9 +1,9 @@
-"""System call filters: the profiles as they are written, and what the OCI runtime is given of them. Pure.
+"""Parses seccomp profiles and converts them for the OCI runtime. Pure.
 
 A profile is JSON in the format that Docker, containerd and CRI-O read: a default action, and rules with `includes` and
-`excludes` of architectures, capabilities and kernel. Ours are `config/seccomp/default.json` and `strict.json`; others
-come from a folder of the device's owner. All of them are outside bytes: whatever a profile says that is not understood
-is refused, because a filter with a rule left out is another filter.
+`excludes` for architectures, capabilities and kernel version. The built-in profiles are `config/seccomp/default.json`
+and `strict.json`; others come from the device owner's directory. All are treated as untrusted. A profile with anything
+unrecognized is rejected, because skipping a rule would change the filter.
 """
 
 from __future__ import annotations

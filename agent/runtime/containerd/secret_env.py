@@ -1,8 +1,8 @@
-"""Secrets in the environment of a container.
+"""Passes secrets to a container's environment without writing them to disk.
 
-containerd keeps the configuration of each container on its disk, so it gets one without them. The OCI runtime gets the
-whole one from memory, by a small program in front of it that containerd is told to start in its place. So it is with
-what runs beside the container's own process: containerd's shim writes that to a file for the runtime.
+containerd stores each container's configuration on disk, so it gets one without the secrets. It starts a small wrapper
+in place of the OCI runtime, and the wrapper gives the runtime the full configuration from memory. Exec processes work
+the same way, because containerd's shim writes their spec to a file.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What a container may do: its capabilities. Pure."""
+"""Computes a container's capabilities. Pure."""
 
 from __future__ import annotations
 

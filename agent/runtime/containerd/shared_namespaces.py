@@ -1,4 +1,4 @@
-"""What the containers of one replica share besides their network, as in a Kubernetes Pod: IPC, host name, /dev/shm.
+"""Creates the IPC namespace, host name and /dev/shm that a replica's containers share, as in a Kubernetes Pod.
 
 Each is a mount in the replica's directory, so it outlives the containers and the agent.
 """

@@ -1,5 +1,7 @@
-"""Signatures beside the images that they are for: a blob in containerd's content store, which a label of the image's
-manifest (or index) refers to, so that it goes when the image does."""
+"""Stores an image's signatures as a blob in containerd's content store.
+
+A label on the image's manifest (or index) references the blob, so it is deleted with the image.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""From what a workload asks for to the OCI runtime spec. Pure: everything of the host comes in as an argument."""
+"""Builds the OCI runtime spec for a container. Pure: all host information is passed as arguments."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A container's counters, from either version of the cgroups."""
+"""Decodes a container's usage counters, for cgroup v1 and v2."""
 
 from __future__ import annotations
 

@@ -1,9 +1,9 @@
-"""Disk space of the replicas: ephemeral volumes, writable layers with a limit, and files that they are given.
+"""Manages replica storage: ephemeral volumes, size-limited writable layers, and injected files.
 
-Everything of a replica is in one folder that goes with it. What has a limit is a file system of its own in a sparse
-file, mounted from a loop device: the kernel refuses a write beyond it (ENOSPC), whoever writes, and the file takes no
-more of the disk than was written. Project quotas would do the same on file systems that have them; this needs none.
-A device without loop devices has folders instead, which are measured now and then (`over_limit`).
+A replica's storage is in one directory that is removed with it. Storage with a limit is a separate file system in a
+sparse file, mounted from a loop device. The kernel rejects any write beyond the limit (ENOSPC), and the file uses only
+as much disk as was written. Unlike project quotas, this works on any file system. A device without loop devices uses
+plain directories and measures them periodically (`over_limit`).
 """
 
 from __future__ import annotations

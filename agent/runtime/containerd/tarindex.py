@@ -1,8 +1,8 @@
-"""Where each file of a tar archive is, without unpacking it.
+"""Indexes the members of a tar archive without unpacking it.
 
-Reads ustar, GNU long names and pax paths and sizes. Written for outside bytes: every number is bounded, every
-step moves forward, nothing is written anywhere. Names only serve as keys here; a name that leaves the archive's
-root is refused all the same, because it is never honest.
+It reads ustar, GNU long names, and pax paths and sizes. The input is untrusted: every number is bounded, every step
+advances, and nothing is written. Names serve only as keys, but a name that escapes the archive's root is still
+rejected, because no legitimate archive has one.
 """
 
 from __future__ import annotations

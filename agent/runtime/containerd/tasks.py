@@ -1,7 +1,7 @@
-"""One container's life in containerd: record, snapshot, task; start, stop, end, removal.
+"""Manages one container's lifecycle in containerd: creates, starts, stops and removes its record, snapshot and task.
 
-Order matters. The record comes before its snapshot, because the record is what keeps the snapshot from the garbage
-collector. The task goes before the record, because a record deleted above a live task leaves its shim without an owner.
+The order matters. The record is created before the snapshot, because it protects the snapshot from garbage collection.
+The task is deleted before the record, because deleting the record of a live task orphans its shim.
 """
 
 from __future__ import annotations

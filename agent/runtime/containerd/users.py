@@ -1,4 +1,4 @@
-"""Who a container runs as: `user[:group]` of an image or a security context, resolved in the image's own files."""
+"""Resolves the `user[:group]` of an image or security context, using the image's own files."""
 
 from __future__ import annotations
 

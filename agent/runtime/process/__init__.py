@@ -1,18 +1,11 @@
-"""Plain sandboxed processes, for devices that have no containerd.
+"""The process runtime: runs sandboxed host processes, for devices without containerd.
 
-A container is a process of the device itself: no image, no network of its own, no root file system of its own.
-What holds it back is, as far as the device has it, Landlock (files), seccomp (system calls), a user of its own,
-rlimits and a cgroup. `runtime.ProcessRuntime.describe` says what this device has and why not more.
+A container is a host process with no image, network namespace or root file system of its own. It is confined by
+Landlock (files), seccomp (system calls), a dedicated user, rlimits and a cgroup, where the device supports them.
+`runtime.ProcessRuntime.describe` reports which are available, and why others are not.
 
-    ProcessRuntime (runtime.py)    the Runtime protocol; keeps no state of its own
-      state.py                     the folders that hold what runs: written by agent and shim, read by both
-      shim.py                      one small supervisor per container; outlives the agent, records how it ended
-      launch.py                    puts a fresh process under its restrictions and executes the program
-      confine.py                   what a container is allowed, from its spec and what the device has
-      users.py                   whose the programs and files of a replica are
-      seccomp.py landlock.py       the system call filter; the file rules
-      cgroups.py                   limits, where cgroups (v1 or v2) can be written
-      probe.py findings.py         what the kernel allows, found out by trying
-      exec.py                      one more process under the same restrictions, with pipes or a terminal
-      events.py                    "look again" for whoever listens
+Start with `runtime`. `confine` decides the restrictions and `launch` applies them. One `shim` per container outlives
+the agent and records the exit status in the directories that `state` describes.
+
+May import: `runtime.ids`, `runtime.variables` and `runtime_api`.
 """

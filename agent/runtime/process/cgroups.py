@@ -1,7 +1,7 @@
-"""Limits of containers through cgroups, v1, v2 or both at once (hybrid), where this process may write them.
+"""Limits containers with cgroups (v1, v2 or hybrid), where this process may write to them.
 
-Each controller is looked for in v1 first, then in v2, for a controller is in one hierarchy only. Groups are
-`<mount>/<prefix>/process/<group>`, outside of whatever service the agent runs in, and are made for one attempt.
+A controller is in only one hierarchy; v1 is checked first, then v2. Each attempt gets its own group,
+`<mount>/<prefix>/process/<group>`, outside the service that the agent runs in.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""From a container's spec and what the device can do, the record that `launch.py` carries out.
+"""Builds the launch record for `launch.py` from a container's spec and the device's features.
 
-What the spec asks for and this device cannot give is refused, never left out in silence; what it does not ask for
-is taken away as far as the device allows.
+A spec that requests something the device cannot provide is rejected, never silently downgraded. Everything that the
+spec does not request is denied, as far as the device can enforce it.
 """
 
 from __future__ import annotations

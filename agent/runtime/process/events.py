@@ -1,7 +1,7 @@
-"""Fan-out of level-triggered runtime events.
+"""Fans out level-triggered runtime events.
 
-A listener holds at most one pending event per container, so that a slow one costs a bounded amount of memory
-and still hears of everything that changed.
+A listener holds at most one pending event per container, so a slow listener uses bounded memory and still learns of
+every container that changed.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""One more process under a container's restrictions, joined to pipes or to a terminal.
+"""Runs an additional process under a container's restrictions, attached to pipes or a terminal.
 
-It is made from the container's stored record, so that it can do nothing that the container cannot. It dies with
-the agent, with its container, and with `close`.
+It is launched from the container's stored record, so it has no more privileges than the container. It is terminated
+when the agent exits, when its container exits, and by `close`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What the launcher reports, as the errors of the Runtime protocol."""
+"""Maps the launcher's failure reports to the errors of the Runtime protocol."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The answers of `probe.py`, asked once in the life of this process: the kernel does not change its mind."""
+"""Runs `probe.py` once per process and caches the result, because the kernel's features do not change."""
 
 from __future__ import annotations
 

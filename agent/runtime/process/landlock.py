@@ -1,8 +1,9 @@
-"""What a container may do with files: Landlock rules (kernel documentation, userspace-api/landlock.rst).
+"""Builds a container's Landlock rules for file access (kernel documentation, userspace-api/landlock.rst).
 
-Everything that is not named here is denied, for every user, root included. Programs and libraries of the device
-can be read and executed, its configuration and /proc read (other processes' memory and environment stay closed:
-Landlock checks that like ptrace), a few devices used; the replica's own folder is all its own.
+Everything not listed here is denied to every user, including root. A container may read and execute the device's
+programs and libraries, read its configuration and /proc, and use a few device files. It has full access to the
+replica's own directory. The memory and environment of other processes stay inaccessible, because Landlock checks that
+access like ptrace.
 """
 
 from __future__ import annotations

@@ -1,11 +1,12 @@
-"""Puts a fresh process under the restrictions that a record states, and executes the program in it.
+"""Applies the restrictions of a launch record to a new process, then executes the program.
 
-Runs outside the agent (`python -I -S`): as a child of `shim.py` for a container, and by itself for an exec
-(`launch.py RECORD_FD ERROR_FD`). Only the standard library. The record says everything; nothing is decided here.
-What fails is written to the error pipe as `stage errno text`; at a successful exec the pipe closes empty.
+It runs outside the agent (`python -I -S`): as a child of `shim.py` for a container, and standalone for an exec
+(`launch.py RECORD_FD ERROR_FD`). It uses only the standard library and makes no decisions; the record specifies
+everything. A failure is written to the error pipe as `stage errno text`. After a successful exec, the pipe closes
+empty.
 
-Order matters: what needs privileges first (cgroups, mounts, opening the folders of rules), then no_new_privs and
-Landlock, then the identity, then the system call filter, which allows nothing of the above any more.
+The order matters: first the privileged steps (cgroups, mounts, opening the rules' directories), then no_new_privs and
+Landlock, then the user and group, and last the seccomp filter, which forbids the earlier steps.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""What the kernel lets this process do, found out by trying: `python -I -S probe.py` (findings.py runs it).
+"""Tests which confinement features the kernel allows this process: `python -I -S probe.py`, run by `findings`.
 
-Each attempt is made in a child of its own, because a filter above us may answer with SIGSYS instead of an error
-(Android does). One line each: `name 0|1 detail`. Standard library only.
+Each test runs in its own child process, because an inherited seccomp filter may raise SIGSYS instead of returning an
+error, as on Android. It prints one line per test, `name 0|1 detail`, and uses only the standard library.
 """
 
 from __future__ import annotations

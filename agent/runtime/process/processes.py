@@ -1,6 +1,6 @@
-"""Processes of this device, told apart by pid and start time, since pids are used again.
+"""Identifies host processes by pid and start time, because pids are reused.
 
-Where /proc is mounted with `hidepid`, those of other users may not be looked at: to the agent they are not there.
+If /proc is mounted with `hidepid`, other users' processes are invisible and the agent treats them as absent.
 """
 
 from __future__ import annotations

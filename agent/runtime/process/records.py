@@ -1,7 +1,7 @@
-"""Small files that agent and shim write for each other: key=value items, each ended by a NUL byte.
+"""Reads and writes the small files that the agent and the shim exchange: NUL-terminated key=value items.
 
-Read by `shim.py` and `launch.py`, which run without the rest of the project: the standard library's built-in
-modules only. The last item is `end=`, so that a file cut short by a power loss reads as absent.
+`shim.py` and `launch.py` run without the rest of the project, so this module uses only the standard library's built-in
+modules. The last item is `end=`, so a file truncated by a power loss reads as absent.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The Runtime protocol on plain processes. All that runs is found again from the folders of `state.py`."""
+"""Implements the Runtime protocol with host processes. All state is recovered from the directories of `state`."""
 
 from __future__ import annotations
 

@@ -1,14 +1,14 @@
-"""The system call filter of the process runtime: a deny list as classic BPF, made without any library.
+"""Builds the process runtime's seccomp filter: a deny list in classic BPF, generated without a library.
 
-Denied with EPERM: what reaches other processes (ptrace, process_vm_*, kcmp, pidfd_getfd), the kernel (modules,
-kexec, bpf, perf events, userfaultfd, reboot, swap, accounting, quotas, kernel log, I/O ports), its keys, clocks and
-names, the tree of mounts and every namespace (unshare, setns, clone with a namespace flag). Denied with ENOSYS, so
-that programs fall back: clone3 (its flags cannot be read here), io_uring (it would pass this filter by), and every
-call newer than this list. Sockets are of the families below only; terminals cannot be fed (TIOCSTI, TIOCLINUX).
-Programs of a foreign ABI (32-bit or x32 on 64-bit) get EPERM for everything.
+Denied with EPERM: access to other processes (ptrace, process_vm_*, kcmp, pidfd_getfd), kernel administration (modules,
+kexec, bpf, perf events, userfaultfd, reboot, swap, accounting, quotas, kernel log, I/O ports), keyrings, setting clocks
+and host names, mounts, and all namespace operations (unshare, setns, clone with a namespace flag). Denied with ENOSYS,
+so that programs fall back: clone3 (the filter cannot read its flags), io_uring (it would bypass the filter), and every
+call newer than this list. Only the socket families listed below are allowed, and terminal input cannot be injected
+(TIOCSTI, TIOCLINUX). Programs of a foreign ABI (32-bit or x32 on 64-bit) get EPERM for every call.
 
-The numbers are those of libseccomp 2.5, which the tests compare. A deny list is weaker than the allow list of
-the container runtimes; it is what runs arbitrary programs of the device without breaking them.
+The system call numbers are those of libseccomp 2.5, which the tests compare them with. A deny list is weaker than the
+container runtimes' allow list, but it runs arbitrary host programs without breaking them.
 """
 
 from __future__ import annotations

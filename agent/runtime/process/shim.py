@@ -1,18 +1,18 @@
-"""The supervisor of one container attempt: `python -I -S shim.py FOLDER ATTEMPT LOCK_FD`.
+"""Supervises one container attempt: `python -I -S shim.py FOLDER ATTEMPT LOCK_FD`.
 
-It outlives the agent. It starts the program (`launch.py`), writes down what it started and, at the end, how that
-ended; then it kills what the program left behind, so that a container's end is the end of all its processes.
-Only the standard library's built-in modules, for its memory is paid once per container.
+The shim outlives the agent. It starts the program (`launch.py`) and records its start and its exit status. Then it
+kills any remaining processes, so none outlives the container. It imports only the standard library's built-in modules,
+because every container pays for its memory.
 
-    FOLDER/lock             locked by the agent before it starts a shim, which inherits it: wherever the agent is
-                            killed, the next one cannot start the container twice
-    FOLDER/<attempt>.spec   read: what to run (see confine.py)
+    FOLDER/lock             locked by the agent before it starts a shim, which inherits the lock; whenever the agent is
+                            killed, its successor cannot start the container twice
+    FOLDER/<attempt>.spec   input: the launch record (see confine.py)
     FOLDER/<attempt>.status written once the program runs: pid, start, shim_pid, shim_start, boot, started_at_ms
-    FOLDER/<attempt>.oom    made by the agent when it kills for memory where no cgroup does
-    FOLDER/<attempt>.exit   written at the end: exit_code, oom, finished_at_ms
+    FOLDER/<attempt>.oom    created by the agent when it enforces the memory limit itself, without a cgroup
+    FOLDER/<attempt>.exit   written at exit: exit_code, oom, finished_at_ms
 
-The first process prints `ok` or an error of launch.py, and leaves when that is known; the one that stays is a
-child of init (or of the nearest subreaper).
+The initial process prints `ok` or the error from launch.py, then exits. The process that remains is a child of init (or
+of the nearest subreaper).
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""The folders of the process runtime: all that it knows survives the agent here.
+"""Defines the process runtime's directories, which hold all state that survives the agent.
 
-ROOT/<replica>/sandbox          what the replica is (namespace, workload, generation, ports)
-ROOT/<replica>/work/            the replica's own folder, all that it may write
+ROOT/<replica>/sandbox          the replica's namespace, workload, generation and ports
+ROOT/<replica>/work/            the replica's own directory, the only place that it may write to
 ROOT/<replica>/logs/<name>.log  stdout and stderr of all attempts
 ROOT/<replica>/run/<name>/      the attempts: see shim.py
 ROOT/.trash-*                   being removed

@@ -1,8 +1,8 @@
-"""The user that a replica's programs run as where the agent is root: nobody else's, and no other replica's.
-So what a user may do to its own (signals, terminals, files) reaches no other replica.
+"""Assigns each replica a dedicated user when the agent runs as root.
 
-A device that is a container itself may have too few user ids for that: there, all replicas run as one user, as they did
-everywhere in earlier versions. Those that are left from then get their own once nothing of them runs.
+Same-user access (signals, terminals, files) therefore cannot reach another replica. A device that is itself a container
+may have too few user ids; there, all replicas share one user. A replica that an earlier version started under the
+shared user gets its own once none of its processes runs.
 """
 
 from __future__ import annotations

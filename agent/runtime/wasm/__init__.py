@@ -1,7 +1,9 @@
-"""WebAssembly modules, for devices that containers cannot reach.
+"""The WebAssembly runtime, for devices that cannot run containers.
 
-A module is run by `host.py` (wasmtime) in a process of its own, under the same supervisor, cgroups, Landlock rules and
-system call filter as the process runtime gives (`agent.runtime.process`): what runs survives the agent and is found
-again, and a flaw of the engine does not open the device. The module itself sees its arguments, its environment and
-`/data`, a folder of the replica's own. It has no network.
+`host.py` (wasmtime) runs each module in its own process, with the shim, cgroups, Landlock rules and seccomp filter of
+the process runtime. A module therefore survives the agent and is adopted after a restart, and an engine vulnerability
+does not expose the device. The module sees its arguments, its environment and `/data`, the replica's own directory. It
+has no network.
+
+May import: `images`, `runtime.containerd`, `runtime.ids`, `runtime.process` and `runtime_api`.
 """

@@ -1,8 +1,8 @@
 """Runs one WebAssembly module: `python -I host.py run|check MODULE [options]`.
 
-A program of its own, with nothing of the project: it starts as confined as it stays. The module's exit code is this
-process's. SIGTERM interrupts the module wherever it is, even in an endless loop (epoch interruption), and ends with
-143. 134: it trapped; what the trap was is on stderr.
+This standalone program imports nothing from the project and is fully confined from its start. It exits with the
+module's exit code. SIGTERM interrupts the module even in an endless loop (epoch interruption), and the exit status is
+143. After a trap, the exit status is 134 and stderr describes the trap.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The device's modules as pulls and signatures want them (`images.keeper.Store`, `images.trust.Kept`)."""
+"""Adapts the module store for pulls and signature checks (`images.pull_policy.Store`, `images.trust.Kept`)."""
 
 from __future__ import annotations
 

@@ -1,9 +1,9 @@
-"""The WebAssembly modules that are on this device, by reference.
+"""Stores this device's WebAssembly modules by reference.
 
 ROOT/sha256/<hex>.wasm      the modules; read-only
-ROOT/names.json             what each reference stands for (`Module`), replaced as a whole
-ROOT/signatures/<hex>.json  of what came from a registry, by the digest that was signed
-ROOT/partial/<hex>          what a pull has of a layer so far
+ROOT/names.json             maps each reference to its `Module`; replaced as a whole
+ROOT/signatures/<hex>.json  signatures of pulled modules, by the signed digest
+ROOT/partial/<hex>          a partially pulled layer
 """
 
 from __future__ import annotations

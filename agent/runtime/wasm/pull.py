@@ -1,7 +1,8 @@
-"""A module from a registry into the device's own store: an OCI artifact whose layer is the module (application/wasm, as
-the CNCF's "Wasm OCI Artifact" layout has it), or an image whose only layer holds one .wasm file.
+"""Pulls a WebAssembly module from a registry into the local store.
 
-A pull that fails leaves what it has, and the next one goes on at that byte.
+The source is an OCI artifact whose layer is the module (application/wasm, as in the CNCF's "Wasm OCI Artifact" layout),
+or an image whose only layer contains one .wasm file. A failed pull keeps its data, and the next one resumes at that
+byte.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The Runtime protocol for WebAssembly modules: the process runtime, with the engine's host as the program."""
+"""Implements the Runtime protocol for WebAssembly modules: the process runtime, with `host.py` as the program."""
 
 from __future__ import annotations
 
