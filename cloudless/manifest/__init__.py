@@ -1,9 +1,10 @@
-"""Manifests: the text that people write, and the workloads, policies, services and nodes that it means (`documents`).
+"""Parses and encodes manifests.
 
-`parse` goes three steps: `loader` turns YAML or JSON into a tree whose nodes know their line and column,
-`decode` turns a tree into domain objects by the table that `schema` derives from the dataclasses, and
-`cloudless.core.validation` judges the result. Every step reports all that it finds as `Problem`s; nothing is
-raised. `encode` goes the way back for `get -o yaml`.
+`parse` has three steps: `loader` turns YAML or JSON into a tree with line and column numbers; `decode` turns the tree
+into domain objects, using the fields that `schema` derives from the dataclasses; and the kind's document class
+validates them. Each step collects `Problem`s instead of raising. `encode` is the inverse, for `get -o yaml`.
+
+Kinds are found through `cloudless.resources`, which does not import this package.
 """
 
 from cloudless.manifest.documents import (

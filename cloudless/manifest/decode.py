@@ -1,7 +1,7 @@
-"""A located tree to domain objects, driven by the schema; every mismatch becomes a Problem.
+"""Decodes a YAML tree into domain objects according to the schema. Each mismatch becomes a `Problem`.
 
-What cannot be read is left at its default so that reading goes on; `Decoder.positions` then says where each
-path of the manifest stands, for the problems that validation finds.
+A field that cannot be decoded keeps its default, so that decoding continues. `Decoder.positions` maps each field path
+to its line and column, for the problems that validation finds later.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""What each field of the manifest means: one sentence, by dataclass and attribute.
+"""One sentence for each manifest field, by dataclass and attribute, for `cloudlessctl explain`.
 
-Shown by `cloudlessctl explain`. A test holds that every field has its sentence.
+Registered kinds contribute their `spec_docs`. A test checks that no field is missing.
 """
 
 from __future__ import annotations
@@ -11,12 +11,10 @@ from typing import Any, Final
 from cloudless.core import spec
 from cloudless.core.model import Taint
 from cloudless.core.node_spec import NodeSpec
-from cloudless.manifest.policy_docs import POLICY_DOCS
-from cloudless.manifest.service_docs import SERVICE_DOCS
+from cloudless.manifest.documents import CLASSES
 
 DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
-    **POLICY_DOCS,
-    **SERVICE_DOCS,
+    **{cls: docs for document in CLASSES.values() for cls, docs in document.spec_docs.items()},
     NodeSpec: {"taints": "What keeps replicas away that do not tolerate it; taints that are not named here stay."},
     Taint: {
         "key": "Name of the taint.",

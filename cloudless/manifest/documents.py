@@ -1,91 +1,93 @@
-"""What files of manifests hold: a class for each kind of document, and all of them together."""
+"""The parser's result, and the document classes of workloads, nodes and namespaces.
+
+The classes of registered kinds are in `cloudless.resources`. Those that are named here are kept for compatibility; a
+new kind is not added to this module.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field
-from typing import Final, TypeAlias
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any, Final, TypeAlias, TypeVar
 
-from cloudless.core.namespace_spec import NamespaceSpec
-from cloudless.core.node_spec import NodeSpec
-from cloudless.core.policy import PolicySpec
-from cloudless.core.service import ServiceSpec
-from cloudless.core.spec import Metadata, WorkloadSpec
+from cloudless.core.namespace_spec import NamespaceSpec, validate_namespace
+from cloudless.core.node_spec import NodeSpec, validate_node
+from cloudless.core.spec import WorkloadSpec
+from cloudless.core.violations import Violation
 from cloudless.manifest.problem import Problem
+from cloudless.resources import KINDS, NAMESPACE, NODE, WORKLOAD
+from cloudless.resources.document import Document, document_class
+from cloudless.resources.policy.manifest import PolicyManifest as PolicyManifest
+from cloudless.resources.secret.manifest import SecretManifest as SecretManifest
+from cloudless.resources.service.manifest import ServiceManifest as ServiceManifest
+
+D = TypeVar("D", bound=Document)
 
 
 @dataclass(frozen=True, slots=True)
-class _Document:
-    """`file` and `line`, from 1: where it begins."""
-
-    file: str
-    line: int
-    metadata: Metadata
-
-    @property
-    def key(self) -> tuple[str, str]:
-        return self.metadata.namespace, self.metadata.name
-
-
-@dataclass(frozen=True, slots=True)
-class Manifest(_Document):
-    """One workload as written: its defaults are not filled in, except the namespace."""
+class Manifest(Document):
+    """A workload."""
 
     spec: WorkloadSpec
 
-
-@dataclass(frozen=True, slots=True)
-class PolicyManifest(_Document):
-    """One policy as written. Without a namespace it is of the whole fabric."""
-
-    spec: PolicySpec
+    kind = WORKLOAD
+    field_docs = {"metadata": "Names the workload.", "spec": "What to run, how many, and where."}
 
 
 @dataclass(frozen=True, slots=True)
-class SecretManifest(_Document):
-    """One secret as written, its values decoded; no repr shows them."""
-
-    type: str
-    data: Mapping[str, bytes] = field(repr=False)
-
-
-@dataclass(frozen=True, slots=True)
-class ServiceManifest(_Document):
-    """One service as written: its defaults are not filled in, except the namespace."""
-
-    spec: ServiceSpec
-
-
-@dataclass(frozen=True, slots=True)
-class NodeManifest(_Document):
-    """Labels and taints that a node is to have beside its others."""
+class NodeManifest(Document):
+    """Labels and taints to add to a node."""
 
     spec: NodeSpec
 
+    kind = NODE
+    field_docs = {
+        "metadata": "Names a node, which has joined already, and gives it labels; those not named here stay.",
+        "spec": "What keeps replicas away.",
+    }
+    affects_placement = True
+
+    def violations(self) -> Iterable[Violation]:
+        return validate_node(self.metadata, self.spec)
+
 
 @dataclass(frozen=True, slots=True)
-class NamespaceManifest(_Document):
-    """A namespace by its name. It makes none: there is one as soon as something is in it."""
+class NamespaceManifest(Document):
+    """Names a namespace. Applying it creates nothing: a namespace exists while it holds a resource."""
 
     spec: NamespaceSpec
 
+    kind = NAMESPACE
+    field_docs = {"metadata": "Names the namespace. It needs no making: it exists as soon as something is in it."}
 
-# Those that there is something to put of.
-AnyManifest: TypeAlias = Manifest | PolicyManifest | SecretManifest | ServiceManifest | NodeManifest
-WORDS: Final[Mapping[type, str]] = {
-    Manifest: "workload",
-    PolicyManifest: "policy",
-    SecretManifest: "secret",
-    ServiceManifest: "service",
-    NodeManifest: "node",
-    NamespaceManifest: "namespace",
+    def violations(self) -> Iterable[Violation]:
+        return validate_namespace(self.metadata)
+
+
+# The document class for each value of a manifest's `kind:`.
+CLASSES: Final[Mapping[str, type[Document]]] = {
+    cls.kind.name: cls for cls in (Manifest, *map(document_class, KINDS), NodeManifest, NamespaceManifest)
+}
+WORDS: Final[Mapping[type, str]] = {cls: cls.kind.singular for cls in CLASSES.values()}
+AnyManifest: TypeAlias = Document
+
+_FIELD_OF: Final[Mapping[type, str]] = {
+    Manifest: "manifests",
+    PolicyManifest: "policies",
+    SecretManifest: "secrets",
+    ServiceManifest: "services",
+    NodeManifest: "nodes",
+    NamespaceManifest: "namespaces",
 }
 
 
 @dataclass(frozen=True, slots=True)
 class Parsed:
-    """All are complete only when there are no problems; then all are well formed, as far as can be said without a
-    coordinator, and differ in name within their kind, but for namespaces. `manifests` are of workloads."""
+    """The documents of all files; read them with `documents` or `of`. `manifests` holds the workloads.
+
+    Without `problems`, the documents are complete, valid as far as can be checked without a coordinator, and unique by
+    kind, namespace and name (a namespace may be repeated).
+    """
 
     manifests: tuple[Manifest, ...]
     problems: tuple[Problem, ...]
@@ -94,14 +96,31 @@ class Parsed:
     services: tuple[ServiceManifest, ...] = ()
     nodes: tuple[NodeManifest, ...] = ()
     namespaces: tuple[NamespaceManifest, ...] = ()
+    rest: tuple[Document, ...] = ()  # of kinds without a field above
+
+    @classmethod
+    def from_documents(cls, documents: Iterable[Document], problems: Iterable[Problem]) -> Parsed:
+        fields: dict[str, list[Any]] = {"manifests": [], "problems": list(problems)}
+        for document in documents:
+            fields.setdefault(_FIELD_OF.get(type(document), "rest"), []).append(document)
+        return cls(**{name: tuple(values) for name, values in fields.items()})
 
     @property
-    def others(self) -> tuple[AnyManifest, ...]:
-        """All that is put but the workloads, in the order in which it is to be: what holds for workloads comes
-        before."""
-        return (*self.nodes, *self.policies, *self.secrets, *self.services)
+    def documents(self) -> tuple[Document, ...]:
+        """Every document in apply order, and within a kind in file order."""
+        found = [document for name in (*_FIELD_OF.values(), "rest") for document in getattr(self, name)]
+        return tuple(sorted(found, key=lambda document: document.kind.apply_order))
+
+    def of(self, cls: type[D]) -> tuple[D, ...]:
+        """The documents of one kind, in file order."""
+        return tuple(document for document in self.documents if isinstance(document, cls))
 
     @property
-    def every(self) -> tuple[AnyManifest | NamespaceManifest, ...]:
-        """Whatever the files hold."""
+    def others(self) -> tuple[Document, ...]:
+        """`documents` without workloads and namespaces."""
+        return tuple(document for document in self.documents if document.kind not in (WORKLOAD, NAMESPACE))
+
+    @property
+    def every(self) -> tuple[Document, ...]:
+        """Every document, workloads first."""
         return (*self.manifests, *self.others, *self.namespaces)

@@ -1,8 +1,9 @@
-"""Domain objects to manifests: what `get -o yaml` prints, and what reads back as the same workload."""
+"""Encodes domain objects as manifests that decode to the same objects. `get -o yaml` prints these."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from dataclasses import is_dataclass
 from typing import Any, Final
 
 import yaml
@@ -15,8 +16,9 @@ from cloudless.core.spec import Metadata, WorkloadSpec
 from cloudless.manifest import schema
 from cloudless.manifest.loader import plain_kind
 from cloudless.manifest.schema import Field
+from cloudless.resources.document import Document
 
-_ALWAYS: Final = frozenset({"replicas", "priority"})  # leaving them out would not mean zero
+_ALWAYS: Final = frozenset({"replicas", "priority"})  # of a workload: omitting them would not mean zero
 _WRITERS: Final[Mapping[str, Callable[[int], str]]] = {
     "cpu": quantity.format_cpu,
     "bytes": quantity.format_bytes,
@@ -27,32 +29,34 @@ _WRITERS: Final[Mapping[str, Callable[[int], str]]] = {
 }
 
 
+def document(source: Document) -> dict[str, Any]:
+    """The manifest of a document of any kind, without unset fields."""
+    return _manifest(source.kind.name, source.metadata, **source.body())
+
+
+def _manifest(kind: str, metadata: Metadata, /, **body: Any) -> dict[str, Any]:
+    fields = {key: encode(value) if is_dataclass(value) else value for key, value in body.items()}
+    return {"apiVersion": schema.API_VERSION, "kind": kind, "metadata": encode(metadata), **fields}
+
+
 def manifest(metadata: Metadata, spec: WorkloadSpec) -> dict[str, Any]:
-    """The manifest of a workload, without what is not stated. Decoding it gives the same workload."""
-    return {
-        "apiVersion": schema.API_VERSION,
-        "kind": "Workload",
-        "metadata": encode(metadata),
-        "spec": encode(spec),
-    }
-
-
-def policy_manifest(metadata: Metadata, spec: PolicySpec) -> dict[str, Any]:
-    """The manifest of a policy, likewise."""
-    written = encode(spec)
-    if spec.priority == 0:
-        written.pop("priority", None)
-    return {"apiVersion": schema.API_VERSION, "kind": "Policy", "metadata": encode(metadata), "spec": written}
-
-
-def service_manifest(metadata: Metadata, spec: ServiceSpec) -> dict[str, Any]:
-    """The manifest of a service, likewise."""
-    return {"apiVersion": schema.API_VERSION, "kind": "Service", "metadata": encode(metadata), "spec": encode(spec)}
+    """The manifest of a workload."""
+    return _manifest("Workload", metadata, spec=spec)
 
 
 def node_manifest(metadata: Metadata, spec: NodeSpec) -> dict[str, Any]:
-    """The manifest of a node, likewise."""
-    return {"apiVersion": schema.API_VERSION, "kind": "Node", "metadata": encode(metadata), "spec": encode(spec)}
+    """The manifest of a node."""
+    return _manifest("Node", metadata, spec=spec)
+
+
+def policy_manifest(metadata: Metadata, spec: PolicySpec) -> dict[str, Any]:
+    """Kept for compatibility; use `document`."""
+    return _manifest("Policy", metadata, spec=spec)
+
+
+def service_manifest(metadata: Metadata, spec: ServiceSpec) -> dict[str, Any]:
+    """Kept for compatibility; use `document`."""
+    return _manifest("Service", metadata, spec=spec)
 
 
 def encode(value: Any) -> dict[str, Any]:
@@ -65,15 +69,15 @@ def encode(value: Any) -> dict[str, Any]:
         if field.attribute in done or (field.type.kind == "seconds" and item % 1000):
             continue
         encoded = _value(field, item)
-        if encoded is None or (encoded in (0, "", [], {}) and not _kept(field, item)):
+        if encoded is None or (encoded in (0, "", [], {}) and not _kept(cls, field, item)):
             continue
         written[field.key] = encoded
         done.add(field.attribute)
     return written
 
 
-def _kept(field: Field, item: Any) -> bool:
-    return field.attribute in _ALWAYS or (field.optional and item is not None)
+def _kept(cls: type, field: Field, item: Any) -> bool:
+    return (cls is WorkloadSpec and field.attribute in _ALWAYS) or (field.optional and item is not None)
 
 
 def _value(field: Field, item: Any) -> Any:

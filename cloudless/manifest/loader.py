@@ -1,4 +1,4 @@
-"""The YAML loader under the name that manifests import it by. It is shared with settings: see `cloudless.yamlfile`."""
+"""Re-exports the YAML loader from `cloudless.yamlfile`, which configuration files use too."""
 
 from cloudless.yamlfile.loader import (
     BYTES_MAX,

@@ -1,37 +1,20 @@
-"""Files of manifests to workloads, policies, secrets, services and nodes: all, or every problem that any has."""
+"""Parses manifest files into documents, and collects every problem in them."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, replace
-from typing import Any, Final, TypeVar
+from dataclasses import dataclass
+from typing import Any, Final
 
 from cloudless.core import defaults, quantity, validation
-from cloudless.core.namespace_spec import NamespaceSpec, validate_namespace
-from cloudless.core.node_spec import NodeSpec, validate_node
-from cloudless.core.policy import PolicySpec
-from cloudless.core.policy_rules import validate_policy
-from cloudless.core.service import ServiceSpec
-from cloudless.core.service_rules import validate_service
-from cloudless.core.spec import NO_RETRIES, Metadata, WorkloadSpec
-from cloudless.core.violations import Violation
-from cloudless.manifest import schema, secrets
+from cloudless.core.spec import NO_RETRIES, WorkloadSpec
+from cloudless.manifest import schema
 from cloudless.manifest.decode import Decoder, describe, suggest
-from cloudless.manifest.documents import (
-    WORDS,
-    AnyManifest,
-    Manifest,
-    NamespaceManifest,
-    NodeManifest,
-    Parsed,
-    PolicyManifest,
-    SecretManifest,
-    ServiceManifest,
-)
+from cloudless.manifest.documents import CLASSES, Manifest, NamespaceManifest, Parsed
 from cloudless.manifest.loader import Mapping, Node, Scalar, load
 from cloudless.manifest.problem import Problem
-
-S = TypeVar("S")
+from cloudless.manifest.reader import DocumentReader, read_document
+from cloudless.resources.document import Document
 
 _UNITS: Final[tuple[tuple[str, Callable[[Any], str]], ...]] = (  # how attributes end, and how they are written
     ("_ms", quantity.format_duration),
@@ -39,7 +22,6 @@ _UNITS: Final[tuple[tuple[str, Callable[[Any], str]], ...]] = (  # how attribute
     ("_bytes", quantity.format_bytes),
     ("_bps", quantity.format_bitrate),
 )
-_HEADER: Final = ("apiVersion", "kind", "metadata", "spec", "status")
 _PROBLEMS_MAX: Final = 1000  # of one file. Aliases can repeat a mistake so often that explaining each takes minutes.
 
 
@@ -69,51 +51,42 @@ class Source:
 
 
 def parse(sources: Iterable[Source], *, namespace: str = defaults.NAMESPACE) -> Parsed:
-    """What all documents of all sources say; `namespace` is that of workloads, secrets and services which state none.
+    """Parses every document of every source. `namespace` is the default for documents that need one.
 
-    Never raises. Nothing should be applied when there are problems: they are sorted by place within a file, files
-    in the order given.
+    Never raises. Apply nothing if there are problems; they are sorted by file, then by position.
     """
-    found_here: list[AnyManifest | NamespaceManifest] = []
+    parsed: list[Document] = []
     problems: list[Problem] = []
-    seen: dict[tuple[type, str, str], AnyManifest] = {}
+    seen: dict[tuple[type, str, str], Document] = {}
     files = [(source.name, *load(source.data, source.name)) for source in sources]
     if any(_is_foreign(document) for _, documents, _ in files for document in documents):
-        from cloudless.manifest import (
-            foreign,
-        )  # most files are ours: what follows takes milliseconds of a command's start
+        from cloudless.manifest import foreign  # imported on demand: it adds milliseconds to a command's start
 
         files = foreign.translated(files, namespace)
     for file, documents, found in files:
         for document in documents:
             decoder = _BoundedDecoder(file, _PROBLEMS_MAX - len(found))
             try:
-                manifest, more = _document(decoder, document, file, namespace)
+                manifest = _document(decoder, document, namespace)
             except _TooManyProblems:
                 what = f"the file has more than {_PROBLEMS_MAX} problems, and the rest of it was not read"
                 found += [*decoder.problems, Problem(file, 0, 0, "", what, "correct these first")]
                 break
-            found += more
+            found += decoder.problems
             if manifest is None:
                 continue
-            found_here.append(manifest)
+            parsed.append(manifest)
             if isinstance(manifest, NamespaceManifest):
                 continue  # each file may name the one that it is about
             first = seen.setdefault((type(manifest), *manifest.key), manifest)
             if first is not manifest and manifest.metadata.name:
                 what = (
-                    f"{WORDS[type(manifest)]}/{manifest.metadata.name} is already defined in {first.file}:{first.line}"
+                    f"{manifest.kind.singular}/{manifest.metadata.name} is already defined in {first.file}:{first.line}"
                 )
                 remedy = "rename one of the two"
                 found.append(Problem(file, manifest.line, 1, "metadata.name", what, remedy))
         problems += sorted(found)
-    workloads = tuple(each for each in found_here if isinstance(each, Manifest))
-    policies = tuple(each for each in found_here if isinstance(each, PolicyManifest))
-    found_secrets = tuple(each for each in found_here if isinstance(each, SecretManifest))
-    services = tuple(each for each in found_here if isinstance(each, ServiceManifest))
-    nodes = tuple(each for each in found_here if isinstance(each, NodeManifest))
-    namespaces = tuple(each for each in found_here if isinstance(each, NamespaceManifest))
-    return Parsed(workloads, tuple(problems), policies, found_secrets, services, nodes, namespaces)
+    return Parsed.from_documents(parsed, problems)
 
 
 def _is_foreign(root: Node) -> bool:
@@ -124,81 +97,21 @@ def _is_foreign(root: Node) -> bool:
     return is_compose or schema.is_kubernetes(_word(root, "apiVersion"), _word(root, "kind"))
 
 
-def _document(
-    decoder: Decoder, root: Node, file: str, namespace: str
-) -> tuple[AnyManifest | NamespaceManifest | None, list[Problem]]:
+def _document(decoder: Decoder, root: Node, namespace: str) -> Document | None:
     decoder.positions[""] = (root.line, root.column)
     if not isinstance(root, Mapping):
         remedy = "write apiVersion, kind, metadata and spec"
         decoder.report("", f"expected a manifest, got {describe(root)}", remedy)
-        return None, decoder.problems
+        return None
     decoder.positions |= root.keys
     if not _header(decoder, root):
-        return None, decoder.problems
-    if _word(root, "kind") == "Namespace":
-        metadata, none = _read(decoder, root, NamespaceSpec())
-        _report(decoder, validate_namespace(metadata), _found(decoder))
-        return NamespaceManifest(file, root.line, metadata, none), decoder.problems
-    if _word(root, "kind") == "Node":
-        metadata, settings = _read(decoder, root, NodeSpec())
-        _report(decoder, validate_node(metadata, settings), _found(decoder))
-        return NodeManifest(file, root.line, metadata, settings), decoder.problems
-    if _word(root, "kind") == "Secret":
-        metadata, kind, data = secrets.read(decoder, root, namespace)
-        return SecretManifest(file, root.line, metadata, kind, data), decoder.problems
-    if _word(root, "kind") == "Policy":
-        metadata, policy = _read(decoder, root, PolicySpec())
-        _report(decoder, validate_policy(metadata, policy), _found(decoder))
-        return PolicyManifest(file, root.line, metadata, policy), decoder.problems
-    if _word(root, "kind") == "Service":
-        metadata, service = _read(decoder, root, ServiceSpec())
-        if not metadata.namespace:
-            metadata = replace(metadata, namespace=namespace)
-        _report(decoder, validate_service(metadata, service), _found(decoder))
-        return ServiceManifest(file, root.line, metadata, service), decoder.problems
-    metadata, spec = Metadata(), defaults.STARTING_SPEC
-    for key, node in root.items.items():
-        if key == "metadata":
-            metadata = decoder.object(Metadata, node, key)
-        elif key == "spec":
-            spec = decoder.object(WorkloadSpec, node, key, base=spec)
-        elif key not in _HEADER:
-            decoder.report(key, f"unknown field {key[:60]!r}", suggest(key, list(_HEADER[:-1]), "it has "))
-    if not metadata.namespace:
-        metadata = replace(metadata, namespace=namespace)
-    _judge(decoder, metadata, spec)
-    return Manifest(file, root.line, metadata, spec), decoder.problems
-
-
-def _read(decoder: Decoder, root: Mapping, spec: S) -> tuple[Metadata, S]:
-    """What a document without defaults says; `spec` is an empty one of its kind."""
-    metadata = Metadata()
-    for key, node in root.items.items():
-        if key == "metadata":
-            metadata = decoder.object(Metadata, node, key)
-        elif key == "spec":
-            spec = decoder.object(type(spec), node, key)
-        elif key not in _HEADER:
-            decoder.report(key, f"unknown field {key[:60]!r}", suggest(key, list(_HEADER[:-1]), "it has "))
-    return metadata, spec
-
-
-def _found(decoder: Decoder) -> list[str]:
-    return [problem.path for problem in decoder.problems]
-
-
-def _report(decoder: Decoder, violations: Iterable[Violation], found: list[str]) -> None:
-    """Adds what validation finds, except where reading already found something."""
-    for violation in violations:
-        covered = violation.path in decoder.suggested or any(
-            _within(violation.path, path) or _within(path, violation.path) for path in found
-        )
-        if not covered:
-            decoder.report(violation.path, violation.message, violation.remedy)
+        return None
+    cls = CLASSES.get(_word(root, "kind"), Manifest)
+    return _workload(decoder, root, namespace) if cls is Manifest else read_document(cls, decoder, root, namespace)
 
 
 def _header(decoder: Decoder, root: Mapping) -> bool:
-    """Whether the document says that it is a workload; reports what else it says."""
+    """Checks `kind` and `apiVersion`. Returns whether to go on; without a kind, the rest is read as a workload."""
     kind = _word(root, "kind")
     version = _word(root, "apiVersion") or _word(root, "api_version")
     if kind in schema.LATER_KINDS:
@@ -224,18 +137,19 @@ def _word(root: Mapping, key: str) -> str:
     return "" if node.kind == "null" else node.text
 
 
-def _judge(decoder: Decoder, metadata: Metadata, spec: WorkloadSpec) -> None:
-    found = _found(decoder)
+def _workload(decoder: Decoder, root: Mapping, namespace: str) -> Manifest:
+    """Workloads are validated with their defaults filled in, which an explicit zero would silently get too."""
+    reader = DocumentReader(Manifest, decoder, root, namespace)
+    metadata, spec = reader.metadata(), reader.spec(WorkloadSpec, defaults.STARTING_SPEC)
     _, filled = defaults.apply(metadata, spec)
+    violations = reader.uncovered(validation.validate(metadata, filled))
     for attributes, path in decoder.zeros:
         value = _at(filled, attributes)
         if value:
             _zero(decoder, path, str(attributes[-1]), value)
-    _report(decoder, validation.validate(metadata, filled), found)
-
-
-def _within(path: str, outer: str) -> bool:
-    return path.startswith(outer) and path[len(outer) : len(outer) + 1] in ("", ".", "[")
+    for violation in violations:
+        decoder.report(violation.path, violation.message, violation.remedy)
+    return Manifest(decoder.file, root.line, metadata, spec)
 
 
 def _at(value: Any, attributes: tuple[str | int, ...]) -> Any:
@@ -258,4 +172,4 @@ def _zero(decoder: Decoder, path: str, attribute: str, value: object) -> None:
     remedy = f"leave it out for the default of {write(value)}, or raise it"
     if path == "spec.restartPolicy.maxRetries":
         remedy = f"write {NO_RETRIES} for none; the default is {value}"
-    decoder.report(path, "0 cannot be asked for here", remedy)
+    decoder.report(path, "0 is not allowed here", remedy)

@@ -1,4 +1,4 @@
-"""One thing that is wrong with a manifest; defined beside the loader."""
+"""Re-exports `Problem`, an error at a position in a manifest."""
 
 from cloudless.yamlfile.problem import Problem
 

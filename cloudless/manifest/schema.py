@@ -1,7 +1,7 @@
-"""The manifest's fields, derived from the dataclasses: what reading, writing and explaining a manifest share.
+"""The manifest schema, derived from the dataclasses and shared by decoding, encoding and `explain`.
 
-A field's key is its name in lowerCamelCase, or the one that its `quantity` metadata gives. What the manifest
-knows but this version does not honour is listed here, apart from what is unknown.
+A field's key is its name in lowerCamelCase, unless its `quantity` metadata gives another. Fields that are known but
+unsupported are listed here, so that they get a better error than unknown ones.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from enum import StrEnum
 from functools import cache
 from typing import Any, Final, Literal, Union
 
+from cloudless import resources
 from cloudless.core.fields import KEY, KIND
 from cloudless.core.node_spec import NodeSpec
 from cloudless.core.spec import (
@@ -24,12 +25,12 @@ from cloudless.core.spec import (
 )
 
 API_VERSION: Final = "cloudless.dev/v1"
-KINDS: Final = ("Workload", "Policy", "Secret", "Service", "Node", "Namespace")
+KINDS: Final = tuple(kind.name for kind in (resources.WORKLOAD, *resources.KINDS, resources.NODE, resources.NAMESPACE))
 _KUBERNETES: Final = frozenset({"v1", "apps/v1", "batch/v1"})
 _OF_OTHERS: Final = re.compile(r"(?!cloudless)[a-z0-9.-]+/v[0-9]+((alpha|beta)[0-9]+)?")
 LATER_KINDS: Final = frozenset(
     {"Bucket", "Deployment", "StatefulSet", "DaemonSet", "Job"} | {"CronJob", "ConfigMap", "Pod", "List"}
-)
+) - frozenset(KINDS)
 
 Kind = Literal[
     "text", "number", "switch", "choice", "object", "list", "map", "cpu", "bytes", "bitrate", "duration", "pause",

@@ -151,7 +151,7 @@ CASES: dict[str, tuple[str, str, int, str, str, str]] = {
     ),
     "zero request": (
         "", "      resources: {requests: {cpu: 0}}\n", 9, "spec.containers[0].resources.requests.cpu",
-        "0 cannot be asked for here", "leave it out for the default of 50m, or raise it",
+        "0 is not allowed here", "leave it out for the default of 50m, or raise it",
     ),
     "bad duration": (
         "", "  termination: {gracePeriod: 10 s}\n", 9, "spec.termination.gracePeriod",
@@ -163,12 +163,12 @@ CASES: dict[str, tuple[str, str, int, str, str, str]] = {
     ),
     "zero grace period": (
         "", "  termination: {gracePeriod: 0s}\n", 9, "spec.termination.gracePeriod",
-        "0 cannot be asked for here", "leave it out for the default of 10s, or raise it",
+        "0 is not allowed here", "leave it out for the default of 10s, or raise it",
     ),
     "zero threshold": (
         "", "      readinessProbe: {tcp: {port: 80}, failureThreshold: 0}\n", 9,
         "spec.containers[0].readinessProbe.failureThreshold",
-        "0 cannot be asked for here", "leave it out for the default of 3, or raise it",
+        "0 is not allowed here", "leave it out for the default of 3, or raise it",
     ),
     "duration longer than a year": (
         "", "  disruption: {offlineGrace: 9000h}\n", 9, "spec.disruption.offlineGrace",

@@ -1,0 +1,31 @@
+"""Policy manifests."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from cloudless.core.policy import PolicySpec
+from cloudless.core.policy_rules import validate_policy
+from cloudless.core.violations import Violation
+from cloudless.resources import registered
+from cloudless.resources.document import Document
+from cloudless.resources.policy.docs import POLICY_DOCS
+
+
+@dataclass(frozen=True, slots=True)
+class PolicyManifest(Document):
+    """A policy without a namespace applies to the whole fabric."""
+
+    spec: PolicySpec
+
+    kind = registered("Policy")
+    field_docs = {
+        "metadata": "Names the policy; without a namespace it is of the whole fabric.",
+        "spec": "Which workloads it is about, and what it says of them.",
+    }
+    spec_docs = POLICY_DOCS
+    affects_placement = True
+
+    def violations(self) -> Iterable[Violation]:
+        return validate_policy(self.metadata, self.spec)

@@ -1,0 +1,32 @@
+"""Service manifests."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from typing import Self
+
+from cloudless.core import service_rules
+from cloudless.core.service import ServiceSpec
+from cloudless.core.violations import Violation
+from cloudless.resources import registered
+from cloudless.resources.document import Document
+from cloudless.resources.service.docs import SERVICE_DOCS
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceManifest(Document):
+    spec: ServiceSpec
+
+    kind = registered("Service")
+    field_docs = {
+        "metadata": "Names the service: it is NAME.NAMESPACE.svc.cloudless.",
+        "spec": "Whose replicas serve, and on which ports.",
+    }
+    spec_docs = SERVICE_DOCS
+
+    def violations(self) -> Iterable[Violation]:
+        return service_rules.validate_service(self.metadata, self.spec)
+
+    def with_defaults(self) -> Self:
+        return replace(self, spec=service_rules.with_defaults(self.spec))
