@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from cloudless.ctl.client.tracing import Trace
 
 REQUEST_TIMEOUT_MS: Final = 30_000
+COMPLETION_VARIABLE: Final = "_CLOUDLESSCTL_COMPLETE"
 
 ChannelFactory = Callable[[str], "grpc.Channel"]  # (address of a coordinator)
 
@@ -203,7 +204,7 @@ class App:
     @property
     def completes(self) -> bool:
         """Whether the shell asks for completions: then nothing is done by the way."""
-        return "_CLOUDLESSCTL_COMPLETE" in self.environment
+        return bool(self.environment.get(COMPLETION_VARIABLE))
 
     def close(self, exit_code: int = 0) -> None:
         if self.has_called:

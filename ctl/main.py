@@ -16,10 +16,11 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any, NoReturn
 
-import click
+import typer
 
 from cloudless.ctl.app import App
-from cloudless.ctl.cli.tree import root
+from cloudless.ctl.cli.tree import PROGRAM, root
+from cloudless.ctl.cli.typer_internals import NoArgsIsHelpError
 from cloudless.ctl.terminal import signals, streams
 from cloudless.ctl.terminal.terminal import harmless
 from cloudless.errors import CloudlessError, InvalidArgument
@@ -30,8 +31,7 @@ _SHOWN = 100  # characters of a text that is refused
 
 
 def run(arguments: Sequence[str] | None = None, app: App | None = None) -> int:
-    """Runs one command line and returns its exit code. Never raises, never shows a traceback; where a shell asks for
-    completions, it ends the program."""
+    """Runs one command line and returns its exit code. Never raises and never prints a traceback."""
     app = app or App()
     code = 1
     try:
@@ -45,13 +45,13 @@ def run(arguments: Sequence[str] | None = None, app: App | None = None) -> int:
             save_learnt(app)
     except CloudlessError as error:
         code = report(error)
-    except click.exceptions.Exit as ended:
+    except typer.Exit as ended:
         code = ended.exit_code
-    except click.ClickException as error:
+    except typer.TyperException as error:
         code = _usage(error)
-    except (KeyboardInterrupt, EOFError, click.Abort) as ended:
+    except (KeyboardInterrupt, EOFError, typer.Abort) as ended:
         signals.keep(ended)
-        code = INTERRUPTED if isinstance(ended, click.Abort) else _interrupted()
+        code = INTERRUPTED if isinstance(ended, typer.Abort) else _interrupted()
     except BrokenPipeError:  # the reader of our output has seen enough (`| head`): nothing is wrong
         streams.drop()
         code = 0
@@ -71,9 +71,11 @@ def run(arguments: Sequence[str] | None = None, app: App | None = None) -> int:
 
 def _answer(arguments: list[str], app: App) -> Any:
     if app.completes:
-        root.main(args=arguments, prog_name="cloudlessctl", obj=app)
+        from cloudless.ctl.cli import completion
+
+        return completion.answer(app)
     # Not by `root.main`: that ends the program with 1 when the reader of its output leaves.
-    with root.make_context("cloudlessctl", arguments, obj=app) as context:
+    with root.make_context(PROGRAM, arguments, obj=app) as context:
         return root.invoke(context)
 
 
@@ -92,8 +94,8 @@ def report(error: CloudlessError) -> int:
     return error.exit_code
 
 
-def _usage(error: click.ClickException) -> int:
-    if isinstance(error, click.exceptions.NoArgsIsHelpError):
+def _usage(error: typer.TyperException) -> int:
+    if isinstance(error, NoArgsIsHelpError):
         print(error.format_message(), file=sys.stderr)
         return 2
     print(f"error: {error.format_message()}", file=sys.stderr)

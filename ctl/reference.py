@@ -5,10 +5,11 @@ from __future__ import annotations
 import inspect
 from collections.abc import Iterator
 
-import click
+from typer.core import TyperOption
 
 from cloudless.ctl.app import App
 from cloudless.ctl.cli.tree import COMMON, Group, root
+from cloudless.ctl.cli.typer_internals import Context, Parameter
 
 _INTRO = """\
 # cloudlessctl
@@ -44,17 +45,17 @@ def lines() -> Iterator[str]:
     """The whole reference, line by line."""
     yield _INTRO
     yield "\n## Flags of every command\n"
-    with click.Context(root, info_name="cloudlessctl", obj=App(environment={})) as context:
+    with Context(root, info_name="cloudlessctl", obj=App(environment={})) as context:
         yield from _options([p for p in root.params if p.name in COMMON], context)
         yield from _commands(root, context)
 
 
-def _commands(group: Group, context: click.Context) -> Iterator[str]:
+def _commands(group: Group, context: Context) -> Iterator[str]:
     for name in group.list_commands(context):
         command = group.get_command(context, name)
         if command is None or command.hidden:
             continue
-        with click.Context(command, info_name=name, parent=context) as inner:
+        with Context(command, info_name=name, parent=context) as inner:
             if isinstance(command, Group):
                 yield f"\n## {inner.command_path}\n"
                 yield f"{command.help or ''}"
@@ -68,7 +69,7 @@ def _commands(group: Group, context: click.Context) -> Iterator[str]:
             yield from _options([p for p in command.params if p.name not in COMMON], inner)
 
 
-def _path(context: click.Context) -> list[str]:
+def _path(context: Context) -> list[str]:
     return context.command_path.split()[1:]
 
 
@@ -81,10 +82,10 @@ def _text(help: str) -> str:
     return "\n\n".join(made) + "\n"
 
 
-def _options(params: list[click.Parameter], context: click.Context) -> Iterator[str]:
+def _options(params: list[Parameter], context: Context) -> Iterator[str]:
     rows = []
     for param in params:
-        record = param.get_help_record(context) if isinstance(param, click.Option) and not param.hidden else None
+        record = param.get_help_record(context) if isinstance(param, TyperOption) and not param.hidden else None
         if record is not None:
             cells = (f"`{record[0]}`", " ".join(record[1].split()))
             rows.append("| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |")

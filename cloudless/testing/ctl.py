@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import json
+import shlex
 import subprocess
 import sys
 from collections.abc import Callable, Mapping
@@ -14,7 +15,7 @@ from typing import Any, Protocol
 
 from cloudless.clock import SystemClock
 from cloudless.contexts import Context, Contexts
-from cloudless.ctl.app import App
+from cloudless.ctl.app import COMPLETION_VARIABLE, App
 from cloudless.ctl.main import run
 from cloudless.errors import FailedPrecondition
 from cloudless.testing.fake_control import NOW_MS, FakeControl
@@ -73,6 +74,21 @@ class Ctl:
         finally:
             sys.stdin = before
         return Outcome(code, out.text(), err.text())
+
+    def complete(self, *words: str) -> list[str]:
+        """The words that bash is offered for the last of `words`."""
+        request = {
+            COMPLETION_VARIABLE: "bash_complete",
+            "COMP_WORDS": shlex.join(["cloudlessctl", *words]),
+            "COMP_CWORD": str(len(words)),
+        }
+        before, self.environment = self.environment, self.environment | request
+        try:
+            outcome = self()
+        finally:
+            self.environment = before
+        assert (outcome.code, outcome.err) == (0, ""), outcome
+        return [line.removeprefix("plain,") for line in outcome.out.splitlines() if line.startswith("plain,")]
 
 
 class _Fabric(Protocol):

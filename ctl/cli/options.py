@@ -1,36 +1,58 @@
-"""Flags that several commands share, and completion of live names."""
+"""Options that several commands share, and completion of resource names, contexts and paths."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
+from typing import Annotated
 
-import click
-from click.shell_completion import CompletionItem
+import typer
+from typer.models import TyperPath
 
 from cloudless.ctl.app import App
+from cloudless.ctl.cli.typer_internals import CompletionItem, Context, Parameter
 
 COMPLETION_TIMEOUT_MS = 1_000
 
-output = click.option("-o", "--output", "format", default="table", metavar="FORMAT",
-                      help="table, wide, json, yaml, name or jsonpath=TEMPLATE.")  # fmt: skip
-data_output = click.option("-o", "--output", "format", default="table", metavar="FORMAT",
-                           help="table, json or yaml.")  # fmt: skip
-no_headers = click.option("--no-headers", is_flag=True, help="Leave out the table's first line.")
-all_namespaces = click.option("-A", "--all-namespaces", is_flag=True, help="Every namespace that you may see.")
-selector = click.option("-l", "--selector", default="", metavar="SELECTOR", help="Labels, as in app=web,tier!=cache.")
-container = click.option("-c", "--container", default="", metavar="NAME", help="Container; the first one by default.")
-ignore_not_found = click.option("--ignore-not-found", is_flag=True, help="What is not there is no failure.")
-watch = click.option("-w", "--watch", is_flag=True, help="Go on showing changes.")
+Output = Annotated[
+    str, typer.Option("-o", "--output", metavar="FORMAT", help="table, wide, json, yaml, name or jsonpath=TEMPLATE.")
+]
+DataOutput = Annotated[str, typer.Option("-o", "--output", metavar="FORMAT", help="table, json or yaml.")]
+NoHeaders = Annotated[bool, typer.Option("--no-headers", help="Omit the table header.")]
+AllNamespaces = Annotated[bool, typer.Option("-A", "--all-namespaces", help="All namespaces that you can access.")]
+Selector = Annotated[
+    str, typer.Option("-l", "--selector", metavar="SELECTOR", help="Label selector, such as app=web,tier!=cache.")
+]
+Container = Annotated[
+    str, typer.Option("-c", "--container", metavar="NAME", help="Container name; the first container by default.")
+]
+IgnoreNotFound = Annotated[bool, typer.Option("--ignore-not-found", help="Succeed if the resource does not exist.")]
+Watch = Annotated[bool, typer.Option("-w", "--watch", help="Watch for changes.")]
+Timeout = Annotated[str, typer.Option("--timeout", metavar="DURATION", help="How long to wait.")]
 
 
-def timeout(default: str) -> Callable[[Any], Any]:
-    return click.option("--timeout", default=default, metavar="DURATION", show_default=True, help="How long to wait.")
+class PathType(TyperPath):
+    """The `click_type` of a path that the shell completes. A `str` parameter receives the path exactly as typed."""
+
+    def shell_complete(self, ctx: Context, param: Parameter, incomplete: str) -> list[CompletionItem]:
+        return [CompletionItem(incomplete, type="file" if self.file_okay else "dir")]
 
 
-def _app(ctx: click.Context) -> App:
+Manifests = Annotated[
+    tuple[str, ...],
+    typer.Option(
+        "-f",
+        "--filename",
+        metavar="FILE|DIR|-",
+        click_type=PathType(allow_dash=True),
+        help="Manifest file, directory or - for stdin; repeatable.",
+    ),
+]
+Recursive = Annotated[bool, typer.Option("-R", "--recursive", help="Read subdirectories too.")]
+
+
+def _app(ctx: Context) -> App:
     app = ctx.find_object(App) or App()
-    every: click.Context | None = ctx
+    every: Context | None = ctx
     while every is not None:
         app.settings.update({name: value for name, value in every.params.items() if name in ("context", "config_file")})
         if every.params.get("namespace"):
@@ -40,44 +62,41 @@ def _app(ctx: click.Context) -> App:
     return app
 
 
-def names_of(kind: str) -> Callable[[click.Context, click.Parameter, str], list[CompletionItem]]:
-    """Completes names of one kind, and `TYPE/NAME`. What cannot be had (no fabric, no right) completes to nothing."""
+def names_of(kind: str) -> Callable[[typer.Context, str], list[str]]:
+    """Completes names of one kind, and `TYPE/NAME`. An error (no fabric, no permission) yields no candidates."""
 
-    def complete(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[CompletionItem]:
-        if "/" in incomplete:
-            return _typed(ctx, incomplete)
-        return [CompletionItem(name) for name in _names(_app(ctx), kind) if name.startswith(incomplete)]
+    def complete(ctx: typer.Context, incomplete: str) -> list[str]:
+        return _typed(ctx, incomplete) if "/" in incomplete else _names(_app(ctx), kind)
 
     return complete
 
 
-def complete_targets(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
-    """Completes `TYPE NAME...` and `TYPE/NAME`."""
+def complete_targets(ctx: typer.Context, incomplete: str) -> list[str]:
+    """Completes `TYPE NAME...` and `TYPE/NAME` in a command's variadic argument."""
     from cloudless.ctl.resources import RESOURCES
 
-    given = [word for word in ctx.params.get(param.name or "", None) or () if word]
+    (argument,) = (param.name or "" for param in ctx.command.params if param.nargs == -1)
+    given = [word for word in ctx.params.get(argument) or () if word]
     if "/" in incomplete:
         return _typed(ctx, incomplete)
     if given:
-        return [CompletionItem(name) for name in _names(_app(ctx), given[0]) if name.startswith(incomplete)]
-    kinds = [word for resource in RESOURCES for word in (resource.plural, resource.singular)]
-    return [CompletionItem(word) for word in kinds if word.startswith(incomplete)]
+        return _names(_app(ctx), given[0])
+    return [word for resource in RESOURCES for word in (resource.plural, resource.singular)]
 
 
-def _typed(ctx: click.Context, incomplete: str) -> list[CompletionItem]:
-    """Completes `TYPE/NAME`, from the stroke on."""
-    kind, _, name = incomplete.partition("/")
-    return [CompletionItem(f"{kind}/{found}") for found in _names(_app(ctx), kind) if found.startswith(name)]
+def _typed(ctx: Context, incomplete: str) -> list[str]:
+    """Completes the name in `TYPE/NAME`."""
+    kind = incomplete.partition("/")[0]
+    return [f"{kind}/{found}" for found in _names(_app(ctx), kind)]
 
 
-def complete_contexts(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[CompletionItem]:
+def complete_contexts(ctx: typer.Context) -> list[str]:
     from cloudless.errors import CloudlessError
 
     try:
-        known = _app(ctx).contexts.contexts
+        return [context.name for context in _app(ctx).contexts.contexts]
     except (CloudlessError, OSError):
         return []
-    return [CompletionItem(context.name) for context in known if context.name.startswith(incomplete)]
 
 
 def _names(app: App, kind: str) -> list[str]:

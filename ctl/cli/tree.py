@@ -1,15 +1,21 @@
-"""The tree of commands: loaded when used, with the common flags accepted at every level."""
+"""The command tree: Typer commands and groups that are imported on first use and accept the global flags."""
 
 from __future__ import annotations
 
 import importlib
-from collections.abc import Callable, Mapping
-from typing import Any, Final
+import inspect
+from collections.abc import Callable, Collection, Mapping, Sequence
+from typing import Annotated, Any, Final, get_args, get_origin
 
-import click
+import typer
+from typer.core import TyperArgument, TyperCommand, TyperGroup, TyperOption
 
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
+from cloudless.ctl.cli.typer_internals import BaseCommand, Context, HelpFormatter
+from cloudless.ctl.cli.words import with_implied_values
+
+PROGRAM: Final = "cloudlessctl"
 
 # Name, where it is, and one line of help, so that `--help` imports nothing.
 TOP: Final[Mapping[str, tuple[str, str]]] = {
@@ -57,89 +63,119 @@ TOP: Final[Mapping[str, tuple[str, str]]] = {
 }
 
 
-def _common() -> list[click.Option]:
-    """The flags that every command takes. A flag nearer to the command wins."""
-    return [
-        click.Option(["--context"], metavar="NAME", help="Context to use.  [env: CLOUDLESS_CONTEXT]"),
-        click.Option(["--config", "config_file"], metavar="FILE", help="Contexts file.  [env: CLOUDLESS_CONFIG]"),
-        click.Option(["-n", "--namespace"], metavar="NAME", help="Namespace.  [env: CLOUDLESS_NAMESPACE]"),
-        click.Option(["--request-timeout"], metavar="DURATION", help="Time for one request.  [default: 30s]"),
-        click.Option(
-            ["--stale"], is_flag=True, default=None, help="Read what one coordinator has, without the leader."
-        ),
-        click.Option(["-v", "--verbose"], is_flag=True, default=None, help="Show each call on stderr."),
-        click.Option(["--debug"], is_flag=True, default=None, hidden=True, help="Write crashes to a file."),
-    ]
+def _global_flags(
+    context: Annotated[
+        str | None, typer.Option("--context", metavar="NAME", help="Context to use.  [env: CLOUDLESS_CONTEXT]")
+    ] = None,
+    config_file: Annotated[
+        str | None, typer.Option("--config", metavar="FILE", help="Contexts file.  [env: CLOUDLESS_CONFIG]")
+    ] = None,
+    namespace: Annotated[
+        str | None, typer.Option("-n", "--namespace", metavar="NAME", help="Namespace.  [env: CLOUDLESS_NAMESPACE]")
+    ] = None,
+    request_timeout: Annotated[
+        str | None, typer.Option("--request-timeout", metavar="DURATION", help="Timeout per request.  [default: 30s]")
+    ] = None,
+    stale: Annotated[bool | None, typer.Option("--stale", help="Allow stale reads from any coordinator.")] = None,
+    verbose: Annotated[bool | None, typer.Option("-v", "--verbose", help="Log each API call to stderr.")] = None,
+    debug: Annotated[bool | None, typer.Option("--debug", hidden=True, help="Write crash reports to a file.")] = None,
+) -> None:
+    """Declares the flags that every command and group accepts. The one nearest to the command wins."""
 
 
-COMMON: Final = tuple(option.name or "" for option in _common())
+def _build(function: Callable[..., Any], name: str, **settings: Any) -> BaseCommand:
+    application = typer.Typer(add_completion=False, rich_markup_mode=None)
+    application.command(name, **settings)(function)
+    return typer.main.get_command(application)
 
 
-def _refuse_empty(command: click.Command, ctx: click.Context, words: list[str]) -> None:
-    """Refuses what is given and holds nothing: `-f "$FILE"` without FILE would be the current folder, `-l ''` every
-    label, `-n ''` another namespace. It looks at the words, for a path of no characters reads as `.`. Parameters of
-    type UNPROCESSED are handed on as they are."""
+_GLOBAL_FLAGS: Final = tuple(_build(_global_flags, PROGRAM).params)
+COMMON: Final = tuple(option.name or "" for option in _GLOBAL_FLAGS)
+
+
+def _refuse_empty(command: BaseCommand, ctx: Context, words: Sequence[str], allowed: Collection[str] = ()) -> None:
+    """Rejects empty values, which usually come from an unset variable: `-f ''` would read the current directory,
+    `-l ''` match every label and `-n ''` select another namespace. It checks the raw words, because an empty path
+    converts to `.`."""
     if ctx.resilient_parsing:
         return
-    given, _, _ = command.make_parser(ctx).parse_args(args=words)
+    given, _, _ = command.make_parser(ctx).parse_args(args=list(words))
     for param in command.params:
         values = given.get(param.name or "")
         for value in values if isinstance(values, list | tuple) else (values,):
-            if isinstance(value, str) and not value.strip() and param.type is not click.UNPROCESSED:
-                what = param.opts[0] if isinstance(param, click.Option) else "an argument"
-                raise usage(f"{what} is empty", "give it a value; in a script, see whether a variable is not set")
+            if isinstance(value, str) and not value.strip() and param.name not in allowed:
+                what = param.opts[0] if isinstance(param, TyperOption) else "an argument"
+                raise usage(f"{what} is empty", "give it a value; in a script, check for an unset variable")
 
 
-class Command(click.Command):
-    """A command that takes the common flags beside its own and gets the App as its first argument."""
+def _take_global_flags(ctx: Context) -> App:
+    """Moves the global flags from the parsed parameters to the App's settings."""
+    app = ctx.ensure_object(App)
+    names = [param.name for param in ctx.command.params if param.name and param in _GLOBAL_FLAGS]
+    app.settings.update({name: ctx.params.pop(name) for name in names})
+    return app
+
+
+class Command(TyperCommand):
+    """A command that accepts the global flags beside its own. Declare one with `command`."""
+
+    bare_flags: Mapping[str, str] = {}
+    may_be_empty: Collection[str] = ()
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
+        for param in self.params:
+            if param.metavar is None and (choices := getattr(param.type, "choices", None)):
+                param.metavar = ("{%s}" if param.required else "[%s]") % "|".join(choices)
+            if isinstance(param, TyperArgument):
+                param.hidden = True  # from the list of parameters: the usage line shows it
         own = {option for param in self.params for option in param.opts}
-        self.params += [option for option in _common() if not own.intersection(option.opts)]
+        self.params += [option for option in _GLOBAL_FLAGS if not own.intersection(option.opts)]
 
-    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        words = list(args)
-        left = super().parse_args(ctx, args)
-        _refuse_empty(self, ctx, words)
+    @property
+    def valued_flags(self) -> set[str]:
+        """The flags that take a value."""
+        options = [param for param in self.params if isinstance(param, TyperOption)]
+        return {flag for option in options if not option.is_flag for flag in option.opts}
+
+    def collect_usage_pieces(self, ctx: Context) -> list[str]:
+        # Typer would put braces around the metavar of a required argument.
+        return ["[OPTIONS]", *(param.human_readable_name for param in self.params if isinstance(param, TyperArgument))]
+
+    def parse_args(self, ctx: Context, args: list[str]) -> list[str]:
+        words = with_implied_values(args, self.bare_flags, valued=self.valued_flags)
+        left = super().parse_args(ctx, list(words))
+        _refuse_empty(self, ctx, words, self.may_be_empty)
         return left
 
-    def invoke(self, ctx: click.Context) -> Any:
-        app = ctx.ensure_object(App)
+    def invoke(self, ctx: Context) -> Any:
+        app = _take_global_flags(ctx)
         app.command = ctx.command_path
-        own = {param.name for param in self.params if param.name not in COMMON or not isinstance(param, click.Option)}
-        app.settings.update({name: value for name, value in ctx.params.items() if name in COMMON and name not in own})
-        if self.callback is None:
-            return None
         app.settings.check()
-        arguments = {name: value for name, value in ctx.params.items() if name not in COMMON or name in own}
-        return ctx.invoke(self.callback, app, **arguments)
-
-
-class Group(click.Group):
-    """A group of commands, those of `lazy` imported when they are used; says what a misspelt one was meant for."""
-
-    command_class = Command
-
-    def __init__(self, *args: Any, lazy: Mapping[str, tuple[str, str]] | None = None, **kwargs: Any) -> None:
-        super().__init__(*args, **kwargs)
-        self.lazy = dict(lazy or {})
-        self.params += _common()
-
-    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        words = list(args)
-        left = super().parse_args(ctx, args)
-        _refuse_empty(self, ctx, words)
-        return left
-
-    def invoke(self, ctx: click.Context) -> Any:
-        ctx.ensure_object(App).settings.update({name: ctx.params.pop(name) for name in COMMON if name in ctx.params})
         return super().invoke(ctx)
 
-    def list_commands(self, ctx: click.Context) -> list[str]:
+
+class Group(TyperGroup):
+    """A group of commands. It imports those in `lazy` on first use, and suggests a command for an unknown name."""
+
+    def __init__(self, *, lazy: Mapping[str, tuple[str, str]] | None = None, **kwargs: Any) -> None:
+        super().__init__(no_args_is_help=True, rich_markup_mode=None, suggest_commands=False, **kwargs)
+        self.lazy = dict(lazy or {})
+        self.params += _GLOBAL_FLAGS
+
+    def parse_args(self, ctx: Context, args: list[str]) -> list[str]:
+        left = super().parse_args(ctx, list(args))
+        _refuse_empty(self, ctx, args)
+        return left
+
+    def invoke(self, ctx: Context) -> Any:
+        _take_global_flags(ctx)
+        return super().invoke(ctx)
+
+    def list_commands(self, ctx: Context) -> list[str]:
         return [*self.lazy, *sorted(set(self.commands) - set(self.lazy))]
 
-    def get_command(self, ctx: click.Context, name: str) -> click.Command | None:
+    def get_command(self, ctx: Context, name: str) -> BaseCommand | None:
         found = super().get_command(ctx, name)
         if found is None and name in self.lazy:
             module, _, attribute = self.lazy[name][0].partition(":")
@@ -147,7 +183,7 @@ class Group(click.Group):
             self.commands[name] = found
         return found
 
-    def resolve_command(self, ctx: click.Context, args: list[str]) -> Any:
+    def resolve_command(self, ctx: Context, args: list[str]) -> Any:
         name = args[0] if args else ""
         if name and not name.startswith("-") and not ctx.resilient_parsing and self.get_command(ctx, name) is None:
             from cloudless.ctl.cli.suggestions import unknown_command
@@ -155,10 +191,10 @@ class Group(click.Group):
             raise unknown_command(ctx.command_path, name, self._shown(ctx), followed_by=args[1:])
         return super().resolve_command(ctx, args)
 
-    def _shown(self, ctx: click.Context) -> list[str]:
+    def _shown(self, ctx: Context) -> list[str]:
         return [name for name in self.list_commands(ctx) if name not in self.commands or not self.commands[name].hidden]
 
-    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+    def format_commands(self, ctx: Context, formatter: HelpFormatter) -> None:
         rows = []
         for name in self.list_commands(ctx):
             if name in self.lazy:
@@ -172,15 +208,49 @@ class Group(click.Group):
                 formatter.write_dl(rows)
 
 
-def command(name: str, cls: type[Command] = Command, **kwargs: Any) -> Callable[[Callable[..., Any]], Command]:
-    """Declares a command; its function takes the App, then its parameters by name."""
+def command(
+    name: str,
+    *,
+    help: str | None = None,
+    hidden: bool = False,
+    cls: type[Command] = Command,
+    bare_flags: Mapping[str, str] | None = None,
+    may_be_empty: Collection[str] = (),
+) -> Callable[[Callable[..., int | None]], Command]:
+    """Declares a command. The function's docstring is its help, and an `int` result is its exit code.
 
-    def declare(function: Callable[..., Any]) -> Command:
-        made = click.command(name, cls=cls, **kwargs)(function)
+    The function takes the App, then parameters annotated with `typer.Option` or `typer.Argument`. A repeatable option
+    or variadic argument is a `tuple[T, ...]`. `bare_flags` maps each flag whose value is optional to the value that
+    the bare flag implies. `may_be_empty` names the parameters that accept an empty string.
+    """
+
+    def declare(function: Callable[..., int | None]) -> Command:
+        made = _build(_callback(function), name, cls=cls, help=help or inspect.getdoc(function), hidden=hidden)
         assert isinstance(made, Command)
+        made.bare_flags, made.may_be_empty = bare_flags or {}, may_be_empty
         return made
 
     return declare
+
+
+def _callback(function: Callable[..., int | None]) -> Callable[..., int | None]:
+    """Adapts a command function to Typer, which passes a Context in place of the App, and lists in place of tuples."""
+
+    def callback(ctx: typer.Context, **values: Any) -> int | None:
+        arguments = {name: tuple(value) if isinstance(value, list) else value for name, value in values.items()}
+        return function(ctx.ensure_object(App), **arguments)
+
+    _, *own = inspect.signature(function, eval_str=True).parameters.values()
+    context = inspect.Parameter("ctx", inspect.Parameter.POSITIONAL_OR_KEYWORD, annotation=typer.Context)
+    callback.__signature__ = inspect.Signature([context, *map(_as_list, own)])  # type: ignore[attr-defined]
+    return callback
+
+
+def _as_list(parameter: inspect.Parameter) -> inspect.Parameter:
+    base, declaration = get_args(parameter.annotation)
+    if get_origin(base) is not tuple:
+        return parameter
+    return parameter.replace(annotation=Annotated[list[get_args(base)[0]], declaration])  # type: ignore[misc]
 
 
 def group(name: str, help: str) -> Group:
@@ -188,7 +258,7 @@ def group(name: str, help: str) -> Group:
 
 
 root = Group(
-    name="cloudlessctl",
+    name=PROGRAM,
     lazy=TOP,
     help="Talk to a Cloudless fabric: one pool of compute out of many devices.",
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},

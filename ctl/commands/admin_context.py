@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Annotated, Final
 
-import click
+import typer
 
 from cloudless import kinds
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
+from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.output.times import instant
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
@@ -26,16 +27,32 @@ _SHUT_OUT: Final = ("UserRevoked", "UserUnknown")
 
 
 @command("admin-context")
-@click.option("--data-dir", "directory", type=click.Path(file_okay=False, path_type=Path), metavar="FOLDER",
-              required=True, help="The coordinator's data folder.")  # fmt: skip
-@click.option("--user", default="admin", metavar="NAME", show_default=True, help="For whom; somebody the fabric knows.")
-@click.option("--output", default="", metavar="FILE", help="Where to write it; - is stdout.  [default: NAME.yaml]")
-@click.option("--force", is_flag=True, help="Replace the file.")
-@click.option("--ttl", default="", metavar="DURATION", help="Life of the certificate.  [default: 30d]")
-@click.option("--coordinator", "coordinators", multiple=True, metavar="HOST:PORT",
-              help="Where its coordinators are, if not where they say; repeatable.")  # fmt: skip
 def admin_context(
-    app: App, directory: Path, user: str, output: str, force: bool, ttl: str, coordinators: tuple[str, ...]
+    app: App,
+    *,
+    directory: Annotated[
+        Path,
+        typer.Option(
+            "--data-dir",
+            metavar="FOLDER",
+            click_type=options.PathType(file_okay=False),
+            help="The coordinator's data folder.",
+        ),
+    ],
+    user: Annotated[str, typer.Option("--user", metavar="NAME", help="For whom; somebody the fabric knows.")] = "admin",
+    output: Annotated[
+        str, typer.Option("--output", metavar="FILE", help="Where to write it; - is stdout.  [default: NAME.yaml]")
+    ] = "",
+    force: Annotated[bool, typer.Option("--force", help="Replace the file.")] = False,
+    ttl: Annotated[
+        str, typer.Option("--ttl", metavar="DURATION", help="Life of the certificate.  [default: 30d]")
+    ] = "",
+    coordinators: Annotated[
+        tuple[str, ...],
+        typer.Option(
+            "--coordinator", metavar="HOST:PORT", help="Where its coordinators are, if not where they say; repeatable."
+        ),
+    ] = (),
 ) -> None:
     """Make a context for who is locked out, on a coordinator's machine.
 

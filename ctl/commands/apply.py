@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 
-import click
+import typer
 
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
@@ -37,18 +37,27 @@ _NOTHING: Final = "; nothing was applied"
 _WORDS: Final = {"created": "created", "updated": "configured", "unchanged": "unchanged"}
 
 
-@command("apply")
-@click.option("-f", "--filename", "files", multiple=True, metavar="FILE|DIR|-", help="Manifests; repeatable.",
-              type=click.Path(allow_dash=True))  # fmt: skip
-@click.option("-R", "--recursive", is_flag=True, help="Look into folders of folders, too.")
-@click.option("--dry-run", type=click.Choice(["none", "client", "server"]), default="none", is_flag=False,
-              flag_value="client",
-              help="client (the bare flag): only check the manifests; server: ask what would change.")  # fmt: skip
-@click.option("--wait", is_flag=True, help="Block until every replica is ready, and every job has run.")
-@options.timeout("5m")
-@click.option("-o", "--output", "format", default="table", metavar="FORMAT", help="table, name, json or yaml.")
+@command("apply", bare_flags={"--dry-run": "client"})
 def apply(
-    app: App, files: tuple[str, ...], recursive: bool, dry_run: str, wait: bool, timeout: str, format: str
+    app: App,
+    *,
+    files: options.Manifests = (),
+    recursive: options.Recursive = False,
+    dry_run: Annotated[
+        Literal["none", "client", "server"],
+        typer.Option(
+            "--dry-run",
+            show_default=False,
+            help="client (the bare flag): only check the manifests; server: ask what would change.",
+        ),
+    ] = "none",
+    wait: Annotated[
+        bool, typer.Option("--wait", help="Block until every replica is ready, and every job has run.")
+    ] = False,
+    timeout: options.Timeout = "5m",
+    format: Annotated[
+        str, typer.Option("-o", "--output", metavar="FORMAT", help="table, name, json or yaml.")
+    ] = "table",
 ) -> int:
     """Create or update workloads, services, policies and secrets from manifests.
 

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-import click
+from typing import Annotated
+
+import typer
 
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
@@ -11,11 +13,14 @@ from cloudless.ctl.cli.tree import command
 
 
 @command("attach")
-@click.argument("what", metavar="REPLICA | workload/NAME", shell_complete=options.names_of("replica"))
-@options.container
-@click.option("-i", "--stdin", "interactive", is_flag=True, hidden=True, help="Not possible.")
-@click.option("-t", "--tty", is_flag=True, hidden=True, help="Not possible.")
-def attach(app: App, what: str, container: str, interactive: bool, tty: bool) -> int:
+def attach(
+    app: App,
+    *,
+    what: Annotated[str, typer.Argument(metavar="REPLICA | workload/NAME", autocompletion=options.names_of("replica"))],
+    container: options.Container = "",
+    interactive: Annotated[bool, typer.Option("-i", "--stdin", hidden=True, help="Not possible.")] = False,
+    tty: Annotated[bool, typer.Option("-t", "--tty", hidden=True, help="Not possible.")] = False,
+) -> int:
     """Show what a running container prints from now on, until it ends or Ctrl-C.
 
     Of a workload, the first ready replica is taken. Containers run without an input and without a terminal, so that

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Any
+from typing import Annotated, Any
 
-import click
+import typer
 
 from cloudless import backup as file
 from cloudless import recovery
@@ -25,10 +25,13 @@ _BACKUP_TIMEOUT_MS = 10 * 60_000
 
 
 @command("backup")
-@click.argument("path", metavar="FILE", type=click.Path(dir_okay=False, path_type=Path))
-@click.option("--force", is_flag=True, help="Replace the file.")
-@options.data_output
-def backup(app: App, path: Path, force: bool, format: str) -> None:
+def backup(
+    app: App,
+    *,
+    path: Annotated[Path, typer.Argument(metavar="FILE", click_type=options.PathType(dir_okay=False))],
+    force: Annotated[bool, typer.Option("--force", help="Replace the file.")] = False,
+    format: options.DataOutput = "table",
+) -> None:
     """Save the whole fabric, its keys included, into one file.
 
     It is consistent as of one entry of the log and checksummed throughout, and it appears under its name whole or not
@@ -76,12 +79,22 @@ def _newest(app: App) -> Client:
 
 
 @command("restore")
-@click.argument("path", metavar="FILE", type=click.Path(dir_okay=False, path_type=Path))
-@click.option("--data-dir", "directory", type=click.Path(file_okay=False, path_type=Path), metavar="FOLDER",
-              help="The new coordinator's data folder, empty or not there yet.")  # fmt: skip
-@click.option("--check", is_flag=True, help="Only read the file and say what it is.")
-@options.data_output
-def restore(app: App, path: Path, directory: Path | None, check: bool, format: str) -> None:
+def restore(
+    app: App,
+    *,
+    path: Annotated[Path, typer.Argument(metavar="FILE", click_type=options.PathType(dir_okay=False))],
+    directory: Annotated[
+        Path | None,
+        typer.Option(
+            "--data-dir",
+            metavar="FOLDER",
+            click_type=options.PathType(file_okay=False),
+            help="The new coordinator's data folder, empty or not there yet.",
+        ),
+    ] = None,
+    check: Annotated[bool, typer.Option("--check", help="Only read the file and say what it is.")] = False,
+    format: options.DataOutput = "table",
+) -> None:
     """Begin a new cluster from a backup, on the machine of its first coordinator.
 
     Every byte of the file is checked, and it is put into the data folder; the coordinator that is then started with
@@ -114,10 +127,20 @@ def restore(app: App, path: Path, directory: Path | None, check: bool, format: s
 
 
 @command("recover")
-@click.option("--data-dir", "directory", type=click.Path(file_okay=False, path_type=Path), metavar="FOLDER",
-              required=True, help="The surviving coordinator's data folder.")  # fmt: skip
-@options.data_output
-def recover(app: App, directory: Path, format: str) -> None:
+def recover(
+    app: App,
+    *,
+    directory: Annotated[
+        Path,
+        typer.Option(
+            "--data-dir",
+            metavar="FOLDER",
+            click_type=options.PathType(file_okay=False),
+            help="The surviving coordinator's data folder.",
+        ),
+    ],
+    format: options.DataOutput = "table",
+) -> None:
     """Go on with one coordinator when most of them are lost for good.
 
     On the machine of a survivor, which must be stopped. Its next start makes a new cluster of it alone, with everything

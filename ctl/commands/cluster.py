@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Annotated, Any, Final
 
-import click
+import typer
 
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
@@ -22,15 +22,14 @@ from cloudless.errors import CloudlessError
 LEADER_TIMEOUT_MS: Final = 2_000
 
 cluster = group("cluster", "Look after the coordinators: members, backup, restore.")
-_id = click.argument("id", metavar="COORDINATOR")
+_Id = Annotated[str, typer.Argument(metavar="COORDINATOR")]
 
 
 _check_format, _structured = formats.check_data, formats.print_data
 
 
 @command("status")
-@click.option("-o", "--output", "format", default="table", metavar="FORMAT", help="table, json or yaml.")
-def status(app: App, format: str) -> None:
+def status(app: App, *, format: options.DataOutput = "table") -> None:
     """Show how the fabric and its coordinators are.
 
     This is the leader's answer, for only it knows how far the others are. Without a leader, or with --stale, it is that
@@ -94,10 +93,15 @@ def _row(view: Any, answer: Any) -> tuple[str, ...]:
 
 
 @command("add")
-@_id
-@click.option("--ttl", default="", metavar="DURATION", help="How long the token is good.  [default: 24h]")
-@click.option("-o", "--output", "format", default="table", metavar="FORMAT", help="table, json or yaml.")
-def add(app: App, id: str, ttl: str, format: str) -> None:
+def add(
+    app: App,
+    *,
+    id: _Id,
+    ttl: Annotated[
+        str, typer.Option("--ttl", metavar="DURATION", help="How long the token is good.  [default: 24h]")
+    ] = "",
+    format: options.DataOutput = "table",
+) -> None:
     """Make a join token for one new coordinator.
 
     Its text goes to stdout and is not kept anywhere. On the new machine, from a source tree of Cloudless:
@@ -128,9 +132,7 @@ def add(app: App, id: str, ttl: str, format: str) -> None:
 
 
 @command("remove")
-@_id
-@options.data_output
-def remove(app: App, id: str, format: str) -> None:
+def remove(app: App, *, id: _Id, format: options.DataOutput = "table") -> None:
     """Take a coordinator out, for good: its id is never used again.
 
     The leader may be removed, too; another one takes over first. Remove one at a time, and the dead ones first.
@@ -144,9 +146,7 @@ def remove(app: App, id: str, format: str) -> None:
 
 
 @command("promote")
-@_id
-@options.data_output
-def promote(app: App, id: str, format: str) -> None:
+def promote(app: App, *, id: _Id, format: options.DataOutput = "table") -> None:
     """Let a learner vote, once it has caught up. This happens by itself a moment after it has.
 
     \b
@@ -158,9 +158,12 @@ def promote(app: App, id: str, format: str) -> None:
 
 
 @command("transfer-leader")
-@click.argument("id", metavar="[COORDINATOR]", required=False, default="")
-@options.data_output
-def transfer_leader(app: App, id: str, format: str) -> None:
+def transfer_leader(
+    app: App,
+    *,
+    id: Annotated[str, typer.Argument(metavar="[COORDINATOR]")] = "",
+    format: options.DataOutput = "table",
+) -> None:
     """Hand leadership to a coordinator, or to the one with the newest log.
 
     Before maintenance of the leader's machine. Writes wait for a few hundredths of a second.

@@ -1,29 +1,23 @@
-"""`completion`: the script that teaches a shell to complete commands and live names."""
+"""`completion`: prints the shell script that completes commands, flags and resource names."""
 
 from __future__ import annotations
 
-import click
+from typing import Annotated, Literal
+
+import typer
 
 from cloudless.ctl.app import App
-from cloudless.ctl.cli.tree import command, root
-
-VARIABLE = "_CLOUDLESSCTL_COMPLETE"
+from cloudless.ctl.cli.completion import script
+from cloudless.ctl.cli.tree import command
 
 
 @command("completion")
-@click.argument("shell", type=click.Choice(["bash", "zsh", "fish"]))
-def completion(app: App, shell: str) -> None:
-    """Print the completion script of a shell.
+def completion(app: App, *, shell: Annotated[Literal["bash", "zsh", "fish"], typer.Argument()]) -> None:
+    """Print the completion script for a shell.
 
     \b
     bash:  source <(cloudlessctl completion bash)
     zsh:   source <(cloudlessctl completion zsh)
     fish:  cloudlessctl completion fish | source
     """
-    from click.shell_completion import get_completion_class
-
-    cls = get_completion_class(shell)
-    assert cls is not None
-    made = cls(root, {}, "cloudlessctl", VARIABLE)
-    # Not `source`: for bash it would run bash to look at its version.
-    app.print(made.source_template % made.source_vars())
+    app.print(script(app, shell))

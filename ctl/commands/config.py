@@ -7,9 +7,9 @@ from collections.abc import Callable
 from copy import copy
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import Annotated, Any, Literal
 
-import click
+import typer
 
 from cloudless import kinds
 from cloudless.ctl.app import App
@@ -21,7 +21,7 @@ from cloudless.ctl.output.times import instant
 from cloudless.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 
 config = group("config", "Choose which fabric to talk to, and as whom.")
-_name = click.argument("name", metavar="NAME", shell_complete=options.complete_contexts)
+_Name = Annotated[str, typer.Argument(metavar="NAME", autocompletion=options.complete_contexts)]
 
 
 def _change(app: App, change: Callable[[Any], Any]) -> None:
@@ -43,10 +43,14 @@ def _change(app: App, change: Callable[[Any], Any]) -> None:
 
 
 @command("get-contexts")
-@options.no_headers
-@click.option("-o", "--output", "format", type=click.Choice(["table", "name"]), default="table", metavar="FORMAT",
-              help="table or name.")  # fmt: skip
-def get_contexts(app: App, no_headers: bool, format: str) -> None:
+def get_contexts(
+    app: App,
+    *,
+    no_headers: options.NoHeaders = False,
+    format: Annotated[
+        Literal["table", "name"], typer.Option("-o", "--output", metavar="FORMAT", help="table or name.")
+    ] = "table",
+) -> None:
     """List the contexts.
 
     \b
@@ -80,8 +84,7 @@ def current_context(app: App) -> None:
 
 
 @command("use-context")
-@_name
-def use_context(app: App, name: str) -> None:
+def use_context(app: App, *, name: _Name) -> None:
     """Make a context the one that commands use.
 
     \b
@@ -92,8 +95,7 @@ def use_context(app: App, name: str) -> None:
 
 
 @command("set-namespace")
-@click.argument("name", metavar="NAMESPACE")
-def set_namespace(app: App, name: str) -> None:
+def set_namespace(app: App, *, name: Annotated[str, typer.Argument(metavar="NAMESPACE")]) -> None:
     """Set the namespace that commands use in the present context.
 
     \b
@@ -109,8 +111,7 @@ def set_namespace(app: App, name: str) -> None:
 
 
 @command("delete-context")
-@_name
-def delete_context(app: App, name: str) -> None:
+def delete_context(app: App, *, name: _Name) -> None:
     """Remove a context and its key from the file.
 
     \b
@@ -121,9 +122,7 @@ def delete_context(app: App, name: str) -> None:
 
 
 @command("rename-context")
-@_name
-@click.argument("new_name", metavar="NEW_NAME")
-def rename_context(app: App, name: str, new_name: str) -> None:
+def rename_context(app: App, *, name: _Name, new_name: Annotated[str, typer.Argument(metavar="NEW_NAME")]) -> None:
     """Give a context another name.
 
     \b
@@ -134,8 +133,11 @@ def rename_context(app: App, name: str, new_name: str) -> None:
 
 
 @command("view")
-@click.option("--raw", is_flag=True, help="With keys and certificates.")
-def view(app: App, raw: bool) -> None:
+def view(
+    app: App,
+    *,
+    raw: Annotated[bool, typer.Option("--raw", help="With keys and certificates.")] = False,
+) -> None:
     """Show the contexts file, without its keys.
 
     \b
@@ -163,17 +165,21 @@ def view(app: App, raw: bool) -> None:
 
 
 @command("import")
-@click.argument("file", type=click.Path(dir_okay=False, allow_dash=True))
-@click.option("--name", default="", metavar="NAME", help="Take its only context in under this name.")
-@click.option("--use", is_flag=True, help="Make it the context that commands use.")
-@click.option(
-    "--coordinator",
-    "coordinators",
-    multiple=True,
-    metavar="HOST:PORT",
-    help="Where its coordinators are from here, through a tunnel or a forwarded port; repeatable.",
-)
-def import_(app: App, file: str, name: str, use: bool, coordinators: tuple[str, ...]) -> None:
+def import_(
+    app: App,
+    *,
+    file: Annotated[str, typer.Argument(metavar="FILE", click_type=options.PathType(dir_okay=False, allow_dash=True))],
+    name: Annotated[str, typer.Option("--name", metavar="NAME", help="Take its only context in under this name.")] = "",
+    use: Annotated[bool, typer.Option("--use", help="Make it the context that commands use.")] = False,
+    coordinators: Annotated[
+        tuple[str, ...],
+        typer.Option(
+            "--coordinator",
+            metavar="HOST:PORT",
+            help="Where its coordinators are from here, through a tunnel or a forwarded port; repeatable.",
+        ),
+    ] = (),
+) -> None:
     """Take in the contexts of another file, or of stdin: -.
 
     Such as admin.yaml, which a coordinator writes into its data directory at its first start. The first context that

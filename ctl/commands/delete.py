@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
-import click
+import typer
 
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl import resources
@@ -33,18 +33,34 @@ _NOTHING: Final = "; nothing was deleted"
 
 
 @command("delete")
-@click.argument("what", nargs=-1, metavar="[TYPE NAME... | TYPE/NAME...]", shell_complete=options.complete_targets)
-@click.option("-f", "--filename", "files", multiple=True, metavar="FILE|DIR|-", help="Delete what is in manifests.",
-              type=click.Path(allow_dash=True))  # fmt: skip
-@click.option("-R", "--recursive", is_flag=True, help="Look into folders of folders, too.")
-@options.selector
-@click.option("--all", "every", is_flag=True, help="All of a type: those of the namespace, or all nodes.")
-@click.option("--yes", is_flag=True, help="With -l or --all: nodes and policies of the whole fabric, too.")
-@click.option("--force", is_flag=True, help="Remove a node although replicas are assigned to it.")
-@options.ignore_not_found
-@click.option("--wait", is_flag=True, help="Block until workloads and their replicas are gone.")
-@options.timeout("2m")
-def delete(app: App, what: tuple[str, ...], files: tuple[str, ...], **flags: Any) -> int:
+def delete(
+    app: App,
+    *,
+    what: Annotated[
+        tuple[str, ...],
+        typer.Argument(metavar="[TYPE NAME... | TYPE/NAME...]", autocompletion=options.complete_targets),
+    ] = (),
+    files: Annotated[
+        tuple[str, ...],
+        typer.Option(
+            "-f",
+            "--filename",
+            metavar="FILE|DIR|-",
+            click_type=options.PathType(allow_dash=True),
+            help="Delete what is in manifests.",
+        ),
+    ] = (),
+    recursive: options.Recursive = False,
+    selector: options.Selector = "",
+    every: Annotated[bool, typer.Option("--all", help="All of a type: those of the namespace, or all nodes.")] = False,
+    yes: Annotated[
+        bool, typer.Option("--yes", help="With -l or --all: nodes and policies of the whole fabric, too.")
+    ] = False,
+    force: Annotated[bool, typer.Option("--force", help="Remove a node although replicas are assigned to it.")] = False,
+    ignore_not_found: options.IgnoreNotFound = False,
+    wait: Annotated[bool, typer.Option("--wait", help="Block until workloads and their replicas are gone.")] = False,
+    timeout: options.Timeout = "2m",
+) -> int:
     """Delete workloads, services, policies, secrets, tokens, users or nodes.
 
     -l and --all go with a type, or several as in jobs,services; not with tokens and users.
@@ -58,7 +74,19 @@ def delete(app: App, what: tuple[str, ...], files: tuple[str, ...], **flags: Any
     cloudlessctl delete workloads,services,secrets -l app=shop
     cloudlessctl delete node/old-laptop --force
     """
-    return run(app, what, files=files, **flags)
+    return run(
+        app,
+        what,
+        files=files,
+        recursive=recursive,
+        selector=selector,
+        every=every,
+        yes=yes,
+        force=force,
+        ignore_not_found=ignore_not_found,
+        wait=wait,
+        timeout=timeout,
+    )
 
 
 def run(

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Annotated, Any, Final
 
-import click
+import typer
 
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl import resources
@@ -26,10 +26,14 @@ REPLICA_EVENTS_READ: Final = 1000  # of a namespace, to find those of one worklo
 
 
 @command("describe")
-@click.argument(
-    "what", nargs=-1, required=True, metavar="TYPE [NAME...] | TYPE/NAME...", shell_complete=options.complete_targets
-)
-def describe(app: App, what: tuple[str, ...]) -> None:
+def describe(
+    app: App,
+    *,
+    what: Annotated[
+        tuple[str, ...],
+        typer.Argument(metavar="TYPE [NAME...] | TYPE/NAME...", autocompletion=options.complete_targets),
+    ],
+) -> None:
     """Show everything about a thing, and why it is so.
 
     For a replica: why it runs where it runs, with the score of each candidate, or why it runs nowhere.

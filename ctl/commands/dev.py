@@ -5,9 +5,9 @@ from __future__ import annotations
 import os
 import sys
 from importlib.util import find_spec
-from typing import Final
+from typing import Annotated, Final, Literal
 
-import click
+import typer
 
 from cloudless.ctl.app import App
 from cloudless.ctl.cli.tree import command, group
@@ -19,8 +19,11 @@ _NEEDED: Final = {"coordinator": "numpy", "agent": "psutil"}
 
 
 @command("up")
-@click.option("--coordinators", type=click.Choice(["1", "3", "5"]), default="1", show_default=True, help="How many.")
-def up(app: App, coordinators: str) -> None:
+def up(
+    app: App,
+    *,
+    coordinators: Annotated[Literal["1", "3", "5"], typer.Option("--coordinators", help="How many.")] = "1",
+) -> None:
     """Start a fabric on this machine: coordinator, three agents, and a page on each.
 
     As root with containers, in a containerd of its own; else with sandboxed processes. What runs already stays as it

@@ -7,9 +7,8 @@ import difflib
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
-import click
-
 from cloudless.ctl.app import App
+from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.output import formats
 from cloudless.ctl.resources import live_objects, manifests
@@ -23,10 +22,12 @@ if TYPE_CHECKING:
 
 
 @command("diff")
-@click.option("-f", "--filename", "files", multiple=True, required=True, metavar="FILE|DIR|-",
-              type=click.Path(allow_dash=True), help="Manifests; repeatable.")  # fmt: skip
-@click.option("-R", "--recursive", is_flag=True, help="Look into folders of folders, too.")
-def diff(app: App, files: tuple[str, ...], recursive: bool) -> int:
+def diff(
+    app: App,
+    *,
+    files: options.Manifests,
+    recursive: options.Recursive = False,
+) -> int:
     """Show how manifests differ from what is there now.
 
     What a manifest leaves out counts as its default, and of a node as it is. Ends with 0 where nothing differs, and

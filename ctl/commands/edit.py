@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import os
 import tempfile
-from typing import Any
+from typing import Annotated, Any
 
-import click
+import typer
 
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
@@ -15,14 +15,18 @@ from cloudless.ctl.cli.tree import command
 from cloudless.ctl.output import formats
 from cloudless.ctl.resources import live_objects
 from cloudless.ctl.resources.targets import targets
-from cloudless.ctl.terminal import terminal
+from cloudless.ctl.terminal import editor, terminal
 from cloudless.errors import CloudlessError, InvalidArgument
 
 
 @command("edit")
-@click.argument("what", nargs=-1, required=True, metavar="TYPE NAME | TYPE/NAME",
-                shell_complete=options.complete_targets)  # fmt: skip
-def edit(app: App, what: tuple[str, ...]) -> None:
+def edit(
+    app: App,
+    *,
+    what: Annotated[
+        tuple[str, ...], typer.Argument(metavar="TYPE NAME | TYPE/NAME", autocompletion=options.complete_targets)
+    ],
+) -> None:
     """Change a workload, service or policy in your editor (VISUAL or EDITOR).
 
     It is written back when you save and close. Where it was changed by somebody else meanwhile, or your changes are
@@ -39,8 +43,9 @@ def edit(app: App, what: tuple[str, ...]) -> None:
     full_name = f"{kind.word}/{item.metadata.name}"
     text = f"# {full_name}: save and close to apply your changes, or close it as it is.\n"
     text += formats.to_yaml(live_objects.written(kind, item))
-    edited = _in_editor(app, text)
-    if edited is None or edited == text:
+    with terminal.lent():
+        edited = editor.edit(text, app.environment, suffix=".yaml")
+    if edited == text:
         app.print(f"{full_name} unchanged")
         return
     from cloudless.api.v1 import convert
@@ -55,16 +60,6 @@ def edit(app: App, what: tuple[str, ...]) -> None:
         app.note(f"your changes are in {_keep(edited)}")
         raise
     app.print(f"{full_name} configured")
-
-
-def _in_editor(app: App, text: str) -> str | None:
-    """What was saved; None: nothing."""
-    chosen = app.environment.get("VISUAL") or app.environment.get("EDITOR")
-    try:
-        with terminal.lent():
-            return click.edit(text, editor=chosen, extension=".yaml")
-    except click.ClickException as error:
-        raise InvalidArgument(error.message, reason="NoEditor", remedy="set EDITOR to one that there is") from None
 
 
 def _read(app: App, text: str, full_name: str) -> Any:

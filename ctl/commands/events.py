@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Annotated, Any, Final
 
-import click
+import typer
 
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl import resources
@@ -27,23 +27,27 @@ _WIDTHS_MIN: Final = {"SEVERITY": 8, "TYPE": 27, "RESOURCE": 26}
 
 
 @command("events")
-@click.option("--for", "resource", default="", metavar="TYPE/NAME", help="Only about this thing.")
-@click.option("--type", "type_prefix", default="", metavar="PREFIX", help="Only types that begin so, as in node.")
-@options.all_namespaces
-@click.option("--limit", type=click.IntRange(1, LIMIT_MAX), metavar="COUNT",
-              help=f"At most as many, the newest.  [default: {LIMIT}; with -w {LIMIT_WATCHED}]")  # fmt: skip
-@options.watch
-@options.output
-@options.no_headers
 def events(
     app: App,
-    resource: str,
-    type_prefix: str,
-    all_namespaces: bool,
-    limit: int | None,
-    watch: bool,
-    format: str,
-    no_headers: bool,
+    *,
+    resource: Annotated[str, typer.Option("--for", metavar="TYPE/NAME", help="Only about this thing.")] = "",
+    type_prefix: Annotated[
+        str, typer.Option("--type", metavar="PREFIX", help="Only types that begin so, as in node.")
+    ] = "",
+    all_namespaces: options.AllNamespaces = False,
+    limit: Annotated[
+        int | None,
+        typer.Option(
+            "--limit",
+            metavar="COUNT",
+            min=1,
+            max=LIMIT_MAX,
+            help=f"At most as many, the newest.  [default: {LIMIT}; with -w {LIMIT_WATCHED}]",
+        ),
+    ] = None,
+    watch: options.Watch = False,
+    format: options.Output = "table",
+    no_headers: options.NoHeaders = False,
 ) -> None:
     """Show what happened; -w goes on showing.
 

@@ -7,14 +7,16 @@ import sys
 import threading
 from collections.abc import Iterator
 from contextlib import ExitStack
-from typing import Any, Final
+from typing import Annotated, Any, Final
 
-import click
+import typer
 
 from cloudless.api.v1 import control_pb2, session_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import Command, command
+from cloudless.ctl.cli.typer_internals import Context
+from cloudless.ctl.cli.words import with_separator
 from cloudless.ctl.resources.replica import lookup
 from cloudless.ctl.terminal import terminal
 from cloudless.errors import FailedPrecondition, InvalidArgument
@@ -25,36 +27,22 @@ _EXIT_CODES: Final = {"CommandNotFound": 127, "CommandNotExecutable": 126}
 
 
 class _WithProgram(Command):
-    """What follows the program's name is the program's, also where the `--` before it was left out."""
+    """Passes the words after the program's name to the program, even if `--` is omitted."""
 
-    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        return super().parse_args(ctx, args if "--" in args else self._separated(args))
-
-    def _separated(self, args: list[str]) -> list[str]:
-        mine = [option for option in self.params if isinstance(option, click.Option)]
-        valued = {name for option in mine if not option.is_flag for name in option.opts}
-        names, is_value = 0, False
-        for at, word in enumerate(args):
-            if is_value:
-                is_value = False
-            elif word.startswith("--"):
-                is_value = word in valued
-            elif word.startswith("-"):  # several letters, of which the last one may want a value
-                is_value = f"-{word[-1]}" in valued and not any(f"-{letter}" in valued for letter in word[1:-1])
-            elif names == 1:
-                return [*args[:at], "--", *args[at:]]
-            else:
-                names = 1
-        return args
+    def parse_args(self, ctx: Context, args: list[str]) -> list[str]:
+        return super().parse_args(ctx, with_separator(args, valued=self.valued_flags))
 
 
-@command("exec", cls=_WithProgram)
-@click.argument("what", metavar="REPLICA | workload/NAME", shell_complete=options.names_of("replica"))
-@click.argument("program", nargs=-1, required=True, metavar="-- COMMAND...", type=click.UNPROCESSED)
-@options.container
-@click.option("-i", "--stdin", "interactive", is_flag=True, help="Send what is typed or piped in.")
-@click.option("-t", "--tty", is_flag=True, help="Give it a terminal.")
-def exec_(app: App, what: str, program: tuple[str, ...], container: str, interactive: bool, tty: bool) -> int:
+@command("exec", cls=_WithProgram, may_be_empty=("program",))
+def exec_(
+    app: App,
+    *,
+    what: Annotated[str, typer.Argument(metavar="REPLICA | workload/NAME", autocompletion=options.names_of("replica"))],
+    program: Annotated[tuple[str, ...], typer.Argument(metavar="-- COMMAND...")],
+    container: options.Container = "",
+    interactive: Annotated[bool, typer.Option("-i", "--stdin", help="Send what is typed or piped in.")] = False,
+    tty: Annotated[bool, typer.Option("-t", "--tty", help="Give it a terminal.")] = False,
+) -> int:
     """Run a program inside a replica.
 
     Its exit code becomes this program's; 127 where there is no such program, 126 where it cannot be executed. Of a

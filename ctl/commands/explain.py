@@ -6,10 +6,9 @@ import difflib
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import replace
-from typing import Any, Final
+from typing import Annotated, Any, Final
 
-import click
-from click.shell_completion import CompletionItem
+import typer
 
 from cloudless.core import defaults, quantity
 from cloudless.core.node_spec import NodeSpec
@@ -87,17 +86,22 @@ def type_words(kind: Type) -> str:
     return "object" if kind.kind == "object" else _WORDS[kind.kind]
 
 
-def _complete(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[CompletionItem]:
-    return [CompletionItem(path) for path in paths() if path.startswith(incomplete)]
+def _complete() -> list[str]:
+    return list(paths())
 
 
 @command("explain")
-@click.argument("words", nargs=-1, metavar="[FIELD.PATH] | placement WORKLOAD[/REPLICA]", shell_complete=_complete)
-@click.option("--recursive", is_flag=True, help="Show all fields below it.")
-@click.option(
-    "-o", "--output", "format", default="table", metavar="FORMAT", help="Of a placement: table, json or yaml."
-)
-def explain(app: App, words: tuple[str, ...], recursive: bool, format: str) -> None:
+def explain(
+    app: App,
+    *,
+    words: Annotated[
+        tuple[str, ...], typer.Argument(metavar="[FIELD.PATH] | placement WORKLOAD[/REPLICA]", autocompletion=_complete)
+    ] = (),
+    recursive: Annotated[bool, typer.Option("--recursive", help="Show all fields below it.")] = False,
+    format: Annotated[
+        str, typer.Option("-o", "--output", metavar="FORMAT", help="Of a placement: table, json or yaml.")
+    ] = "table",
+) -> None:
     """Explain a field of the manifest, or why a replica is where it is.
 
     The placement of a workload is where one more replica would go now: what ruled each node out, every term of the

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Annotated, Any, Final
 
-import click
+import typer
 
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
-from cloudless.ctl.cli.tree import command
+from cloudless.ctl.cli.tree import Command, command
 from cloudless.ctl.client import watch as watching
 from cloudless.ctl.output import formats, table
 from cloudless.ctl.resources import Moment, Query, Resource
@@ -20,16 +20,22 @@ _TABLES: Final = ("table", "wide")
 
 
 @command("get")
-@click.argument(
-    "what", nargs=-1, required=True, metavar="TYPE [NAME...] | TYPE/NAME...", shell_complete=options.complete_targets
-)
-@options.output
-@options.selector
-@options.all_namespaces
-@options.no_headers
-@click.option("--sort-by", default="", metavar="PATH", help="Order by a value, as in {.status.phase}.")
-@options.watch
-def get(app: App, what: tuple[str, ...], **flags: Any) -> None:
+def get(
+    app: App,
+    *,
+    what: Annotated[
+        tuple[str, ...],
+        typer.Argument(metavar="TYPE [NAME...] | TYPE/NAME...", autocompletion=options.complete_targets),
+    ],
+    format: options.Output = "table",
+    selector: options.Selector = "",
+    all_namespaces: options.AllNamespaces = False,
+    no_headers: options.NoHeaders = False,
+    sort_by: Annotated[
+        str, typer.Option("--sort-by", metavar="PATH", help="Order by a value, as in {.status.phase}.")
+    ] = "",
+    watch: options.Watch = False,
+) -> None:
     """Show one or many things.
 
     The types are workloads (wl), nodes (no), replicas (rep), services (svc), policies (pol), secrets, events (ev),
@@ -40,7 +46,16 @@ def get(app: App, what: tuple[str, ...], **flags: Any) -> None:
     cloudlessctl get replicas -l app=web -o wide
     cloudlessctl get workload/web -o jsonpath='{.status.ready}'
     """
-    show(app, what, **flags)
+    show(
+        app,
+        what,
+        format=format,
+        selector=selector,
+        all_namespaces=all_namespaces,
+        no_headers=no_headers,
+        sort_by=sort_by,
+        watch=watch,
+    )
 
 
 def show(
@@ -114,17 +129,28 @@ def _show_types(
         _watch(app, resource, query, items, revision, format)
 
 
-def lister(what: str) -> click.Command:
+def lister(what: str) -> Command:
     """`NOUN list` of things that live in namespaces."""
 
     @command("list", help=f"List {what}.\n\n\b\ncloudlessctl {resources.find(what).singular} list -A")
-    @options.output
-    @options.selector
-    @options.all_namespaces
-    @options.no_headers
-    @options.watch
-    def list_(app: App, **flags: Any) -> None:
-        show(app, (what,), **flags)
+    def list_(
+        app: App,
+        *,
+        format: options.Output = "table",
+        selector: options.Selector = "",
+        all_namespaces: options.AllNamespaces = False,
+        no_headers: options.NoHeaders = False,
+        watch: options.Watch = False,
+    ) -> None:
+        show(
+            app,
+            (what,),
+            format=format,
+            selector=selector,
+            all_namespaces=all_namespaces,
+            no_headers=no_headers,
+            watch=watch,
+        )
 
     return list_
 

@@ -5,14 +5,15 @@ from __future__ import annotations
 import io
 import shlex
 import sys
-from typing import Final
+from typing import Annotated, Final
 
-import click
+import typer
 
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
+from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
-from cloudless.ctl.commands.token import make, of_the_nodes
+from cloudless.ctl.commands.token import Labels, Region, Zone, make
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import instant
 from cloudless.ctl.terminal import terminal
@@ -22,13 +23,18 @@ _BORDER_MODULES: Final = 2  # the standard asks for 4; readers manage with less,
 
 
 @command("join")
-@click.argument("node", required=False, default="", metavar="[NODE]")
-@of_the_nodes
-@click.option("--ttl", default="15m", show_default=True, metavar="DURATION", help="How long the line is good.")
-@click.option("--archive", default="", metavar="URL", help="Where the machine gets Cloudless: a .tar.gz of its source.")
-@click.option("-o", "--output", "format", default="table", metavar="FORMAT", help="table, json or yaml.")
 def join(
-    app: App, node: str, region: str, zone: str, labels: tuple[str, ...], ttl: str, archive: str, format: str
+    app: App,
+    *,
+    node: Annotated[str, typer.Argument(metavar="[NODE]")] = "",
+    region: Region = "",
+    zone: Zone = "",
+    labels: Labels = (),
+    ttl: Annotated[str, typer.Option("--ttl", metavar="DURATION", help="How long the line is good.")] = "15m",
+    archive: Annotated[
+        str, typer.Option("--archive", metavar="URL", help="Where the machine gets Cloudless: a .tar.gz of its source.")
+    ] = "",
+    format: options.DataOutput = "table",
 ) -> None:
     """Print a line that makes a machine a node, to be run there.
 

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-import click
+from typing import Annotated
+
+import typer
 
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
@@ -15,9 +17,16 @@ from cloudless.ctl.resources.targets import targets
 
 
 @command("label")
-@click.argument("words", nargs=-1, required=True, metavar="TYPE NAME... | TYPE/NAME... KEY=VALUE... KEY-...",
-                shell_complete=options.complete_targets)  # fmt: skip
-def label(app: App, words: tuple[str, ...]) -> None:
+def label(
+    app: App,
+    *,
+    words: Annotated[
+        tuple[str, ...],
+        typer.Argument(
+            metavar="TYPE NAME... | TYPE/NAME... KEY=VALUE... KEY-...", autocompletion=options.complete_targets
+        ),
+    ],
+) -> None:
     """Set labels (KEY=VALUE) and remove them (KEY-).
 
     Replicas are not restarted.

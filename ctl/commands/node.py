@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Annotated, Any, Final
 
-import click
+import typer
 
 from cloudless.api.v1 import control_pb2, spec_pb2, types_pb2
 from cloudless.ctl.app import App
@@ -19,7 +19,7 @@ from cloudless.ctl.resources import NODE, exact_node
 from cloudless.ctl.resources import wait as waiting
 
 node = group("node", "Look after nodes.")
-_names = click.argument("names", nargs=-1, required=True, metavar="NODE...", shell_complete=options.names_of("node"))
+_Names = Annotated[tuple[str, ...], typer.Argument(metavar="NODE...", autocompletion=options.names_of("node"))]
 _EFFECTS: Final = {
     "NoSchedule": spec_pb2.TAINT_EFFECT_NO_SCHEDULE,
     "PreferNoSchedule": spec_pb2.TAINT_EFFECT_PREFER_NO_SCHEDULE,
@@ -44,11 +44,14 @@ def _bare(name: str) -> str:
 
 
 @command("list")
-@options.output
-@options.selector
-@options.no_headers
-@options.watch
-def list_(app: App, format: str, selector: str, no_headers: bool, watch: bool) -> None:
+def list_(
+    app: App,
+    *,
+    format: options.Output = "table",
+    selector: options.Selector = "",
+    no_headers: options.NoHeaders = False,
+    watch: options.Watch = False,
+) -> None:
     """List nodes.
 
     \b
@@ -58,8 +61,7 @@ def list_(app: App, format: str, selector: str, no_headers: bool, watch: bool) -
 
 
 @command("describe")
-@_names
-def describe(app: App, names: tuple[str, ...]) -> None:
+def describe(app: App, *, names: _Names) -> None:
     """Show everything about nodes.
 
     \b
@@ -69,9 +71,12 @@ def describe(app: App, names: tuple[str, ...]) -> None:
 
 
 @command("approve")
-@_names
-@click.option("--ttl", default="24h", show_default=True, metavar="DURATION", help="How long it may take to come back.")
-def approve(app: App, names: tuple[str, ...], ttl: str) -> None:
+def approve(
+    app: App,
+    *,
+    names: _Names,
+    ttl: Annotated[str, typer.Option("--ttl", metavar="DURATION", help="How long it may take to come back.")] = "24h",
+) -> None:
     """Let a device back in that was off for longer than its certificate lived.
 
     It asks by itself, once it is on and reaches a coordinator: see `cloudlessctl events`. Nothing has to be done on the
@@ -89,8 +94,7 @@ def approve(app: App, names: tuple[str, ...], ttl: str) -> None:
 
 
 @command("cordon")
-@_names
-def cordon(app: App, names: tuple[str, ...]) -> None:
+def cordon(app: App, *, names: _Names) -> None:
     """Let a node take no new work. What runs there stays.
 
     \b
@@ -102,8 +106,7 @@ def cordon(app: App, names: tuple[str, ...]) -> None:
 
 
 @command("uncordon")
-@_names
-def uncordon(app: App, names: tuple[str, ...]) -> None:
+def uncordon(app: App, *, names: _Names) -> None:
     """Let a node take new work again; ends draining.
 
     \b
@@ -115,10 +118,13 @@ def uncordon(app: App, names: tuple[str, ...]) -> None:
 
 
 @command("drain")
-@_names
-@click.option("--wait/--no-wait", default=True, show_default=True, help="Block until no replica runs there.")
-@options.timeout("10m")
-def drain(app: App, names: tuple[str, ...], wait: bool, timeout: str) -> None:
+def drain(
+    app: App,
+    *,
+    names: _Names,
+    wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Block until no replica runs there.")] = True,
+    timeout: options.Timeout = "10m",
+) -> None:
     """Move the work away from a node, keeping each workload's minAvailable.
 
     Replicas start elsewhere first. The node takes no new work until it is uncordoned.
@@ -143,9 +149,12 @@ def drain(app: App, names: tuple[str, ...], wait: bool, timeout: str) -> None:
 
 
 @command("label")
-@click.argument("name", metavar="NODE", shell_complete=options.names_of("node"))
-@click.argument("labels", nargs=-1, required=True, metavar="KEY=VALUE... KEY-...")
-def label(app: App, name: str, labels: tuple[str, ...]) -> None:
+def label(
+    app: App,
+    *,
+    name: Annotated[str, typer.Argument(metavar="NODE", autocompletion=options.names_of("node"))],
+    labels: Annotated[tuple[str, ...], typer.Argument(metavar="KEY=VALUE... KEY-...")],
+) -> None:
     """Set labels (KEY=VALUE) and remove them (KEY-).
 
     \b
@@ -157,9 +166,12 @@ def label(app: App, name: str, labels: tuple[str, ...]) -> None:
 
 
 @command("taint")
-@click.argument("name", metavar="NODE", shell_complete=options.names_of("node"))
-@click.argument("taints", nargs=-1, required=True, metavar="KEY[=VALUE]:EFFECT... KEY-...")
-def taint(app: App, name: str, taints: tuple[str, ...]) -> None:
+def taint(
+    app: App,
+    *,
+    name: Annotated[str, typer.Argument(metavar="NODE", autocompletion=options.names_of("node"))],
+    taints: Annotated[tuple[str, ...], typer.Argument(metavar="KEY[=VALUE]:EFFECT... KEY-...")],
+) -> None:
     """Set taints and remove them (KEY-). The effects are NoSchedule, PreferNoSchedule and NoExecute.
 
     \b
@@ -181,10 +193,13 @@ def taint(app: App, name: str, taints: tuple[str, ...]) -> None:
 
 
 @command("remove")
-@_names
-@click.option("--force", is_flag=True, help="Although replicas are assigned to it.")
-@options.ignore_not_found
-def remove(app: App, names: tuple[str, ...], force: bool, ignore_not_found: bool) -> int:
+def remove(
+    app: App,
+    *,
+    names: _Names,
+    force: Annotated[bool, typer.Option("--force", help="Although replicas are assigned to it.")] = False,
+    ignore_not_found: options.IgnoreNotFound = False,
+) -> int:
     """Take nodes out of the fabric. They need a new join token to come back.
 
     \b

@@ -6,9 +6,9 @@ import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from datetime import datetime, timedelta
-from typing import Any, Final
+from typing import Annotated, Any, Final
 
-import click
+import typer
 
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
@@ -27,15 +27,16 @@ _VERBS: Final = {
     "preempt": "makes room",
     "pending": "fits nowhere",
 }
-_output = click.option("-o", "--output", "format", default="table", metavar="FORMAT", help="table, json or yaml.")
 
 
 @command("plan")
-@click.option("-f", "--filename", "files", multiple=True, required=True, metavar="FILE|DIR|-",
-              type=click.Path(allow_dash=True), help="Manifests; repeatable.")  # fmt: skip
-@click.option("-R", "--recursive", is_flag=True, help="Look into folders of folders, too.")
-@_output
-def plan(app: App, files: tuple[str, ...], recursive: bool, format: str) -> None:
+def plan(
+    app: App,
+    *,
+    files: options.Manifests,
+    recursive: options.Recursive = False,
+    format: options.DataOutput = "table",
+) -> None:
     """Show what an apply of these manifests would do: which replicas would start, stop or move, and where.
 
     Nothing is changed. The coordinator runs its own scheduler and reconciler on what is there now; each node is taken
@@ -60,14 +61,32 @@ def plan(app: App, files: tuple[str, ...], recursive: bool, format: str) -> None
 
 
 @command("simulate")
-@click.option("--drop-node", "nodes", multiple=True, metavar="NODE[,NODE]", shell_complete=options.names_of("node"),
-              help="A node that is not there; repeatable.")  # fmt: skip
-@click.option("--drop-zone", "zones", multiple=True, metavar="ZONE[,ZONE]", help="A zone whose nodes are not there.")
-@click.option("--at", "at", default="", metavar="TIME",
-              help="When: 18:00 (the next, local time), +2h or 2026-01-31T18:00:00Z. Devices that are usually away at "
-              "that hour are taken to be away.")  # fmt: skip
-@_output
-def simulate(app: App, nodes: tuple[str, ...], zones: tuple[str, ...], at: str, format: str) -> None:
+def simulate(
+    app: App,
+    *,
+    nodes: Annotated[
+        tuple[str, ...],
+        typer.Option(
+            "--drop-node",
+            metavar="NODE[,NODE]",
+            autocompletion=options.names_of("node"),
+            help="A node that is not there; repeatable.",
+        ),
+    ] = (),
+    zones: Annotated[
+        tuple[str, ...], typer.Option("--drop-zone", metavar="ZONE[,ZONE]", help="A zone whose nodes are not there.")
+    ] = (),
+    at: Annotated[
+        str,
+        typer.Option(
+            "--at",
+            metavar="TIME",
+            help="When: 18:00 (the next, local time), +2h or 2026-01-31T18:00:00Z. Devices that are usually away at "
+            "that hour are taken to be away.",
+        ),
+    ] = "",
+    format: options.DataOutput = "table",
+) -> None:
     """Show what would happen if nodes went away: what moves where, and what would no longer fit.
 
     \b

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Annotated, Any
 
-import click
+import typer
 
 from cloudless.api.v1 import convert, policy_pb2
 from cloudless.ctl.app import App
@@ -21,14 +21,12 @@ from cloudless.ctl.resources.policy import calls as policies
 from cloudless.errors import InvalidArgument, PermissionDenied
 
 policy = group("policy", "Look after policies, and try manifests on them.")
-_names = click.argument("names", nargs=-1, required=True, metavar="NAME...", shell_complete=options.names_of("policy"))
+_Names = Annotated[tuple[str, ...], typer.Argument(metavar="NAME...", autocompletion=options.names_of("policy"))]
 TESTED_MAX = 100  # in one call
 
 
 @command("get")
-@_names
-@options.output
-def get(app: App, names: tuple[str, ...], format: str) -> None:
+def get(app: App, *, names: _Names, format: options.Output = "table") -> None:
     """Show policies by name: those of the whole fabric, or with -n of a namespace.
 
     \b
@@ -38,8 +36,7 @@ def get(app: App, names: tuple[str, ...], format: str) -> None:
 
 
 @command("describe")
-@_names
-def describe(app: App, names: tuple[str, ...]) -> None:
+def describe(app: App, *, names: _Names) -> None:
     """Show everything about policies.
 
     \b
@@ -49,9 +46,7 @@ def describe(app: App, names: tuple[str, ...]) -> None:
 
 
 @command("delete")
-@_names
-@options.ignore_not_found
-def delete(app: App, names: tuple[str, ...], ignore_not_found: bool) -> int:
+def delete(app: App, *, names: _Names, ignore_not_found: options.IgnoreNotFound = False) -> int:
     """Delete policies: those of the whole fabric, or with -n of a namespace.
 
     \b
@@ -61,16 +56,36 @@ def delete(app: App, names: tuple[str, ...], ignore_not_found: bool) -> int:
 
 
 @command("test")
-@click.option("-f", "--filename", "files", multiple=True, required=True, metavar="FILE|DIR|-",
-              type=click.Path(allow_dash=True), help="Manifests of workloads; repeatable.")  # fmt: skip
-@click.option("--policy", "given", multiple=True, metavar="FILE|DIR", type=click.Path(),
-              help="Manifests of policies to try beside the stored ones; repeatable.")  # fmt: skip
-@click.option("--only", is_flag=True, help="Leave out the stored policies: only those of --policy.")
-@click.option("--as", "actor", default="", metavar="user/NAME", help="For whom; administrators can ask for others.")
-@click.option("-R", "--recursive", is_flag=True, help="Look into folders of folders, too.")
-@click.option("-o", "--output", "format", default="table", metavar="FORMAT", help="table, json or yaml.")
-def test(
-    app: App, files: tuple[str, ...], given: tuple[str, ...], only: bool, actor: str, recursive: bool, format: str
+def evaluate(
+    app: App,
+    *,
+    files: Annotated[
+        tuple[str, ...],
+        typer.Option(
+            "-f",
+            "--filename",
+            metavar="FILE|DIR|-",
+            click_type=options.PathType(allow_dash=True),
+            help="Manifests of workloads; repeatable.",
+        ),
+    ],
+    given: Annotated[
+        tuple[str, ...],
+        typer.Option(
+            "--policy",
+            metavar="FILE|DIR",
+            click_type=options.PathType(),
+            help="Manifests of policies to try beside the stored ones; repeatable.",
+        ),
+    ] = (),
+    only: Annotated[
+        bool, typer.Option("--only", help="Leave out the stored policies: only those of --policy.")
+    ] = False,
+    actor: Annotated[
+        str, typer.Option("--as", metavar="user/NAME", help="For whom; administrators can ask for others.")
+    ] = "",
+    recursive: options.Recursive = False,
+    format: options.DataOutput = "table",
 ) -> int:
     """Show what policies say of manifests, and change nothing. Exit code 4: one would be denied.
 
@@ -133,6 +148,6 @@ def _show(app: App, verdicts: list[Any], count: int, format: str) -> None:
             app.print(f"  node   {demand.policy}: {demand.reference} has to be signed by {whom}, or it does not start")
 
 
-for _command in (get_.lister("policies"), get, describe, delete, test):
+for _command in (get_.lister("policies"), get, describe, delete, evaluate):
     policy.add_command(_command)
 policy.add_command(apply)

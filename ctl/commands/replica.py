@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-import click
+from typing import Annotated
+
+import typer
 
 from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
@@ -16,8 +18,11 @@ replica = group("replica", "Look at replicas.")
 
 
 @command("describe")
-@click.argument("names", nargs=-1, required=True, metavar="ID...", shell_complete=options.names_of("replica"))
-def describe(app: App, names: tuple[str, ...]) -> None:
+def describe(
+    app: App,
+    *,
+    names: Annotated[tuple[str, ...], typer.Argument(metavar="ID...", autocompletion=options.names_of("replica"))],
+) -> None:
     """Show everything about replicas, and why they run where they run.
 
     \b

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Annotated, Any, Final
 
-import click
+import typer
 
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl import resources
@@ -21,9 +21,7 @@ from cloudless.ctl.resources.workload import status as verdicts
 from cloudless.errors import FailedPrecondition, NotFound
 
 rollout = group("rollout", "Follow rollouts, and pause, promote, undo or restart them.")
-_names = click.argument(
-    "names", nargs=-1, required=True, metavar="NAME...", shell_complete=options.names_of("workload")
-)
+_Names = Annotated[tuple[str, ...], typer.Argument(metavar="NAME...", autocompletion=options.names_of("workload"))]
 _DONE: Final = {"Pause": "paused", "Resume": "resumed", "Promote": "promoted", "Undo": "goes back"}
 
 
@@ -38,8 +36,7 @@ def _keys(app: App, names: tuple[str, ...]) -> list[tuple[str, str]]:
 
 
 @command("restart")
-@_names
-def restart(app: App, names: tuple[str, ...]) -> None:
+def restart(app: App, *, names: _Names) -> None:
     """Replace every replica, as for a new version.
 
     \b
@@ -52,10 +49,13 @@ def restart(app: App, names: tuple[str, ...]) -> None:
 
 
 @command("status")
-@_names
-@click.option("--wait/--no-wait", default=True, show_default=True, help="Block until the rollout is complete.")
-@options.timeout("5m")
-def status(app: App, names: tuple[str, ...], wait: bool, timeout: str) -> int:
+def status(
+    app: App,
+    *,
+    names: _Names,
+    wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Block until the rollout is complete.")] = True,
+    timeout: options.Timeout = "5m",
+) -> int:
     """Show how far rollouts are; blocks until they are complete, or wait for somebody.
 
     Fails as soon as one failed or was rolled back.
@@ -94,11 +94,16 @@ def _how_far(workload: Any) -> str:
 
 
 @command("history")
-@click.argument("name", metavar="NAME", shell_complete=options.names_of("workload"))
-@click.option("--revision", type=click.IntRange(1), metavar="GENERATION", help="Show this one's spec.")
-@click.option("-o", "--output", "format", default="table", metavar="FORMAT", help="table, json or yaml.")
-@options.no_headers
-def history(app: App, name: str, revision: int | None, format: str, no_headers: bool) -> None:
+def history(
+    app: App,
+    *,
+    name: Annotated[str, typer.Argument(metavar="NAME", autocompletion=options.names_of("workload"))],
+    revision: Annotated[
+        int | None, typer.Option("--revision", metavar="GENERATION", min=1, help="Show this one's spec.")
+    ] = None,
+    format: options.DataOutput = "table",
+    no_headers: options.NoHeaders = False,
+) -> None:
     """List the generations of a workload that are kept; the newest is what it is now.
 
     \b
@@ -164,20 +169,30 @@ def _control(app: App, names: tuple[str, ...], action: str, to_generation: int =
 
 def _simple(name: str, action: str, help: str) -> Command:
     @command(name, help=f"{help}\n\n\b\ncloudlessctl rollout {name} web")
-    @_names
-    def run(app: App, names: tuple[str, ...]) -> None:
+    def run(app: App, *, names: _Names) -> None:
         _control(app, names, action)
 
     return run
 
 
 @command("undo")
-@_names
-@click.option("--to-revision", type=click.IntRange(0), default=0, metavar="GENERATION",
-              help="What to go back to; the last one that was complete by default.")  # fmt: skip
-@click.option("--wait", is_flag=True, help="Block until every replica is ready.")
-@options.timeout("5m")
-def undo(app: App, names: tuple[str, ...], to_revision: int, wait: bool, timeout: str) -> None:
+def undo(
+    app: App,
+    *,
+    names: _Names,
+    to_revision: Annotated[
+        int,
+        typer.Option(
+            "--to-revision",
+            metavar="GENERATION",
+            min=0,
+            show_default=False,
+            help="What to go back to; the last one that was complete by default.",
+        ),
+    ] = 0,
+    wait: Annotated[bool, typer.Option("--wait", help="Block until every replica is ready.")] = False,
+    timeout: options.Timeout = "5m",
+) -> None:
     """Go back to an earlier generation, as a rollout of its own.
 
     \b

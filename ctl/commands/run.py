@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-import click
+from typing import Annotated
+
+import typer
 
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
@@ -11,8 +13,11 @@ from cloudless.ctl.cli.tree import command
 
 
 @command("run")
-@click.argument("name", metavar="NAME", shell_complete=options.names_of("workload"))
-def run(app: App, name: str) -> None:
+def run(
+    app: App,
+    *,
+    name: Annotated[str, typer.Argument(metavar="NAME", autocompletion=options.names_of("workload"))],
+) -> None:
     """Start a run of a workload of type job or cron now, beside its schedule.
 
     \b

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-import click
+from typing import Annotated
+
+import typer
 
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl import resources
@@ -15,13 +17,16 @@ from cloudless.ctl.resources.targets import targets
 
 
 @command("scale")
-@click.argument(
-    "what", nargs=-1, required=True, metavar="[workload] NAME...", shell_complete=options.names_of("workload")
-)
-@click.option("--replicas", type=click.IntRange(0, 10_000), required=True, help="How many.")
-@click.option("--wait", is_flag=True, help="Block until as many are ready.")
-@options.timeout("5m")
-def scale(app: App, what: tuple[str, ...], replicas: int, wait: bool, timeout: str) -> None:
+def scale(
+    app: App,
+    *,
+    what: Annotated[
+        tuple[str, ...], typer.Argument(metavar="[workload] NAME...", autocompletion=options.names_of("workload"))
+    ],
+    replicas: Annotated[int, typer.Option("--replicas", metavar="COUNT", min=0, max=10_000, help="How many.")],
+    wait: Annotated[bool, typer.Option("--wait", help="Block until as many are ready.")] = False,
+    timeout: options.Timeout = "5m",
+) -> None:
     """Set a workload's number of replicas.
 
     \b

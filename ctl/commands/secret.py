@@ -6,8 +6,9 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterator, Mapping
 from pathlib import Path
+from typing import Annotated
 
-import click
+import typer
 
 from cloudless.api.v1 import secret_pb2
 from cloudless.ctl.app import App
@@ -21,21 +22,34 @@ from cloudless.ctl.resources.secret import calls as secrets
 from cloudless.errors import InvalidArgument
 
 secret = group("secret", "Look after secrets, and their master key.")
-_names = click.argument("names", nargs=-1, required=True, metavar="NAME...", shell_complete=options.names_of("secret"))
+_Names = Annotated[tuple[str, ...], typer.Argument(metavar="NAME...", autocompletion=options.names_of("secret"))]
 create = group("create", "Create a secret, or replace its values.")
 
 
 @command("registry")
-@click.argument("name")
-@click.option("--server", default="docker.io", show_default=True, metavar="HOST[/PATH]",
-              help="The registry, or a part of it.")  # fmt: skip
-@click.option("--username", default="", metavar="NAME", help="Who you are there.")
-@click.option("--password-stdin", is_flag=True, help="Read the password from stdin; without it you are asked.")
-@click.option("--from-file", "file", default="", metavar="FILE", type=click.Path(allow_dash=True),
-              help="Take all credentials of a file that `docker login` wrote.")  # fmt: skip
-@click.option("--label", "labels", multiple=True, metavar="KEY=VALUE", help="Label of the secret; repeatable.")
 def registry(
-    app: App, name: str, server: str, username: str, password_stdin: bool, file: str, labels: tuple[str, ...]
+    app: App,
+    *,
+    name: Annotated[str, typer.Argument(metavar="NAME")],
+    server: Annotated[
+        str, typer.Option("--server", metavar="HOST[/PATH]", help="The registry, or a part of it.")
+    ] = "docker.io",
+    username: Annotated[str, typer.Option("--username", metavar="NAME", help="Who you are there.")] = "",
+    password_stdin: Annotated[
+        bool, typer.Option("--password-stdin", help="Read the password from stdin; without it you are asked.")
+    ] = False,
+    file: Annotated[
+        str,
+        typer.Option(
+            "--from-file",
+            metavar="FILE",
+            click_type=options.PathType(allow_dash=True),
+            help="Take all credentials of a file that `docker login` wrote.",
+        ),
+    ] = "",
+    labels: Annotated[
+        tuple[str, ...], typer.Option("--label", metavar="KEY=VALUE", help="Label of the secret; repeatable.")
+    ] = (),
 ) -> None:
     """Create or replace the credentials for a registry.
 
@@ -64,19 +78,25 @@ def registry(
 
 
 @command("generic")
-@click.argument("name")
-@click.option("--from-file", "files", multiple=True, metavar="[KEY=]FILE",
-              help="A value: what this file holds, or stdin (KEY=-). Its key is the file's name.")  # fmt: skip
-@click.option("--from-env-file", "lists", multiple=True, metavar="FILE", help="KEY=VALUE lines. Repeatable.")
-@click.option("--from-literal", "literals", multiple=True, hidden=True)
-@click.option("--label", "labels", multiple=True, metavar="KEY=VALUE", help="Label of the secret; repeatable.")
 def generic(
     app: App,
-    name: str,
-    files: tuple[str, ...],
-    lists: tuple[str, ...],
-    literals: tuple[str, ...],
-    labels: tuple[str, ...],
+    *,
+    name: Annotated[str, typer.Argument(metavar="NAME")],
+    files: Annotated[
+        tuple[str, ...],
+        typer.Option(
+            "--from-file",
+            metavar="[KEY=]FILE",
+            help="A value: what this file holds, or stdin (KEY=-). Its key is the file's name.",
+        ),
+    ] = (),
+    lists: Annotated[
+        tuple[str, ...], typer.Option("--from-env-file", metavar="FILE", help="KEY=VALUE lines. Repeatable.")
+    ] = (),
+    literals: Annotated[tuple[str, ...], typer.Option("--from-literal", metavar="LITERALS", hidden=True)] = (),
+    labels: Annotated[
+        tuple[str, ...], typer.Option("--label", metavar="KEY=VALUE", help="Label of the secret; repeatable.")
+    ] = (),
 ) -> None:
     """Create or replace a secret of any values.
 
@@ -106,11 +126,16 @@ def generic(
 
 
 @command("tls")
-@click.argument("name")
-@click.option("--cert", required=True, metavar="FILE", help="The certificate chain (PEM).")
-@click.option("--key", required=True, metavar="FILE", help="Its key (PEM).")
-@click.option("--label", "labels", multiple=True, metavar="KEY=VALUE", help="Label of the secret; repeatable.")
-def tls(app: App, name: str, cert: str, key: str, labels: tuple[str, ...]) -> None:
+def tls(
+    app: App,
+    *,
+    name: Annotated[str, typer.Argument(metavar="NAME")],
+    cert: Annotated[str, typer.Option("--cert", metavar="FILE", help="The certificate chain (PEM).")],
+    key: Annotated[str, typer.Option("--key", metavar="FILE", help="Its key (PEM).")],
+    labels: Annotated[
+        tuple[str, ...], typer.Option("--label", metavar="KEY=VALUE", help="Label of the secret; repeatable.")
+    ] = (),
+) -> None:
     """Create or replace a certificate with its key.
 
     \b
@@ -122,8 +147,7 @@ def tls(app: App, name: str, cert: str, key: str, labels: tuple[str, ...]) -> No
 
 
 @command("describe")
-@_names
-def describe(app: App, names: tuple[str, ...]) -> None:
+def describe(app: App, *, names: _Names) -> None:
     """Show all that can be seen of secrets: never their values.
 
     \b
@@ -133,9 +157,7 @@ def describe(app: App, names: tuple[str, ...]) -> None:
 
 
 @command("delete")
-@_names
-@options.ignore_not_found
-def delete(app: App, names: tuple[str, ...], ignore_not_found: bool) -> int:
+def delete(app: App, *, names: _Names, ignore_not_found: options.IgnoreNotFound = False) -> int:
     """Delete secrets. Images that are on a node already stay there.
 
     \b
@@ -186,7 +208,7 @@ def _password(*, from_stdin: bool) -> bytes:
         # As `docker login` reads it: what echo and editors put behind it is not part of it.
         password = sys.stdin.buffer.read().removesuffix(b"\n").removesuffix(b"\r")
     elif sys.stdin.isatty():
-        password = str(click.prompt("Password", hide_input=True, err=True)).encode()
+        password = str(typer.prompt("Password", hide_input=True, err=True)).encode()
     else:
         raise usage("there is no password", "pipe it in, with --password-stdin")
     if not password:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from typing import Any
+from collections.abc import Sequence
+from typing import Annotated, Any
 
-import click
+import typer
 
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
@@ -20,15 +20,12 @@ from cloudless.ctl.output.times import instant
 token = group("token", "Make, list and revoke join tokens.")
 
 
-def of_the_nodes(function: Callable[..., Any]) -> Callable[..., Any]:
-    """The options that say what a token makes of the nodes that join with it."""
-    for option in (
-        click.option("--label", "labels", multiple=True, metavar="KEY=VALUE", help="Label of those nodes; repeatable."),
-        click.option("--zone", default="", help="Zone of the nodes that join with it."),
-        click.option("--region", default="", help="Region of the nodes that join with it."),
-    ):
-        function = option(function)
-    return function
+# What a token assigns to the nodes that join with it.
+Region = Annotated[str, typer.Option("--region", metavar="REGION", help="Region of the nodes that join with it.")]
+Zone = Annotated[str, typer.Option("--zone", metavar="ZONE", help="Zone of the nodes that join with it.")]
+Labels = Annotated[
+    tuple[str, ...], typer.Option("--label", metavar="KEY=VALUE", help="Label of those nodes; repeatable.")
+]
 
 
 def make(app: App, pattern: str, *, region: str, zone: str, labels: Sequence[str], ttl: str, uses: int) -> Any:
@@ -45,13 +42,18 @@ def make(app: App, pattern: str, *, region: str, zone: str, labels: Sequence[str
 
 
 @command("create")
-@click.option("--node", "pattern", default="*", show_default=True, metavar="PATTERN", help="Names of nodes it admits.")
-@of_the_nodes
-@click.option("--ttl", default="", metavar="DURATION", help="How long it is good.  [default: 24h]")
-@click.option("--uses", type=click.IntRange(1, 100_000), default=1, show_default=True, help="How many nodes may join.")
-@click.option("-o", "--output", "format", default="table", metavar="FORMAT", help="table, json or yaml.")
 def create(
-    app: App, pattern: str, region: str, zone: str, labels: tuple[str, ...], ttl: str, uses: int, format: str
+    app: App,
+    *,
+    pattern: Annotated[str, typer.Option("--node", metavar="PATTERN", help="Names of nodes it admits.")] = "*",
+    region: Region = "",
+    zone: Zone = "",
+    labels: Labels = (),
+    ttl: Annotated[str, typer.Option("--ttl", metavar="DURATION", help="How long it is good.  [default: 24h]")] = "",
+    uses: Annotated[
+        int, typer.Option("--uses", metavar="COUNT", min=1, max=100_000, help="How many nodes may join.")
+    ] = 1,
+    format: options.DataOutput = "table",
 ) -> None:
     """Make a join token.
 
@@ -74,9 +76,7 @@ def create(
 
 
 @command("list")
-@options.output
-@options.no_headers
-def list_(app: App, format: str, no_headers: bool) -> None:
+def list_(app: App, *, format: options.Output = "table", no_headers: options.NoHeaders = False) -> None:
     """List join tokens, without their texts.
 
     \b
@@ -86,8 +86,11 @@ def list_(app: App, format: str, no_headers: bool) -> None:
 
 
 @command("revoke")
-@click.argument("ids", nargs=-1, required=True, metavar="ID...", shell_complete=options.names_of("token"))
-def revoke(app: App, ids: tuple[str, ...]) -> int:
+def revoke(
+    app: App,
+    *,
+    ids: Annotated[tuple[str, ...], typer.Argument(metavar="ID...", autocompletion=options.names_of("token"))],
+) -> int:
     """Make tokens good for nothing. Nodes that joined with them stay.
 
     \b

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Sequence
-from typing import Any, Final
+from typing import Annotated, Any, Final, Literal
 
-import click
+import typer
 
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl import resources
@@ -21,8 +21,7 @@ from cloudless.ctl.resources.replica import lookup
 top = group("top", "Show what nodes and replicas use now.")
 
 _INCOMPLETE: Final = 1
-_sort_by = click.option("--sort-by", type=click.Choice(["cpu", "memory", "name"]), default="name", show_default=True,
-                        help="Order; the largest first.")  # fmt: skip
+_SortBy = Annotated[Literal["cpu", "memory", "name"], typer.Option("--sort-by", help="Order; the largest first.")]
 _ORDERS: Final[dict[str, Callable[[dict[str, Any]], Any]]] = {
     "cpu": lambda row: (-row["cpuMillis"], row["name"]),
     "memory": lambda row: (-row["memoryBytes"], row["name"]),
@@ -31,12 +30,17 @@ _ORDERS: Final[dict[str, Callable[[dict[str, Any]], Any]]] = {
 
 
 @command("nodes")
-@click.argument("names", nargs=-1, metavar="[NODE...]", shell_complete=options.names_of("node"))
-@options.output
-@options.selector
-@options.no_headers
-@_sort_by
-def nodes(app: App, names: tuple[str, ...], format: str, selector: str, no_headers: bool, sort_by: str) -> int:
+def nodes(
+    app: App,
+    *,
+    names: Annotated[
+        tuple[str, ...], typer.Argument(metavar="[NODE...]", autocompletion=options.names_of("node"))
+    ] = (),
+    format: options.Output = "table",
+    selector: options.Selector = "",
+    no_headers: options.NoHeaders = False,
+    sort_by: _SortBy = "name",
+) -> int:
     """Show the CPU and memory that nodes use now.
 
     It is what each last said with its heartbeat. Nodes that are not connected are named at the end, and the exit code
@@ -68,23 +72,18 @@ def nodes(app: App, names: tuple[str, ...], format: str, selector: str, no_heade
 
 
 @command("replicas")
-@click.argument("what", required=False, default="", metavar="[REPLICA | workload/NAME]",
-                shell_complete=options.names_of("replica"))  # fmt: skip
-@options.output
-@options.selector
-@options.all_namespaces
-@options.no_headers
-@_sort_by
-@click.option("--containers", is_flag=True, help="A line for each container.")
 def replicas_(
     app: App,
-    what: str,
-    format: str,
-    selector: str,
-    all_namespaces: bool,
-    no_headers: bool,
-    sort_by: str,
-    containers: bool,
+    *,
+    what: Annotated[
+        str, typer.Argument(metavar="[REPLICA | workload/NAME]", autocompletion=options.names_of("replica"))
+    ] = "",
+    format: options.Output = "table",
+    selector: options.Selector = "",
+    all_namespaces: options.AllNamespaces = False,
+    no_headers: options.NoHeaders = False,
+    sort_by: _SortBy = "name",
+    containers: Annotated[bool, typer.Option("--containers", help="A line for each container.")] = False,
 ) -> int:
     """Show the CPU and memory that replicas use now.
 

@@ -6,9 +6,9 @@ import shutil
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, Final
+from typing import Annotated, Any, Final
 
-import click
+import typer
 
 from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.ctl.app import App
@@ -39,14 +39,33 @@ def _binding(text: str) -> Any:
 
 
 @command("put")
-@click.argument("name")
-@click.option("--role", "bindings", multiple=True, required=True, metavar="ROLE[@NAMESPACE]",
-              help="viewer, operator or admin; repeatable; without a namespace it holds everywhere.")  # fmt: skip
-@click.option("--out", default="", metavar="FILE", help="Make a key and certificate, and write a contexts file.")
-@click.option("--pem", default="", metavar="FOLDER",
-              help="The same for a program: ca.pem, certificate.pem and key.pem in a new folder.")  # fmt: skip
-@click.option("--ttl", default="", metavar="DURATION", help="Life of the certificate.  [default: the coordinator's]")
-def put(app: App, name: str, bindings: tuple[str, ...], out: str, pem: str, ttl: str) -> None:
+def put(
+    app: App,
+    *,
+    name: Annotated[str, typer.Argument(metavar="NAME")],
+    bindings: Annotated[
+        tuple[str, ...],
+        typer.Option(
+            "--role",
+            metavar="ROLE[@NAMESPACE]",
+            help="viewer, operator or admin; repeatable; without a namespace it holds everywhere.",
+        ),
+    ],
+    out: Annotated[
+        str, typer.Option("--out", metavar="FILE", help="Make a key and certificate, and write a contexts file.")
+    ] = "",
+    pem: Annotated[
+        str,
+        typer.Option(
+            "--pem",
+            metavar="FOLDER",
+            help="The same for a program: ca.pem, certificate.pem and key.pem in a new folder.",
+        ),
+    ] = "",
+    ttl: Annotated[
+        str, typer.Option("--ttl", metavar="DURATION", help="Life of the certificate.  [default: the coordinator's]")
+    ] = "",
+) -> None:
     """Add a person, or replace their roles.
 
     With --out a new key and certificate are made, and a file is written that the person takes in with
@@ -134,9 +153,7 @@ def _home(namespaces: Sequence[str], preferred: str) -> str:
 
 
 @command("list")
-@options.output
-@options.no_headers
-def list_(app: App, format: str, no_headers: bool) -> None:
+def list_(app: App, *, format: options.Output = "table", no_headers: options.NoHeaders = False) -> None:
     """List people and their roles.
 
     \b
@@ -146,8 +163,11 @@ def list_(app: App, format: str, no_headers: bool) -> None:
 
 
 @command("revoke")
-@click.argument("names", nargs=-1, required=True, metavar="NAME...", shell_complete=options.names_of("user"))
-def revoke(app: App, names: tuple[str, ...]) -> int:
+def revoke(
+    app: App,
+    *,
+    names: Annotated[tuple[str, ...], typer.Argument(metavar="NAME...", autocompletion=options.names_of("user"))],
+) -> int:
     """Take away everything that people may do, at once.
 
     \b
@@ -157,8 +177,7 @@ def revoke(app: App, names: tuple[str, ...]) -> int:
 
 
 @command("whoami")
-@click.option("-o", "--output", "format", default="table", metavar="FORMAT", help="table, json or yaml.")
-def whoami(app: App, format: str) -> None:
+def whoami(app: App, *, format: options.DataOutput = "table") -> None:
     """Show who you are to the fabric, and what you may do.
 
     \b

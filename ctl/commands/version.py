@@ -2,20 +2,26 @@
 
 from __future__ import annotations
 
-import click
+from typing import Annotated
+
+import typer
 
 from cloudless import build
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
+from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.output import formats
 
 
 @command("version")
-@click.option("--client", "only_client", is_flag=True, help="Do not ask the coordinator.")
-@click.option("-o", "--output", "format", default="table", metavar="FORMAT", help="table, json or yaml.")
-def version(app: App, only_client: bool, format: str) -> None:
+def version(
+    app: App,
+    *,
+    only_client: Annotated[bool, typer.Option("--client", help="Do not ask the coordinator.")] = False,
+    format: options.DataOutput = "table",
+) -> None:
     """Show the versions of program and coordinator.
 
     \b

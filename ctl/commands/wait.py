@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-import click
+from typing import Annotated, Literal
+
+import typer
 
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
@@ -15,14 +17,20 @@ from cloudless.ctl.resources.workload import status
 
 
 @command("wait")
-@click.argument(
-    "what", nargs=-1, required=True, metavar="TYPE NAME... | TYPE/NAME...", shell_complete=options.complete_targets
-)
-@click.option("--for", "condition", required=True,
-              type=click.Choice(["available", "complete", "deleted", "ready", "drained"]),
-              help="available, deleted: of workloads; complete: of jobs, crons; ready, drained: of nodes.")  # fmt: skip
-@options.timeout("5m")
-def wait(app: App, what: tuple[str, ...], condition: str, timeout: str) -> None:
+def wait(
+    app: App,
+    *,
+    what: Annotated[
+        tuple[str, ...], typer.Argument(metavar="TYPE NAME... | TYPE/NAME...", autocompletion=options.complete_targets)
+    ],
+    condition: Annotated[
+        Literal["available", "complete", "deleted", "ready", "drained"],
+        typer.Option(
+            "--for", help="available, deleted: of workloads; complete: of jobs, crons; ready, drained: of nodes."
+        ),
+    ],
+    timeout: options.Timeout = "5m",
+) -> None:
     """Block until something is true of workloads or nodes.
 
     A node is drained when it takes no new work and runs no replica. One that has yet to join can be waited for to be

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-import click
+from typing import Annotated
+
+import typer
 
 from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
@@ -14,15 +16,11 @@ from cloudless.ctl.commands.apply import apply
 from cloudless.ctl.commands.scale import scale
 
 workload = group("workload", "Look after workloads.")
-_names = click.argument(
-    "names", nargs=-1, required=True, metavar="NAME...", shell_complete=options.names_of("workload")
-)
+_Names = Annotated[tuple[str, ...], typer.Argument(metavar="NAME...", autocompletion=options.names_of("workload"))]
 
 
 @command("get")
-@_names
-@options.output
-def get(app: App, names: tuple[str, ...], format: str) -> None:
+def get(app: App, *, names: _Names, format: options.Output = "table") -> None:
     """Show workloads by name.
 
     \b
@@ -32,8 +30,7 @@ def get(app: App, names: tuple[str, ...], format: str) -> None:
 
 
 @command("describe")
-@_names
-def describe(app: App, names: tuple[str, ...]) -> None:
+def describe(app: App, *, names: _Names) -> None:
     """Show everything about workloads.
 
     \b
@@ -43,11 +40,14 @@ def describe(app: App, names: tuple[str, ...]) -> None:
 
 
 @command("delete")
-@_names
-@options.ignore_not_found
-@click.option("--wait", is_flag=True, help="Block until they and their replicas are gone.")
-@options.timeout("2m")
-def delete(app: App, names: tuple[str, ...], ignore_not_found: bool, wait: bool, timeout: str) -> int:
+def delete(
+    app: App,
+    *,
+    names: _Names,
+    ignore_not_found: options.IgnoreNotFound = False,
+    wait: Annotated[bool, typer.Option("--wait", help="Block until they and their replicas are gone.")] = False,
+    timeout: options.Timeout = "2m",
+) -> int:
     """Delete workloads.
 
     \b

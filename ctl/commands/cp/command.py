@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-import click
+from typing import Annotated
+
+import typer
 
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
@@ -11,10 +13,13 @@ from cloudless.ctl.cli.tree import command
 
 
 @command("cp")
-@click.argument("source", metavar="SRC")
-@click.argument("destination", metavar="DST")
-@options.container
-def cp(app: App, source: str, destination: str, container: str) -> int:
+def cp(
+    app: App,
+    *,
+    source: Annotated[str, typer.Argument(metavar="SRC")],
+    destination: Annotated[str, typer.Argument(metavar="DST")],
+    container: options.Container = "",
+) -> int:
     """Copy files and folders into a replica, or out of it.
 
     One of SRC and DST is on this machine, the other is REPLICA:PATH or workload/NAME:PATH. As with `cp -r`, what is

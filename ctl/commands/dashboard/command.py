@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import sys
-from typing import Final
+from typing import Annotated, Final
 
-import click
+import typer
 
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
@@ -17,10 +17,12 @@ TYPES: Final = ("nodes", "workloads", "replicas", "events")
 
 
 @command("dashboard")
-@click.argument("kind", required=False, default="workloads", metavar="[TYPE]",
-                shell_complete=lambda _, param, typed: [name for name in TYPES if name.startswith(typed)])  # fmt: skip
-@options.all_namespaces
-def dashboard(app: App, kind: str, all_namespaces: bool) -> None:
+def dashboard(
+    app: App,
+    *,
+    kind: Annotated[str, typer.Argument(metavar="[TYPE]", autocompletion=lambda: TYPES)] = "workloads",
+    all_namespaces: options.AllNamespaces = False,
+) -> None:
     """Watch the fabric on one screen, and act on it.
 
     TYPE is the list to begin with: nodes, workloads (the default), replicas or events. Enter shows all about

@@ -7,12 +7,11 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
-import click
-
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl import renewal
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
+from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.client.client import gather
 from cloudless.ctl.commands.doctor import coordinators
@@ -27,7 +26,6 @@ from cloudless.identity.credentials import NEW_FOR_A_PERSON
 SKEW_MS: Final = 2_000
 BEHIND_ENTRIES: Final = 10_000
 ASK_TIMEOUT_MS: Final = 3_000
-_format = click.option("-o", "--output", "format", default="table", metavar="FORMAT", help="table, json or yaml.")
 
 
 @dataclass(frozen=True)
@@ -41,8 +39,7 @@ class Asked:
 
 
 @command("doctor")
-@_format
-def doctor(app: App, format: str) -> int:
+def doctor(app: App, *, format: options.DataOutput = "table") -> int:
     """Examine the fabric, and say what is wrong and what to do about it.
 
     Your certificate and clock, the coordinators, and what each node tells of itself. On a device, `cloudless-agent
@@ -62,8 +59,7 @@ def doctor(app: App, format: str) -> int:
 
 
 @command("doctor")
-@_format
-def of_coordinators(app: App, format: str) -> int:
+def of_coordinators(app: App, *, format: options.DataOutput = "table") -> int:
     """Examine the coordinators, and say what is wrong and what to do about it.
 
     Ends with 1 when there is a problem; warnings alone are no failure.

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 import threading
 from collections.abc import Callable, Iterator
-from typing import Any, Final
+from typing import Annotated, Any, Final
 
-import click
+import typer
 
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl import resources
@@ -31,11 +31,25 @@ image = group("image", "Bring images to nodes.")
 
 
 @command("import")
-@click.argument("archive", metavar="FILE", type=click.Path(dir_okay=False, allow_dash=True))
-@click.option("--node", "nodes", multiple=True, metavar="NODE", shell_complete=options.names_of("node"),
-              help="Node to bring it to; repeatable.  [default: all ready ones]")  # fmt: skip
-@click.option("--reference", default="", metavar="NAME", help="Name for an archive that carries none.")
-def import_(app: App, archive: str, nodes: tuple[str, ...], reference: str) -> int:
+def import_(
+    app: App,
+    *,
+    archive: Annotated[
+        str, typer.Argument(metavar="FILE", click_type=options.PathType(dir_okay=False, allow_dash=True))
+    ],
+    nodes: Annotated[
+        tuple[str, ...],
+        typer.Option(
+            "--node",
+            metavar="NODE",
+            autocompletion=options.names_of("node"),
+            help="Node to bring it to; repeatable.  [default: all ready ones]",
+        ),
+    ] = (),
+    reference: Annotated[
+        str, typer.Option("--reference", metavar="NAME", help="Name for an archive that carries none.")
+    ] = "",
+) -> int:
     """Import an image archive or a WebAssembly module on nodes.
 
     Archives are OCI or `docker save`, plain or compressed with gzip, xz or zstd, and at most 64 GiB uncompressed.
@@ -145,11 +159,18 @@ def _importer(
 
 
 @command("list")
-@click.option("--node", "nodes", multiple=True, metavar="NODE", shell_complete=options.names_of("node"),
-              help="Only of this node; repeatable.")  # fmt: skip
-@options.output
-@options.no_headers
-def list_(app: App, nodes: tuple[str, ...], format: str, no_headers: bool) -> int:
+def list_(
+    app: App,
+    *,
+    nodes: Annotated[
+        tuple[str, ...],
+        typer.Option(
+            "--node", metavar="NODE", autocompletion=options.names_of("node"), help="Only of this node; repeatable."
+        ),
+    ] = (),
+    format: options.Output = "table",
+    no_headers: options.NoHeaders = False,
+) -> int:
     """List the images that nodes have.
 
     \b

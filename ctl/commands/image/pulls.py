@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Sequence
-from typing import Any, Final
+from typing import Annotated, Any, Final
 
-import click
+import typer
 
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl import resources
@@ -23,18 +23,25 @@ from cloudless.errors import CloudlessError, FailedPrecondition
 NODES_AT_ONCE: Final = 16
 _WITHOUT_IMAGES: Final = ("process", "wasm")
 
-_node = click.option("--node", "nodes", multiple=True, metavar="NODE", shell_complete=options.names_of("node"),
-                     help="Node; repeatable.")  # fmt: skip
-_selector = click.option("-l", "--selector", default="", metavar="SELECTOR", help="Nodes by label, as in zone=home.")
-_all = click.option("--all", "all_nodes", is_flag=True, help="Every ready node.")
+_Node = Annotated[
+    tuple[str, ...],
+    typer.Option("--node", metavar="NODE", autocompletion=options.names_of("node"), help="Node; repeatable."),
+]
+_Selector = Annotated[
+    str, typer.Option("-l", "--selector", metavar="SELECTOR", help="Nodes by label, as in zone=home.")
+]
+_All = Annotated[bool, typer.Option("--all", help="Every ready node.")]
 
 
 @command("pull")
-@click.argument("images", metavar="IMAGE...", nargs=-1, required=True)
-@_node
-@_selector
-@_all
-def pull(app: App, images: tuple[str, ...], nodes: tuple[str, ...], selector: str, all_nodes: bool) -> int:
+def pull(
+    app: App,
+    *,
+    images: Annotated[tuple[str, ...], typer.Argument(metavar="IMAGE...")],
+    nodes: _Node = (),
+    selector: _Selector = "",
+    all_nodes: _All = False,
+) -> int:
     """Have nodes pull images from their registry.
 
     Also where an older one of the name is there.
@@ -49,10 +56,13 @@ def pull(app: App, images: tuple[str, ...], nodes: tuple[str, ...], selector: st
 
 
 @command("prefetch")
-@click.argument("images", metavar="IMAGE...", nargs=-1, required=True)
-@_node
-@_selector
-def prefetch(app: App, images: tuple[str, ...], nodes: tuple[str, ...], selector: str) -> int:
+def prefetch(
+    app: App,
+    *,
+    images: Annotated[tuple[str, ...], typer.Argument(metavar="IMAGE...")],
+    nodes: _Node = (),
+    selector: _Selector = "",
+) -> int:
     """Pull images while the link is good.
 
     A start later needs no registry then. Without --node every ready node pulls.
@@ -64,12 +74,21 @@ def prefetch(app: App, images: tuple[str, ...], nodes: tuple[str, ...], selector
 
 
 @command("prune")
-@_node
-@_selector
-@_all
-@click.option("--unused-for", default="24h", metavar="DURATION", show_default=True,
-              help="Keep what was used more recently; 0s: remove all that nothing uses.")  # fmt: skip
-def prune(app: App, nodes: tuple[str, ...], selector: str, all_nodes: bool, unused_for: str) -> int:
+def prune(
+    app: App,
+    *,
+    nodes: _Node = (),
+    selector: _Selector = "",
+    all_nodes: _All = False,
+    unused_for: Annotated[
+        str,
+        typer.Option(
+            "--unused-for",
+            metavar="DURATION",
+            help="Keep what was used more recently; 0s: remove all that nothing uses.",
+        ),
+    ] = "24h",
+) -> int:
     """Remove images that nothing uses from nodes.
 
     Kept are those of containers and of assigned workloads; without --node every ready node is asked.

@@ -5,9 +5,9 @@ from __future__ import annotations
 import sys
 import time
 from collections.abc import Callable, Iterator
-from typing import Any, Final
+from typing import Annotated, Any, Final
 
-import click
+import typer
 
 from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.ctl import resources
@@ -28,31 +28,31 @@ _OVERLAP_MS: Final = 10_000  # read again after a break: clocks differ
 
 
 @command("logs")
-@click.argument("what", required=False, default="", metavar="REPLICA | workload/NAME",
-                shell_complete=options.names_of("replica"))  # fmt: skip
-@options.selector
-@options.container
-@click.option("--all-containers", is_flag=True, help="All containers of each replica.")
-@click.option("--all-replicas", is_flag=True, help="Of a replica's whole workload; workload/NAME means that anyway.")
-@click.option("-f", "--follow", is_flag=True, help="Go on as more is printed.")
-@click.option("--tail", type=click.IntRange(-1), default=-1, metavar="LINES", help="Only the last lines.")
-@click.option("--since", default="", metavar="DURATION", help="Only what is younger, as in 5m.")
-@click.option("-p", "--previous", is_flag=True, help="What the run before the present one printed.")
-@click.option("--timestamps", is_flag=True, help="Begin each line with its time.")
-@click.option("--prefix/--no-prefix", default=None, help="Begin each line with its replica.  [default: for several]")
 def logs(
     app: App,
-    what: str,
-    selector: str,
-    container: str,
-    all_containers: bool,
-    all_replicas: bool,
-    follow: bool,
-    tail: int,
-    since: str,
-    previous: bool,
-    timestamps: bool,
-    prefix: bool | None,
+    *,
+    what: Annotated[
+        str, typer.Argument(metavar="REPLICA | workload/NAME", autocompletion=options.names_of("replica"))
+    ] = "",
+    selector: options.Selector = "",
+    container: options.Container = "",
+    all_containers: Annotated[bool, typer.Option("--all-containers", help="All containers of each replica.")] = False,
+    all_replicas: Annotated[
+        bool, typer.Option("--all-replicas", help="Of a replica's whole workload; workload/NAME means that anyway.")
+    ] = False,
+    follow: Annotated[bool, typer.Option("-f", "--follow", help="Go on as more is printed.")] = False,
+    tail: Annotated[
+        int, typer.Option("--tail", metavar="LINES", min=-1, show_default=False, help="Only the last lines.")
+    ] = -1,
+    since: Annotated[str, typer.Option("--since", metavar="DURATION", help="Only what is younger, as in 5m.")] = "",
+    previous: Annotated[
+        bool, typer.Option("-p", "--previous", help="What the run before the present one printed.")
+    ] = False,
+    timestamps: Annotated[bool, typer.Option("--timestamps", help="Begin each line with its time.")] = False,
+    prefix: Annotated[
+        bool | None,
+        typer.Option("--prefix/--no-prefix", help="Begin each line with its replica.  [default: for several]"),
+    ] = None,
 ) -> int:
     """Show what replicas print.
 

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Any, Final
+from typing import Annotated, Any, Final
 
-import click
+import typer
 
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
@@ -19,9 +18,6 @@ from cloudless.findings import OK, Finding, exit_code, in_words
 PINGS_MAX: Final = 1000
 
 network = group("network", "Look at the network between nodes.")
-_format: Final[Callable[[Any], Any]] = click.option(
-    "-o", "--output", "format", default="table", metavar="FORMAT", help="table, json or yaml."
-)
 
 
 def _checked(format: str) -> str:
@@ -35,10 +31,13 @@ def _print(app: App, format: str, value: Any) -> None:
 
 
 @command("path")
-@click.argument("source", metavar="NODE", shell_complete=options.names_of("node"))
-@click.argument("target", metavar="NODE", shell_complete=options.names_of("node"))
-@_format
-def path(app: App, source: str, target: str, format: str) -> None:
+def path(
+    app: App,
+    *,
+    source: Annotated[str, typer.Argument(metavar="NODE", autocompletion=options.names_of("node"))],
+    target: Annotated[str, typer.Argument(metavar="NODE", autocompletion=options.names_of("node"))],
+    format: options.DataOutput = "table",
+) -> None:
     """Try the way from one node to another, and show it.
 
     \b
@@ -62,16 +61,29 @@ def _words(answer: Any) -> str:
 
 
 @command("ping")
-@click.argument("source", metavar="NODE", shell_complete=options.names_of("node"))
-@click.argument("target", metavar="TARGET", shell_complete=options.names_of("node"))
-@click.option("-c", "--count", type=click.IntRange(1, PINGS_MAX), default=4, show_default=True, help="How many.")
-@click.option("--interval", default="1s", show_default=True, metavar="DURATION", help="From one to the next.")
-@click.option("--size", type=click.IntRange(0), default=0, metavar="BYTES", help="Of a message to a node.")
-@click.option("--port", type=click.IntRange(0, 65535), default=0, help="Of a service or replica; else its first one.")
-@_format
 def ping(
-    app: App, source: str, target: str, count: int, interval: str, size: int, port: int, format: str
-) -> int:  # fmt: skip
+    app: App,
+    *,
+    source: Annotated[str, typer.Argument(metavar="NODE", autocompletion=options.names_of("node"))],
+    target: Annotated[str, typer.Argument(metavar="TARGET", autocompletion=options.names_of("node"))],
+    count: Annotated[int, typer.Option("-c", "--count", metavar="COUNT", min=1, max=PINGS_MAX, help="How many.")] = 4,
+    interval: Annotated[str, typer.Option("--interval", metavar="DURATION", help="From one to the next.")] = "1s",
+    size: Annotated[
+        int, typer.Option("--size", metavar="BYTES", min=0, show_default=False, help="Of a message to a node.")
+    ] = 0,
+    port: Annotated[
+        int,
+        typer.Option(
+            "--port",
+            metavar="PORT",
+            min=0,
+            max=65535,
+            show_default=False,
+            help="Of a service or replica; else its first one.",
+        ),
+    ] = 0,
+    format: options.DataOutput = "table",
+) -> int:
     """Ask a node from another one, and say how long it takes and what is lost.
 
     TARGET is a node, or a service or replica, as NAMESPACE/NAME or TYPE/NAME: to that, the node makes TCP connections.
@@ -95,9 +107,12 @@ def ping(
 
 
 @command("doctor")
-@click.argument("node", default="", metavar="[NODE]", shell_complete=options.names_of("node"))
-@_format
-def doctor(app: App, node: str, format: str) -> int:
+def doctor(
+    app: App,
+    *,
+    node: Annotated[str, typer.Argument(metavar="[NODE]", autocompletion=options.names_of("node"))] = "",
+    format: options.DataOutput = "table",
+) -> int:
     """Have nodes examine the network between them, and say what is wrong.
 
     Ends with 1 when there is a problem; warnings alone are no failure.

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import threading
+from typing import Annotated
 
-import click
+import typer
 
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
@@ -16,11 +17,15 @@ _PORT_MAX = 65_535
 
 
 @command("port-forward")
-@click.argument("what", metavar="TYPE/NAME | REPLICA", shell_complete=options.names_of("replica"))
-@click.argument("ports", nargs=-1, required=True, metavar="[LOCAL:]REMOTE...")
-@click.option("--address", "addresses", default="127.0.0.1", show_default=True, metavar="ADDRESS,...",
-              help="Where to listen on this machine.")  # fmt: skip
-def port_forward(app: App, what: str, ports: tuple[str, ...], addresses: str) -> None:
+def port_forward(
+    app: App,
+    *,
+    what: Annotated[str, typer.Argument(metavar="TYPE/NAME | REPLICA", autocompletion=options.names_of("replica"))],
+    ports: Annotated[tuple[str, ...], typer.Argument(metavar="[LOCAL:]REMOTE...")],
+    addresses: Annotated[
+        str, typer.Option("--address", metavar="ADDRESS,...", help="Where to listen on this machine.")
+    ] = "127.0.0.1",
+) -> None:
     """Reach a replica's TCP ports from this machine, until Ctrl-C.
 
     REMOTE is a port's number, or its name in the manifest; LOCAL is the same number unless given, and 0 or nothing

@@ -794,14 +794,7 @@ def test_completion_scripts(ctl: Ctl, shell: str) -> None:
 
 
 def test_completion_knows_live_names(ctl: Ctl, fabric: FakeControl) -> None:
-    from click.shell_completion import ShellComplete
-
-    from cloudless.ctl.cli.tree import root
-
-    def complete(*words: str) -> list[str]:
-        shell = ShellComplete(root, {"obj": ctl.app()}, "cloudlessctl", "_CLOUDLESSCTL_COMPLETE")
-        return [item.value for item in shell.get_completions(list(words[:-1]), words[-1])]
-
+    complete = ctl.complete
     assert complete("get", "nodes", "n") == ["n1", "n2"]
     assert complete("describe", "workload/") == ["workload/web"]
     assert complete("logs", "web-00001") == ["web-00001"]

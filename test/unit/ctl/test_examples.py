@@ -7,40 +7,40 @@ import re
 import shlex
 from collections.abc import Iterator
 
-import click
 import pytest
+import typer
 
 from cloudless.ctl.app import App
-from cloudless.ctl.cli.tree import root
+from cloudless.ctl.cli.tree import Command, Group, root
 
 # Up to a pipe, a redirection or the end of a substitution.
 _CALL = re.compile(r"\bcloudlessctl ((?:'[^']*'|\"[^\"]*\"|[^|<>)'\"\n])+)")
 
 
-def commands(group: click.Group, path: tuple[str, ...] = ()) -> Iterator[tuple[str, click.Command]]:
+def commands(group: Group, path: tuple[str, ...] = ()) -> Iterator[tuple[str, Command]]:
     """Every command that does something, hidden ones left out, with its words."""
-    context = click.Context(group)
+    context = typer.Context(group)
     for name in group.list_commands(context):
         command = group.get_command(context, name)
         assert command is not None
-        if isinstance(command, click.Group):
+        if isinstance(command, Group):
             yield from commands(command, (*path, name))
         elif not command.hidden:
             yield " ".join((*path, name)), command
 
 
-def examples(command: click.Command) -> list[str]:
+def examples(command: Command) -> list[str]:
     """The calls in the blocks of its help that are shown as they are."""
     blocks = [part for part in inspect.cleandoc(command.help or "").split("\n\n") if part.startswith("\b")]
     return [call for block in blocks for call in _CALL.findall(block)]
 
 
-def parse(call: str) -> click.Command:
-    """The command that it is a call of. Raises click's UsageError, or the program's own, where it is none."""
+def parse(call: str) -> Command:
+    """The command that it is a call of. Raises Typer's UsageError, or the program's own, where it is none."""
     words = shlex.split(call, comments=True)
-    context = click.Context(root, info_name="cloudlessctl", obj=App(environment={}))
-    command: click.Command = root
-    while isinstance(command, click.Group):
+    context = typer.Context(root, info_name="cloudlessctl", obj=App(environment={}))
+    command: Command | Group = root
+    while isinstance(command, Group):
         _, found, words = command.resolve_command(context, words)
         assert found is not None
         command = found
@@ -49,7 +49,7 @@ def parse(call: str) -> click.Command:
 
 
 @pytest.mark.parametrize(("name", "command"), [pytest.param(*each, id=each[0]) for each in commands(root)])
-def test_help_has_examples_that_parse(name: str, command: click.Command) -> None:
+def test_help_has_examples_that_parse(name: str, command: Command) -> None:
     calls = examples(command)
     own = [call for call in calls if parse(call) is command]
     assert own, f"cloudlessctl {name} --help shows no call of it: add one to its docstring, below a line with \\b"

@@ -5,12 +5,12 @@ import re
 import shlex
 from pathlib import Path
 
-import click
 import pytest
+import typer
 
 from cloudless import config
 from cloudless.core.spec import WorkloadSpec
-from cloudless.ctl.cli.tree import root
+from cloudless.ctl.cli.tree import Group, root
 from cloudless.manifest import schema
 
 ROOT = Path(__file__).parents[3]
@@ -59,12 +59,12 @@ def words_of(call):
 @pytest.mark.parametrize(("document", "call"), found(r"\bcloudlessctl\b[^()]*?(?=\s{2,}cloudlessctl|[;()]|$)"))
 def test_every_command_and_flag_exists(document, call):
     command, words = root, words_of(call)[1:]
-    context = click.Context(root)
+    context = typer.Context(root)
     flags = set()
     position = 0
     while True:
         flags |= {flag for p in command.get_params(context) for flag in (*p.opts, *p.secondary_opts)}
-        if not isinstance(command, click.Group) or position >= len(words) or words[position].startswith("-"):
+        if not isinstance(command, Group) or position >= len(words) or words[position].startswith("-"):
             break
         inner = command.get_command(context, words[position])
         assert inner is not None, f"{document}: {call!r}: there is no command {words[position]!r}"

@@ -142,7 +142,7 @@ def test_an_interrupt_while_a_program_loads_shows_no_traceback(module: str) -> N
         "import sys, importlib.abc\n"
         "class Impatient(importlib.abc.MetaPathFinder):\n"
         "    def find_spec(self, name, path, target=None):\n"
-        "        if name in ('click', 'grpc'): raise KeyboardInterrupt\n"
+        "        if name in ('typer', 'grpc'): raise KeyboardInterrupt\n"
         "sys.meta_path.insert(0, Impatient())\n"
         f"import {module}\n"
     )

@@ -13,9 +13,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-import click
 import grpc
 import pytest
+import typer
 
 from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.clock import SystemClock
@@ -328,15 +328,15 @@ def test_a_command_that_destroys_is_never_guessed(ctl: Ctl, words: list[str]) ->
 
 def test_suggested_commands_exist() -> None:
     from cloudless.ctl.cli import suggestions
-    from cloudless.ctl.cli.tree import TOP, root
+    from cloudless.ctl.cli.tree import TOP, Group, root
 
-    def commands(group: click.Group) -> set[str]:
+    def commands(group: Group) -> set[str]:
         found = set()
-        context = click.Context(group)
+        context = typer.Context(group)
         for name in group.list_commands(context):
             command = group.get_command(context, name)
             found.add(name)
-            if isinstance(command, click.Group):
+            if isinstance(command, Group):
                 found |= {inner for below in commands(command) for inner in (below, f"{name} {below}")}
         return found
 
@@ -345,7 +345,7 @@ def test_suggested_commands_exist() -> None:
     for meant in (meant for words in suggestions._ELSEWHERE.values() for meant in words.values()):
         first, _, rest = meant.partition(" ")
         assert first in known
-        if isinstance(root.get_command(click.Context(root), first), click.Group):
+        if isinstance(root.get_command(typer.Context(root), first), Group):
             assert f"{first} {rest.split()[0]}" in known, meant
     for remedies in suggestions._INSTEAD.values():
         for word in (word for remedy in remedies.values() for word in re.findall("`cloudlessctl ([a-z-]+)", remedy)):
@@ -355,13 +355,8 @@ def test_suggested_commands_exist() -> None:
 
 
 def test_a_completion_after_an_unknown_command_completes_to_nothing(ctl: Ctl) -> None:
-    from click.shell_completion import ShellComplete
-
-    from cloudless.ctl.cli.tree import root
-
-    shell = ShellComplete(root, {"obj": ctl.app()}, "cloudlessctl", "_CLOUDLESSCTL_COMPLETE")
-    assert shell.get_completions(["clutser"], "") is not None
-    assert [item.value for item in shell.get_completions(["config"], "use")] == ["use-context"]
+    assert ctl.complete("clutser", "no-such") == []
+    assert ctl.complete("config", "use") == ["use-context"]
 
 
 def test_previous_logs_do_not_go_on(ctl: Ctl, fabric: FakeControl) -> None:
@@ -376,7 +371,7 @@ def test_lists_of_commands_are_not_cut(ctl: Ctl) -> None:
     from cloudless.ctl.cli.tree import TOP, Group, root
 
     for name in TOP:
-        command = root.get_command(click.Context(root), name)
+        command = root.get_command(typer.Context(root), name)
         if isinstance(command, Group):
             listed = ctl(name, "--help").out.partition("Commands:")[2]
             assert "..." not in listed

@@ -115,13 +115,11 @@ def test_what_was_added_to_the_text_is_not_passed_over(
 def test_what_somebody_else_changed_meanwhile_is_not_overwritten(
     ctl: Ctl, fabric: FakeControl, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from cloudless.ctl.commands import edit
-
-    def changes(_: object, text: str) -> str:
+    def changes(text: str, _environment: object, *, suffix: str) -> str:
         fabric.workloads["default", "web"].revision += 1
         return text.replace("replicas: 2", "replicas: 5")
 
-    monkeypatch.setattr(edit, "_in_editor", changes)
+    monkeypatch.setattr("cloudless.ctl.terminal.editor.edit", changes)
     refused = ctl("edit", "workload/web")
     assert "has changed since" in refused.err
     Path(next(line.split()[-1] for line in refused.err.splitlines() if "your changes are in" in line)).unlink()

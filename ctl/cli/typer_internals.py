@@ -1,0 +1,23 @@
+"""The only module that imports from Typer's private packages.
+
+Typer has no public name for its completion engine, nor for the classes in the signatures of the methods that
+`TyperCommand` and `TyperGroup` let a subclass override. pyproject.toml therefore allows one minor release of Typer.
+"""
+
+from __future__ import annotations
+
+from typer._click import Command as BaseCommand
+from typer._click import Context, HelpFormatter, Parameter
+from typer._click.exceptions import NoArgsIsHelpError
+from typer._click.shell_completion import CompletionItem, ShellComplete, split_arg_string
+
+__all__ = [
+    "BaseCommand",
+    "CompletionItem",
+    "Context",
+    "HelpFormatter",
+    "NoArgsIsHelpError",
+    "Parameter",
+    "ShellComplete",
+    "split_arg_string",
+]
