@@ -1,4 +1,4 @@
-"""The engines by name, and what each needs to be opened. `main` composes with this; nothing else sees it."""
+"""Maps engine names to functions that open each engine with its dependencies. Only `assembly` uses it."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""`cloudless-coordinator`: reads the settings, runs a coordinator until it is told to stop.
+"""`cloudless-coordinator`: loads the settings and runs a coordinator until it is stopped.
 
-Exit codes: 0 stopped in good order; 1 failed; 2 bad settings, or a file that it may not use; 3 an address is in use;
-4 the data folder is in use, or what it stands for is elsewhere; 5 stored data is damaged or gone; 6 this coordinator
-was removed from the fabric. The log's last line says which, and what to do.
+Exit codes: 0 graceful shutdown; 1 failure; 2 invalid settings or an inaccessible file; 3 an address is in use; 4 the
+data directory is in use, or its coordinator or fabric runs elsewhere; 5 stored data is corrupt or missing; 6 this
+coordinator was removed from the fabric. The last log line gives the cause and the next step.
 """
 
 from __future__ import annotations

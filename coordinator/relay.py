@@ -1,8 +1,11 @@
-"""The coordinator's UDP port, of the same number as its mTLS listener: tells nodes what address they have outside
-(STUN), and relays between those that reach each other no other way (`cloudless.core.overlay.relay`).
+"""Serves STUN and the overlay relay on the coordinator's UDP port, which has the same number as its mTLS port.
 
-Strangers may write here, and so may every node at once: what is read at a time is bounded, and the rest of the
-coordinator has its turn in between. What the kernel cannot keep meanwhile is lost, which senders take for a full line.
+STUN reports a node's public address. The relay carries traffic between nodes that have no direct path
+(`cloudless.core.overlay.relay`).
+
+Unauthenticated clients can send to this port, and so can all nodes at once. Each read burst is therefore bounded, and
+the rest of the coordinator runs in between. Datagrams that overflow the kernel's buffer are dropped, which senders
+treat as congestion.
 """
 
 from __future__ import annotations

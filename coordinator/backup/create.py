@@ -1,6 +1,6 @@
-"""Takes a backup of the running fabric: one immutable state and the identity, as `cloudless.backup` writes them.
+"""Creates a backup of the running fabric: one state snapshot and the identity, in the `cloudless.backup` format.
 
-Nothing stops meanwhile: the state is a value, and is encoded, hashed and cut into pieces in threads.
+The coordinator keeps serving: the state is immutable, and is encoded, hashed and chunked in threads.
 """
 
 from __future__ import annotations

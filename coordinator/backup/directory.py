@@ -1,8 +1,8 @@
-"""The folder of scheduled backups: files of one coordinator, which are named so that they sort by time.
+"""Manages one coordinator's files in the directory of scheduled backups. Their names sort by time.
 
     fabric-20261120T093000Z-c1.backup
 
-Several coordinators may share a folder. Each one looks at its own files, and touches nothing else that is there.
+Several coordinators may share a directory. Each touches only its own files.
 """
 
 from __future__ import annotations

@@ -1,16 +1,16 @@
-"""A coordinator that survived the others for good: it begins a new cluster with all that its log has.
+"""Recovers from a permanent loss of quorum: a surviving coordinator starts a new cluster from its whole log.
 
-Without the others it cannot know which of its last entries are committed, and serves only what its last snapshot says.
-Here every entry counts: what was acknowledged and has reached this member is among them. The log is made a backup, and
-that is restored where it was made. `cloudless.recovery` leaves the request; what comes of it, in this order:
+Without a quorum, the survivor cannot know which of its last entries are committed, and serves only its last snapshot.
+Recovery applies every entry, which includes all acknowledged writes that reached this member. It turns the log into a
+backup and restores that in place. `cloudless.recovery` writes the request; the files appear in this order:
 
     DATA_DIR/
       recover.request          the request
-      survivor.backup          all that this member has, whole
-      before-recovery-INDEX/   what was in the folder, but for its scheduled backups
-      restore.backup           survivor.backup under another name: from here on it is a restore (`restoring`)
+      survivor.backup          a complete backup of this member's data
+      before-recovery-INDEX/   the previous contents of the directory, except scheduled backups
+      restore.backup           survivor.backup, renamed; from here on it is a normal restore (`restore`)
 
-A start that was cut off anywhere is completed by the next one.
+If a start is interrupted at any point, the next one completes the recovery.
 """
 
 from __future__ import annotations

@@ -1,26 +1,26 @@
-"""A coordinator that begins with a backup: an empty data folder becomes that of a new cluster of one.
+"""Restores a backup into an empty data directory, as a new cluster with one member.
 
-`cloudlessctl cluster restore` leaves the checked backup in the folder (`cloudless.backup.place`); the coordinator's
-first start finds it there. What comes of it, in this order:
+`cloudlessctl cluster restore` verifies the backup and puts it in the directory (`cloudless.backup.place`), where the
+coordinator's first start finds it. The files appear in this order:
 
     DATA_DIR/
       restore.backup       the request
-      .restoring/          the identity's files, and a store that holds nothing but a snapshot; worthless until whole
-      .restored/           the same, whole: a start that finds it goes on from here
-      ca/ tokens.key log/  moved up from there
-      restored.json        there until the old coordinators' records are gone (`after_restore`)
+      .restoring/          the identity files and a store with only a snapshot; discarded if incomplete
+      .restored/           the same, complete; a start that finds it resumes from here
+      ca/ tokens.key log/  moved up from .restored/
+      restored.json        exists until the old coordinators' records are removed (`after_restore`)
 
-Then restore.backup and .restored/ go. The folder is that of a fabric whose first start was cut off before its last
-step: what `bootstrap` does then, a context for the admin above all, it does here too.
+restore.backup and .restored/ are then deleted. The directory now looks like a first start that was interrupted before
+its last step, so `bootstrap` finishes it and writes the admin context.
 
-The snapshot stands at an index far above that of the backup. Agents ignore assignments of a lower revision than those
-that they have, and clients resume watches at an index; with the backup's own index, the restored fabric would number
-new changes as the lost one numbered other changes, and both would take old for new. Nothing that anybody holds is newer
-than `REVISION_GAP` entries behind the backup. The state is the backup's, bit for bit; the term is kept.
+The snapshot gets an index far above the backup's. Agents ignore assignments with a lower revision than they have, and
+clients resume watches by index. At the backup's own index, the restored fabric would reuse indexes that the lost fabric
+gave to other changes, and both would mistake old data for new. No agent or client is expected to be more than
+`REVISION_GAP` entries ahead of the backup. The state is bit-identical to the backup's, and the term is kept.
 
-The store has no configuration of members: its first start makes a new cluster, whose id keeps away the coordinators of
-the lost one. While they run, none is begun (`old_coordinators`); should they come back later, they are told that they
-were removed, and end (`membership`).
+The store has no member configuration, so its first start creates a new cluster, whose id keeps the old coordinators
+out. The restore is refused while they run (`cluster.stale_members`). If they return later, they learn that they were
+removed and exit (`cluster.membership`).
 """
 
 from __future__ import annotations
@@ -66,8 +66,8 @@ def restore_if_asked(config: CoordinatorConfig) -> BackupInfo | None:
     else is made in it.
 
     Raises Corrupt, DiskFull, OSError; FailedPrecondition: DataDirNotEmpty, BackupTooNew, OldCoordinatorsRun;
-    InvalidArgument: WrongTrustDomain, CoordinatorIdUsed; and as `recovering.begin_if_asked`. The folder is as it was
-    then.
+    InvalidArgument: WrongTrustDomain, CoordinatorIdUsed; and as `quorum_recovery.begin_if_asked`.
+    The folder is as it was then.
     """
     data_dir = config.data_dir
     quorum_recovery.begin_if_asked(config)

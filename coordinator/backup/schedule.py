@@ -1,7 +1,7 @@
-"""Backups that a coordinator makes by itself, of what it has applied: also without a leader, also as a follower.
+"""Takes scheduled backups of this coordinator's applied state, also as a follower or without a leader.
 
-The time of the next one follows from the newest file, so that restarts make no more of them. Nothing is written while
-the newest one still says all that there is.
+The next backup time is derived from the newest file, so restarts cause no extra backups. Nothing is written while the
+newest backup is still current.
 """
 
 from __future__ import annotations

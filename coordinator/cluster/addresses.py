@@ -1,6 +1,6 @@
-"""Where the coordinators of this fabric are reached, as of now: the log knows all of them, this process knows itself.
+"""Lists the current addresses of the fabric's coordinators, from the log and from this process's own listeners.
 
-What is given to agents, people and join tokens comes from here, at the moment at which it is given.
+Agents, users and join tokens get their addresses from here, at the time of each request.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Keeps the fabric able to sign: renews the authority's issuing certificate while the coordinator runs.
+"""Renews the CA's issuing certificate while the coordinator runs.
 
-It lives for two years, and only `ca/root.key` can renew it. Where that key is kept elsewhere, one coordinator needs it
-for a moment; the others take the new certificate over from what that one presents.
+The certificate is valid for two years, and only `ca/root.key` can renew it. If that key is kept offline, one
+coordinator needs it briefly; the others adopt the new certificate from the chain that this coordinator presents.
 """
 
 from __future__ import annotations

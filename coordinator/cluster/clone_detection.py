@@ -1,8 +1,8 @@
-"""A data folder that is a copy: of one whose coordinator runs elsewhere, or an older one of itself.
+"""Detects a data directory that is a clone of a running coordinator's, or an outdated copy of its own.
 
-A machine that was cloned, or set back to a snapshot, has the id of a member and not what that member has promised
-since. Two with one id are counted as one voice, and an older log lacks entries that others believe to be in it: either
-can lose what was acknowledged.
+A machine that was cloned or reverted to a snapshot has a member's id, but not the votes and entries that the member has
+acknowledged since. Two processes with one id count as one voter, and an outdated log lacks entries that the others
+believe it has. Either can lose acknowledged writes.
 """
 
 from __future__ import annotations

@@ -1,18 +1,18 @@
-"""A new coordinator's way into a fabric: from an empty data folder and a join token to all that a member holds.
+"""Joins a new coordinator to a fabric, starting from an empty data directory and a join token.
 
     DATA_DIR/
       member/              mode 0700
-        id                 whose folder this is; never changes
-        log-begun          there is a log; without one, a later start refuses
-        key.pem            made first, so that every later step can be repeated with the same key
-        credentials.json   what the token was given for: a certificate for that key
-        joining.json       where the others are; there until they have taken this coordinator in as a learner
-        coordinators.json  where they are since: a start knows no committed state before it has heard of a leader
-        addresses.json     where this coordinator was reached last (`copies`)
-      ca/, tokens.key      fetched from another coordinator, with that certificate
-      bootstrap.done       written last: the folder holds an identity, whole
+        id                 the coordinator that owns this directory; never changes
+        log-begun          marks that a log exists; a later start fails if the log is missing
+        key.pem            created first, so that every later step can be retried with the same key
+        credentials.json   the certificate for that key, issued in exchange for the token
+        joining.json       the other coordinators' addresses, until they have added this one as a learner
+        coordinators.json  their addresses after that; a start has no committed state until it finds a leader
+        addresses.json     this coordinator's last addresses (`clone_detection`)
+      ca/, tokens.key      fetched from another coordinator, using that certificate
+      bootstrap.done       written last: the directory holds a complete identity
 
-Each step finds out whether it was done, so that a join that was cut off at any point is completed by the next start.
+Each step is idempotent, so the next start completes a join that was interrupted at any point.
 """
 
 from __future__ import annotations

@@ -1,5 +1,7 @@
-"""A coordinator's place among the others: completes its join, finds them again when no leader is heard, and looks
-whether it still belongs to them."""
+"""Maintains this coordinator's membership.
+
+It completes the join, rediscovers the other coordinators while there is no leader, and detects its own removal.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +41,7 @@ async def keep(
     and hears from them whether it was removed, for members do not talk to who was.
 
     `credentials` returns those that are valid now; `jitter` a random number from 0 to 1. Raises as
-    `joining.become_learner` and `joining.find_others`."""
+    `join.become_learner` and `join.find_others`."""
 
     def elsewhere() -> list[str]:
         return [address for other in directory.others() for address in other.api_addresses]
@@ -85,8 +87,8 @@ async def examine(
     """Never returns. That this coordinator hears of a leader does not say that it belongs to the fabric: it may have
     come back together with others whom a restored one has left behind. So it asks each of them now and then.
 
-    `status`: the engine's, as of the call; the others as for `keep`. Raises as `joining.check_not_left_behind` and
-    `copies.refuse_older`."""
+    `status`: the engine's, as of the call; the others as for `keep`. Raises as `join.check_not_left_behind` and
+    `clone_detection.refuse_older`."""
     interval_s = _BEHIND_INTERVAL_S
     while True:
         await asyncio.sleep(interval_s * (0.75 + 0.5 * jitter()))

@@ -1,7 +1,7 @@
-"""Whether this coordinator may be asked, and what it says of itself to the others.
+"""Tracks this coordinator's readiness, and publishes its version and addresses to the others.
 
-It is ready once it has applied everything that was acknowledged before it started, and for as long as it knows a
-leader. What it says (its version, its addresses) it says again whenever the log has it otherwise.
+A coordinator is ready once it has applied everything that was acknowledged before it started, and for as long as it
+knows a leader. It republishes its record whenever the log's copy differs.
 """
 
 from __future__ import annotations

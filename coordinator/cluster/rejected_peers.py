@@ -1,6 +1,7 @@
-"""Who was refused at the member listener, as security events: strangers, nodes, and coordinators under another's id.
+"""Records rejections at the member listener as security events.
 
-Anybody who reaches the port can be refused as often as it likes; what that writes into the log is bounded.
+They cover unauthenticated clients, nodes, and coordinators that claim another's id. Anyone who can reach the port can
+cause rejections, so the events written to the log are rate-limited.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""Who listens where a coordinator of this fabric was last: one that is believed to be gone may still run.
+"""Probes the last known addresses of the fabric's coordinators, to find any that still run.
 
-After a restore there would be two fabrics with one identity, and nodes would go with whoever they reach.
+Otherwise a restore could create two fabrics with one identity, and nodes would follow whichever they reach.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Whose trust domain a coordinator is in where its settings do not say: that of the authority in its data folder."""
+"""Reads the trust domain from the CA in the data directory when the settings do not specify one."""
 
 from __future__ import annotations
 

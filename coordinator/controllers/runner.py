@@ -1,11 +1,11 @@
-"""The one reconcile loop: from what the state is and what it should be, to commands.
+"""The generic reconcile loop: watches the store, calls a reconciler and proposes its commands.
 
     watch the store -> mark keys dirty -> plan = reconcile(state, key, now_ms, seed) -> propose its commands
 
-Level-triggered: a plan looks at the newest state only, so a missed, doubled or late trigger does no harm, and the
-loop may be stopped and started at any point. It runs while this coordinator leads, and stops at once when it leads no
-more; what it proposes carries the term, so that the log refuses the plans of one that does not know yet. A reconcile
-function is pure and does not wait; everything that can fail or wait is here.
+The loop is level-triggered: a plan depends only on the latest state, so missed, duplicate or late triggers are
+harmless, and the loop can be stopped and started at any point. It runs while this coordinator is the leader and stops
+as soon as leadership is lost. Proposals carry the term, so the log rejects plans from a deposed leader. A reconcile
+function is pure and never waits; everything that can fail or wait is in this module.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Which reconcile loops a coordinator runs: the generic loop, tied to the pure decisions of the core. Counts them."""
+"""Connects the workload reconciler of `core` to the generic loop, and exports scheduling metrics."""
 
 from __future__ import annotations
 

@@ -1,13 +1,13 @@
-"""The coordinator's pure core: what the fabric should be, and how it gets there.
+"""The coordinator's pure core: the replicated state, its commands, and the decisions made from it.
 
-    entry ──► machine.apply ──► State ──► reconcile ──► ApplyPlan ──► (log) ──► machine.apply ...
-                                  │           └─ scheduler: which node, and why
-                                  ├─► assignments: what one node shall run
-                                  └─► views: what people see
+    entry ──► fsm.machine.apply ──► State ──► reconcile ──► ApplyPlan ──► (log) ──► fsm.machine.apply ...
+                                      │           └─ scheduler: selects a node and explains the choice
+                                      ├─► assignments: the replicas that one node must run
+                                      └─► views: the status shown to users
 
-- `commands` are what an entry of the replicated log can say; `machine` applies them to the `state`.
-- `reconcile` compares what is wanted with what is and plans the difference; `scheduler` finds the nodes.
-- `snapshot` turns the state into canonical bytes and back.
+`commands` defines the entries of the replicated log, and `state` the records that they change. `reconcile` compares
+desired with actual state and plans the difference. Nothing here reads a clock, does I/O or generates a random id: times
+and seeds are arguments, and decisions are returned as data.
 
-Nothing here reads a clock, does I/O or makes an id: times and seeds come in, decisions go out as data.
+May import: the shared `cloudless` modules, and no other package of the coordinator.
 """

@@ -1,4 +1,4 @@
-"""A log that keeps its newest entries: persistent, with appends that do not copy it."""
+"""A persistent log that keeps only its newest entries. An append does not copy it."""
 
 from __future__ import annotations
 

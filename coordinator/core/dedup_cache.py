@@ -1,4 +1,4 @@
-"""The answers to the newest requests, found by request id: persistent, with appends that do not copy them."""
+"""A persistent cache of recent responses by request id, for deduplication. An append does not copy it."""
 
 from __future__ import annotations
 

@@ -1,9 +1,10 @@
-"""How far the log had come at times of the past, so that a repeated request can be told from a new one.
+"""Maps past times to log indexes, so that a retried request can be distinguished from a new one.
 
-Answers to requests are remembered by their number, not for a time. Whoever repeats a request says how long ago it was
-sent first; what was in the log by then cannot be an earlier attempt of it. So the entry says behind which index one may
-stand (`Entry.since_index`), and every member decides alike whether its answer would still be remembered. Wall clocks
-have no part in it, except for what a coordinator did not see itself: that it takes from the events of the state.
+The deduplication cache is bounded by count, not by age. A client that retries reports how long ago it first sent the
+request; no entry that was in the log by then can be an earlier attempt. The new entry records the index after which an
+earlier attempt may exist (`Entry.since_index`), so every member reaches the same decision on whether the response would
+still be cached. Wall clocks are used only for periods that a coordinator did not observe itself, which it derives from
+the events in the state.
 """
 
 from __future__ import annotations

@@ -1,19 +1,19 @@
-"""The fabric's time: a wall clock that members share well enough for deadlines.
+"""Fabric time: a wall clock that coordinators share closely enough for deadlines.
 
-A deadline compares what one leader wrote into the log with what another one reads from its clock, hours of overtime or
-minutes too early where the two disagree. So a coordinator that follows learns the leader's time from what the leader
-writes of its own, and goes on from there when it leads. The rules:
+A deadline compares a time that one leader wrote to the log with another leader's clock. If the clocks disagree, it can
+expire hours late or minutes early. A follower therefore learns the leader's time from the timestamps of the leader's
+own entries, and continues from it when it becomes leader. The rules:
 
-- It runs as the monotonic clock does, and so passes by a wall clock that jumps.
-- Towards the own wall clock it moves by at most a tenth of the time that passes: a deadline is wrong by a tenth at
-  most, and a wrong clock of an earlier leader is forgotten within ten times its error.
-- What a leader wrote is never ahead of it. It goes back to a leader's time only when that leader is heard twice with
-  the same difference: a single old entry may just have arrived late.
-- None of that holds beyond FAR_MS. A time that is further from the own wall clock than that is not believed: then the
-  wall clock counts, at once, so that one mad clock neither freezes the others nor drags them along.
+- Fabric time advances with the monotonic clock, so it ignores jumps of the wall clock.
+- It slews towards the local wall clock by at most a tenth of the elapsed time. A deadline is off by at most a tenth,
+  and an earlier leader's clock error is corrected within ten times that error.
+- It is never behind a time that a leader wrote. It steps back to a leader's time only after two observations with the
+  same offset, because a single old entry may just have arrived late.
+- These rules apply only within FAR_MS of the local wall clock. Beyond that, the wall clock takes over immediately, so
+  that one badly wrong clock cannot freeze or advance the others.
 
-Pure: every call is given both clocks. Nothing of it is stored: a restarted member starts from its own wall clock and
-what the log and the snapshot tell.
+The module is pure: every call receives both clocks. Nothing is stored; a restarted member starts from its wall clock
+and the times in the log and snapshot.
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
-"""Which steps nodes and replicas may take, as tables. Everything else is refused or ignored with a reason.
+"""The allowed state transitions of nodes and replicas. Any other transition is rejected or ignored with a reason.
 
     replica   Pending -> Assigned -> Preparing -> Starting -> Running <-> Ready
-              any that runs -> Succeeded | Failed -> Stopping -> (gone);  any that is placed -> Lost -> (gone)
+              any running phase -> Succeeded | Failed -> Stopping -> (deleted);  any placed phase -> Lost -> (deleted)
     node      Enrolling -> Ready <-> Unreachable -> Lost -> Ready
 
-Pending, Assigned and Lost are the coordinator's words, which no node reports.
+Only the coordinator sets Pending, Assigned and Lost; nodes never report them.
 """
 
 from __future__ import annotations

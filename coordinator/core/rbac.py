@@ -1,4 +1,4 @@
-"""What role bindings grant: each role may do what those before it may, in one namespace or in all."""
+"""RBAC: the permissions that role bindings grant, per namespace or fabric-wide. Each role includes the lower ones."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""Moves of services' replicas to better nodes, which `reconcile.rebalance` begins.
+"""Tracks the moves of service replicas to better nodes that `reconcile.rebalance` starts.
 
-A move is one more replica that says whose place it takes (`Replica.replaces`). As long as it is there to stay, the
-other one is about to leave its node, and stops once enough others are available. When the new one fails or goes away,
-nothing was changed: the other one is where it was.
+A move is an additional replica that names the one it replaces (`Replica.replaces`). While the new replica is active,
+the old one counts as leaving its node, and stops once enough others are available. If the new replica fails or is
+removed, the old one stays where it is.
 """
 
 from __future__ import annotations

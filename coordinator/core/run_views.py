@@ -1,8 +1,8 @@
-"""What people see of workloads of type job and cron: how far their runs are, and when the next one is due.
+"""Computes the status of job and cron workloads: the progress of their runs, and the next due time.
 
-Phases: Pending before the first replica of a run has a place; Progressing while a run goes on; Available when all that
-is wanted has been done: the newest run of a job succeeded, or a cron waits for the next; Failed when a job's newest
-run failed; Degraded when a cron's did.
+The phase is Pending until the first replica of a run is placed, and Progressing during a run. It is Available when a
+job's newest run has succeeded or a cron waits for its next run. After a failed newest run, a job is Failed and a cron
+is Degraded.
 """
 
 from __future__ import annotations

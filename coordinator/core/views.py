@@ -1,4 +1,4 @@
-"""What people see: the state's objects with what follows from them."""
+"""Builds the views that users read: stored resources with their derived status."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""What the store and an engine are to each other. An engine decides when an entry is committed; the store applies it.
+"""The interface between the store and an engine. The engine commits entries; the store applies them.
 
-Three engines implement `Engine`: `wal.single` (one member), `raft` (one, three or five) and `etcd`. One conformance
-and fault suite runs against all of them (`test/conformance/test_engine.py`). Nothing above the store knows which one
-is in use; only `main` imports them.
+Three engines implement `Engine`: `engine.single` (one member), `raft` (one, three or five) and `etcd`. One conformance
+and fault suite runs against all of them (`test/conformance/test_engine.py`). Code above the store does not know which
+one is in use; `engine_factory` selects it.
 """
 
 from __future__ import annotations

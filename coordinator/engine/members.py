@@ -1,7 +1,7 @@
-"""Who else is a member of the cluster that a data folder belongs to, for an engine that has no members.
+"""Reads the other members of a data directory's cluster, for an engine that has no membership of its own.
 
-The Raft engine keeps that in its snapshots and in entries of its own (`raft.core.model.encode_configuration`). Only the
-ids are read here.
+The Raft engine stores its configuration in snapshots and in its own entries (`raft.core.model.encode_configuration`).
+This module reads only the ids.
 """
 
 from __future__ import annotations

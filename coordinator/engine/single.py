@@ -1,4 +1,4 @@
-"""The engine of a single member: an entry is committed once it is on this disk."""
+"""The single-member engine: an entry is committed once it is on the local disk."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ GROUP_BYTES_MAX = 8 * 2**20
 ENTRY_BYTES_MAX = 16 * 2**20
 assert ENTRY_BYTES_MAX <= record.PAYLOAD_BYTES_MAX
 
-# Small groups are written on the event loop while that does not hold it up (see `wal.pace`).
+# Small groups are written on the event loop while that does not hold it up (see `wal.sync_policy`).
 INLINE_SYNC_S = 0.0005
 INLINE_ENTRIES_MAX = 8
 INLINE_BYTES_MAX = 32 * 2**10
@@ -85,7 +85,7 @@ async def open_single(parts: EngineParts, host: StateHost) -> SingleEngine:
 
 
 class SingleEngine:
-    """The only member: see `engine.Engine`. Every start begins a new term, and it leads from the start.
+    """The only member: see `interface.Engine`. Every start begins a new term, and it leads from the start.
 
     Whatever is proposed while one group is being synced makes up the next group. Proposals of one caller keep their
     order.

@@ -1,4 +1,4 @@
-"""What engines with a disk of their own (single, raft) share: log and snapshots below one directory."""
+"""The disk storage that the single and Raft engines share: the log and snapshots in one directory."""
 
 from __future__ import annotations
 

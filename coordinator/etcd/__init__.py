@@ -1,1 +1,4 @@
-"""The etcd engine: log and snapshots in an etcd that the operator already runs."""
+"""The etcd engine: stores the log and snapshots in an etcd cluster that the operator already runs.
+
+May import: `engine` and the layers below it; never `store` or `raft`.
+"""

@@ -1,5 +1,7 @@
-"""Appends to the log in etcd: one transaction at a time, which compares and swaps the head of the log. Whatever is
-proposed while one is under way goes into the next."""
+"""Appends to the log in etcd, with one compare-and-swap transaction on the log head at a time.
+
+Entries that are proposed during a transaction are batched into the next one.
+"""
 
 from __future__ import annotations
 

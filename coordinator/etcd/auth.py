@@ -1,4 +1,4 @@
-"""Signing in to etcd by user name and password. The token goes along with each call until etcd no longer takes it."""
+"""Authenticates to etcd with a user name and password. The token is sent with each call until etcd rejects it."""
 
 from __future__ import annotations
 

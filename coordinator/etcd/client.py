@@ -1,7 +1,7 @@
-"""Calls to etcd: which member is asked, how long it may take, and errors in the fabric's own words.
+"""The etcd client: endpoint selection, timeouts, and translation of errors to Cloudless errors.
 
-gRPC's asynchronous client over the few RPCs that the engine needs. Calls go to the endpoint that answered last; after
-one that was not answered, to the next.
+It uses gRPC's asynchronous client for the few RPCs that the engine needs. Calls go to the endpoint that last responded,
+and move to the next endpoint after a call without a response.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Has etcd forget what snapshots have replaced.
+"""Compacts the etcd revisions that snapshots have replaced.
 
-That concerns all of etcd, and others may follow it by watches, too: whoever lost its watch for a moment must still find
-its place. So it is done a little later; not so where snapshots follow each other fast, for etcd must not fill up.
+Compaction affects the whole etcd cluster, and a client whose watch was briefly interrupted must still be able to
+resume. It is therefore delayed, unless snapshots follow each other so fast that etcd could fill up.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
-"""Is the log in etcd that of this fabric, and does it hold all that this coordinator has seen of it?
+"""Checks that the log in etcd belongs to this fabric and contains everything that this coordinator has seen.
 
-PREFIX fabric says whose log it is. How far this coordinator has applied it, stands in a file of its own, so that its
-next start notices an etcd that was emptied, or put back to an older state. From an older state the fabric goes on far
-above all that agents and clients have seen, as it does from a restored backup (ADR 0012). Such a backup becomes the
-beginning of an empty log.
+The key `PREFIX fabric` identifies the log's owner. The coordinator keeps its applied index in a local file, so that its
+next start detects an etcd that was emptied or rolled back. After a rollback, the fabric continues at an index far above
+any that agents and clients have seen, as it does after a restore (ADR 0012). A restored backup becomes the start of an
+empty log.
 """
 
 from __future__ import annotations
@@ -144,7 +144,7 @@ def _has_log(parts: EngineParts) -> bool:
 
 
 def _restored(parts: EngineParts) -> StoredSnapshot | None:
-    """What `coordinator.restoring` has made of a backup, for the first start."""
+    """What `backup.restore` has made of a backup, for the first start."""
     return next(Snapshots(parts.filesystem, parts.directory / "snapshots").good(), None)
 
 

@@ -1,8 +1,8 @@
-"""The engine for those who already run an etcd (3.4 or later): the log, its snapshots and the leader's key live there.
+"""The engine for an existing etcd (3.4 or later), which stores the log, its snapshots and the leader key.
 
-Any member appends, by one transaction that compares and swaps the head of the log; whatever is proposed while one is
-under way goes into the next. Every member follows by a watch, and applies. All that it keeps on the local disk is how
-far it came (`past`). How many coordinators there are does not matter to the log: etcd's quorum is the one that counts.
+Any member can append, with a compare-and-swap transaction on the log head; entries proposed meanwhile are batched into
+the next one. Every member follows the log with a watch and applies it. The local disk holds only the applied index
+(`consistency_check`). The log depends on etcd's quorum, not on the number of coordinators.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ async def open_etcd(
     it has to be; None: whoever's.
 
     Raises Unavailable when etcd does not answer, Corrupt for keys that are not the engine's, InvalidArgument, and what
-    `past.settle` raises.
+    `consistency_check.settle` raises.
     """
     client = client or EtcdClient(parts.config.etcd)
     try:

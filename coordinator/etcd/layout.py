@@ -1,11 +1,11 @@
-"""What lies where in etcd. All keys begin with the setting `store.etcd.prefix`.
+"""The key layout in etcd. All keys start with the setting `store.etcd.prefix`.
 
-PREFIX fabric                        whose log this is
-PREFIX head                          "INDEX TERM": the newest entry; every append compares and swaps it
-PREFIX leader                        id of the leader, under its lease; the revision that created it is the term
-PREFIX log/INDEX                     the entries from INDEX on that were appended together
-PREFIX snapshot                      JSON: which snapshot is the newest
-PREFIX snapshots/INDEX-NONCE/PART    its body, in parts
+PREFIX fabric                        identifies the fabric that owns the log
+PREFIX head                          "INDEX TERM" of the newest entry; every append compares and swaps it
+PREFIX leader                        the leader's id, under its lease; the key's create revision is the term
+PREFIX log/INDEX                     a batch of entries that starts at INDEX
+PREFIX snapshot                      JSON: points to the newest snapshot
+PREFIX snapshots/INDEX-NONCE/PART    the snapshot's body, in parts
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
-"""Who leads, by a key in etcd that lives as long as its holder's lease.
+"""Leader election through an etcd key that is bound to its holder's lease.
 
-The revision that created the key is the term: it only grows, and a transaction can ask for it. A holder counts its
-lease from before it asked for it, and a tenth shorter: it stops to lead, by its own clock, before etcd gives the key
-to another one. (Clocks that differ by more than a tenth in speed do no harm to the log: what a leader appends as such
-carries its term, and etcd compares it.)
+The key's create revision is the term: it only increases, and a transaction can compare it. The holder counts its lease
+from before the request and shortens it by a tenth, so it steps down by its own clock before etcd releases the key.
+Clock rates that differ by more than a tenth cannot corrupt the log: leader-only appends carry their term, and etcd
+compares it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Log lines about what happens again and again while etcd is away or full, which may last for hours."""
+"""Throttles the log lines that repeat while etcd is unreachable or full, which can last for hours."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What only this engine has to tell. What it has in common with the others is in `wal.single`."""
+"""Metrics specific to the etcd engine. Those that all engines share are in `engine.single`."""
 
 from __future__ import annotations
 

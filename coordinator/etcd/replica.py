@@ -1,4 +1,4 @@
-"""This member's copy of the log in etcd: read at the start, then kept up by a watch; entries are applied in order."""
+"""This member's replica of the log in etcd: loaded at start, updated by a watch, and applied in order."""
 
 from __future__ import annotations
 
@@ -217,7 +217,7 @@ class Replica:
                 self._on_leader(pair.value.decode("utf-8", "replace"), pair.create_revision)
         elif pair.key == keys.snapshot and not deleted:
             pointer = SnapshotPointer.decode(pair.value)
-            if pointer.index > self._seen_index:  # the log begins anew, above this (`past`)
+            if pointer.index > self._seen_index:  # the log begins anew, above this (`consistency_check`)
                 raise Compacted(f"a snapshot stands for the entries up to {pointer.index}")
             self.first_index = max(self.first_index, pointer.index + 1)
         elif pair.key.startswith(keys.log) and not deleted:

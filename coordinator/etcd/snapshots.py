@@ -1,4 +1,4 @@
-"""Stores a snapshot in etcd: its parts first, then one transaction that points to it and drops the log it replaces."""
+"""Stores a snapshot in etcd: first its parts, then one transaction that points to it and deletes the covered log."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`/metrics` for a Prometheus on another machine: over mutual TLS, to people who may read everything."""
+"""Serves `/metrics` to a remote Prometheus over mutual TLS, for users who may read all namespaces."""
 
 from __future__ import annotations
 

@@ -1,1 +1,4 @@
-"""The Raft engine: a pure core (`core`) and the shell that gives it a disk, a network and a clock."""
+"""The Raft engine: a pure core (`core`), and the shell that connects it to disk, network and clock.
+
+May import: `engine` and the layers below it; never `store` or `etcd`.
+"""

@@ -1,4 +1,4 @@
-"""Committed entries, to the host, in the order of the log; and snapshots that take their place."""
+"""Applies committed entries to the host in log order, and installs the snapshots that replace them."""
 
 from __future__ import annotations
 

@@ -1,10 +1,10 @@
-"""Proposals that come one by one, made into groups.
+"""Batches individual proposals for group commit.
 
-A group costs a turn, a write, a sync and an answer of each member, however small it is. On a busy event loop those who
-call come a few at a time. So a group waits for as long as the loop finds something else to do and more keep coming, but
-not for long. On an idle loop it waits for one round; where the last group was a large one, for somewhat longer: the
-others are on their way. Who writes alone waits for one round, however long that took: on a slow machine no round is
-quick enough to pass for an idle one.
+Even the smallest batch costs a driver turn, a write, a sync and a response from each member. On a busy event loop,
+callers arrive a few at a time, so a batch waits, up to a limit, while the loop has other work and proposals keep
+arriving. On an idle loop it waits for one iteration, or a little longer after a large batch, whose callers are probably
+about to return. A single writer always waits for just one iteration, however long that takes: on a slow machine, no
+iteration is fast enough to look idle.
 """
 
 from __future__ import annotations

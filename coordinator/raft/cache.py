@@ -1,4 +1,4 @@
-"""The newest entries of the log, in memory: for the followers that keep up, and for applying."""
+"""Caches the newest log entries in memory, for up-to-date followers and for the applier."""
 
 from __future__ import annotations
 

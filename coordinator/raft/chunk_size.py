@@ -1,8 +1,8 @@
-"""How large the pieces of a snapshot are.
+"""Chooses the chunk size for snapshot transfers.
 
-Heartbeats and votes wait behind the piece that is on its way, and a member may be needed for the majority while it
-catches up. So a piece takes no longer than timeouts allow: little on a slow line. Where the way is long, so are the
-timeouts, and larger pieces make up for the wait for each acknowledgement.
+Heartbeats and votes queue behind the chunk in flight, and a member may be needed for quorum while it catches up. A
+chunk must therefore transfer within the timeouts, which makes it small on a slow link. On a high-latency link the
+timeouts are longer, and larger chunks make up for the wait for each acknowledgement.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""To whom this member keeps connections."""
+"""Decides which members this member keeps connections to."""
 
 from __future__ import annotations
 

@@ -1,12 +1,12 @@
-"""The Raft engine: the pure core of `raft.core`, driven over the log, a transport and the event loop.
+"""The Raft engine: drives the pure `raft.core` with the log, a transport and the event loop.
 
-engine     what callers see
-recovery   from the disk to the core's first state
-driver     turns: events into the core, effects out of it
-writer     what has to be on the disk
-applying   committed entries and installed snapshots, to the host
-proposals, forwarding, reads, changes     what callers wait for
-replication, snapshots, connections       what other members get
+engine     the interface for callers
+recovery   builds the core's initial state from disk
+driver     feeds events to the core and executes its effects, in turns
+writer     persists entries and hard state
+applier    passes committed entries and installed snapshots to the host
+proposals, forwarding, reads, membership_changes    requests that callers wait for
+replication, snapshots, connections                 traffic to other members
 """
 
 from __future__ import annotations
@@ -92,7 +92,7 @@ async def open_raft(
 
 
 class RaftEngine:
-    """Implements `coordinator.engine.Engine` and `coordinator.engine.Membership`."""
+    """Implements `engine.interface.Engine` and `engine.interface.Membership`."""
 
     def __init__(self, parts: EngineParts, storage: Storage, transport: Transport, driver: Driver) -> None:
         self._parts = parts

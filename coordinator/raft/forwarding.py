@@ -1,4 +1,4 @@
-"""Proposals of a follower's callers: sent to the leader, many in one message, answered with their place in the log."""
+"""Forwards a follower's proposals to the leader in batches. The leader responds with their log positions."""
 
 from __future__ import annotations
 

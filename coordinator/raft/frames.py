@@ -1,6 +1,6 @@
-"""One TLS connection between two members: frames of a length (4 bytes, big-endian) and a message, either way.
+"""Frames the messages on a TLS connection between two members: a length (4 bytes, big-endian), then the message.
 
-What is written in one turn of the loop leaves as one piece. Nothing blocks: what the peer does not take waits here.
+Writes from one event loop iteration are sent together. Nothing blocks: data is buffered until the peer accepts it.
 """
 
 from __future__ import annotations

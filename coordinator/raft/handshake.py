@@ -1,4 +1,4 @@
-"""Who may talk to this member: TLS, certificates and the hello (raft.proto), before any message of Raft is read."""
+"""Authenticates a peer by TLS, its certificate and the hello (raft.proto), before any Raft message is read."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How slow the disk and the ways to the other members usually are, for timeouts that fit them."""
+"""Estimates the typical latency of the disk and of the links to other members, for adaptive timeouts."""
 
 from __future__ import annotations
 

@@ -1,10 +1,10 @@
-"""How a member's engine reaches the others: messages, and the transport that carries them.
+"""The transport interface between members, and the messages that the shell adds to Raft's.
 
-Raft's own messages are in `core.messages`. Those here belong to the shell: proposals and changes of members that a
-follower passes on to the leader.
+Raft's own messages are in `core.messages`. The ones here carry the proposals and membership changes that a follower
+forwards to the leader.
 
-Ids of questions (Forward, ChangeRequest, ReadRequest) must not repeat over the sender's restarts, so begin at random:
-the answer to a question of its last life can still reach this one, and would pass for the answer to another question.
+Request ids (Forward, ChangeRequest, ReadRequest) start at a random value, because they must not repeat across restarts.
+A response to the previous process can still arrive, and would be matched with the wrong request.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ class Forwarded:
 
 @dataclass(frozen=True, slots=True)
 class ChangeRequest:
-    """`kind`: add, promote, remove, check-removal or transfer; see `coordinator.engine.Membership`. Or introduce, never
+    """`kind`: add, promote, remove, check-removal or transfer; see `engine.interface.Membership`. Or introduce, never
     answered: `member` is the sender, reached at `address` by whoever does not know it yet; see `connections`."""
 
     id: int

@@ -1,4 +1,4 @@
-"""What a member does now and then: gives up what waited too long, measures, and what else a leader owes the others."""
+"""A member's periodic tasks: expiring requests, measuring latency, and the leader's housekeeping."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Changes of who is a member, from any member: done by the leader, asked of it by the others."""
+"""Handles membership changes on any member: the leader performs them, and the others forward them to it."""
 
 from __future__ import annotations
 

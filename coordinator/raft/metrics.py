@@ -1,4 +1,4 @@
-"""What this member tells about replication. Those that other engines have as well are in `wal.single`."""
+"""Raft replication metrics. Those that all engines share are in `engine.single`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Where a name leads, for one who asks again and again."""
+"""Resolves host names for a caller that dials repeatedly."""
 
 from __future__ import annotations
 

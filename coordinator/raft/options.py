@@ -1,4 +1,4 @@
-"""What `open_raft` is told beyond what every engine gets."""
+"""The options of `open_raft`, in addition to the parts that every engine gets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Proposals that wait: into this member's log while it leads, to the leader while another one does."""
+"""Drains queued proposals: appends them while this member is the leader, and otherwise forwards them."""
 
 from __future__ import annotations
 

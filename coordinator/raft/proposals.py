@@ -1,10 +1,10 @@
-"""Proposals on their way: into the log, through it, and back to whoever made them with their own member's outcome.
+"""Tracks each proposal until its caller gets the outcome of applying it on this member.
 
-A proposal waits, is appended (this member leads) or forwarded (see `forwarding`), and is settled when the entry at its
-place is applied. An appended one whose leader lost its role is settled by the entries of later terms: once one of those
-is committed, nothing of an earlier term can be committed behind it (§3.6 of the dissertation: only logs that contain
-it win elections, and terms in a log only grow). Such a proposal is certainly lost and is proposed again, unless it was
-only for its own term.
+A proposal is queued, then appended (on the leader) or forwarded (see `forwarding`), and settled when the entry at its
+position is applied. If its leader is deposed, entries of later terms settle it: once one of them is committed, no entry
+of an earlier term can be committed after it (§3.6 of the dissertation: only logs that contain it win elections, and
+terms in a log never decrease). Such a proposal is definitely lost and is proposed again, unless it was fenced to its
+term.
 """
 
 from __future__ import annotations

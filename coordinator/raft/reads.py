@@ -1,4 +1,4 @@
-"""Linearizable reads (§6.4): up to where this member has to apply before it may answer."""
+"""Linearizable reads (§6.4): finds the index that this member must apply before it responds."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""From what is on this member's disk to the state that its core begins with."""
+"""Builds the core's initial state from this member's disk."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Sends of the core, with the entries put in: from memory, or from the log for members that are far behind.
+"""Fills the core's outgoing messages with entries, from memory or, for lagging members, from the log.
 
-A message that says nothing but what is committed waits for a moment: as a rule the next entries follow soon and say it
-as well. That saves two messages of three where one caller writes again and again.
+A message that only advances the commit index is delayed briefly, because the next entries usually follow soon and carry
+it too. With one sequential writer, this saves two of three messages.
 """
 
 from __future__ import annotations

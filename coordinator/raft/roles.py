@@ -1,4 +1,4 @@
-"""What this member is, and who is told when it begins and ceases to lead."""
+"""Tracks this member's role, and notifies listeners when it gains or loses leadership."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from cloudless.coordinator.raft.core.model import Role, State
 
 
 def role_name(state: State) -> str:
-    """As in `engine.EngineStatus`."""
+    """As in `engine.interface.EngineStatus`."""
     if state.role is Role.LEADER:
         return "leader"
     if state.id in state.configuration.removed:

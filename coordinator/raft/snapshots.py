@@ -1,7 +1,7 @@
-"""Snapshots between members: read and sent piece by piece by the leader, collected and installed by a follower.
+"""Transfers snapshots between members: the leader sends chunks, and the follower assembles and installs them.
 
-Each piece is acknowledged before the next one is sent, and all work on files is done outside the event loop: neither
-writes nor heartbeats wait for a snapshot.
+Each chunk is acknowledged before the next is sent. All file I/O runs outside the event loop, so neither writes nor
+heartbeats wait for a snapshot.
 """
 
 from __future__ import annotations

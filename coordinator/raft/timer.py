@@ -1,4 +1,4 @@
-"""When the core wants its next Tick."""
+"""Schedules the core's next Tick."""
 
 from __future__ import annotations
 

@@ -1,14 +1,14 @@
-"""Messages between coordinators over mutual TLS: `link.Transport` on real sockets.
+"""Carries messages between coordinators over mutual TLS: `link.Transport` on real sockets.
 
-Each member dials every other one and sends over the connection that it dialled; what the others send comes in over
-those that they dialled. A connection is used only after both sides showed that they are who they say:
+Each member dials every other member, sends on its outbound connections and receives on the inbound ones. A connection
+is used only after both sides are authenticated:
 
-- TLS 1.3 with certificates of the fabric's authority on both sides, the dialled one for the name of coordinators;
-- the certificate's SPIFFE id is that of the coordinator that was dialled, or that the hello claims (raft.proto);
-- both are of the same cluster (or one does not know its cluster yet), and neither was removed.
+- TLS 1.3, with certificates from the fabric's CA on both sides; the server's must be valid for the coordinators' name;
+- the certificate's SPIFFE id matches the coordinator that was dialled, or that the hello claims (raft.proto);
+- both belong to the same cluster (or one does not know its cluster yet), and neither was removed.
 
-Whoever fails that is refused and reported. A connection ends with the certificate that it was made with; a renewed
-one is used for the next.
+A peer that fails these checks is rejected and reported. A connection closes when its certificate expires; the next
+connection uses the renewed one.
 """
 
 from __future__ import annotations

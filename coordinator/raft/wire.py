@@ -1,8 +1,8 @@
-"""Messages between members as bytes, and back (`cloudless/api/v1/raft.proto`).
+"""Encodes and decodes the messages between members (`cloudless/api/v1/raft.proto`).
 
-Each write costs an AppendEntries for every follower, as a rule the same one, and an AppendResponse of each. So the
-newest AppendEntries are kept with their bytes, and both kinds are written and read in C (`codec_append.c`). Where that
-was not built, and for what it gives up, protobuf's own messages do it, as they do all others.
+Each write costs one AppendEntries per follower, usually identical, and one AppendResponse from each. The newest
+AppendEntries are therefore cached with their encoding, and both types are encoded and decoded in C (`codec_append.c`).
+Protobuf handles all other types, any message that the C codec declines, and everything if the codec was not built.
 """
 
 from __future__ import annotations

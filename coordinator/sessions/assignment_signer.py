@@ -1,9 +1,9 @@
-"""Signed assignments, the coordinator's side: what a node may keep, and for how long, renewed while it is in contact.
+"""Signs a node's assignments with a lease, and renews the lease while the node is connected.
 
-One `Granting` per session. A set is signed once, when it is sent; from then on a renewal goes out now and then
-(`leases.renewal_ms`), on the heels of a heartbeat, so that only a node that is heard is renewed, and never with the
-specs. A coordinator that knows no leader renews nothing: a fabric that has lost its majority is one that nodes have no
-contact with. Each session's renewals have a phase of their own, so that those of nodes that came together drift apart.
+Each session has one `Granting`. A set is signed once, when it is sent. Renewals follow periodically
+(`leases.renewal_ms`) and omit the specs. They are sent right after a heartbeat, so only live nodes are renewed. A
+coordinator without a leader renews nothing: to a node, a fabric without quorum counts as unreachable. Each session has
+its own renewal phase, which spreads out the renewals of nodes that connected together.
 """
 
 from __future__ import annotations

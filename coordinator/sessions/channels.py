@@ -1,9 +1,10 @@
-"""Channels: byte streams to a node, for logs, exec and images, without an open port on the node.
+"""Channels: byte streams to a node for logs, exec and images, without a listening port on the node.
 
-The coordinator asks for one over the node's session, with an id that nobody can guess; the node dials back and
-names it; the two halves meet here. An id is good for one call of the node that it was made for.
+The coordinator requests a channel over the node's session, with an unguessable id. The node dials back with that id,
+and this module joins the two halves. An id is valid for one call, from the node that it was issued to.
 
-A node that is connected to another coordinator is reached through that one: `RemoteChannel` here, `relay` there.
+A node that is connected to another coordinator is reached through it: `RemoteChannel` on this side, `relay` on the
+other.
 """
 
 from __future__ import annotations

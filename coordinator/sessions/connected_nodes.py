@@ -1,7 +1,7 @@
-"""Which nodes are connected, here or to another coordinator, and what each last said of itself.
+"""Tracks the nodes that are connected to any coordinator, and the latest status report of each.
 
-Of a node that has a session here and, as another coordinator says, one there, the word that was heard last counts: an
-agent that moved may have left a connection behind that only looks alive.
+If a node has a session both here and on another coordinator, the most recent report wins: an agent that moved may have
+left behind a connection that only looks alive.
 """
 
 from __future__ import annotations
@@ -93,8 +93,8 @@ class LiveNodes:
         return sighting, self._interval_ms
 
     def heard(self) -> dict[str, tuple[str, int]]:
-        """The holder of each node, as `leases` calls it, and when that heard it last. Of a coordinator that is away
-        nothing is known: its nodes have time to come to another."""
+        """The holder of each node, as `failure_detector` calls it, and when that heard it last. Of a coordinator
+        that is away nothing is known: its nodes have time to come to another."""
         heard = {
             sighting.node_id: (sighting.coordinator_id, sighting.heard_at_ms)
             for sighting in self._observations.all()

@@ -1,6 +1,6 @@
-"""Refuses the second of two agents with one identity, and says so to both the agent and the operator.
+"""Rejects the second of two agents with the same identity, and reports it to the agent and the operator.
 
-The rule is `core.incumbency`. An agent that moves to another connection has the same instance and is not concerned.
+`core.health.duplicate_identity` makes the decision. An agent that reconnects keeps its instance id and is not affected.
 """
 
 from __future__ import annotations

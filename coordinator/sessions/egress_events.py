@@ -1,4 +1,4 @@
-"""What a node's replicas were refused on their way out becomes events, so seldom that no replica can fill the log."""
+"""Records denied egress connections as events, rate-limited so that no replica can fill the log."""
 
 from __future__ import annotations
 

@@ -1,9 +1,9 @@
-"""Which nodes fell silent: what was heard of each, here or by another coordinator, and the transitions that follow.
+"""Detects silent nodes from the heartbeats that any coordinator received, and proposes their state transitions.
 
-Leases are the leader's own, on its monotonic clock, and are never entries of the log; only transitions are. What a
-silence means is decided in `core.liveness`, how long it may last is learned in `core.arrivals` by the coordinator that
-has the session, and told to the others. A node has one contact, wherever its session is: an agent that moves from one
-coordinator to another within the grace was never away.
+Leases are local to the leader and use its monotonic clock; only transitions are written to the log.
+`core.health.liveness` decides the transition. The coordinator that holds a node's session learns its timeout
+(`core.health.accrual_detector`) and shares it with the others. A node has one contact record wherever its session is,
+so an agent that moves to another coordinator within the grace period never counts as unreachable.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
-"""The session hub: every node's session on this coordinator, and what their silence means.
+"""The session hub: owns all agent sessions on this coordinator and runs their background loops.
 
-gRPC-free: it serves any MessageStream, so that the simulator runs it as it is. `start` begins its loops: one tells
-sessions what the log says (`following`); one records nodes that fell silent (`leases`); where there are other
-coordinators, one hears from them of the nodes that are connected there (`observing`), so that reads here and the
-leader's decisions know of every node.
+It does not depend on gRPC and serves any MessageStream, so the simulator runs it unchanged. `start` launches the loops:
+`dispatcher` sends committed changes to sessions, and `failure_detector` records silent nodes. With several
+coordinators, `peer_sessions` tracks the nodes that are connected elsewhere, so that local reads and the leader's
+decisions cover every node.
 """
 
 from __future__ import annotations
@@ -409,7 +409,7 @@ class SessionHub:
         self._announcer.departed(node_id, session.left)
         self._contests.ended(node_id)
 
-    # What other coordinators say (`observing.Listener`)
+    # What other coordinators say (`peer_sessions.Listener`)
 
     def observed(self, sighting: Sighting, *, new: bool) -> None:
         tell = self._leases.connected if new else self._leases.heard

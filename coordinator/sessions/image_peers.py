@@ -1,7 +1,7 @@
-"""Finds, for a node that cannot get a blob of an image from its registry, another node that gives it.
+"""Finds a peer node that can serve an image blob to a node that cannot get it from the registry.
 
-Nobody keeps an account of who has what: connected nodes are asked, the likely and the near ones first, a few at a time,
-and what they say is remembered for a short while. gRPC-free, over the channels of the session hub.
+There is no index of which node has which blob. Connected nodes are queried a few at a time, likely and nearby ones
+first, and their responses are cached briefly. Queries use the session hub's channels and do not depend on gRPC.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""The map of the overlay network, as the nodes that are connected to this coordinator are told it.
+"""Maintains the overlay network map that this coordinator sends to its connected nodes.
 
-One for all sessions: thousands of nodes are told the same, so each change is looked at and put into a message once.
-A node that has the present map already (it says which one it has when it connects) is told nothing.
+All sessions share one map, so each change is processed and encoded once for thousands of nodes. A node reports its map
+version when it connects, and receives nothing if that version is current.
 """
 
 from __future__ import annotations

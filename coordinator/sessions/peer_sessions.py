@@ -1,14 +1,14 @@
-"""What agents say to the other coordinators, as far as this one has to know it.
+"""Shares the status of agent sessions between coordinators.
 
-Every agent has its session with one coordinator; reads anywhere and the leader's scheduler and leases need to know of
-all. Each coordinator therefore subscribes to every other one:
+Each agent has a session with one coordinator, but reads on any coordinator, and the leader's scheduler and leases, need
+all nodes. Each coordinator therefore subscribes to every other one:
 
-    Announcer     on the answering side: what the sessions here say, for each coordinator that asks
-    Observer      on the asking side: keeps one subscription per other coordinator, for ever
-    Observations  what came of it: one table, in which the freshest word on a node wins
+    Announcer     server side: streams the status of local sessions to each subscriber
+    Observer      client side: keeps one subscription open to each other coordinator
+    Observations  the merged table, in which the most recent report on a node wins
 
-gRPC-free: `Peers` is a thin adapter in production and a function call in the simulator. Ages travel, not times, so
-that clocks need not agree; here they become times of the monotonic clock of this coordinator.
+The module does not depend on gRPC: `Peers` is a thin adapter in production and a function call in the simulator.
+Messages carry ages instead of timestamps, so clocks need not agree; the receiver converts them to its monotonic clock.
 """
 
 from __future__ import annotations

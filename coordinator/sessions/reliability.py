@@ -1,7 +1,7 @@
-"""Keeps what the log says of steady nodes from growing old, and counts the replicas that could not start there.
+"""Refreshes the reliability records of stable nodes, and counts the replicas that failed to start on each node.
 
-A trickle: a record is written with each transition of its node anyway, and otherwise every few hours; never more than a
-few per second, so that thousands of nodes are no burst.
+A record is written with each transition of its node, and otherwise every few hours. Refreshes are limited to a few per
+second, so that thousands of nodes cause no burst.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""One agent's session: what it says becomes entries of the log, what it shall run goes down to it.
+"""One agent's session: turns its reports into log entries, and sends it its assignments.
 
-Three tasks share the stream. The reader takes messages and never waits for the log; the writer sends whatever is
-due (the newest acknowledgement, the newest assignments, channels to open); the recorder (`recorder`) brings the log up
-to what the node said. Between them stand slots, so that nothing grows when one of them is slow.
+Three tasks share the stream. The reader receives messages and never waits for the log. The writer sends whatever is
+due: the latest acknowledgement, the latest assignments, and channel requests. The recorder (`status_recorder`) writes
+the node's reports to the log. The tasks exchange only latest values, so no queue grows when one of them is slow.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""What a node said becomes entries of the log.
+"""Writes a node's status reports to the log.
 
-Level-triggered: the node's newest word is compared with the state, and the difference proposed until there is none. The
-reader of its session never waits for that. What is held here is kept by replica, so that nothing grows while the log is
-slow.
+The recorder is level-triggered: it compares the node's latest report with the state, and proposes the difference until
+none is left. The session's reader never waits for it. Pending reports are keyed by replica, so memory stays bounded
+while the log is slow.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Puts what a node is told into the traces that led to it, and what it says of it, too."""
+"""Adds a node's assignments, and its reports on them, to the traces that caused them."""
 
 from __future__ import annotations
 

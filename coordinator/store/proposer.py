@@ -1,7 +1,7 @@
-"""Proposes entries to the engine, again and again while there is no leader or the outcome is unknown.
+"""Proposes entries to the engine, and retries while there is no leader or the outcome is unknown.
 
-The bytes stay the same, and with them the request id: however often they are committed, the state machine applies them
-once and returns the first answer.
+A retry has the same bytes and therefore the same request id. However often it is committed, the state machine applies
+it once and returns the first response.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
-"""Writes snapshots of the state, so that the log before them can go.
+"""Writes snapshots of the state, so that the log before them can be compacted.
 
-One is due when enough entries were applied after the last. They are written one at a time, while the store goes on: the
-state is immutable, and encoded in a thread. One that fails is tried again a little later; the log is whole without it.
+A snapshot is due after enough entries have been applied. Snapshots are written one at a time while the store keeps
+serving: the state is immutable and is encoded in a thread. A failed snapshot is retried later; the log is complete
+without it.
 """
 
 from __future__ import annotations

@@ -1,13 +1,13 @@
 """The replicated store: propose, snapshot, watch.
 
     result = await store.propose(ScaleWorkload(...), actor="user/alice", request_id="...")
-    state = store.snapshot.state                       # immutable; costs nothing
-    async for batch in store.watch(from_index): ...    # ordered; WatchLagged or Compacted: list again, go on from there
+    state = store.snapshot.state                       # immutable; not copied
+    async for batch in store.watch(from_index): ...    # ordered; on WatchLagged or Compacted, list again and resume
 
-The store owns the directory and the state: it feeds committed entries to the pure state machine in order, keeps the
-last batches of changes for watchers (`feed`), has proposals repeated while their outcome is unknown (`proposer`), and
-snapshots of the immutable state written when they are due (`snapshot_writer`). How an entry becomes committed, and what
-is on disk, is the business of its `engine.Engine`, whose `StateHost` it is. All methods belong to the event loop.
+The store owns the data directory and the state. It applies committed entries to the pure state machine in order, keeps
+recent changes for watchers (`watch`), retries proposals whose outcome is unknown (`proposer`), and writes snapshots
+when they are due (`snapshotter`). Its `engine.interface.Engine`, for which it is the `StateHost`, commits entries and
+manages the disk. All methods must be called on the event loop.
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ _THREADS = 4  # the log; a snapshot written beside it; one that is received; one
 
 
 class Store(Generic[S]):
-    """See the module. Made by `Store.open`. Implements `engine.StateHost` for its engine."""
+    """See the module. Made by `Store.open`. Implements `engine.interface.StateHost` for its engine."""
 
     def __init__(
         self,

@@ -1,8 +1,8 @@
-"""What watchers of the store read: the last batches of changes, each once, in order.
+"""Buffers recent batches of changes for the store's watchers, and delivers each batch once, in order.
 
-A ring for all watches: what a slow one costs is bounded, and it is told when it fell out of the ring. A batch keeps the
-state that it led to for as long as a watch is open that has yet to read it; thousands of old states would cost memory,
-and each visit of the garbage collector.
+All watches share one ring buffer, so a slow watcher has bounded cost; it gets an error when it falls out of the ring. A
+batch keeps its resulting state only while an open watch has yet to read it, because thousands of old states would cost
+memory and garbage collection time.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""The file operations that durable storage needs, as a protocol, and the real implementation.
+"""The file operations that durable storage needs: a protocol and its real implementation.
 
-The log and the snapshots do all their I/O through `Filesystem`, so that `cloudless.testing.fakes.disk.SimDisk` can
-lose, tear and refuse writes in tests. Both pass one conformance suite (`test/conformance/test_wal_filesystem.py`).
+The log and the snapshots do all I/O through `Filesystem`, so that `cloudless.testing.fakes.disk.SimDisk` can lose, tear
+and fail writes in tests. Both pass one conformance suite (`test/conformance/test_wal_filesystem.py`).
 """
 
 from __future__ import annotations

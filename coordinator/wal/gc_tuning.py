@@ -1,8 +1,8 @@
-"""Keeping Python's cyclic garbage collector away from work that only makes it scan.
+"""Keeps Python's cyclic garbage collector from scanning objects that cannot be in a cycle.
 
-The state and the log's entries hold no cycles; they are freed by reference counts. But each object counts towards the
-next collection, which stops all threads while it scans: the objects of a state that is being read, again and again, and
-in a full collection every object of the process (with 30 000 users, up to 2 s).
+The state and the log entries have no cycles and are freed by reference counting. But each object counts towards the
+next collection, which stops all threads. Loading a state would rescan its objects repeatedly, and a full collection
+scans every object in the process (up to 2 s with 30,000 users).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""A snapshot that arrives from another member, piece by piece."""
+"""Receives a snapshot from another member, chunk by chunk."""
 
 from __future__ import annotations
 

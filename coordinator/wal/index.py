@@ -1,4 +1,4 @@
-"""Where each entry of the log lies, in memory: its segment, its place there, its term."""
+"""The in-memory index of the log: each entry's segment, offset and term."""
 
 from __future__ import annotations
 

@@ -1,9 +1,8 @@
 """`python -m cloudless.coordinator.wal.inspect DIR`: checks a data directory without changing it.
 
-It recovers exactly as a starting coordinator would, over a file system that refuses to change anything, and
-compares the state that snapshot and log give with a replay of the whole log where that is still there. Run it on
-the directory of a stopped coordinator; beside a running one, the last write may look torn. Of a member of several, the
-end of the log may not be committed: then its state is what it would be if it were.
+It runs a coordinator's startup recovery on a read-only file system. If the whole log still exists, it also compares the
+recovered state with a full replay. Stop the coordinator first, or its last write may look torn. In a cluster of several
+members, the end of the log may be uncommitted; the reported state includes those entries.
 """
 
 from __future__ import annotations

@@ -1,21 +1,18 @@
-"""The append-only log: segments, group append with one fdatasync, recovery, truncation, compaction.
+"""The append-only log: segments, group append with one fdatasync, recovery, truncation and compaction.
 
-Entries are numbered from 1 without a gap. What `append` and `set_hard_state` wrote is durable when they return.
-A truncated suffix (Raft: entries that conflict with the leader's) is not overwritten in place; a TRUNCATE record
-says that it is void, so that the term and vote written since stay where they are. Compaction drops whole
-segments from the front; every segment repeats the hard state.
+Entries are numbered from 1 without gaps. `append` and `set_hard_state` are durable when they return. A truncated suffix
+(Raft entries that conflict with the leader's) is not overwritten; a TRUNCATE record voids it, which preserves any term
+and vote written since. Compaction drops whole segments from the front; every segment repeats the hard state.
 
-The file that is written is longer than what is in it, by up to `ROOM_BYTES` without blocks on the disk: an fdatasync
-then writes the records alone, where it otherwise has to write the file's new size as well. A file that is written no
-more ends at its last record; after a kill the room is still there (see `segment`).
+The active segment has a sparse tail of up to `ROOM_BYTES`, so that an fdatasync writes only the records and not a new
+file size. A closed segment ends at its last record; after a kill, the tail remains (see `segment`).
 
 Failures:
-- no space: the write is undone and `DiskFull` raised; the log stays usable and succeeds once there is room;
-- any other error of a write or a sync: the state of the file is unknown and a repeat of fsync would lie, so the
-  log is dead from then on and every call raises `Unavailable` (DiskFailed). The process should end; a restart
-  reads what is really there.
+- Disk full: the write is undone and `DiskFull` is raised. The log stays usable, and writes succeed once there is space.
+- Any other write or sync error: the file's state is unknown and a second fsync could falsely succeed, so every later
+  call raises `Unavailable` (DiskFailed). The process should exit; a restart recovers what is actually on disk.
 
-One thread at a time may write. `entries`, `term_at` and `compact` may run beside the writer in other threads.
+Only one thread may write at a time. `entries`, `term_at` and `compact` may run concurrently in other threads.
 """
 
 from __future__ import annotations

@@ -1,13 +1,13 @@
-"""Reading a whole log: which of its files count, and what they lead to. Changes nothing.
+"""Reads a whole log without changing it: selects the valid segments and indexes their contents.
 
-The files that count are numbered without a gap. What stands before them was void already, and a crash, or a file system
-that would not remove a file, has left it there:
+Valid segments are numbered without gaps. Earlier files are obsolete, left behind by a crash or a failed deletion. A
+file is obsolete if it is:
 
-- before a segment that a `reset` began: it took the place of all that was there;
-- before a gap, where a snapshot covers every entry that is missing behind it. The log is then what a compaction up to
-  the gap would have left: entries from there on, and term and vote, which every segment repeats.
+- before a segment that a `reset` started, which replaced the whole log;
+- before a gap whose missing entries are all covered by a snapshot. The log then equals one that was compacted up to the
+  gap: the later entries, plus the term and vote, which every segment repeats.
 
-Any other gap is a file that got lost, and with it entries that may have been acknowledged.
+Any other gap means that a file was lost, with entries that may have been acknowledged.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""How one record of the log is framed.
+"""The framing of a log record.
 
 A record is a header of 40 bytes (little-endian) and a payload:
 
@@ -8,21 +8,20 @@ A record is a header of 40 bytes (little-endian) and a payload:
          5     3  zero
          8     4  payload length
         12     4  CRC-32 of the payload
-        16     4  synced: offset in this file up to which it was known to be on disk when the record was made
+        16     4  synced: the file offset known to be on disk when the record was written
         20     8  term
         28     8  index
         36     4  CRC-32 of the bytes before it
 
-Both checksums start from the segment's salt (a random number in the segment's first record): bytes that a user
-put into a command can then never pass for a record when recovery looks for the next good one behind a bad one.
-`synced` is what tells a torn tail from corruption: a bad record below the `synced` of a later good one had been
-on disk.
+Both checksums are seeded with the segment's salt, a random number in its first record. User data in a command therefore
+cannot be mistaken for a record when recovery scans past a bad one. `synced` distinguishes a torn tail from corruption:
+a bad record below the `synced` offset of a later valid record had already reached the disk.
 
 kind     term, index                               payload
 SEGMENT  of the entry before this segment          sequence u64, flags u32, salt u32, format u32
 ENTRY    of the entry                              the command's bytes
-STATE    the current term; 0                       the vote: id of a member, or nothing
-TRUNCATE term of the entry before; first dropped   nothing
+STATE    the current term; 0                       the vote: a member id, or empty
+TRUNCATE term of the entry before; first dropped   empty
 """
 
 from __future__ import annotations

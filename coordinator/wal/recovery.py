@@ -1,4 +1,4 @@
-"""From what is on disk to a state: the newest good snapshot, and the entries behind it."""
+"""Recovers the state from disk: the newest valid snapshot plus the entries after it."""
 
 from __future__ import annotations
 

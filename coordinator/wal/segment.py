@@ -1,20 +1,20 @@
-"""Reading one segment file, and deciding whether what is wrong with it is a torn tail or corruption.
+"""Reads one segment file, and classifies damage as a torn tail or as corruption.
 
-A crash can leave the end of the newest segment half written: nobody was told that those entries are safe, so
-they are cut. Anything else that fails a checksum had been on disk and may have been acknowledged; to cut it would
-silently lose it and everything behind it, so the log refuses to open. The two are told apart like this:
+A crash can leave the end of the newest segment partly written. Those entries were never acknowledged, so they are
+truncated. Any other record that fails its checksum had reached the disk and may have been acknowledged. Truncating
+there would silently lose it and all later entries, so the log refuses to open. The rules:
 
-- a bad record in an older segment is corruption: a segment is on disk before the next one exists;
-- a bad record in the newest segment is corruption when any good record behind it says that its place had been
-  synced when it was written (`record.synced`);
-- otherwise it belongs to the last group that was written, and is cut with a warning.
+- A bad record in an older segment is corruption, because a segment is synced before the next one is created.
+- A bad record in the newest segment is corruption if a later valid record shows that its offset had been synced
+  (`record.synced`).
+- Otherwise it belongs to the last group written, and is truncated with a warning.
 
-Nothing but zeros up to the end of the newest segment is neither: `Log` makes the file that it writes longer than what
-is in it. An older one ends at its last record.
+Zeros up to the end of the newest segment are not damage: `Log` extends the active file beyond its contents. An older
+segment ends at its last record.
 
-The trade-off: bits that flip in the very last group look like a torn write, because nothing behind them says that
-they had been on disk. Then the last group is lost, even when it had been acknowledged: with a single coordinator that
-is the price of starting again by itself after a power cut.
+The trade-off: bit flips in the very last group look like a torn write, because no later record shows that it was
+synced. That group is then lost, even if it was acknowledged. With a single coordinator, this is the price of restarting
+automatically after a power failure.
 """
 
 from __future__ import annotations

@@ -1,21 +1,21 @@
-"""Snapshot files: the state as of one index, each with a checksum, the newest two kept.
+"""Snapshot files: each holds the state at one index, with a checksum. The newest two are kept.
 
-A file appears under its name only whole: written under a temporary one, synced, renamed, folder synced. The older
-of the two, with the log since then, can stand in when the newest turns out to be damaged; the log is therefore
-compacted only up to the older one (`Snapshots.compactable_index`).
+A snapshot is created atomically: written under a temporary name, synced and renamed, then the directory is synced. If
+the newest is corrupt, the older one and the log after it replace it. The log is therefore compacted only up to the
+older snapshot (`Snapshots.compactable_index`).
 
     offset  size  field (little-endian)
          0     8  magic
          8     4  format
-        12     4  CRC-32 of everything behind it
+        12     4  CRC-32 of everything after it
         16     8  index
         24     8  term
         32     8  length of the body
         40        format 1: the body, opaque here
         40     4  format 2: length of the configuration
-        44        format 2: the configuration (an engine's own: who the members were), then the body
+        44        format 2: the engine's member configuration, then the body
 
-Format 1 is written where there is no configuration. A member that is far behind gets the whole file, in pieces
+Format 1 is written if there is no configuration. A member that is far behind receives the whole file in chunks
 (`Snapshots.read_part`, `incoming.Incoming`).
 """
 

@@ -1,8 +1,8 @@
-"""Whether the next sync is worth a thread.
+"""Decides whether the next sync runs in a thread or on the event loop.
 
-A thread costs a small group about a third of its latency, and a slow disk must not hold the event loop. How long a sync
-takes also says how busy the processors are: some that were interrupted for milliseconds say nothing about the disk, and
-a thread would have to wait for a processor just as well.
+A thread adds about a third to the latency of a small group, but a slow disk must not block the event loop. Sync time
+also reflects CPU load: a few syncs that were preempted for milliseconds do not indicate a slow disk, and a thread would
+wait for a CPU just as long.
 """
 
 from __future__ import annotations

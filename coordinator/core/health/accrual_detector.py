@@ -1,19 +1,18 @@
-"""How long a node may be silent before that means something: learned from how its heartbeats arrive.
+"""Learns from heartbeat arrivals how long a node may be silent before it is suspected.
 
-An accrual detector (Hayashibara et al., "The phi accrual failure detector", 2004) with a model of what heartbeats
-really do: they come on time, or the link loses many, or it loses few. The suspicion of a silence is
+This is an accrual failure detector (Hayashibara et al., "The phi accrual failure detector", 2004) with a loss model:
+heartbeats arrive on time, or the link has a high or a low loss rate. The suspicion level of a silence is
 
-    phi = -log10( most of, for many and for few: P(this link loses so many) * P(so many in a row are lost | it does) )
+    phi = -log10( max over high and low of: P(the link has that rate) * P(this many consecutive losses | that rate) )
 
-and the node's patience is the silence at which phi reaches `PHI`. On a link that was clean for minutes that is two
-heartbeats and some slack; after the first late one, and for a node of which little is known, it is many times that.
-A link that loses many shows it soon, so one that was clean for 45 s is not of that kind; whether it loses few takes
-twice as long to know, but then few are lost in a row.
-What many nodes have in common (the coordinator's own link, a busy machine) is `Weather`. ADR 0015 says why the usual
-normal distribution will not do.
+The node's timeout (its patience) is the silence at which phi reaches `PHI`. On a link that has been clean for minutes,
+it is two heartbeats plus some slack. After the first late heartbeat, or for a node with little history, it is many
+times longer. A high loss rate shows quickly, so 45 s without a loss rules it out. Ruling out a low rate takes twice as
+long, but such a link loses few heartbeats in a row. `Weather` covers causes that many nodes share, such as the
+coordinator's own link or CPU load. ADR 0015 explains why the usual normal distribution does not fit.
 
-One `Arrivals` per node, kept where its session is, never replicated; a few numbers, changed in place, because
-thousands of heartbeats come each second.
+Each node has one `Arrivals`, on the coordinator that holds its session; it is never replicated. It is a few numbers
+that are updated in place, because thousands of heartbeats arrive per second.
 """
 
 from __future__ import annotations

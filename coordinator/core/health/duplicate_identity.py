@@ -1,13 +1,13 @@
-"""Two agents with one identity: which of them is the node.
+"""Decides which of two agents with the same identity is the node.
 
-A data folder that was copied, a virtual machine that was cloned. The one that is there stays, and the newcomer is
-refused; but an agent that was restarted finds its own former self there, whose connection may look alive for a while.
-So the one that is there (the incumbent) is asked: if it spoke after the newcomer came, and once more a while later, at
-least a heartbeat interval after it came, it is another one that lives. What it had sent before it died is read sooner
-than that, or late and in one go. Its connection broken, or silent for as long as its word is good, it was the
-newcomer's former self, or is gone.
+A copied data directory or a cloned VM duplicates an identity. The connected agent (the incumbent) stays and the
+newcomer is rejected. But a restarted agent meets its own previous connection, which may look alive for a while, so the
+incumbent is probed. It counts as a separate, live agent if it sends a message after the newcomer arrived and another
+one later, at least one heartbeat interval after the arrival. Messages from an agent that has died arrive sooner than
+that, or late and all at once. If the incumbent's connection breaks, or stays silent until its last report expires, the
+newcomer replaces it.
 
-The boot's id says nothing here: containers on one machine share it, and so does a clone of a machine that ran.
+The boot id does not help here: containers on one machine share it, and so does a clone of a running machine.
 """
 
 from __future__ import annotations

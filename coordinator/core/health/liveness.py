@@ -1,7 +1,7 @@
-"""Which nodes are there: from what a coordinator has heard of each, to the state that should be recorded.
+"""Derives the node state to record from the heartbeats that a coordinator has received.
 
-Leases are local to the leader, on its monotonic clock: a new leader has heard of nobody, and gives every node time
-to come back before it says anything of it. Also: which of a node's reports say something new.
+Leases are local to the leader and use its monotonic clock. A new leader has no heartbeats yet, so it gives every node a
+grace period to reconnect. This module also decides which of a node's reports contain a change.
 """
 
 from __future__ import annotations
@@ -26,8 +26,8 @@ class Terms:
     """How patient the coordinator is. All in ms, as the settings `session.*` give them.
 
     `heartbeat_timeout_ms`: as long is a node's last word good, and as long may a node be silent of which nothing has
-    been learned; where something was (`core.arrivals`), `judge` is told. `break_grace_ms`: a stream that broke may be
-    re-made within it, unnoticed. `prompt_ms`: so soon after a node's last word its end breaks the stream.
+    been learned; where something was (`accrual_detector`), `judge` is told. `break_grace_ms`: a stream that broke may
+    be re-made within it, unnoticed. `prompt_ms`: so soon after a node's last word its end breaks the stream.
     `return_grace_ms`: as long has a node to connect that was ready when this coordinator
     began to lead.
     """

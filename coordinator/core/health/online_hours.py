@@ -1,7 +1,7 @@
-"""When a device is usually online, by the hour of the week in UTC: laptops sleep at night, phones charge then.
+"""Tracks when a device is usually online, by hour of the week in UTC: laptops sleep at night, phones charge then.
 
-Kept like the reliability of a node, and in the same entries (`ReportNode.presence`): each hour's average follows the
-weeks, the newest the most. An hour that was not seen yet is `UNSEEN`.
+The record is updated like a node's reliability, and in the same entries (`ReportNode.presence`). Each hour holds a
+moving average over the weeks that weights the newest most. An hour without observations is `UNSEEN`.
 """
 
 from __future__ import annotations

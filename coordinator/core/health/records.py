@@ -1,6 +1,6 @@
-"""What goes into the log of a node beside its state: how steady it is, when it is online, how its clock goes.
+"""Builds the health records that are logged with a node's state: reliability, online hours and clock offset.
 
-Only where every coordinator understands it (schema 3): an older one would lose it, and hold another state from then on.
+They are written only if every coordinator supports schema 3. An older one would drop them, and its state would diverge.
 """
 
 from __future__ import annotations

@@ -1,12 +1,12 @@
-"""How steady a node is: what the log saw of it, weighing less the older it is.
+"""Computes a node's reliability from its logged history, with less weight on older observations.
 
-The proposer of a node's transition computes the record from the one before and the time since, and the entry carries
-it (`ReportNode.reliability`); apply only stores it. So it may be computed with floats, and changed from version to
-version.
+The proposer of a node transition computes the record from the previous one and the elapsed time, and puts it in the
+entry (`ReportNode.reliability`). Apply only stores it, so the computation may use floats and may change between
+versions.
 
-Shares are whole permille, and steps may be far smaller than one: they are rounded up as often as their fraction says,
-by the time of the proposal, which keeps many small steps true on average. Uptime never lowers the share and downtime
-never raises it.
+Ratios are whole permille, and a step can be far smaller than one. Steps are therefore rounded up in proportion to their
+fraction, using the proposal time, which keeps many small steps correct on average. Uptime never lowers the ratio and
+downtime never raises it.
 """
 
 from __future__ import annotations

@@ -1,5 +1,4 @@
-"""Where each node is and whose the addresses on it are, so that every node can keep namespaces apart and find what is
-close."""
+"""Lists each node's location and the owners of its addresses, for namespace isolation and locality-aware routing."""
 
 from __future__ import annotations
 

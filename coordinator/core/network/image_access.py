@@ -1,6 +1,6 @@
-"""Nodes that give each other images: who may have one, and who is likely to have it. Pure.
+"""Decides which nodes may fetch an image from peers, and which peers probably have it.
 
-A registry gives permissions by repository; so does this.
+Access is granted per repository, as in a registry.
 """
 
 from __future__ import annotations

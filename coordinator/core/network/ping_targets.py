@@ -1,4 +1,4 @@
-"""Where a connection to a service or a replica goes, for somebody who tries whether it is reached."""
+"""Resolves a service or replica to the address and port that a connectivity test connects to."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The nodes' places in the overlay network: which subnet is whose, and what a node's word on it comes to."""
+"""Assigns overlay subnets to nodes, and checks the subnets that nodes request."""
 
 from __future__ import annotations
 

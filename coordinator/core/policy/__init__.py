@@ -1,16 +1,16 @@
-"""Policies: which workloads may be, and why not.
+"""The policy engine: decides whether a workload is allowed, and explains denials.
 
     policies ──► PolicySet (compiled once per revision) ──┐
                                                           ├──► evaluate ──► Decision(denials, audits)
-    metadata, spec, actor ──► Facts (what there is) ──────┘
+    metadata, spec, actor ──► Facts ──────────────────────┘
 
-- `patterns` and `images` read what policies and workloads are written in; `facts` lists what of each kind a workload
-  has; `conditions` judge it; `cel` compiles and runs expressions within bounds, over the `view` of a workload.
-- `evaluation` joins rules to a decision: a denial wins whatever allows, an error denies, the order of policies and
-  rules never matters.
-- `admitting` makes the decision for a command before it is proposed, and `placing` for replicas that are to be placed.
+`facts` extracts the parts of a workload, `conditions` and `cel` check them, and `evaluation` combines the rules into a
+decision. `admission` applies it to a command before it is proposed, and `placement` to replicas before they are
+scheduled.
 
-The decision is made by who proposes, and the entry carries the revision of the policies that it rests on
-(`cloudless.core.policy.Admission`); apply compares numbers and evaluates nothing, so that members of different
-versions, whose libraries may differ, hold the same state.
+The proposer makes the decision, and the entry carries the policy revision that it is based on
+(`cloudless.core.policy.Admission`). Apply only compares revisions, so members with different library versions keep the
+same state.
+
+May import: `workloads`, `state`, `commands` and `persistent`; never `scheduler`.
 """

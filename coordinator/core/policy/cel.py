@@ -1,9 +1,9 @@
-"""Expressions of the Common Expression Language (cel.dev), compiled and evaluated within bounds.
+"""Compiles and evaluates Common Expression Language (cel.dev) expressions with bounded cost.
 
-The library is `cel-expr-python`, which wraps the reference implementation in C++: expressions are type-checked,
-regular expressions run in linear time, and a comprehension ends after 10,000 steps. That alone would let a short text
-take a minute and a gigabyte (`[1, 2, ...].all(a, [1, 2, ...].all(b, spec == spec))`), so that `check` refuses what can
-do more than a bounded amount of work for each part of a workload: see `_Reader`.
+The library, `cel-expr-python`, wraps the C++ reference implementation: expressions are type-checked, regular
+expressions run in linear time, and a comprehension stops after 10,000 steps. A short expression could still take a
+minute and a gigabyte (`[1, 2, ...].all(a, [1, 2, ...].all(b, spec == spec))`), so `check` rejects any expression whose
+work per part of a workload is not bounded. See `_Reader`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""What each condition says of each thing that a workload has: is it selected, and what of the requirements it fails.
+"""Evaluates rule conditions: whether they select an item of a workload, and which requirements the item violates.
 
-A rule is compiled once to a `Check`. `judge(item)` answers None for what is not selected, and else the faults: pairs of
-a path and what is wrong there, none where all requirements are met.
+A rule is compiled once to a `Check`. `judge(item)` returns None if the item is not selected. Otherwise it returns the
+violations as (path, message) pairs, which are empty if all requirements are met.
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
-"""The policies that a new fabric begins with: what hardly anybody needs, and who does lets in by an exception.
+"""The default policies of a new fabric. They deny privileges that few workloads need.
 
-They are policies like any other: an administrator changes or deletes them, or names namespaces for which one does not
-hold (`match.excludeNamespaces`). Fabrics that were there before policies have none of them.
+They are ordinary policies: an administrator can change or delete them, or exempt namespaces
+(`match.excludeNamespaces`). A fabric created by a version without policies has none of them.
 
-What is not here: a limit of CPU time. Memory and processes are taken from others for good, and are always limited
-(`cloudless.core.defaults`); CPU time that nobody else wants is the surplus that the fabric is for, and requests divide
-it where it is scarce. `config/examples/policies/require-cpu-limits.yaml` asks for it.
+No default policy requires a CPU limit. Memory and processes cannot be reclaimed from a workload, so they are always
+limited (`cloudless.core.defaults`). Idle CPU time is the surplus that the fabric exists to use, and requests divide it
+under contention. `config/examples/policies/require-cpu-limits.yaml` requires CPU limits.
 """
 
 from __future__ import annotations

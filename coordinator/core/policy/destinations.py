@@ -1,7 +1,6 @@
-"""Where workloads may connect to outside of the fabric, as policies write it: networks, names and ports.
+"""Matches a workload's egress rules against the networks, host names and ports in a policy.
 
-A name is compared as it is written: where it leads is known to nobody here. A workload that says nothing of its egress
-may connect anywhere.
+Host names are compared as written and never resolved. A workload without egress rules may connect anywhere.
 """
 
 from __future__ import annotations

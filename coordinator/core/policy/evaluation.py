@@ -1,14 +1,14 @@
-"""Policies joined to a decision.
+"""Combines the rules of all policies into one decision.
 
-- A denial wins, whatever allows: no rule takes back what another one denies.
-- Where an `allow` rule of some type applies to a workload, everything of that type that no such rule accepts is denied.
-  The rules of the whole fabric and those of the workload's namespace are asked separately, and both have to accept: a
-  namespace can narrow what the fabric allows, and never widen it.
-- `audit` rules are told of, and let pass.
-- A rule that cannot be evaluated (nothing or too much in it, an expression without an answer) denies; one whose effect
-  is `audit` is told of instead, as long as its effect can be read.
-- Neither the order of policies nor that of rules changes what is decided. What is told first is of the policy with the
-  highest priority, then by namespace, name, and the rule's place.
+- A denial always wins: no rule overrides another rule's denial.
+- If an `allow` rule of some type applies to a workload, every item of that type that no such rule accepts is denied.
+  Fabric-wide rules and the rules of the workload's namespace are evaluated separately, and both must accept. A
+  namespace can therefore narrow what the fabric allows, but never widen it.
+- An `audit` rule is reported and does not deny.
+- A rule that cannot be evaluated (no condition, several conditions, a failing expression) denies. If its effect is
+  readable and is `audit`, it is reported instead.
+- The order of policies and rules does not affect the decision. Findings are sorted by policy priority, highest first,
+  then by namespace, name and rule position.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""What of each kind a workload has, with its path in the manifest: what conditions are asked about.
+"""Extracts the items that conditions check from a workload, by kind, each with its manifest path.
 
-A kind that a workload has nothing of costs its rules nothing.
+Rules cost nothing for a kind of which the workload has no items.
 """
 
 from __future__ import annotations

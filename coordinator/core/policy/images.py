@@ -1,6 +1,6 @@
-"""An image's name as policies see it: its parts in full, spelled in one way.
+"""Normalizes an image reference to the fully qualified parts that policies match.
 
-Two names of one image must not differ here: what is denied as `docker.io/library/x` is denied as `x`, too.
+Two names of one image must normalize alike: a rule that denies `docker.io/library/x` also denies `x`.
 """
 
 from __future__ import annotations

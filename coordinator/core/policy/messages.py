@@ -1,4 +1,4 @@
-"""Findings in words."""
+"""Formats policy findings as messages."""
 
 from __future__ import annotations
 

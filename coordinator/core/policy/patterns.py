@@ -1,4 +1,4 @@
-"""Patterns over text, and ranges of numbers, as policies write them. Each is compiled once and tried often."""
+"""Compiles the text patterns and numeric ranges of policies, once, for repeated matching."""
 
 from __future__ import annotations
 

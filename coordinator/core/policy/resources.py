@@ -1,4 +1,4 @@
-"""The condition on resources: what containers ask for, and how many replicas there are."""
+"""The resources condition: checks container requests and limits, and the replica count."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""Is a policy one that can be evaluated? The rules of the manifest, whether its expressions compile, and whether
-something can be signed with its keys."""
+"""Validates a policy: its manifest fields, its CEL expressions and its signature keys."""
 
 from __future__ import annotations
 

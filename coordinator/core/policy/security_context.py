@@ -1,4 +1,4 @@
-"""The condition on security contexts: every field of it."""
+"""The security context condition: checks each field of a container's security context."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""Which images of a workload have to be signed, and by whom: what `signatures` rules leave to the nodes.
+"""Derives from `signatures` rules which images of a workload must be signed, and with which keys.
 
-A signature is of bytes, and which bytes a name means is known where the image is. So the coordinator decides only what
-the name tells, and each assignment says which keys its node has to ask for. As everywhere, every `deny` rule that is
-about an image has to be met, and of the `allow` rules of one scope that accept it, one.
+A signature covers image content, and only the node knows which content a name resolves to. The coordinator therefore
+evaluates only the image name, and each assignment lists the keys that the node must verify against. As with other
+rules, an image must satisfy every `deny` rule that covers it and, per scope, one of the `allow` rules that accept it.
 """
 
 from __future__ import annotations

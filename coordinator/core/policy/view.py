@@ -1,8 +1,8 @@
-"""A workload as expressions see it: the manifest's keys, with plain numbers.
+"""Converts a workload to the input of CEL expressions: the manifest's keys, with plain numbers.
 
-Quantities are what the domain objects hold: milli-CPUs, bytes, bits per second, milliseconds. Lists and maps are
-always there; so are texts, numbers and switches, zero where they are not stated. What is optional is missing where it
-is not stated, which `has()` tells.
+Quantities use the units of the domain objects: milli-CPUs, bytes, bits per second and milliseconds. Lists, maps,
+strings, numbers and booleans are always present, with zero values if unset. An optional field is absent if unset, which
+`has()` tests.
 """
 
 from __future__ import annotations

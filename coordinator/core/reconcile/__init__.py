@@ -1,8 +1,10 @@
-"""From what is wanted and what is to what shall be done next.
+"""The workload reconciler: compares desired with actual state and plans the next step.
 
-`reconcile` looks at one workload in one state and returns a plan. It is level-triggered: it remembers nothing,
-so that it may be called at any time, any number of times, by any leader. `census` sorts a workload's replicas by
-their condition; `service` and `system` decide; `dirty_keys` says which workloads a change concerns.
+`reconcile` takes one workload in one state and returns a plan. It is level-triggered and stateless, so any leader may
+call it at any time, any number of times. `replica_groups` classifies a workload's replicas; `service`, `system` and
+`jobs` decide; `dirty_keys` lists the workloads that a change affects.
+
+May import: `scheduler`, `health`, `workloads` and the top-level modules of `core`.
 """
 
 from cloudless.coordinator.core.reconcile.dirty import dirty_keys, in_order

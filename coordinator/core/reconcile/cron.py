@@ -1,19 +1,19 @@
-"""Which runs of a cron are due, and what becomes of those that could not start in time.
+"""Decides which runs of a cron workload are due, and how missed runs are handled.
 
-A due time is decided once: `scheduled_until_ms` of the record is the last one that was. What is due when the loop looks
-is on time for `ON_TIME_MS`; anything older was missed, because nobody led or the fabric was down. `missed` says what
-becomes of it, then `concurrency` what becomes of a run while another one is not finished:
+Each due time is decided once; the record's `scheduled_until_ms` is the last one decided. A due time counts as on time
+for `ON_TIME_MS`. An older one was missed, because there was no leader or the fabric was down. `missed` is applied
+first, then `concurrency` if another run is unfinished:
 
-    missed       Skip      what was missed is left out; what is on time runs
-                 RunOnce   one run, for the newest due time, stands for all of them
-                 RunAll    one run for each, oldest first, the newest hundred at most
-    concurrency  Allow     it runs beside the others
-                 Forbid    it is left out; with RunAll and several due times each waits for the one before
-                 Replace   the others are ended, and it starts once they are gone
+    missed       Skip      missed runs are skipped; an on-time run starts
+                 RunOnce   one run, for the newest due time, replaces all of them
+                 RunAll    one run per due time, oldest first, for at most the newest hundred
+    concurrency  Allow     the run starts alongside the others
+                 Forbid    the run is skipped; with RunAll and several due times, each waits for the previous one
+                 Replace   the others are terminated, and the run starts once they are gone
 
-What was decided further ahead than clocks may differ was a wrong clock's doing. Once the clock of today has run for
-`SURE_MS` without a jump it is believed, and due times count from then; before that it may be the wrong one, and would
-have everything run again that ran before.
+A decided time that is further in the future than clock skew can explain came from a wrong clock. The current clock is
+trusted once it has run for `SURE_MS` without a jump, and due times count from then. Before that, the current clock may
+be the wrong one, and trusting it would repeat past runs.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Which workloads need another look after a change."""
+"""Finds the workloads that must be reconciled after a change."""
 
 from __future__ import annotations
 

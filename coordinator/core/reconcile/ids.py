@@ -1,4 +1,4 @@
-"""Ids of new replicas: the workload's name and five characters that follow from a seed."""
+"""Generates replica ids: the workload's name plus five characters derived from a seed."""
 
 from __future__ import annotations
 

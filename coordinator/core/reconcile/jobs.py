@@ -1,15 +1,15 @@
-"""Workloads of type job and cron: runs that come to an end.
+"""Reconciles job and cron workloads, which run to completion.
 
-A job has one run for each generation, a cron one for each due time (`cron`), and people start some by hand. A run
-keeps up to `parallelism` replicas going until `completions` have succeeded. One that fails for good (its node has
-restarted it in place before) is replaced after a delay that grows; more failures than `maxRetries`, restarts included,
-or more time than `activeDeadline` end the run. A node that is lost is nobody's failure: what ran there runs elsewhere.
+A job has one run per generation and a cron one per due time (`cron`); users can also start runs manually. A run keeps
+up to `parallelism` replicas active until `completions` have succeeded. A replica that still fails after its node has
+restarted it in place is replaced with backoff. The run fails when it exceeds `maxRetries`, restarts included, or
+`activeDeadline`. A lost node does not count as a failure: its replicas are rescheduled.
 
-A node that drains keeps what it runs to its end; only NoExecute taints and an owner who wants the device back stop it.
-Replicas that ended are kept for their logs, and hold no resources, until their run leaves the history.
+On a draining node, replicas run to completion; only NoExecute taints and an owner who reclaims the device evict them.
+Terminated replicas hold no resources, and are kept for their logs until their run leaves the history.
 
-Work may be done twice: a node that is away for longer than `offlineGrace` may have finished what is begun again
-elsewhere. When it returns in time, `onReconnect` says which copy goes on.
+Work may run twice: a node that is unreachable for longer than `offlineGrace` may have finished work that is restarted
+elsewhere. If it returns in time, `onReconnect` selects the copy that continues.
 """
 
 from __future__ import annotations

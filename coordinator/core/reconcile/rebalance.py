@@ -1,9 +1,9 @@
-"""Services that ask for it are moved to better nodes, one replica at a time and never in haste.
+"""Moves the replicas of opted-in services to better nodes, slowly and one at a time.
 
-A workload opts in with the annotation `cloudless.dev/rebalance: "true"`. Where all that it wants is available and
-nothing else happens to it, one of its replicas is looked at each minute, each in its turn. If another node is clearly
-better (`scheduler.better`), one more replica starts there and takes its place (`core.moves`). What was moved stays for
-an hour, so that two workloads of which one wants to be near and the other apart do not chase each other.
+A workload opts in with the annotation `cloudless.dev/rebalance: "true"`. While it is fully available and otherwise
+idle, one replica is examined per minute, in rotation. If another node is clearly better (`scheduler.rebalance`), a
+replacement starts there (`core.rebalance`). A moved replica stays for an hour, so that a workload with affinity and one
+with anti-affinity do not chase each other.
 """
 
 from __future__ import annotations

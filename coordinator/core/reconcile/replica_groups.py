@@ -1,4 +1,4 @@
-"""A workload's replicas sorted by condition: what the deciders look at."""
+"""Groups a workload's replicas by condition, as input for the reconcilers."""
 
 from __future__ import annotations
 

@@ -1,12 +1,12 @@
-"""How far a rollout has come, and what it wants next: pure functions of the record, its replicas and the time.
+"""Computes a rollout's progress and next step from its record, its replicas and the time.
 
-    Progressing -> Complete                     every replica is of the generation and available
-    Progressing <-> Paused, AwaitingPromotion   `rollout pause`, a canary step's pause, the new colour beside the old
-    Progressing -> Failed -> Progressing        no progress within the deadline; what is new goes on being tried
-    Progressing -> RolledBack                   the same with autoRollback: the stable spec is a new generation
+    Progressing -> Complete                     every replica is of the new generation and available
+    Progressing <-> Paused, AwaitingPromotion   `rollout pause`, a canary step's pause, or blue-green before promotion
+    Progressing -> Failed -> Progressing        no progress within the deadline; the new generation is still retried
+    Progressing -> RolledBack                   the same with autoRollback: the stable spec becomes a new generation
 
-Progress is a number of available replicas that was not reached before, so that replicas which come and go again
-hold no deadline back. Time that is spent waiting for people, or in a canary step's pause, does not count.
+Only a new maximum of available replicas counts as progress, so flapping replicas do not extend the deadline. Time spent
+waiting for a user or in a canary step's pause does not count.
 """
 
 from __future__ import annotations

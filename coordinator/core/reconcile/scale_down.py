@@ -1,4 +1,4 @@
-"""Which replicas of a service stop, and when: never so many that fewer than the floor stay available."""
+"""Selects which replicas of a service stop and when, keeping the required minimum available."""
 
 from __future__ import annotations
 

@@ -1,12 +1,12 @@
-"""Workloads of type service: so many replicas, wherever they fit.
+"""Reconciles service workloads: a given number of replicas on any nodes that fit.
 
-Replicas of an older generation and those that must leave their node are replaced in the same way: a replacement
-starts first (of older ones within `maxSurge`), and the old one stops once enough others are available. Failed
-replicas are replaced after a delay; those on nodes that are out of reach for longer than `offlineGrace` at once,
-and when such a node returns with its replica still running, `onReconnect` says which copy stays.
+Outdated replicas and replicas that must leave their node are replaced in the same way: the replacement starts first
+(within `maxSurge` for outdated ones), and the old replica stops once enough others are available. A failed replica is
+replaced after a delay. A replica whose node is unreachable for longer than `offlineGrace` is replaced immediately; if
+the node returns with it still running, `onReconnect` selects the copy that stays.
 
-While a new generation is on its way, what fails of the old ones is restored in the stable generation as long as the
-new one does not serve in its place: a version that never works costs no availability, whatever else happens.
+During a rollout, failed old replicas are recreated in the stable generation until the new generation serves in their
+place. A version that never works therefore costs no availability, even with other failures.
 """
 
 from __future__ import annotations

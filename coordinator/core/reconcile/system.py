@@ -1,6 +1,6 @@
-"""Workloads of type system: one replica on each matching node.
+"""Reconciles system workloads: one replica on each matching node.
 
-A replica belongs to its node: it does not move. An outdated one is stopped first and replaced once it is gone,
+A replica is bound to its node and never moves. An outdated replica is stopped first and replaced once it is gone, on
 `maxUnavailable` nodes at a time (at least one). While the rollout is paused, a node without a replica gets one of the
 stable generation, unless one of the new generation has just failed there.
 """

@@ -1,4 +1,4 @@
-"""How many replicas of which generation a service wants at this moment of its rollout."""
+"""Computes a service's desired replica count per generation at the current step of its rollout."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The plan for one workload."""
+"""Computes the plan for one workload."""
 
 from __future__ import annotations
 

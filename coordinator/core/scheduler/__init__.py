@@ -1,11 +1,13 @@
-"""Which node, and why.
+"""The scheduler: selects a node for each replica and explains the decision.
 
-`plan.Board` puts replicas one after another on a working copy of the nodes: `filters` and `company` say which nodes
-cannot take one (each of them speaks about every node), `score` ranks the rest by the formula of REQ-021, `verdicts` and
-`explain` turn both into the decision that is stored with the replica.
+`plan.Board` places replicas one by one on a working copy of the nodes. `filters` and `affinity` exclude nodes, `score`
+ranks the rest by the formula of REQ-021, and `rejections` and `explain` produce the decision that is stored with the
+replica.
 
-Everything is computed for all nodes at once, on the columns of a `table` that is derived from the one of an earlier
-state. `cloudless.testing.plain_scheduler` says the same of one node after another; tests hold this package to it.
+All nodes are evaluated at once, on the columns of a `table` that is derived incrementally from an earlier state's.
+`cloudless.testing.plain_scheduler` is the node-by-node reference that tests compare this package with.
+
+May import: `policy`, `workloads`, `state` and the other top-level modules of `core`; never `reconcile`.
 """
 
 from cloudless.coordinator.core.scheduler.plan import place

@@ -1,7 +1,7 @@
-"""What a replica wants of its neighbours: affinity, anti-affinity in both directions, and spread.
+"""Evaluates a replica's affinity, anti-affinity (in both directions) and spread constraints.
 
-`company` reads from the state which replicas count for which term, per node; whoever places brings them to the places
-of each term's topology key, and counts on as it places.
+`company` counts, per node, the replicas in the state that match each term. The caller aggregates the counts by each
+term's topology key, and updates them as it places replicas.
 """
 
 from __future__ import annotations

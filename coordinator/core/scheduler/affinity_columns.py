@@ -1,4 +1,4 @@
-"""Affinity, anti-affinity and spread for all nodes at once, counting on while replicas are placed."""
+"""Evaluates affinity, anti-affinity and spread for all nodes at once, and updates the counts during placement."""
 
 from __future__ import annotations
 

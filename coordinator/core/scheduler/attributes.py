@@ -1,7 +1,7 @@
-"""What filters look at of a node: facets, each of which has few different values among many nodes.
+"""The node attributes (facets) that filters read. Each has few distinct values, even among many nodes.
 
-A filter judges a value, not a node. With many nodes each value is judged once, and the answer is looked up for
-every node that has it; the reasons are the same as if each node had been asked.
+A filter evaluates a value, not a node. With many nodes, each distinct value is evaluated once and the result is reused
+for every node that has it. The reasons are the same as with per-node evaluation.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The score's terms of all nodes at once: what `score` says of each, to the bit."""
+"""Computes the score terms for all nodes at once, bit-identical to `score`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which nodes are of the kind that a spec asks for; for workloads that run on each of them."""
+"""Finds the nodes that match a spec, for workloads that run on every matching node."""
 
 from __future__ import annotations
 

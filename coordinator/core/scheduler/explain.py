@@ -1,4 +1,4 @@
-"""Decisions in words: obstacles in one line for people, and what is stored of a decision."""
+"""Formats scheduling decisions: a one-line summary of the obstacles, and the part of a decision that is stored."""
 
 from __future__ import annotations
 

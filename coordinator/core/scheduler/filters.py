@@ -1,8 +1,8 @@
-"""Filters: each says of a node why it cannot take a replica, or nothing.
+"""Scheduler filters: each returns the reason why a node cannot take a replica, or nothing.
 
-A filter is a pure function of facets of a node (`facets`); those that a spec gives no cause for are left out. Every
-filter looks at every node, so that an explanation is complete: the first failing one is a node's main obstacle, the
-others are what would come next. Room and company (`company`) depend on what is placed already, and come after these.
+A filter is a pure function of node attributes (`attributes`). Filters that do not apply to a spec are skipped. Every
+filter checks every node, so that explanations are complete: the first failure is the node's main obstacle, and the
+others would block it next. Capacity and `affinity` depend on earlier placements and are checked after these.
 """
 
 from __future__ import annotations
@@ -313,7 +313,7 @@ class Room:
     """The filter of one resource that a replica asks for."""
 
     resource: str
-    row: int  # its place among `amounts.ACCOUNTED`
+    row: int  # its place among `resources.ACCOUNTED`
     ask: int
 
     @property

@@ -1,7 +1,7 @@
-"""Room that is being made: what was preempted stops for somebody, and nobody else may take what it leaves.
+"""Reserves the capacity that preemption frees for the workload that preempted.
 
-Otherwise the replacement of what stops would go where there is a little room already, and the one for whom it stops
-would fit no better than before, and preempt again, for ever.
+Otherwise a victim's replacement would take the partly freed capacity. The preempting replica would still not fit, and
+would preempt again indefinitely.
 """
 
 from __future__ import annotations

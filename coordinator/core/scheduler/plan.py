@@ -1,4 +1,4 @@
-"""Places replicas of one workload, one after another, on a working copy of the nodes."""
+"""Places the replicas of one workload, one by one, on a working copy of the nodes."""
 
 from __future__ import annotations
 

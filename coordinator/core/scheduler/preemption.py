@@ -1,7 +1,7 @@
-"""Which replicas of lower priority make room for one that fits nowhere, with the least harm.
+"""Selects the lower-priority replicas to preempt for an unschedulable replica, with the least disruption.
 
-Nodes are looked at in the order of how little room they lack, until enough of them would do. Among these the choice
-breaks no `minAvailable` if it can be helped, then stops the fewest replicas, of the lowest priority, the youngest.
+Nodes are examined in order of least missing capacity until there are enough candidates. The choice among them avoids
+violating `minAvailable` if possible, then prefers the fewest victims, the lowest priority and the youngest replicas.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The search behind `preemption`: one look at a state for one workload, and what each node would have to give up."""
+"""The search behind `preemption`: finds each node's victims for one workload in one state."""
 
 from __future__ import annotations
 
@@ -246,8 +246,8 @@ class Search:
 
     def _is_enough(self, row: int, leaving: Iterable[Replica], chosen: Iterable[Replica]) -> bool:
         """Whether there is room as soon as these have stopped, and what else was preempted that may be for this one.
-        Room is kept free for no longer (`claims`): while something else takes its time to stop, others would come, and
-        be stopped as well, again and again."""
+        Room is kept free for no longer (`nominations`): while something else takes its time to stop, others would
+        come, and be stopped as well, again and again."""
         highest = self._record.spec.priority - PRIORITY_GAP
         kept = [r for r in leaving if makes_room(r) or (r.id in self._stopping and _key(r) != self._me)]
         return self._fits(row, [*(r for r in kept if self._priority(r) <= highest), *chosen])

@@ -1,4 +1,4 @@
-"""Whether another node has become clearly better for a replica than its own."""
+"""Decides whether another node is now clearly better for a replica than its current one."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What every filter says of every node, and that in words: rejections by reason, and one line for people."""
+"""Collects the filter results for all nodes, groups the rejections by reason and summarizes them in one line."""
 
 from __future__ import annotations
 

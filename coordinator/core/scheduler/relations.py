@@ -1,7 +1,7 @@
-"""Which workloads concern each other: found by labels, by terms that keep others away, by host ports.
+"""Indexes the workloads that affect each other's placement: by labels, anti-affinity terms and host ports.
 
-`Relations` belongs to one version of `state.workloads`. It is persistent as that is: the next version is derived from
-it by the workloads that changed, and the one before stays valid.
+A `Relations` belongs to one version of `state.workloads` and is persistent like it: the next version is derived from
+the changed workloads, and the previous one stays valid.
 """
 
 from __future__ import annotations

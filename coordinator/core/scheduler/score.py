@@ -1,12 +1,12 @@
-"""The score of REQ-021: S = w_l*locality + w_r*reliability + w_c*cost + w_u*utilization - w_n*network_penalty.
+"""Scores a node (REQ-021): S = w_l*locality + w_r*reliability + w_c*cost + w_u*utilization - w_n*network_penalty.
 
-Every term is between 0 and 1, computed from what is known now; more is better, except for penalties. What is not
-known counts as the middle. A spec's soft constraints (spread, preferred affinity and anti-affinity, PreferNoSchedule,
-a recent failure on the node) form one more term, `preference`, a penalty that outweighs all others: among nodes that
-honour them equally, S decides. A term of affinity with a weight of less than 100 counts for that much less, and is
-then one wish among the others.
+Every term is between 0 and 1 and computed from current data. Higher is better, except for penalties, and an unknown
+value counts as the midpoint. A spec's soft constraints (spread, preferred affinity and anti-affinity, PreferNoSchedule,
+a recent failure on the node) form one more term, `preference`. This penalty outweighs all other terms, so S decides
+among nodes that satisfy the constraints equally. An affinity term with a weight below 100 counts proportionally less,
+and then competes with the other terms.
 
-These functions speak about one node and are the definition; `columns` computes the same, to the bit, for all nodes.
+These functions score one node and are the definition; `columns` computes bit-identical results for all nodes.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What would make a workload fit that fits nowhere: single changes, each tried with the scheduler itself."""
+"""Suggests single changes that would make an unschedulable workload fit, each verified by the scheduler."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""All nodes of a state as columns, for decisions over many of them.
+"""Stores all nodes of a state in columns, for vectorized scheduling.
 
-A `NodeTable` belongs to one version of the nodes, of what is reserved on them and of their live use. It never changes,
-apart from remembering columns that were asked for; the next version is derived from it by the nodes that changed, and
-shares what is equal. Rows are in the order of the nodes' ids.
+A `NodeTable` belongs to one version of the nodes, their reservations and their live usage. It is immutable, apart from
+caching columns on demand. The next version is derived from the changed nodes and shares the unchanged data. Rows are
+sorted by node id.
 """
 
 from __future__ import annotations
@@ -84,7 +84,7 @@ class Facet:
 
 
 class NodeTable:
-    """`used` and the capacities are in the order of `amounts.ACCOUNTED`, `facts` and `judged` as the names above."""
+    """`used` and the capacities are in the order of `resources.ACCOUNTED`, `facts` and `judged` as the names above."""
 
     def __init__(self, state: State) -> None:
         """Of a state without nodes."""

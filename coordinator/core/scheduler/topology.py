@@ -1,4 +1,4 @@
-"""Where a node is, in the words of a spec."""
+"""Maps a node to the topology keys and values that specs refer to."""
 
 from __future__ import annotations
 

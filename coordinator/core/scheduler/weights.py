@@ -1,4 +1,4 @@
-"""The score's weights, as the settings give them."""
+"""Reads the score weights from the settings."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""Host ports that replicas of one workload may share on a node.
+"""Decides which host ports the replicas of one workload may share on a node.
 
-An agent with the feature leads connections to a shared port to each ready replica in turn, so that a rolling update may
-start the next replica beside the one that it replaces. Only the runtime of images can: a process binds the port itself,
-and so does a container on the host's network. Replicas of different workloads never share.
+An agent with this feature balances connections to a shared port across the ready replicas, so a rolling update can
+start a replica next to the one that it replaces. Only the container image runtime supports this: a process, or a
+container on the host network, binds the port itself. Replicas of different workloads never share a port.
 """
 
 from __future__ import annotations

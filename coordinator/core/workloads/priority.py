@@ -1,4 +1,4 @@
-"""How priorities of workloads compare: for who plans room, and for the log, which checks it again."""
+"""Compares workload priorities, for the preemption planner and for the state machine, which checks them again."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Arithmetic on resource amounts, and what one replica of a spec reserves."""
+"""Arithmetic on resource amounts, and the reservation of one replica of a spec."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""What is known of a rollout: how far it has come, what it may go back to, and what going back means.
+"""Reads a rollout's record: its progress, its rollback targets and the effect of a rollback.
 
-A rollout is the way of a workload's newest generation to all of its replicas. `WorkloadRecord.rollout` remembers it
-between two plans; entries of the reconciler (`ApplyPlan.rollout`) and of people (`ControlRollout`) change it, and
-nothing else does. Until the reconciler has looked at a new generation, the record still tells of the one before.
+A rollout brings a workload's newest generation to all of its replicas. `WorkloadRecord.rollout` stores it between
+plans. Only the reconciler (`ApplyPlan.rollout`) and users (`ControlRollout`) change it. Until the reconciler has seen a
+new generation, the record still describes the previous one.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Runs of jobs and crons: what follows from a workload's record, for those who plan, apply and show.
+"""Derives the runs of a job or cron from its workload record, for the reconciler, the state machine and views.
 
-A run that is not finished has the phase Running; while `started_at_ms` is 0 it waits for an earlier one to be gone.
-While it runs, its `succeeded` and `failed` count the replicas that are forgotten already; `tally` adds those that are
-there. Once it is finished they count all.
+An unfinished run has the phase Running; while `started_at_ms` is 0, it waits for an earlier run to be gone. During a
+run, `succeeded` and `failed` count only the replicas that are already deleted, and `tally` adds the remaining ones. In
+a finished run they count all replicas.
 """
 
 from __future__ import annotations

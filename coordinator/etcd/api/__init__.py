@@ -1,1 +1,4 @@
-"""Generated from proto/cloudless/coordinator/etcd/api."""
+"""gRPC stubs for etcd, generated from proto/cloudless/coordinator/etcd/api.
+
+May import: only protobuf and gRPC.
+"""

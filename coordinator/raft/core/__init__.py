@@ -1,14 +1,16 @@
-"""Raft, pure: `step(state, event, now_ms=, jitter=) -> (state, effects)`.
+"""Pure Raft: `step(state, event, now_ms=, jitter=) -> (state, effects)`.
 
-After D. Ongaro, "Consensus: Bridging Theory and Practice" (Stanford, 2014); "§" in this package refers to it. The core
-holds no entries, only the shape of the log (which indexes carry which term); the shell keeps the data.
+It follows D. Ongaro, "Consensus: Bridging Theory and Practice" (Stanford, 2014), which "§" refers to in this package.
+The core holds only the shape of the log (the term of each index); the shell stores the entries.
 
-    model      members, the log's shape, progress of each peer, the state
-    messages   what members say to each other
-    events     what happens to a member
-    effects    what the shell has to do
-    start      the state when the process starts
-    step       the transition function, over one module for each concern:
-               election, following, replication, commit, disk, reads, membership, hand_over, snapshots, timing
-    draft      a state within one step
+    model      members, the log's shape, each peer's progress, and the state
+    messages   messages between members
+    events     inputs to a member
+    effects    actions for the shell
+    start      the initial state
+    step       the transition function, which dispatches to election, follower, replication, commit, disk, reads,
+               membership, leadership_transfer, snapshots and timing
+    draft      the mutable state within one step
+
+May import: the record types of `wal.record`, and `cloudless.core`; nothing that does I/O.
 """

@@ -1,4 +1,4 @@
-"""What is committed, and what follows from it."""
+"""Advances the commit index and handles the consequences."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What came to the disk (§3.8, §10.2.1)."""
+"""Handles completed disk writes (§3.8, §10.2.1)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A state being changed: mutable within one step, frozen at its end, so that a step builds the state once."""
+"""A state that is mutable during one step and frozen at its end, so that each step builds the state only once."""
 
 from __future__ import annotations
 

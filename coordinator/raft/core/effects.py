@@ -1,4 +1,4 @@
-"""What the shell has to do, in this order."""
+"""Effects: the actions that the shell must perform, in order."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ class ReadAnswered:
 @dataclass(frozen=True, slots=True)
 class ChangeAnswered:
     """A change of members is committed, or leadership was transferred (`reason` ""); else why not, as the reasons of
-    `coordinator.engine.Membership` say: NotLeader, ChangeUnderWay, UnknownMember, NotCaughtUp, LastVoter,
+    `engine.interface.Membership` say: NotLeader, ChangeUnderWay, UnknownMember, NotCaughtUp, LastVoter,
     MajoritySilent, TransferFailed."""
 
     id: int

@@ -1,4 +1,4 @@
-"""Elections (§3.4) with pre-votes (§9.6), and leaders that stay while they are heard (§4.2.3, §6.2)."""
+"""Leader election (§3.4) with pre-vote (§9.6), leader stickiness and quorum checks (§4.2.3, §6.2)."""
 
 from __future__ import annotations
 

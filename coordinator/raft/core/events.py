@@ -1,4 +1,4 @@
-"""What happens to a member. Times come beside the event (`step(..., now_ms=, jitter=)`)."""
+"""Events: the inputs to a member. The time is passed separately (`step(..., now_ms=, jitter=)`)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A follower's log (§3.5)."""
+"""Log replication on a follower (§3.5)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Leadership is handed to another member on purpose (§3.10)."""
+"""Leadership transfer to another member (§3.10)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Who takes part (§4): one member more, less or promoted at a time, in force as soon as it stands in the log."""
+"""Membership changes (§4): one addition, removal or promotion at a time, effective as soon as it is in the log."""
 
 from __future__ import annotations
 

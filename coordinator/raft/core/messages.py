@@ -1,6 +1,6 @@
-"""What members say to each other. Every message carries the sender's term; the transport says who sent it (§3).
+"""Messages between members. Each carries the sender's term; the transport identifies the sender (§3).
 
-Indexes count entries from 1; 0 is "before the first". All of these are immutable and made of plain values.
+Log indexes start at 1; 0 means "before the first entry". All messages are immutable and contain only plain values.
 """
 
 from __future__ import annotations

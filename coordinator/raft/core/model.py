@@ -1,4 +1,4 @@
-"""Members, the shape of the log, each peer's progress, and the whole state of one member."""
+"""The Raft data model: members, the shape of the log, each peer's progress, and one member's state."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A leader's log and its peers (§3.5)."""
+"""Log replication on the leader (§3.5)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Terms, and ceasing to lead (§3.3)."""
+"""Term changes and stepping down (§3.3)."""
 
 from __future__ import annotations
 

@@ -1,13 +1,13 @@
-"""What a leader sends to its peers (§3.5, §10.2.1).
+"""Decides what the leader sends to each peer (§3.5, §10.2.1).
 
-Batches are pipelined: `next_index` runs ahead of the answers, up to `BATCHES_IN_FLIGHT` of them. A heartbeat's
-`previous_index` is that of the last entry sent, so that a peer which lost a batch refuses the first heartbeat behind
-it; the leader then goes back to where the peer says that its log ends, within one heartbeat and one round trip.
+Batches are pipelined: `next_index` runs up to `BATCHES_IN_FLIGHT` batches ahead of the responses. A heartbeat's
+`previous_index` is the last entry sent, so a peer that lost a batch rejects the next heartbeat. The leader then resumes
+from the end of the peer's log, within one heartbeat and one round trip.
 
-A commit waits for a majority, not for all. Peers that the last one did not need are deferred: what is proposed in the
-next `Timing.defer_ms` they get as one batch, for one sync and one answer (a "thrifty" leader: Moraru, Andersen and
-Kaminsky, SOSP 2013). To the protocol that is a message which took longer. Where one of the majority stalls, a
-write waits for the rest of that time, once: then all are sent to, and the quickest are the majority.
+A commit needs only a majority. Peers that the last commit did not need are deferred: they receive the proposals of the
+next `Timing.defer_ms` as one batch, with one sync and one response (a "thrifty" leader: Moraru, Andersen and Kaminsky,
+SOSP 2013). To the protocol, this is just a delayed message. If a member of the majority stalls, a write waits once for
+the rest of that interval; the leader then sends to all peers, and the fastest form the majority.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""A peer that needs what was compacted away gets a snapshot instead (§5)."""
+"""Sends a snapshot to a peer that needs entries which were compacted (§5)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A member's state when its process starts."""
+"""Builds a member's initial state at process start."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The transition function: what happens to a member, to the module that knows what follows."""
+"""The transition function: dispatches each event to the module that handles it."""
 
 from __future__ import annotations
 

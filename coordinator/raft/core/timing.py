@@ -1,4 +1,4 @@
-"""Timeouts that follow what is measured (§9.3, §9.5), and when the next Tick matters."""
+"""Adapts timeouts to measured latency (§9.3, §9.5), and computes when the next Tick is due."""
 
 from __future__ import annotations
 

@@ -1,11 +1,13 @@
-"""gRPC over HTTP/2 for clients that TLS has verified, on the event loop itself.
+"""A gRPC server over HTTP/2 that runs on the event loop, for clients with a verified TLS certificate.
 
-http2.c        HTTP/2 by nghttp2, and gRPC's framing of messages
-session        the same as Python sees it: bytes in, records out; answers in, bytes out
-partial        which streams are in the middle of a message
-metadata       header fields and trailers
-call           one call, as its handler knows it
-connection     between a socket and its calls
-listener       who comes, and whether TLS knows them
-server         all connections
+    http2.c        HTTP/2 through nghttp2, and gRPC message framing
+    session        its Python interface: bytes in, records out; responses in, bytes out
+    partial        tracks the streams that are in the middle of a message
+    metadata       header fields and trailers
+    call           one call, as its handler sees it
+    connection     connects a socket to its calls
+    listener       accepts connections and performs the TLS handshake
+    server         owns all connections
+
+May import: `rpc.failures`, `rpc.request_timeout` and the shared `cloudless` modules; no service handlers.
 """

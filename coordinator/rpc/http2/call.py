@@ -1,4 +1,4 @@
-"""One call: what handlers know as its context, and its way from the first message to the trailers."""
+"""One gRPC call: the handler's context, and the call's lifecycle from the first message to the trailers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""One connection of a client, between its socket and its calls."""
+"""One client connection: moves data between its socket and its calls."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Takes connections and has TLS verify who is there, one in each turn of the loop.
+"""Accepts connections and verifies clients by TLS, one per event loop iteration.
 
-To verify a client takes the event loop about a millisecond. After a coordinator was away, thousands come back at once:
-if all were verified in one turn, heartbeats would wait for so long that the coordinators elect again.
+Verifying a client blocks the event loop for about a millisecond, and thousands reconnect at once after a coordinator
+outage. Verifying all of them in one iteration would delay heartbeats enough to trigger a leader election.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What gRPC writes into HTTP/2's header fields and trailers (github.com/grpc/grpc, doc/PROTOCOL-HTTP2.md)."""
+"""Parses and builds gRPC's HTTP/2 header fields and trailers (github.com/grpc/grpc, doc/PROTOCOL-HTTP2.md)."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""A gRPC server on the event loop itself.
+"""A gRPC server that runs directly on the event loop.
 
-gRPC's own has threads that hand each call over to the loop and take its answer back. Here calls that come together are
-begun together, in the loop's turn that reads them, and their answers leave together. It serves clients that TLS has
-verified: strangers are left to gRPC's (see docs/adr/0038-http2-server.md).
+grpcio's server uses threads that hand each call to the loop and take its response back. Here, calls that arrive
+together start in the loop iteration that reads them, and their responses are sent together. It serves only clients with
+a verified certificate; grpcio's server handles the rest (see docs/adr/0038-http2-server.md).
 """
 
 from __future__ import annotations

@@ -1,5 +1,6 @@
-"""The server's side of an HTTP/2 connection (http2.c): bytes in, records of what the peer asks for out; answers in,
-bytes out. It reads and writes no socket, and has no clock.
+"""The server side of an HTTP/2 connection (http2.c), without sockets or a clock.
+
+It turns received bytes into request records, and responses into bytes to send.
 """
 
 from __future__ import annotations
