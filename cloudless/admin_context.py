@@ -1,8 +1,8 @@
-"""A person's context, signed where the authority is: the way into a fabric whose owner has no valid certificate left.
+"""Issues a user context directly from the CA, to regain access when no administrator has a valid certificate.
 
-Whoever can read a coordinator's data folder holds the key that signs all certificates; nothing here needs more, not
-even a coordinator that runs. A certificate says who somebody is. What they may do is in the fabric's state, and so is
-whether they were revoked: a context made here changes neither.
+Read access to a coordinator's data directory is enough, because it holds the key that signs all certificates. The
+coordinator does not have to be running. A certificate only proves identity: roles and revocations are part of the
+fabric's state, and a context issued here changes neither.
 """
 
 from __future__ import annotations

@@ -1,23 +1,23 @@
-"""The backup of a fabric: one file with its whole state and its identity, checksummed throughout.
+"""The backup file format: the whole state and identity of a fabric in one checksummed file.
 
     offset      size  field (little-endian)
          0         8  magic
          8         4  format
         12         4  length of the header
         16            header: JSON, see `BackupInfo`
-                      sections, the state first, then files of the identity by path; each is
+                      sections: the state, then the identity files sorted by path; each is
                    2      length of the name
-                          name: `state`, or the path below a coordinator's data folder (ca/root.pem, tokens.key)
+                          name: `state`, or a path in a coordinator's data directory (ca/root.pem, tokens.key)
                    8      length of the data
                           data
                   32      SHA-256 of the data
                    2  zero: no more sections
                   32  SHA-256 of everything before it
 
-The state has the bytes whose SHA-256 is the fabric's state hash (`cloudlessctl cluster status`), so that a reader that
-knows nothing of the state can tell which one it is. A file is read and written in pieces; what is not exactly what a
-writer made is `Corrupt`, and nothing of it is used. Whoever has the file can be this fabric: it has mode 0600, and
-belongs where private keys belong.
+The SHA-256 of the state section is the fabric's state hash (`cloudlessctl cluster status`), so a reader can identify
+the state without decoding it. Files are read and written in chunks. Any deviation from the format raises `Corrupt`, and
+no part of the file is used. A backup is enough to impersonate the fabric: it has mode 0600 and must be protected like a
+private key.
 """
 
 from __future__ import annotations

@@ -1,5 +1,7 @@
-"""Which build of the software this is: the release, and a digest of its sources. It tells how far an upgrade is where
-two builds have the same release."""
+"""Identifies the running build by its release and a digest of its sources.
+
+The digest shows the progress of an upgrade between two builds of the same release.
+"""
 
 from __future__ import annotations
 

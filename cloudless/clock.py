@@ -1,4 +1,4 @@
-"""Time as a dependency: shells ask a Clock; core code takes `now_ms`."""
+"""The injectable clock. I/O code asks a `Clock`; pure code takes `now_ms`."""
 
 from __future__ import annotations
 

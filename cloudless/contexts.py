@@ -1,4 +1,4 @@
-"""The contexts file: which fabrics a person uses, and as whom. Its shape is that of a kubeconfig.
+"""Reads and writes the contexts file, which lists a user's fabrics and credentials in the manner of a kubeconfig.
 
     current-context: home
     contexts:
@@ -7,15 +7,15 @@
         trust-domain: cloudless.local
         namespace: default
         user: admin
-        certificate: |        # PEM: the person's certificate and its intermediate
+        certificate: |        # PEM: the user's certificate and its intermediate
         key: |                # PEM
         bundle: |             # PEM: the root
-        not-before: 1767225600000   # of the certificate, wall clock ms; written by programs that have read it
+        not-before: 1767225600000   # of the certificate, wall clock ms; written by programs that have parsed it
         expires-at: 1769817600000
 
-It stands at `$CLOUDLESS_CONFIG`, else `~/.config/cloudless/config.yaml`, with mode 0600, for it holds private keys.
-Values are immutable: `merge`, `add`, `use`, `rename` and `delete` give a new object, `save` writes it in one step;
-`update` does both on what the file holds at that moment, for programs that keep something by the way.
+The file is `$CLOUDLESS_CONFIG`, or else `~/.config/cloudless/config.yaml`. It has mode 0600 because it holds private
+keys. Values are immutable: `merge`, `add`, `use`, `rename` and `delete` return a new object, and `save` writes it
+atomically. `update` changes and saves the file's current contents, for programs that store something as a side effect.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""One UDP socket for all peers, which takes and gives many datagrams at a time.
+"""One UDP socket for all peers, which sends and receives datagrams in batches.
 
-Where the kernel can (Linux 5.0), a run of datagrams of one size crosses the system call as one buffer (UDP_SEGMENT, and
-UDP_GRO on the way in: udp(7)), which is most of what speed costs here.
+On Linux 5.0 and later, a run of equal-sized datagrams passes through one system call as one buffer (UDP_SEGMENT to
+send, UDP_GRO to receive; see udp(7)). System calls are the main cost here.
 """
 
 from __future__ import annotations

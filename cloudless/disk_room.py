@@ -1,4 +1,4 @@
-"""When the disk of a coordinator counts as nearly full: what else writes there stops, and people are told."""
+"""The threshold at which a coordinator's disk counts as nearly full: other writers stop, and users are warned."""
 
 from __future__ import annotations
 

@@ -1,26 +1,26 @@
-"""One error tree. Each class knows its word on the wire, its gRPC status and whether a repeat may help.
+"""The error hierarchy. Each class defines its wire code, its gRPC status and whether a retry may succeed.
 
     CloudlessError
-    +-- InvalidArgument       the request can never succeed as it is
-    +-- Unauthenticated       who is calling is not known or no longer valid
+    +-- InvalidArgument       the request can never succeed unchanged
+    +-- Unauthenticated       the caller's identity is unknown or no longer valid
     |   +-- TokenRefused      a join token: used up, expired, revoked, altered, for another audience or node
-    +-- PermissionDenied      the caller is known and may not
+    +-- PermissionDenied      the caller is authenticated but not authorized
     +-- NotFound
     +-- AlreadyExists
     +-- Conflict              the object changed since it was read (expected revision)
-    +-- FailedPrecondition    the state of the fabric forbids it now (node not ready, not supported here)
+    +-- FailedPrecondition    the current state forbids the request (node not ready, not supported here)
     +-- Unplaceable           no node fits
-    +-- ResourceExhausted     a limit was reached; a repeat may succeed later
+    +-- ResourceExhausted     a limit was reached; a later retry may succeed
     |   +-- DiskFull          the log cannot be written; nothing was accepted
-    +-- Compacted             the watch index is older than what is kept; list again
+    +-- Compacted             the watch index is older than the retained history; list again
     +-- WatchLagged           the watcher was too slow; list again
-    +-- Unavailable           not reachable, or no leader; a write's outcome is unknown: repeat it with its id
-    +-- DeadlineExceeded      took too long; a write's outcome is unknown: repeat it with its id
-    +-- Corrupt               stored data fails its checksum where it must not; needs the operator
+    +-- Unavailable           unreachable, or no leader; a write's outcome is unknown: retry it with the same id
+    +-- DeadlineExceeded      timed out; a write's outcome is unknown: retry it with the same id
+    +-- Corrupt               stored data unexpectedly fails its checksum; needs an operator
     +-- Internal              a bug
 
-The word (`code`) travels in log results and in the gRPC trailer `cloudless-error`; a `reason` (CamelCase) names
-the particular case for programs: `TokenExpired`, `NodeNotReady`.
+The `code` is carried in log results and in the gRPC trailer `cloudless-error`. A `reason` (CamelCase) identifies the
+specific case for programs: `TokenExpired`, `NodeNotReady`.
 """
 
 from __future__ import annotations

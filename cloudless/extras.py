@@ -1,4 +1,4 @@
-"""Optional dependencies: each daemon has an extra of its own name, and says so when that is not installed."""
+"""Reports missing optional dependencies. Each daemon has an extra with its own name."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the operating system says of a file or folder, as an error that names the path, the cause and the next step."""
+"""Converts an `OSError` on a file or directory into an error that names the path, the cause and a remedy."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a doctor finds and says to do: `cloudlessctl doctor` of a fabric, `cloudless-agent doctor` of its device."""
+"""Diagnostic findings and remedies, shared by `cloudlessctl doctor` and `cloudless-agent doctor`."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""How much of a byte stream may be under way: the receiver acknowledges, the sender waits.
+"""Flow control for byte streams: the receiver acknowledges data, and the sender waits when the window is full.
 
-gRPC's own flow control lets tens of megabytes pile up in whoever hands a stream on; with this a coordinator holds at
-most `WINDOW_BYTES` of each, however fast one side and however slow the other is.
+gRPC's own flow control lets tens of megabytes accumulate in a proxy. With this window, a coordinator buffers at most
+`WINDOW_BYTES` per stream, regardless of the speed of either side.
 """
 
 from __future__ import annotations

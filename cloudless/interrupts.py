@@ -1,7 +1,7 @@
-"""Ctrl-C while a program still loads, which takes seconds on a small device: it ends, and without a traceback.
+"""Makes Ctrl-C exit without a traceback while a program is loading, which takes seconds on a small device.
 
-Programs import this before anything heavy; that is all there is to do. What they do themselves about an interrupt comes
-first.
+Programs import this module before any heavy one; no call is needed. A program's own interrupt handling takes
+precedence.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""What the values of settings may be: how help shows them, and which ones are refused.
+"""The value types of settings: their placeholders in help text and their validation. Pure.
 
-A check raises ValueError with what is wrong and what is right, before the program has made or opened anything. Pure.
+A check raises ValueError with the problem and the expected form, before the program has created or opened anything.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What Linux offers and some Pythons leave out: those that were built against old headers, as conda's are."""
+"""Linux interfaces that are missing from Python builds made against old headers, such as conda's."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""The request to a coordinator that survived the others: begin a new cluster, alone, with all that you have.
+"""Requests quorum recovery: a surviving coordinator starts a new single-member cluster from its own data.
 
-It is a file in the data folder of a stopped coordinator, whose next start does it (`coordinator.recovering`).
+The request is a file in the data directory of a stopped coordinator, which carries it out at its next start
+(`coordinator.backup.quorum_recovery`).
 """
 
 from __future__ import annotations

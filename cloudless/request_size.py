@@ -1,4 +1,4 @@
-"""The size limit of an API request, checked where gRPC would refuse it with a raw error or not see it at all."""
+"""Checks the size limit of an API request where gRPC would reject it with a raw error or not check it at all."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The message stream that sessions are written against: gRPC in production, a simulated network in tests."""
+"""The message stream interface that sessions use: gRPC in production, a simulated network in tests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Waiting for work that goes on when who waits gives up."""
+"""Waits for work that continues when the waiter is cancelled."""
 
 from __future__ import annotations
 

@@ -1,6 +1,8 @@
-"""Files as a tar stream: what both ends of a copy share.
+"""Packs and unpacks tar streams for both ends of a file copy.
 
-`tarstream` is the format, pure and bounded; `packing` reads a tree into it, `unpacking` writes one out of it. Neither
-trusts the other end: a name cannot leave the folder that was meant, and no link is ever followed inside it. Standard
-library only, because the agent's end runs in a process of its own that has given up everything else.
+`tarstream` implements the format (pure, with bounded buffers), `packing` turns a directory tree into a stream, and
+`unpacking` extracts one. Neither end trusts the other: a name cannot escape the target directory, and links inside it
+are never followed.
+
+May import: the standard library only, because the agent's end runs in a separate, restricted process.
 """

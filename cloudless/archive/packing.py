@@ -1,4 +1,4 @@
-"""A file or a tree as a tar stream, a piece at a time: nothing is held but one open folder for each level."""
+"""Streams a file or directory tree as tar in chunks, holding only one open directory per level."""
 
 from __future__ import annotations
 

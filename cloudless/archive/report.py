@@ -1,4 +1,4 @@
-"""What a copy did, and what it left out."""
+"""The result of a copy: the entries copied and the entries skipped."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""The tar format as a stream (POSIX.1-2001 ustar and pax, GNU long names on reading).
+"""Reads and writes tar as a stream (POSIX.1-2001 ustar and pax; GNU long names when reading).
 
-Written for bytes from outside: every number is checked, every buffer is bounded whatever a header says, and every
-step moves forward. Names are text with surrogate escapes, so that any file name survives the way.
+Input is untrusted: every number is checked, every buffer is bounded regardless of the headers, and every step makes
+progress. Names are strings with surrogate escapes, so any file name round-trips.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""A tree out of a tar stream, below one open folder and nowhere else.
+"""Extracts a tar stream into one open directory and never writes outside it.
 
-Every component of every name is opened from its parent without following links, so that neither the archive nor
-whoever changes the folder meanwhile can lead a write elsewhere. A file appears under its name only when it is whole.
+Each path component is opened relative to its parent without following links, so neither the archive nor a concurrent
+change to the directory can redirect a write. A file appears under its name only when it is complete.
 """
 
 from __future__ import annotations

@@ -1,15 +1,14 @@
-"""Every setting once: a dataclass field with its documentation and unit.
+"""Declares each setting once, as a dataclass field with its description and unit.
 
-Flags, environment variables and the example files under `config/` derive from it. A flag wins over the
-environment, which wins over the file, which wins over the default. `listen.api` is `--listen-api`,
-`CLOUDLESS_LISTEN_API` and, in the YAML file, `listen: {api: ...}`. Fields that end in `_ms` take durations
-(`24h`, `1m30s`), fields that end in `_bytes` sizes (`64Mi`), fields that end in `_millis` CPUs (`1500m`);
-their names are written without that ending. Lists are separated by commas. Relative paths count from the folder that
-the program is started in. Every value is checked before `load` returns (`cloudless.kinds`).
+Flags, environment variables and the example files under `config/` derive from the declaration. The order of precedence
+is flag, environment, file, default. `listen.api` is `--listen-api`, `CLOUDLESS_LISTEN_API` and, in the YAML file,
+`listen: {api: ...}`. Fields that end in `_ms` take durations (`24h`, `1m30s`), `_bytes` sizes (`64Mi`) and `_millis`
+CPUs (`1500m`); the setting's name omits that suffix. Lists are comma-separated. Relative paths are resolved against the
+working directory. `load` validates every value (`cloudless.kinds`).
 
-The settings stand in `coordinator`, `agent` and, where programs share them, `observe`. The rest makes them work:
-`fields` declares and lists them, `values` reads and shows their values, `files` reads the YAML file and writes its
-example, and `loading` puts flags, environment, file and defaults together.
+`coordinator`, `agent` and `observe` hold the settings; `fields`, `values`, `files` and `loading` implement them.
+
+May import: `core`, `yamlfile`, `kinds`, `errors` and `build`.
 """
 
 from cloudless.config.agent import (

@@ -1,4 +1,4 @@
-"""What a setting is: a dataclass field that `setting` declares, and the flag, variable and line that follow from it."""
+"""Declares settings as dataclass fields, and derives the flag, environment variable and file key of each."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The YAML file of settings: how it is read, and the example that shows every line of it."""
+"""Reads the YAML settings file, and generates the example file that lists every setting."""
 
 from __future__ import annotations
 

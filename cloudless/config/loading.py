@@ -1,4 +1,4 @@
-"""How a program gets its settings: from flags, environment, file and defaults."""
+"""Loads a program's settings from flags, environment, file and defaults."""
 
 from __future__ import annotations
 

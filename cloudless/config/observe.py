@@ -1,4 +1,4 @@
-"""Settings of logs, metrics and traces, which the programs share; `cloudlessctl` has no others."""
+"""Logging, metrics and tracing settings, shared by all programs. `cloudlessctl` has no other settings."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Values of settings as text: how they are read, checked and shown."""
+"""Parses, validates and formats the values of settings."""
 
 from __future__ import annotations
 

@@ -1,5 +1,7 @@
-"""Pure domain model shared by coordinator, agent and CLI: no clock, no randomness, no I/O.
+"""The pure domain model shared by coordinator, agent and CLI: no clock, no randomness, no I/O.
 
-Start at `spec` (what a user asks for), then `model` (nodes, replicas, tokens, events: what the fabric
-knows), `validation` (what is refused and why), `backoff`, `selectors`, `quantity`.
+Start with `spec` (desired state), then `model` (nodes, replicas, tokens and events), `validation`,
+`selectors` and `quantity`.
+
+May import: `errors` and `findings`.
 """

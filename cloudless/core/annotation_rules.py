@@ -1,4 +1,4 @@
-"""Annotations that the fabric reads, beside those that are notes of people: their keys and what they may say."""
+"""Defines and validates the annotations that the fabric interprets. All other annotations are free text."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rules for the containers of a workload: what they run, their ports, resources, probes and security context."""
+"""Validates a workload's containers: program, ports, resources, probes and security context."""
 
 from __future__ import annotations
 

@@ -1,18 +1,18 @@
-"""When a schedule is due: cron expressions in a time zone, as milliseconds since the epoch.
+"""Computes the due times of a cron expression in a time zone, as milliseconds since the epoch.
 
-The expression is Debian's: minute, hour, day of month, month, day of week; `*`, lists, ranges, steps, names; `L` and
-`LW` for days of month, `FRI#2` and `5L` for days of week. When neither day field begins with `*`, one of the two has to
-match. `@hourly`, `@daily`, `@weekly`, `@monthly` and `@yearly` stand for what they say.
+The syntax is Debian's: minute, hour, day of month, month, day of week; `*`, lists, ranges, steps, names; `L` and `LW`
+for days of month, `FRI#2` and `5L` for days of week. When neither day field begins with `*`, either one has to match.
+`@hourly`, `@daily`, `@weekly`, `@monthly` and `@yearly` have their usual meaning.
 
-Where clocks change, two rules hold (those of Debian's cron, for gaps and overlaps of any length):
+Clock changes follow the two rules of Debian's cron, extended to gaps and overlaps of any length:
 
-    the minute or the hour begins with `*`   elapsed time: each minute of the day that matches, whichever offset holds;
-                                             what is skipped does not run, what is repeated runs again
-    neither does                             clock time: a time that is skipped runs once, at the first instant after
-                                             the gap; a time that comes twice runs the first time only
+    the minute or the hour begins with `*`   elapsed time: every matching minute runs, under either offset;
+                                             skipped times do not run, and repeated times run again
+    neither does                             clock time: a skipped time runs once, at the first instant after
+                                             the gap; a repeated time runs only the first time
 
-The calendar of an expression is the library's (`cronsim`); zones are applied here, from the rules in the `tzdata`
-package, never from the machine's: docs/adr/0013-cron.md.
+`cronsim` evaluates the calendar. This module applies time zones, using the rules in the `tzdata` package and never the
+host's: docs/adr/0013-cron.md.
 """
 
 from __future__ import annotations

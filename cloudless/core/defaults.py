@@ -1,9 +1,8 @@
-"""Defaults of a workload: what a field means that its author left out.
+"""Fills in the defaults of a workload spec.
 
-`apply` runs in the coordinator on every write, so that the stored spec is complete and `get -o yaml` shows what
-holds. It is idempotent. A zero reads as "not stated" in each field that has a default here; two fields where
-zero is a proper wish, `replicas` and `priority`, are therefore defaulted where the manifest is read: a manifest
-without them is decoded onto `STARTING_SPEC`.
+The coordinator calls `apply` on every write, so the stored spec is complete and `get -o yaml` shows the effective
+values. It is idempotent. Zero means "unset" in every field that has a default here. Zero is a valid value of `replicas`
+and `priority`, so the manifest reader defaults those two: it decodes a manifest onto `STARTING_SPEC`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Is it well formed, what a workload says of where its replicas may connect to?"""
+"""Validates a workload's egress rules."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Field metadata that ties a domain dataclass to the manifest: its key there and how its value is written."""
+"""Field metadata that maps a domain dataclass to the manifest: each field's key and value format."""
 
 from __future__ import annotations
 

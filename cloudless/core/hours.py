@@ -1,8 +1,7 @@
-"""Hours of the week as people write them: `22:00-06:00`, `Mon-Fri 18:00-23:00`, `Sat 00:00-24:00`.
+"""Parses and evaluates weekly time windows: `22:00-06:00`, `Mon-Fri 18:00-23:00`, `Sat 00:00-24:00`.
 
-A window is a span of civil time, so whoever asks gives the weekday and the minute that the clock on the wall shows.
-That makes it right across daylight saving by itself: a window that the clock skips does not happen that day, one that
-the clock shows twice lasts longer.
+A window is a span of civil time, so the caller passes the local weekday and minute. Daylight saving time needs no
+special handling: a window that the clock skips does not occur that day, and one that the clock repeats lasts longer.
 """
 
 from __future__ import annotations

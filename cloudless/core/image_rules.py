@@ -1,4 +1,4 @@
-"""Where a container's program comes from: images, modules, and when they are fetched."""
+"""Validates image and module references, pull policies and pull secrets."""
 
 from __future__ import annotations
 

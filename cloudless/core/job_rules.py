@@ -1,7 +1,7 @@
-"""Rules of workloads that run to an end: type job and type cron.
+"""Validates workloads that run to completion: the types job and cron.
 
-What belongs to replicas that run for ever (`replicas`, `rollout`, the restart policy Always) is refused for them,
-and `schedule` and `completion` are refused for all others: nothing that a manifest says is ignored.
+Fields for long-running replicas (`replicas`, `rollout`, the restart policy Always) are rejected for these types, and
+`schedule` and `completion` are rejected for all others. No manifest field is silently ignored.
 """
 
 from __future__ import annotations

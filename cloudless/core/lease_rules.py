@@ -1,4 +1,4 @@
-"""What validation says of `disruption.leaseDuration`."""
+"""Validates `disruption.leaseDuration`."""
 
 from __future__ import annotations
 

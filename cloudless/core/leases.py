@@ -1,4 +1,4 @@
-"""For how long a node may go on with what it was assigned without hearing from a coordinator (`leaseDuration`)."""
+"""Assignment leases: how long a node may run a replica without contact with a coordinator (`leaseDuration`)."""
 
 from __future__ import annotations
 

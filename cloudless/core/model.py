@@ -1,8 +1,7 @@
-"""What the fabric knows: nodes, replicas, tokens, users and events, as immutable domain objects.
+"""The fabric's state as immutable domain objects: nodes, replicas, tokens, users and events.
 
-Field for field the shape of `proto/cloudless/api/v1/types.proto`. Times are milliseconds since the epoch,
-taken from the log entry that caused the change. `revision` is the index of the log entry that last changed
-the object.
+The classes mirror `proto/cloudless/api/v1/types.proto` field for field. Times are milliseconds since the epoch, taken
+from the log entry that caused the change. `revision` is the index of the log entry that last changed the object.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What people may say of a namespace in a manifest: its name. There is one as soon as something is in it."""
+"""The Namespace manifest, which holds only a name. A namespace exists as soon as it contains a resource."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What people may set of a node in a manifest, and what is wrong with it. All else a device says of itself."""
+"""The node fields that a manifest may set, and their validation. The device reports all other fields."""
 
 from __future__ import annotations
 

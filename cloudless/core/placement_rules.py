@@ -1,4 +1,4 @@
-"""Rules for what a workload wants of its neighbours: affinity and anti-affinity."""
+"""Validates a workload's affinity and anti-affinity terms."""
 
 from __future__ import annotations
 

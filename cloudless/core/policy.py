@@ -1,13 +1,12 @@
-"""What an administrator forbids, allows or has reported: policies as immutable domain objects.
+"""Admission policies as immutable domain objects.
 
-Field for field the shape of `proto/cloudless/api/v1/policy.proto`. A policy says to which workloads it applies
-(`PolicyMatch`) and holds rules; a rule has an effect and exactly one condition. What the conditions mean is decided by
-`cloudless.coordinator.core.policy`, and told in docs/policy.md. A pattern is text in which `*` stands for any text,
-empty text and `/` included.
+The classes mirror `proto/cloudless/api/v1/policy.proto` field for field. A policy selects workloads (`PolicyMatch`) and
+holds rules; a rule has an effect and exactly one condition. `cloudless.coordinator.core.policy` evaluates the
+conditions, and docs/policy.md describes them. In a pattern, `*` matches any text, including `/` and the empty string.
 
-A condition has selectors, which say what of a workload it is about (none: all that there is of its kind), and
-requirements, which say how that has to be. A `deny` or `audit` rule without requirements hits all that is selected,
-one with requirements hits what does not meet them. An `allow` rule accepts what is selected and meets them.
+A condition has selectors, which choose the parts of a workload that it applies to (none: all parts of that kind), and
+requirements on those parts. A `deny` or `audit` rule without requirements matches everything selected; with
+requirements, it matches the parts that fail them. An `allow` rule accepts the selected parts that meet them.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Is a policy well formed? Every violation at once, each with its path in the manifest and what to do.
+"""Validates a policy and reports all violations, each with its manifest path and a remedy.
 
-Expressions are compiled by the coordinator alone (`cloudless.coordinator.core.policy.cel`); here only their presence is
-looked at, and that they are of policies of the whole fabric: they cost time that all share. A word that no workload
-could ever have is refused: a typing error must not leave a door open.
+Only the coordinator compiles expressions (`cloudless.coordinator.core.policy.cel`). This module checks that they occur
+only in fabric-wide policies, because evaluating them costs time that all namespaces share. A value that no workload
+could have is rejected, so that a typo cannot disable a rule.
 """
 
 from __future__ import annotations

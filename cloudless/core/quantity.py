@@ -1,7 +1,7 @@
-"""Quantities as people write them: CPU `250m`, bytes `128Mi`, bit rates `5Mbps`, durations `1m30s`.
+"""Parses and formats quantities: CPU `250m`, bytes `128Mi`, bit rates `5Mbps`, durations `1m30s`.
 
-Parsing is exact (decimal, no floating point) and refuses what cannot be held in the canonical unit without
-loss; formatting gives the shortest form that parses back to the same integer.
+Parsing is exact (decimal, no floating point) and rejects values that the canonical unit cannot represent. Formatting
+gives the shortest form that parses back to the same integer.
 """
 
 from __future__ import annotations

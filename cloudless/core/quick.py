@@ -1,4 +1,4 @@
-"""Dataclasses for what is made many thousand times a second."""
+"""Fast dataclasses for objects that are created many thousand times per second."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Names and passwords for registries: the file that `docker login` writes, and secrets of workloads.
+"""Parses registry credentials from the file that `docker login` writes and from workloads' secrets.
 
-A secret is held in memory only, and no repr and no error shows it.
+Passwords are held only in memory and never appear in a repr or an error.
 """
 
 from __future__ import annotations

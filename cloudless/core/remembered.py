@@ -1,7 +1,7 @@
-"""What follows from an immutable object that comes again and again, worked out once.
+"""Memoizes values derived from immutable objects, keyed by object identity.
 
-Objects are told apart by identity: two equal ones of many fields take longer to compare than most answers to find, and
-those that come again do so as the same object (`api.v1.convert` reads equal specs as one).
+Comparing two objects with many fields costs more than most of the derivations, and a recurring value recurs as the same
+object (`api.v1.convert` interns equal specs).
 """
 
 from __future__ import annotations

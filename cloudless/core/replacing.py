@@ -1,4 +1,4 @@
-"""A copy of an immutable object with some fields changed, whatever made its class."""
+"""Copies an immutable object with some fields changed, regardless of how its class was defined."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rules of the rollout: what a strategy needs, what excludes what, and that a rollout can come to its end."""
+"""Validates rollout settings: each strategy's required and conflicting fields, and that the rollout can finish."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""Secrets as immutable domain objects: what is shown of them, and what is stored of their data.
+"""Secrets as immutable domain objects: their visible metadata and their stored, encrypted data.
 
-Field for field the shapes of `proto/cloudless/api/v1/secret.proto` and `log.proto`. Plain data is none of these: it is
-a `Mapping[str, bytes]` between who writes it and `cloudless.coordinator.encryption`, and again where it is used.
+The classes mirror `proto/cloudless/api/v1/secret.proto` and `log.proto` field for field. None of them holds plaintext,
+which exists as a `Mapping[str, bytes]` only between the writer and `cloudless.coordinator.encryption`, and where it is
+used.
 """
 
 from __future__ import annotations

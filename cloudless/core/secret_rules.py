@@ -1,4 +1,4 @@
-"""Is a secret well formed? Every violation at once, each with its path in the manifest, and none with a value."""
+"""Validates a secret and reports all violations, each with its manifest path and never with a value."""
 
 from __future__ import annotations
 

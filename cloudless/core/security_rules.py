@@ -1,4 +1,4 @@
-"""What a security context may ask for: profiles, SELinux labels, kernel settings, runtime classes, the host itself."""
+"""Validates security contexts: profiles, SELinux labels, sysctls, runtime classes and host access."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Label selectors: `app=web,tier!=cache,zone in (a,b),arch notin (arm),gpu,!battery`.
 
-Terms are joined by commas and all must hold. `!=` and `notin` also hold for objects without the label, as in
-Kubernetes.
+Terms are separated by commas, and all must match. As in Kubernetes, `!=` and `notin` also match objects without the
+label.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""Services as immutable domain objects: a name and a virtual IP that stay, for replicas that come and go.
+"""Services as immutable domain objects: a stable name and virtual IP for a changing set of replicas.
 
-Field for field the shape of `proto/cloudless/api/v1/service.proto`. docs/services.md tells what users see of them.
+The classes mirror `proto/cloudless/api/v1/service.proto` field for field. docs/services.md describes their behaviour.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Is a service well formed? Its defaults, and every violation at once, each with its path in the manifest."""
+"""Fills in a service's defaults and validates it, reporting all violations with their manifest paths."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Public keys that images are signed with, and whether a signature is by one of them.
+"""Parses the public keys of image signers and verifies signatures against them.
 
-The kinds that cosign signs with: ECDSA on a NIST curve and RSA (PKCS #1 v1.5), both over SHA-256, and Ed25519. Source:
+The key types are those of cosign: ECDSA on a NIST curve and RSA (PKCS #1 v1.5), both over SHA-256, and Ed25519. Source:
 sigstore's `pkg/signature`, `LoadVerifier`.
 """
 

@@ -1,4 +1,4 @@
-"""What a container's program may come from. A container may name several: then it runs on whichever device can."""
+"""The sources of a container's program. A container that names several runs on any device that supports one."""
 
 from __future__ import annotations
 

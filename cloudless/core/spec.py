@@ -1,9 +1,9 @@
-"""What a user asks for: the workload spec of the manifest as immutable domain objects.
+"""The workload spec of a manifest as immutable domain objects.
 
-Field for field the shape of `proto/cloudless/api/v1/spec.proto`, which `cloudless.api.v1.convert` maps by
-name. Integers are canonical: milli-CPUs, bytes, bits per second, milliseconds. A manifest writes them as
-quantities; the `quantity` metadata says under which key. Zero, an empty string and None mean "not stated"
-until `cloudless.core.defaults` fills them in.
+The classes mirror `proto/cloudless/api/v1/spec.proto` field for field, and `cloudless.api.v1.convert` maps them by
+name. Integers are in canonical units: milli-CPUs, bytes, bits per second, milliseconds. A manifest writes them as
+quantities, under the key given by the `quantity` metadata. Zero, an empty string and None mean "unset" until
+`cloudless.core.defaults` fills them in.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Rules for how a replica ends: its grace and the hook before the request to stop."""
+"""Validates a replica's termination settings: the grace period and the pre-stop hook."""
 
 from __future__ import annotations
 

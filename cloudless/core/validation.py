@@ -1,8 +1,8 @@
-"""Is a workload well formed? Every violation at once, each with its path in the manifest and what to do.
+"""Validates a workload and reports all violations, each with its manifest path and a remedy.
 
-`validate` takes a spec before or after its defaults were filled in: what is not stated (zero, empty, None) is
-no violation unless it has no default. The coordinator runs it on every write; the manifest reader runs it to
-point at the line. What this version of Cloudless cannot honour is refused here too, never ignored.
+`validate` accepts a spec with or without its defaults: an unset field (zero, empty, None) is a violation only if it has
+no default. The coordinator runs it on every write, and the manifest reader runs it to report line numbers. Fields that
+this version of Cloudless does not support are rejected, never ignored.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What validation reports: a path in the manifest, what is wrong there, and what to do about it."""
+"""The result of validation: a manifest path, a message and a remedy."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a workload's volumes are, and where its containers see them."""
+"""Validates a workload's volumes and its containers' mounts."""
 
 from __future__ import annotations
 

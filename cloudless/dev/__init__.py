@@ -1,5 +1,6 @@
-"""Tools for a fabric on one machine: a private containerd and images made from local files.
+"""Development tools: a fabric on one machine, a private containerd, local images and documentation generators.
 
-The demo, the tests and the benchmarks share them. Nothing in the coordinator, the agent or the command line
-client depends on them.
+The demo, the tests and the benchmarks share them. The coordinator, the agent and the CLI do not import them.
+
+May import: the shared modules of `cloudless` and, for the API reference, `cloudless.coordinator`.
 """

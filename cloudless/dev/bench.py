@@ -1,4 +1,4 @@
-"""What benchmarks share: timing, a table for people, JSON for programs under `build/bench`."""
+"""Shared benchmark support: timing, result tables, and JSON output under `build/bench`."""
 
 from __future__ import annotations
 

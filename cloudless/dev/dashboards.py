@@ -1,7 +1,7 @@
-"""Grafana's dashboards: their rows, panels and queries.
+"""Defines the Grafana dashboards: their rows, panels and queries.
 
-`make docs` writes them into deployments/grafana/dashboards (`python -m cloudless.dev.dashboards FOLDER`). A test asks a
-real Prometheus every query, with a fabric at work.
+`make docs` writes them to deployments/grafana/dashboards (`python -m cloudless.dev.dashboards DIRECTORY`). A test runs
+every query against a real Prometheus that scrapes a running fabric.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
-"""`make demo`, `cloudlessctl dev up`: a working fabric on this machine, from nothing. `make demo-down`,
-`cloudlessctl dev down`: no trace of it.
+"""Starts and removes a demo fabric on this machine.
 
-Everything is in one folder, `.demo/` of a checkout: one coordinator (or three), three agents with identities, zones,
-containerd namespaces, bridges and cgroups of their own, and a private containerd. Where containers are impossible (no
-root, no containerd), the same fabric runs plain sandboxed processes, and says so.
+`make demo` or `cloudlessctl dev up` starts it, and `make demo-down` or `cloudlessctl dev down` removes it completely.
+All files are in one directory (`.demo/` in a checkout). The fabric has one or three coordinators, a private containerd,
+and three agents, each with its own identity, zone, containerd namespace, bridge and cgroup. Without root or containerd,
+the demo runs sandboxed processes instead of containers and reports that.
 """
 
 from __future__ import annotations

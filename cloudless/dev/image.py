@@ -1,6 +1,6 @@
-"""Container images from local files, without a registry: one layer, written as an OCI archive.
+"""Builds single-layer container images from local files as OCI archives, without a registry.
 
-The same input makes the same bytes, hence the same digest, on every machine.
+Builds are reproducible: the same input gives the same digest on every machine.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What is mounted, and taking it away: for tools that must leave nothing behind."""
+"""Lists and removes mounts, for tools that must clean up completely."""
 
 from __future__ import annotations
 

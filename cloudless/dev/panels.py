@@ -1,6 +1,6 @@
-"""Panels and dashboards, as Grafana reads them.
+"""Builds Grafana's JSON for panels and dashboards.
 
-Only what Grafana 9 and all later ones understand is used, so that a dashboard can be taken in by hand as well.
+It uses only features of Grafana 9 and later, so a dashboard can also be imported manually.
 """
 
 from __future__ import annotations

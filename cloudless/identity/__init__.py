@@ -1,11 +1,13 @@
-"""Who is who: keys, certificates, join tokens and the channels that carry them.
+"""Identity: keys, certificates, join tokens and mutual TLS channels.
 
-Every member of a fabric has a SPIFFE id inside a short-lived certificate: `spiffe://<trust-domain>/node/<id>`,
-`/user/<name>` or `/coordinator/<id>` (`spiffe`). The coordinator's authority signs them (`ca`): a root that may be
-taken offline, and an issuing intermediate. A device gets its first certificate with a join token (`tokens`), a
-signed JWT that also pins the root, so that one string is all that has to be carried to the device
-(`enrollment`). Afterwards it keeps its key and renews its certificate live (`renewal`). What a member holds is a
-`Credentials` object (`credentials`), which opens mutually authenticated channels (`channel`).
+Every member of a fabric has a SPIFFE id in a short-lived certificate: `spiffe://<trust-domain>/node/<id>`,
+`/user/<name>` or `/coordinator/<id>` (`spiffe`). The coordinators' CA signs them (`ca`); it has a root that may be kept
+offline and an issuing intermediate. A device gets its first certificate (`enrollment`) with a join token (`tokens`), a
+signed JWT that also pins the root, so the token is all that the device needs. It then keeps its key and renews its
+certificate while running (`renewal`). A member's `Credentials` (`credentials`) open mutually authenticated channels
+(`channel`).
 
-`spiffe`, `credentials` and `channel` do not import `cryptography`, so that a short command line start stays short.
+`spiffe`, `credentials` and `channel` do not import `cryptography`, so that the CLI starts fast.
+
+May import: `api`, `core`, `clock`, `errors` and `linux`.
 """

@@ -1,9 +1,9 @@
-"""The fabric's certificate authority: a root, and an issuing intermediate that signs members.
+"""The fabric's certificate authority (CA): a root, and an intermediate that issues members' certificates.
 
 Its directory (mode 0700) holds `root.key`, `root.pem`, `issuing.key` and `issuing.pem`. `root.key` is needed only to
-renew the intermediate, once in 16 months: until then it may be kept in a safe place. Each coordinator has a copy of the
-directory. A renewed intermediate is for the same key, and travels with what it signed: members accept the certificates
-of all copies, whichever of them was renewed.
+renew the intermediate, once in 16 months, and may be kept offline until then. Each coordinator has a copy of the
+directory. A renewed intermediate keeps its key and is sent with each certificate that it signed, so members accept
+certificates from every copy, renewed or not.
 """
 
 from __future__ import annotations

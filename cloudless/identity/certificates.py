@@ -1,4 +1,4 @@
-"""The X.509 certificates of an authority: how the root and the issuing one are made and read, and what leaves share."""
+"""Creates and reads the CA's root and issuing X.509 certificates, and the parts common to leaf certificates."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""gRPC channels and listeners under mutual TLS, and what a failed call means in the fabric's own words.
+"""Opens gRPC channels and listeners with mutual TLS, and converts failed calls into `CloudlessError`s.
 
-Clients dial any address of a coordinator and expect the name `coordinator.<trust-domain>` there, which only the
-authority puts into a coordinator's certificate. Settings of the transport live here, once.
+Clients dial any address of a coordinator and verify the name `coordinator.<trust-domain>`, which the CA puts only into
+coordinators' certificates. All transport options are defined here.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""What one member holds: its key, its certificate chain and the fabric's trust bundle.
+"""A member's credentials: its key, its certificate chain and the fabric's trust bundle.
 
-Stored as one JSON file, so that key and certificate can never be of different generations after a crash. Reading
-it needs no certificate parser: the times stand beside the certificate.
+They are stored in one JSON file, so a crash cannot leave a key and a certificate that do not match. The validity period
+is stored next to the certificate, so reading the file needs no certificate parser.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Certificate requests (PKCS#10) and what a member's certificate says. Both come from outside and are distrusted."""
+"""Handles certificate signing requests (PKCS#10) and parses members' certificates. Both are untrusted input."""
 
 from __future__ import annotations
 

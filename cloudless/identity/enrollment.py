@@ -1,8 +1,8 @@
-"""Enrolment, the device's side: from one join token to credentials.
+"""The device's side of enrolment, which exchanges a join token for credentials.
 
-As `kubeadm join` and `k3s agent` do: the device connects to an address in the token without trusting it, takes the
-root that is presented there, compares its SHA-256 with the token's pin, and only then makes the call, verified
-against that root. The device's key never leaves it.
+As in `kubeadm join` and `k3s agent`, the device connects to an address in the token without trusting it, and compares
+the SHA-256 of the presented root with the token's pin. Only then does it make the call, verified against that root. The
+device's key never leaves the device.
 """
 
 from __future__ import annotations

@@ -1,5 +1,4 @@
-"""Files that outlast a power cut: written in one step, whole or not at all. Those that hold secrets are readable by
-their owner alone."""
+"""Writes files atomically and durably. Files that hold secrets are readable only by their owner."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A node's proof, in one datagram, that it has the key that it enrolled with: for the relay, which speaks no TLS."""
+"""Proves in one datagram that a node holds its enrolled key. The relay needs this because it does not use TLS."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Certificates renew themselves at two thirds of their life, without a restart and without a failed call."""
+"""Renews a certificate at two thirds of its lifetime, without a restart or a failed call."""
 
 from __future__ import annotations
 

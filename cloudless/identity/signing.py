@@ -1,9 +1,9 @@
-"""Signatures of coordinators over what members keep: made with the key of a coordinator's own certificate, checked
-against the fabric's root by whoever has it, at any time later.
+"""Signs data that members store, and verifies the signatures at any later time against the fabric's root.
 
-A signature is ECDSA with SHA-256 over a context (a constant of each use, so that a signature is good for one purpose)
-and the bytes. It travels with its chain: the coordinator's certificate and the issuing one. Checked is that the chain
-leads to the fabric's root and was valid when the signature says it was made; that it has expired since is no fault.
+A coordinator signs with the key of its own certificate. A signature is ECDSA with SHA-256 over a context (a constant
+per use, for domain separation) and the data. It carries its chain: the coordinator's certificate and the issuing
+certificate. Verification checks that the chain ends at the fabric's root and was valid at the stated signing time; it
+may have expired since.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Mutual TLS 1.3 for plain connections (gRPC makes its own): both sides show a certificate of the fabric."""
+"""Mutual TLS 1.3 for connections other than gRPC's: both sides present a certificate of the fabric."""
 
 from __future__ import annotations
 

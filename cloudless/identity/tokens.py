@@ -1,8 +1,8 @@
-"""Join tokens: signed JWTs (RFC 7519) under EdDSA (RFC 8037), the one algorithm that is accepted.
+"""Join tokens: JWTs (RFC 7519) signed with EdDSA (RFC 8037), the only accepted algorithm.
 
-A token says where to enrol (`endpoints`), which root to trust (`ca`, hex SHA-256 of its DER form) and what the device
-becomes (name pattern, region, zone, labels). How often it was used, and whether it was revoked, is replicated
-state and is decided there, not here.
+A token specifies where to enrol (`endpoints`), which root to trust (`ca`, the hex SHA-256 of its DER form) and the new
+node's attributes (name pattern, region, zone, labels). Use counts and revocation are replicated state and are checked
+by the state machine.
 """
 
 from __future__ import annotations

@@ -1,3 +1,6 @@
-"""Logs, metrics and traces: set-up shared by every process. What is measured is declared beside the code that
-moves it; this package only makes it visible.
+"""Sets up logging, metrics and tracing for every process.
+
+Metrics are declared next to the code that updates them; this package only exposes them.
+
+May import: `config`, `errors` and `build`.
 """

@@ -1,4 +1,4 @@
-"""Counters that begin at zero, and one for what happens many thousand times a second on one thread."""
+"""Counters that are exported from zero, and a fast single-threaded counter for hot paths."""
 
 from __future__ import annotations
 

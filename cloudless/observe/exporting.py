@@ -1,9 +1,9 @@
-"""Where spans go: in batches, from a thread of its own, to an OpenTelemetry collector over gRPC.
+"""Exports spans in batches from a background thread to an OpenTelemetry collector over gRPC.
 
-The only module that imports the SDK, and only once an endpoint is set. Nobody waits for a collector: while it is away,
-spans are dropped, and that is said once. Beside `TracingConfig`, the standard's variables count: OTEL_EXPORTER_OTLP_*
-for headers, certificates and timeout, OTEL_BSP_* for batches, OTEL_SERVICE_NAME, OTEL_RESOURCE_ATTRIBUTES and
-OTEL_SDK_DISABLED.
+This is the only module that imports the SDK, and only when an endpoint is set. Callers never wait for the collector:
+while it is unreachable, spans are dropped, which is logged once. The standard variables apply in addition to
+`TracingConfig`: OTEL_EXPORTER_OTLP_* for headers, certificates and timeout, OTEL_BSP_* for batches, OTEL_SERVICE_NAME,
+OTEL_RESOURCE_ATTRIBUTES and OTEL_SDK_DISABLED.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""A gauge for what changes with each write."""
+"""A fast gauge for values that change with every write."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A histogram for what happens many thousand times a second on one thread."""
+"""A fast single-threaded histogram for hot paths."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How long an event loop keeps others waiting: the one number that says whether a process still keeps up."""
+"""Measures event loop lag, which shows whether a process keeps up with its load."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""structlog set-up: one JSON object a line on stderr, or text for people, with secrets taken out."""
+"""Configures structlog: JSON lines or human-readable text on stderr, with secrets redacted."""
 
 from __future__ import annotations
 

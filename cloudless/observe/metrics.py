@@ -1,6 +1,6 @@
-"""`/metrics` and `/healthz` on a small HTTP listener: plain on loopback unless configured otherwise, or guarded.
+"""Serves `/metrics` and `/healthz` over HTTP: unauthenticated (on loopback by default) or with access control.
 
-Written on asyncio streams: two fixed GET paths do not need a web framework, and the agent stays small.
+It is built on asyncio streams, because two fixed GET paths do not need a web framework and the agent should stay small.
 """
 
 from __future__ import annotations

@@ -1,11 +1,12 @@
-"""Spans: what belongs to one call, and how long each part of it took.
+"""Creates spans and propagates trace context.
 
-A trace begins with a call, or with what a coordinator or agent does by itself, where `TracingConfig` wants one. All
-that follows is in it or in none: on other machines, too, where its `traceparent` (W3C Trace Context) went along, as
-metadata of a call or as data in a log entry or an assignment.
+A trace begins with an RPC or with background work of a coordinator or agent, if `TracingConfig` samples it. All
+resulting work follows that sampling decision. It does so on other machines too, which receive the `traceparent` (W3C
+Trace Context) in RPC metadata, a log entry or an assignment.
 
-Off unless `exporting.configure` finds an endpoint: then `span` costs a look at a variable, and the SDK is not imported.
-Spans hold names, ids and numbers; never what people write into manifests, nor the words of errors, which may quote it.
+Tracing is off unless `exporting.configure` finds an endpoint. While it is off, `span` costs one variable lookup and the
+SDK is not imported. Spans hold names, ids and numbers, but never manifest contents or error messages, which may quote
+them.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Drives the dashboard as a person does: by keys, and by what is on the screen."""
+"""Drives the dashboard as a user does: it presses keys and reads the screen."""
 
 from __future__ import annotations
 

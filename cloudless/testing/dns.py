@@ -1,4 +1,4 @@
-"""A client of a resolver, written apart from the code that it tests."""
+"""A DNS client, written independently of the resolver that it tests."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Every engine, ready for the conformance suite (`test/conformance/test_engine.py`): one row of `KINDS` each.
+"""Adapts each engine to the conformance suite (`test/conformance/test_engine.py`), with one row of `KINDS` each.
 
-A test is a coroutine that gets a `Cluster`: the stores of one fabric's coordinators, which it can close, crash and open
-again. It runs on virtual time and simulated disks where the engine allows it.
+A test is a coroutine that gets a `Cluster`: the stores of one fabric's coordinators, which it can close, crash and
+reopen. It runs on virtual time and simulated disks if the engine supports that.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""One end of the mesh's fast path for tests: with a pair of sockets in place of the TUN device, and without aioquic."""
+"""One endpoint of the overlay's fast path for tests, with a socket pair as its TUN device and without aioquic."""
 
 from __future__ import annotations
 

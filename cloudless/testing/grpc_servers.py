@@ -1,4 +1,4 @@
-"""The two gRPC servers that coordinators have, for tests that both have to pass: gRPC's own, and ours over HTTP/2."""
+"""Starts either of the coordinator's gRPC servers (grpcio's or the built-in HTTP/2 one), for tests that cover both."""
 
 from __future__ import annotations
 

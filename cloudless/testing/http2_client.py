@@ -1,4 +1,4 @@
-"""Frames of HTTP/2 as a client writes and reads them, one by one, for tests of what gRPC's clients never send."""
+"""Writes and reads individual HTTP/2 frames, for tests of input that gRPC clients never send."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A throw-away fabric identity for tests: an authority, and credentials for whom it takes."""
+"""A temporary fabric identity for tests: a CA, and credentials for any member."""
 
 from __future__ import annotations
 

@@ -1,9 +1,9 @@
-"""A program that tries what a container may not: run inside one, it prints how each attempt ended, a JSON object.
+"""Runs inside a container, attempts forbidden operations, and prints their results as a JSON object.
 
-It is copied into test images together with the interpreter and imports the standard library only. Each attempt runs in
-a process of its own and ends as `ok`, as the name of an errno, as `signal N`, or in a word of its own. Where an attempt
-would do damage if it were allowed, it is made with arguments that the kernel refuses after it has looked at the
-caller's rights: the errno tells the two apart.
+It is copied into test images with the interpreter and imports only the standard library. Each attempt runs in its own
+process, and its result is `ok`, an errno name, `signal N` or a word specific to the attempt. An attempt that would do
+damage if allowed uses arguments that the kernel rejects after its permission check, so the errno distinguishes the two
+cases.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Proofs with kill -9: run a program, kill it at some moment, and check that what it acknowledged is there.
+"""Durability tests with kill -9: runs a program, kills it, and checks that every acknowledged write survived.
 
 The program prints `ack INDEX REQUEST_ID` for every write that it, or its client, saw acknowledged.
 """

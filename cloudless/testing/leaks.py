@@ -1,4 +1,4 @@
-"""Whether anything on a disk has what none may have in clear."""
+"""Searches files on disk for secrets stored in plaintext."""
 
 from __future__ import annotations
 

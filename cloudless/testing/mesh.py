@@ -1,4 +1,4 @@
-"""Ends of the overlay's mesh on loopback, for tests: real sockets and certificates, packets in place of replicas."""
+"""Overlay mesh endpoints on loopback for tests, with real sockets and certificates, and packets instead of replicas."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a test needs and this machine has not."""
+"""Handles a test's prerequisite that is missing on this machine."""
 
 from __future__ import annotations
 

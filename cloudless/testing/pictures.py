@@ -1,6 +1,6 @@
-"""Pictures of the dashboard for the documentation, always the same: `python -m cloudless.testing.pictures FOLDER`.
+"""Renders reproducible dashboard screenshots for the documentation: `python -m cloudless.testing.pictures DIRECTORY`.
 
-`make docs` draws them anew. The fabric in them is made here, and its clock stands still.
+`make docs` regenerates them. They show a fabric that is defined here, with a frozen clock.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""The scheduler, one node after another: what the columns of `coordinator.core.scheduler` are held to.
+"""The reference scheduler, which evaluates one node at a time. `coordinator.core.scheduler` is tested against it.
 
-The same filters and terms, without numpy, caches or anything counted on: every decision looks at everything anew. Made
-to be read, and too slow for many nodes.
+It has the same filters and score terms, without numpy, caches or incremental counts: every decision recomputes
+everything. It is written for readability and is too slow for many nodes.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The processor for containers under test, however busy the machine is."""
+"""Gives containers under test CPU time even on a busy machine."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A container image with this interpreter in it: no compiler and no registry are needed to run a test's own program.
+"""Builds a container image with this interpreter, so a test can run its own program without a compiler or registry.
 
 The interpreter, the shared libraries that it and its extension modules are linked with, and the modules that the
 program imports are copied from this machine, each to the same path.

@@ -1,5 +1,4 @@
-"""Random small fabrics with everything that placement depends on, and how they change. From a seeded generator, so that
-a test that names the seed can be repeated."""
+"""Generates small random fabrics with all inputs of placement, and changes to them. A seed reproduces each one."""
 
 from __future__ import annotations
 

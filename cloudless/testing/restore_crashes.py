@@ -1,10 +1,10 @@
-"""`python -m cloudless.testing.restore_crashes SOURCE DIR`: a restore killed at each of its steps, then repeated.
+"""`python -m cloudless.testing.restore_crashes SOURCE DIR`: kills a restore at each of its steps, then retries it.
 
-SOURCE is a backup, or the data folder of a coordinator that survived the others and begins anew with what it has.
+SOURCE is a backup, or the data directory of a surviving coordinator for quorum recovery.
 
-A step is whatever the interpreter tells its audit hooks of files: opening, renaming, removing, making folders. Before
-each one in turn the process ends at once, as under kill -9; the next start must come to the same end as an undisturbed
-one. Prints the number of steps, or what went wrong.
+A step is any file operation that the interpreter reports to its audit hooks: open, rename, remove or mkdir. The process
+exits abruptly, as under kill -9, before each step in turn, and the next start must reach the same result as an
+uninterrupted one. Prints the number of steps, or the failure.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""What the conformance suite of runtimes (`test/conformance/test_runtime.py`) asks of a runtime under test.
+"""The interface between the runtime conformance suite (`test/conformance/test_runtime.py`) and a runtime.
 
 A module `test/conformance/provider_<name>.py` holds `PROVIDER`, a `RuntimeProvider`, or several as `PROVIDERS`. The
-suite says what a container shall do with one of the programs below; a provider turns it into a container of its
-runtime. Where a shell with busybox's applets is at hand, `ShellDevice` does that.
+suite describes a container's behaviour with one of the programs below, and a provider turns that into a container of
+its runtime. `ShellDevice` does so for runtimes that have a shell with busybox's applets.
 """
 
 from __future__ import annotations

@@ -1,5 +1,4 @@
-"""Signs images as cosign does with a key (`cosign sign --key`), for tests: the documents, and their place in a
-registry."""
+"""Signs test images as `cosign sign --key` does, and stores the signatures in a registry."""
 
 from __future__ import annotations
 

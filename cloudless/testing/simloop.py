@@ -1,7 +1,7 @@
-"""An asyncio event loop on virtual time: sleeping costs nothing, and a run is a function of its seed.
+"""An asyncio event loop on virtual time: sleeps return immediately, and a run is determined by its seed.
 
-When nothing is ready, time jumps to the next timer. Work for a thread pool runs inline, so that there is one
-thread and one order of events. No sockets, no subprocesses: what needs them does not belong into a simulation.
+When no callback is ready, time jumps to the next timer. Thread pool work runs inline, so there is one thread and one
+order of events. Sockets and subprocesses are not supported, because they do not belong in a simulation.
 """
 
 from __future__ import annotations

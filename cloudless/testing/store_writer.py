@@ -1,7 +1,7 @@
 """`python -m cloudless.testing.store_writer DIR`: writes through the store until it is killed.
 
-It prints `ready INDEX`, then `ack INDEX REQUEST_ID` after each acknowledged write, and `refused CODE` for one that
-was refused. For proofs with real processes: see `cloudless.testing.kill`.
+It prints `ready INDEX`, then `ack INDEX REQUEST_ID` after each acknowledged write and `refused CODE` after each
+rejected one. `cloudless.testing.kill` uses this output for durability tests with real processes.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Hypothesis strategies for domain objects.
 
-`instances(cls)` makes any instance that the wire can carry, valid or not; `workloads()` makes workloads that
-validate, as a user could write them.
+`instances(cls)` generates any instance that the wire format can carry, valid or not. `workloads()` generates valid
+workloads, as a user could write them.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""The one reader of the YAML that users edit: manifests, settings, the owner's terms and contexts.
+"""Reads all user-edited YAML: manifests, settings, the owner's terms and contexts.
 
-`loader` turns text into trees whose nodes know their position and keep scalars as typed, `problem` describes a mistake
-in one, and `document` serves files that hold a single document. Every `cloudlessctl` command reads its contexts through
-this package, so it imports nothing of the domain model.
+`loader` parses text into trees whose nodes keep their position and their scalars as written, `problem` describes an
+error in a file, and `document` reads single-document files.
+
+May import: nothing else from `cloudless`, because every `cloudlessctl` command loads this package to read its contexts.
 """

@@ -1,7 +1,7 @@
-"""YAML or JSON text to located trees, one per document.
+"""Parses YAML or JSON text into trees with source positions, one per document.
 
-Built on libyaml's event stream rather than on a ready-made loader: no recursion in the parser, aliases under a
-budget, duplicate keys refused, and scalars by the core schema of YAML 1.2, so that `yes` and `1:30` stay text.
+It uses libyaml's event stream instead of a stock loader, so that parsing needs no recursion, alias expansion is
+bounded, duplicate keys are rejected, and scalars follow the YAML 1.2 core schema (`yes` and `1:30` stay strings).
 """
 
 from __future__ import annotations

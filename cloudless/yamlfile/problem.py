@@ -1,4 +1,4 @@
-"""One thing that is wrong with a YAML file, where it stands, and what to do about it."""
+"""An error in a YAML file: its position, message and remedy."""
 
 from __future__ import annotations
 

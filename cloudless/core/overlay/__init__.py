@@ -1,5 +1,7 @@
-"""The overlay network, as far as it can be thought: who has which addresses, what a packet is, which way it goes.
+"""The pure logic of the overlay network: addressing, packet formats, routing and path selection.
 
-`subnets` is the address plan, `packets` reads what comes from outside, `routing` says whose a packet is, `paths` which
-of a peer's addresses and sessions to use. The sockets are in `cloudless.agent.overlay`.
+`subnets` is the address plan, `packets` parses untrusted input, `routing` maps addresses to nodes, and `paths` selects
+a peer's address and session. The sockets are in `cloudless.agent.overlay`.
+
+May import: `core` and `findings`.
 """

@@ -1,5 +1,4 @@
-"""What is wrong with a node's part of the overlay network, from what was seen there. Pure: the facts come in, findings
-with their next steps go out."""
+"""Diagnoses a node's overlay network: turns observed facts into findings with remedies. Pure."""
 
 from __future__ import annotations
 

@@ -1,6 +1,8 @@
-"""IPv6 for replicas and services. Each of their IPv4 addresses has one of IPv6 beside it, which carries it in its last
-32 bits (RFC 6052, 2.2), in a network of the fabric's own (RFC 4193). Who knows the one knows the other: nothing has to
-be allocated, replicated or told."""
+"""Derives the IPv6 addresses of replicas and services from their IPv4 addresses.
+
+The IPv4 address is embedded in the last 32 bits (RFC 6052, 2.2) of the fabric's unique local prefix (RFC 4193). Either
+address determines the other, so nothing has to be allocated, replicated or announced.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""NAT-PMP (RFC 6886): what a router is asked so that it lets others in at a port of this device, and what it answers.
-Pure, and fuzzed."""
+"""Encodes NAT-PMP (RFC 6886) port mapping requests and parses the router's responses. Pure, and fuzzed."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""What comes from outside, byte by byte: UDP datagrams of other nodes, IP packets of replicas. Pure, and fuzzed.
+"""Parses untrusted input: UDP datagrams from other nodes and IP packets from replicas. Pure, and fuzzed.
 
-Nothing here trusts a length that it reads.
+Every length field is checked.
 """
 
 from __future__ import annotations

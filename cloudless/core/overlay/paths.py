@@ -1,8 +1,8 @@
-"""Which of a peer's addresses to try, which session to use, and when to give one up. Times are monotonic seconds.
+"""Path selection: which of a peer's addresses to dial, which session to use, and when to abandon one.
 
-A path is a way to reach a peer: one of its addresses, or a relay. Where a peer has several sessions, because either
-side began one at the same moment or a direct way was found beside a relay, both sides choose the same one without a
-word between them.
+A path is one of a peer's addresses, or a relay. Two nodes can have several sessions, because both dialled at once or a
+direct path was found in addition to a relay. Both then choose the same session without negotiating. Times are monotonic
+seconds.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""The relay: hands datagrams from one node to another, where neither can reach the other directly.
+"""The relay, which forwards datagrams between nodes that cannot reach each other directly.
 
-A node is known here once it has proved who it is, from the address that it then sends from; anybody else gets the
-answer to a STUN request and nothing more. What is signed for the proof is a cookie, which is good for the address that
-it was sent to: nobody can have datagrams sent to somebody else. What is relayed stays encrypted between the two nodes.
+A node registers by proving its identity from the address that it then sends from. Unauthenticated clients get only STUN
+responses. The proof signs a cookie that is valid only for the address it was sent to, so a client cannot direct
+datagrams at a third party. Relayed traffic stays encrypted between the two nodes.
 
     node to relay: RELAYED, the other node's alias, datagram        relay to node: RELAYED, the sender's alias, datagram
 """

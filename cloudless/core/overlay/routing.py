@@ -1,4 +1,4 @@
-"""Whose an address is: where a packet goes, and whether its sender may send it."""
+"""Maps addresses to their owners, to route a packet and to check its source address."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""STUN messages (RFC 8489), as far as nodes and coordinators use them: a Binding request and its answer. Pure, fuzzed.
+"""Encodes and parses the STUN (RFC 8489) Binding requests and responses of nodes and coordinators. Pure, and fuzzed.
 
-Beside the standard attributes there are some of our own, from the range that others ignore: with them, a node that asks
-for its address proves at the same time who it is, so that it may use the relay (`relay`).
+Custom attributes in the comprehension-optional range let a node prove its identity while it asks for its address, which
+admits it to the relay (`relay`).
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""The address plan: each node has a subnet for its replicas, and no two overlap.
+"""The address plan: each node has a subnet for its replicas, and no two subnets overlap.
 
-Subnets are accounted for in blocks of 256 addresses: a larger one takes several, and a smaller one takes a whole.
+Subnets are allocated in blocks of 256 addresses. A larger subnet takes several blocks, and a smaller one takes a whole
+block.
 """
 
 from __future__ import annotations

@@ -1,15 +1,15 @@
-"""Manifests of others, read as our own: Kubernetes' and Compose files.
+"""Converts Kubernetes manifests and Compose files into native manifests.
 
-Each document becomes trees of the fabric's own kinds whose nodes keep their lines, so that everything behind it
-(reading, judging, messages) is the same. Whatever a manifest says that could not be carried over is a problem that
-names the field: nothing is ignored.
+Each document becomes trees of native kinds whose nodes keep their line numbers, so decoding, validation and error
+messages work as for native manifests. A field that cannot be converted is reported by name, never ignored.
 
-    reading       what both need: taking a mapping apart, and putting another one together
-    kubernetes    kinds, and what ConfigMaps give to workloads; `workloads`: those that run something
-    pods          a pod's template
-    containers    a container, its environment, checks and rights
-    compose       services of a Compose file; `compose_networks`, `compose_ports` and `compose_volumes`: what they
-                  reach, how they are reached and what they mount; `deploying`: where they run
+    reading       shared helpers that read a source mapping and build a native one
+    kubernetes    Kubernetes kinds and ConfigMap inlining; `workloads` has the workload kinds
+    pods          pod templates
+    containers    containers: environment, probes and security context
+    compose       Compose services; also `compose_networks`, `compose_ports`, `compose_volumes` and `deploying`
+
+May import: `core` and `manifest`.
 """
 
 from __future__ import annotations

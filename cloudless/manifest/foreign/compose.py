@@ -1,7 +1,7 @@
-"""Compose files: each service becomes a workload, and a service of the same name where it has ports.
+"""Converts Compose files: each service becomes a workload and, if it has ports, a service of the same name.
 
-`docker compose config` writes a file with everything filled in that only Docker knows: variables of the shell, other
-files, profiles. So these are refused here, and what that command writes is read.
+Shell variables, references to other files and profiles are rejected, because only Docker can resolve them. The output
+of `docker compose config` has them resolved and is accepted.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Networks of a Compose file. Workloads of a namespace reach each other: as with one network, not as with several."""
+"""Converts Compose networks. A namespace behaves like one network, so several networks cannot be represented."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How the services of a Compose file are reached, and which of them need each other."""
+"""Converts the ports of Compose services and the dependencies between them."""
 
 from __future__ import annotations
 

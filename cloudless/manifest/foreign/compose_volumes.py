@@ -1,4 +1,4 @@
-"""Volumes of a Compose file: anonymous ones and tmpfs, which end with their replica, and the size of /dev/shm."""
+"""Converts Compose volumes: anonymous volumes and tmpfs, which are deleted with their replica, and /dev/shm's size."""
 
 from __future__ import annotations
 

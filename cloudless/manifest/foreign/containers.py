@@ -1,4 +1,4 @@
-"""A container of Kubernetes: its environment, checks, resources and rights."""
+"""Converts a Kubernetes container: its environment, probes, resources and security context."""
 
 from __future__ import annotations
 

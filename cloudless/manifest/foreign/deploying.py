@@ -1,4 +1,4 @@
-"""What Compose says of resources and of where and how often a service runs: `deploy`, and what was there before it."""
+"""Converts a Compose service's resources, placement and replica count: `deploy` and the older equivalent keys."""
 
 from __future__ import annotations
 

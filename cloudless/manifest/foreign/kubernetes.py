@@ -1,4 +1,7 @@
-"""Kubernetes' kinds: Deployment, StatefulSet, DaemonSet, Job, CronJob, Service, Secret, ConfigMap, Namespace, List."""
+"""Converts Kubernetes objects by kind.
+
+The kinds are Deployment, StatefulSet, DaemonSet, Job, CronJob, Service, Secret, ConfigMap, Namespace and List.
+"""
 
 from __future__ import annotations
 

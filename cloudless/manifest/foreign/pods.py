@@ -1,4 +1,4 @@
-"""A pod's template: what its containers share, and where it may be."""
+"""Converts a pod template: the settings that its containers share, and its placement."""
 
 from __future__ import annotations
 

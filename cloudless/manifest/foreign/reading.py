@@ -1,4 +1,4 @@
-"""Taking a foreign mapping apart, and putting one of ours together from its nodes."""
+"""Reads a Kubernetes or Compose mapping field by field, and builds a native mapping from its nodes."""
 
 from __future__ import annotations
 

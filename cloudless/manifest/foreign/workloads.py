@@ -1,4 +1,4 @@
-"""Kubernetes' kinds that run something: Deployment, StatefulSet, DaemonSet, Job and CronJob."""
+"""Converts the Kubernetes workload kinds: Deployment, StatefulSet, DaemonSet, Job and CronJob."""
 
 from __future__ import annotations
 

@@ -1,1 +1,4 @@
-"""Records client histories and checks them for linearizability."""
+"""Records client histories and checks them for linearizability.
+
+May import: everything.
+"""

@@ -1,12 +1,12 @@
-"""What clients were answered while they wrote, compared, deleted and read workloads, and whether that can be so.
+"""Records the results of clients' writes, compare-and-swaps, deletes and reads of workloads, and checks them.
 
-A workload is an object that holds one value (an annotation) or is not there. Each value is written once.
+A workload is modelled as an object that holds one value (an annotation) or is absent. Each value is written once.
 
     history = History()
     ...                                         # `history_clients` fills it
-    history.check(events)                       # against what the log says in the end
+    history.check(events)                       # against the final contents of the log
 
-An operation ends in one of three ways: its answer is known, it failed for certain, or nobody said whether it was done.
+An operation has one of three outcomes: a known result, a definite failure, or unknown.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
-"""Clients that fill a `histories.History` through every coordinator at once, while something happens to these.
+"""Clients that fill a `histories.History` through all coordinators concurrently while faults are injected.
 
 with Clients(fabric, History(), rng) as clients:
     ...                       # faults
-    clients.wait_for_more()   # they go on
-clients.check()               # whether all that they saw can be so
+    clients.wait_for_more()   # the clients still make progress
+clients.check()               # their history is consistent
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Those who watch while `history_clients` write: each breaks off now and then and goes on at another coordinator."""
+"""Watchers that run while `history_clients` write. Each disconnects at times and resumes at another coordinator."""
 
 from __future__ import annotations
 

@@ -1,14 +1,14 @@
-"""Whether a history of calls and answers could have come from one object that does one thing at a time.
+"""Checks a history of calls and results for linearizability.
 
-The algorithm is Porcupine's (A. Athalye, 2017): Wing and Gong's search (1993) with G. Lowe's just-in-time
-linearization and his cache of what was tried, (set of linearized operations, state) ("Testing for linearizability",
-2017). Objects with several keys are checked key by key, which is sound (locality; Herlihy and Wing 1990, §3.3).
+The algorithm is Porcupine's (A. Athalye, 2017): Wing and Gong's search (1993) with G. Lowe's just-in-time linearization
+and his cache of visited (set of linearized operations, state) pairs ("Testing for linearizability", 2017). Objects with
+several keys are checked key by key, which is sound (locality; Herlihy and Wing 1990, §3.3).
 
     history = [Operation(("write", 1), called=0, returned=1), Operation(("read",), result=1, called=2, returned=3)]
     verdict = check(Register(), history)
     assert verdict.linearizable, verdict.stuck_at
 
-An operation whose outcome is unknown (`returned=None`) may have taken effect at any time behind its call, or never.
+An operation with an unknown outcome (`returned=None`) may have taken effect at any time after its call, or never.
 """
 
 from __future__ import annotations

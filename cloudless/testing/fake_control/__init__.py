@@ -1,4 +1,7 @@
-"""A coordinator's public API in memory, over real gRPC on a loopback port, for tests of its clients."""
+"""An in-memory fake of the coordinator's public API, served over real gRPC on loopback, for client tests.
+
+May import: everything.
+"""
 
 from cloudless.testing.fake_control.control import FakeControl
 from cloudless.testing.fake_control.handlers import NOW_MS

@@ -1,4 +1,4 @@
-"""ClusterService of `FakeControl`: three coordinators that are as a test says."""
+"""ClusterService of `FakeControl`: three coordinators whose status the test sets."""
 
 from __future__ import annotations
 

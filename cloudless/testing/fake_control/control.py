@@ -1,9 +1,10 @@
-"""A coordinator's public API in memory, over real gRPC on a loopback port, for tests of its clients.
+"""`FakeControl`: the state, server and fault injection of the fake coordinator API.
 
-It keeps proto messages and does what a client can see: defaults and validation on writes, created / updated /
-unchanged, idempotency keys, pages, watches from a revision, errors with their trailers. It places nothing by rules:
-replicas of an applied workload are made ready at once on the ready nodes in turn, or stay pending where `auto_ready`
-is off. Faults are injected by method name: `fail` refuses the next calls, `lose_answer` does the work and then breaks.
+It stores proto messages and implements the behaviour visible to a client: defaults and validation on writes, created /
+updated / unchanged, idempotency keys, pagination, watches from a revision, and errors with their trailers. It has no
+scheduler: replicas of an applied workload become ready at once, round-robin on the ready nodes, or stay pending if
+`auto_ready` is off. Faults are injected by method name: `fail` rejects the next calls, and `lose_answer` applies the
+call and then fails it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What the handlers of the services share."""
+"""Helpers shared by the handlers of `FakeControl`."""
 
 from __future__ import annotations
 

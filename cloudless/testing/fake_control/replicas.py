@@ -1,4 +1,4 @@
-"""Replicas of `FakeControl`: lists, logs and programs run in them."""
+"""Replicas of `FakeControl`: list, logs and exec."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""DiscoveryService of `FakeControl`: services are kept, and lead to nobody."""
+"""DiscoveryService of `FakeControl`: it stores services, which have no endpoints."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""WorkloadService of `FakeControl`, but for replicas."""
+"""WorkloadService of `FakeControl`, except for the replica methods."""
 
 from __future__ import annotations
 

@@ -1,5 +1,7 @@
-"""The smallest state machine with a state of any size: a persistent map from key to bytes. For benchmarks and for tests
-of what is generic. Not de-duplicated: a repeat has a second effect, which is the same."""
+"""A minimal state machine of arbitrary size, for benchmarks and generic tests: a persistent map from key to bytes.
+
+It does not deduplicate requests: a retry is applied again, with the same effect.
+"""
 
 from __future__ import annotations
 

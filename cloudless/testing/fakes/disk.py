@@ -1,14 +1,14 @@
-"""SimDisk: a `Filesystem` in memory that loses, tears, refuses and delays writes, by a seed.
+"""SimDisk: an in-memory `Filesystem` that loses, tears, rejects and delays writes, driven by a seed.
 
-What it models, at its worst allowed by POSIX:
-- bytes that were not synced survive a power cut sector by sector, or not, in any order; holes read as zeros;
-- so does a size that was not synced: what a file has reserved is there, or not; it takes no room on the disk;
-- created, renamed and removed names that were not followed by `fsync_dir` survive as a prefix of their order;
-- a failed sync drops what it should have written, and the next one "succeeds" (fsyncgate);
-- a full disk takes part of a write before it refuses the rest;
-- `PowerCut` can come in the middle of any operation (`cut_power_at`).
+It models the worst behaviour that POSIX allows:
+- after a power cut, each sector of unsynced data may or may not survive, in any order; holes read as zeros;
+- an unsynced file size may or may not survive either; reserved space does not count against the disk's capacity;
+- of the creates, renames and removals since the last `fsync_dir`, only a prefix survives;
+- a failed sync drops the data that it should have written, and the next one "succeeds" (fsyncgate);
+- a full disk accepts part of a write before it rejects the rest;
+- `PowerCut` can interrupt any operation (`cut_power_at`).
 
-`restart()` is the end of the process alone (kill -9): the page cache stays.
+`restart()` kills only the process (kill -9): the page cache survives.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""A small model of a whole fabric around the coordinator's pure core, in one thread and without time passing.
+"""A small single-threaded model of a whole fabric around the coordinator's pure core.
 
-The real state machine applies real bytes; the real reconcile function plans for dirty workloads as the loop of
-the coordinator would; agents are a few lines that start what is assigned and stop what is not. After each entry
-the state's invariants are checked. Virtual time moves only by `advance`.
+The real state machine applies real encoded entries, and the real reconcile function plans dirty workloads as the
+coordinator's loop would. Minimal agents start assigned replicas and stop all others. The state's invariants are checked
+after each entry. Virtual time moves only with `advance`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""The fabric's model with replicas that come to an end, for jobs and crons.
+"""The fabric model with replicas that terminate, for tests of jobs and crons.
 
-A replica runs for `lasts_ms`, then ends as `outcome` says. Time passes in steps from one thing to come to the next:
-a deadline of the loop or the end of a replica.
+A replica runs for `lasts_ms` and then terminates with `outcome`. Time jumps to the next event: a deadline of the loop
+or the termination of a replica.
 """
 
 from __future__ import annotations

@@ -1,5 +1,7 @@
-"""A node that runs what a coordinator signed, on virtual time, through lives of its agent and boots of its device: for
-tests. The coordinator's side is the real `Granting`; there is no stream between the two."""
+"""A test node that runs signed assignments on virtual time, across agent restarts and device reboots.
+
+The coordinator's side is the real `Granting`; there is no stream between the two.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""A tiny state machine for tests of the store and its loops: names with numbers.
+"""A tiny state machine that maps names to numbers, for tests of the store and its loops.
 
-The same contract as the fabric's: total, deterministic, remembers request ids, canonical bytes.
+It has the same contract as the fabric's: total, deterministic, deduplicated by request id, with canonical bytes.
 """
 
 from __future__ import annotations

@@ -1,12 +1,12 @@
-"""The network between coordinators, simulated: `coordinator.raft.link.Transport`s under one seed on a virtual clock.
+"""Simulates the network between coordinators: seeded `coordinator.raft.link.Transport`s on a virtual clock.
 
-It is worse than the real one may be. Messages of one link keep their order unless `reorder` says otherwise; they are
-lost, doubled or late one by one, where TCP would break the connection; and one that was sent before its target
-restarted can reach the restarted target. A link is up when both hosts live, no way between them is cut and the target
-does not refuse the source. When it goes down its source is told (`on_lost`); it comes up again by itself.
+It behaves worse than the real network can. Messages on one link stay in order unless `reorder` is set. They are lost,
+duplicated or delayed individually, where TCP would break the connection, and a message sent before its target restarted
+can reach the restarted target. A link is up when both hosts are up, neither direction is cut and the target accepts the
+source. When a link goes down, its source is notified (`on_lost`); it reconnects automatically.
 
-Everything that happens is a function of the seed and of the calls made. Addresses mean nothing here, unless a member
-has one: then only who dials that reaches it.
+A run is determined by the seed and the calls made. Addresses are ignored unless a member has one, in which case it is
+reachable only at that address.
 """
 
 from __future__ import annotations

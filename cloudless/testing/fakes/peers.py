@@ -1,7 +1,7 @@
-"""Several session hubs in one process: what a coordinator sees of the store, and of the other coordinators.
+"""Runs several session hubs in one process, with fakes for a coordinator's view of the store and of its peers.
 
-`MemberView` lets several hubs share one store, of which one leads at a time; `LocalPeers` joins hubs without a network,
-and takes them apart where a test wants it.
+`MemberView` lets several hubs share one store, with one leader at a time. `LocalPeers` connects hubs without a network
+and partitions them on request.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""One replica against a world in memory that asserts what must never be asked of it: for tests of the pure core."""
+"""Tests the agent's pure core with one replica in an in-memory environment that asserts on forbidden effects."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""A runtime in memory: what a container does is a `Behaviour`, and its time is the event loop's.
+"""An in-memory runtime: each container follows a `Behaviour` on the event loop's time.
 
-`FakeRuntime` is the agent's connection, `FakeDevice` what lives behind it. To restart an agent, make another
-FakeRuntime on the same device. It passes the conformance suite of the real runtimes, and works on a SimLoop.
-Output goes to real files below `directory`, and only when there is any.
+`FakeRuntime` is the agent's connection, and `FakeDevice` holds the state behind it. To restart an agent, create another
+FakeRuntime on the same device. It passes the runtime conformance suite and works on a SimLoop. Container output, if
+there is any, goes to real files under `directory`.
 """
 
 from __future__ import annotations

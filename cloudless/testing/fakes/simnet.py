@@ -1,8 +1,8 @@
 """A seeded network for simulations: ordered streams with delay, stalls, one-way partitions and breaks.
 
-A stream behaves as gRPC over TCP does. What was sent arrives in order or not at all; loss shows as delay; a
-cut shows as silence first and as a broken stream once the keepalive gives up; messages that were under way when
-it broke may or may not have arrived.
+A stream behaves like gRPC over TCP. Messages arrive in order or not at all, and packet loss appears as delay. A
+partition appears first as silence and then, when the keepalive times out, as a broken stream. Messages in flight at
+that moment may or may not have arrived.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Message streams in memory, for tests of what is written against `cloudless.streams`."""
+"""In-memory message streams, for tests of code that uses `cloudless.streams`."""
 
 from __future__ import annotations
 

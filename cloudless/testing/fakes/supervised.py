@@ -1,4 +1,4 @@
-"""A supervisor on a device in memory, on virtual time, through several lives of its agent: for tests."""
+"""Runs a supervisor on an in-memory device and virtual time, across agent restarts."""
 
 from __future__ import annotations
 

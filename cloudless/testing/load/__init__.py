@@ -1,1 +1,4 @@
-"""Load generators: agents, gRPC writers and an etcd client."""
+"""Load generators: agents, gRPC writers and an etcd client.
+
+May import: everything.
+"""

@@ -1,9 +1,9 @@
-"""Thousands of agents in one process: real TLS, HTTP/2 and session messages, and next to no cost of their own.
+"""Simulates thousands of lightweight agents in one process, with real TLS, HTTP/2 and session messages.
 
-For measuring coordinators. An agent has a connection of its own, says hello, sends a heartbeat each interval, obeys at
-once (what is assigned to it is ready, what it shall stop is gone) and counts what it hears. It asks for signed
-assignments, as agents do, so that the coordinator's signing is part of what is measured; it checks no signature.
-Where it is refused or cut off, it says so; it does not come back.
+They serve to benchmark coordinators. Each agent opens its own connection, sends hello and periodic heartbeats, reports
+assigned replicas as ready and stopped ones as gone at once, and counts the messages that it receives. Like a real agent
+it requests signed assignments, so signing is part of the measurement, but it verifies no signature. An agent that is
+rejected or disconnected reports that and does not reconnect.
 """
 
 from __future__ import annotations

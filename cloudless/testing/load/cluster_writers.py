@@ -1,8 +1,8 @@
-"""A steady stream of writes on a fabric of several coordinators, and the proof that none was lost or done twice.
+"""Writes continuously to a fabric of several coordinators, and checks that no write was lost or duplicated.
 
 writers = Writers(fabric)
-...                                  # faults, changes of the members, backups
-writers.wait_for_more()              # they go on
+...                                  # faults, membership changes, backups
+writers.wait_for_more()              # the writers still make progress
 writers.stop()
 writers.check_all_kept(fabric)       # no failed write; every acknowledged one is on every coordinator, once
 """

@@ -1,4 +1,4 @@
-"""etcd as the peer in benchmarks, driven by h2load, which costs it less than any client in Python would."""
+"""Benchmarks etcd for comparison, using h2load, which has less overhead than any Python client."""
 
 from __future__ import annotations
 

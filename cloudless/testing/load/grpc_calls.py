@@ -1,9 +1,9 @@
-"""A gRPC client that costs next to nothing: unary calls of one method over one HTTP/2 connection under mutual TLS.
+"""A low-overhead gRPC client: unary calls of one method over one HTTP/2 connection with mutual TLS.
 
-For measuring servers: a grpc.aio client takes as much of a processor for a call as the server does. Requests are bytes
-that are there already, headers are a handful of constant bytes (the first call puts them into the server's table,
-RFC 7541 §6.2.1), and of an answer only the length and the end are read. An answer without a message is a failed call,
-which stops the measurement: nothing that fails may be counted as fast.
+It serves to benchmark servers, because a grpc.aio client uses as much CPU per call as the server. Requests are
+pre-encoded, headers are a few constant bytes (the first call adds them to the server's table, RFC 7541 §6.2.1), and
+only the length and the end of a response are read. A response without a message is a failed call and stops the
+measurement, so failures never count as throughput.
 """
 
 from __future__ import annotations

@@ -1,1 +1,4 @@
-"""Test harnesses for the Raft core and the Raft engine."""
+"""Test harnesses for the Raft core and the Raft engine.
+
+May import: everything.
+"""

@@ -1,4 +1,4 @@
-"""What no Raft cluster may do, looked at after every step of every member (§3.2, figure 3.2)."""
+"""Checks Raft's safety properties after every step of every member (§3.2, figure 3.2)."""
 
 from __future__ import annotations
 

@@ -1,13 +1,13 @@
-"""A cluster of pure Raft cores in one synchronous loop, with everything that may go wrong drawn from a seed.
+"""Simulates a cluster of pure Raft cores in one synchronous loop, with faults drawn from a seed.
 
-No event loop, no store, no files: messages wait in one heap of virtual time, a disk is what survives a crash, a
-snapshot is an index. So a second of a cluster's life costs milliseconds, and a seed is the whole story of a failure:
+There is no event loop, store or file: messages wait in one heap ordered by virtual time, a disk is the state that
+survives a crash, and a snapshot is an index. A simulated second therefore takes milliseconds, and a seed fully
+reproduces a failure:
 
     python -m cloudless.testing.raft.core --seeds 1000 [--first N] [--members 5]
 
-`Checker` looks at every step: election safety, log matching, leader completeness, state machine safety, votes and
-acknowledgements that leave only when they are on the disk, reads that are not older than what was committed when they
-were asked for.
+`Checker` verifies after every step: election safety, log matching, leader completeness, state machine safety, that
+votes and acknowledgements are sent only once durable, and that reads see everything committed before they began.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What a simulated member of a Raft cluster has: its core's state, its log, and a disk that survives crashes."""
+"""The state of a simulated Raft member: its core's state, its log, and a disk that survives crashes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Raft engines without a store: members over real files in one folder, on a simulated network and virtual time.
+"""Runs Raft engines without a store, on real files in one directory, a simulated network and virtual time.
 
 def test_something(tmp_path):
     async def scenario(members: Members) -> None: ...

@@ -1,4 +1,4 @@
-"""What goes wrong in a simulated Raft cluster, and how often."""
+"""The faults of a simulated Raft cluster and their rates."""
 
 from __future__ import annotations
 

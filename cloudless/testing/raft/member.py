@@ -1,4 +1,4 @@
-"""One Raft core under a test's hands: what it is fed, what it then wants, and a disk that is synced on demand."""
+"""Drives one Raft core from a test: feeds it input, collects its output, and syncs its disk on demand."""
 
 from __future__ import annotations
 

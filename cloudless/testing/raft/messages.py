@@ -1,4 +1,4 @@
-"""Hypothesis strategies for what members say to each other."""
+"""Hypothesis strategies for Raft messages."""
 
 from __future__ import annotations
 

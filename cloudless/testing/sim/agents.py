@@ -1,4 +1,4 @@
-"""An agent's process on its device. The device (and what runs on it) outlives the process."""
+"""A simulated agent process on its device. The device and its containers outlive the process."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The authority of the simulated fabrics: made once for all runs of a process, for its keys decide nothing in any."""
+"""The CA of the simulated fabrics. All runs in a process share it, because its keys do not affect a run."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What must hold at every step of a simulation, and what must be true in the end."""
+"""The invariants of a simulation, checked at every step, and the conditions on its final state."""
 
 from __future__ import annotations
 

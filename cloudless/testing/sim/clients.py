@@ -1,4 +1,4 @@
-"""Who uses the fabric: a client that changes workloads, and one that reads the events."""
+"""Simulated clients: one changes workloads, and one reads events."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A coordinator's process on its simulated disk, put together as `coordinator.assembly` does it."""
+"""A simulated coordinator process on its simulated disk, assembled as in `coordinator.assembly`."""
 
 from __future__ import annotations
 

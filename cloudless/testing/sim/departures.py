@@ -1,8 +1,8 @@
-"""Nodes that leave the fabric, and come back under the same name.
+"""Simulates nodes that leave the fabric and return under the same name.
 
-`Departures` is what people do: they remove a node, and enrol it again after a while, the device itself or another one
-that gets its name. `Farewells` checks what becomes of what the device ran; that it is told nothing any more is in
-`ledger`.
+`Departures` acts as the operator: it removes a node and later enrols either the same device or another one under that
+name. `Farewells` checks what happens to the device's replicas. `ledger` checks that a removed device receives no
+further messages.
 """
 
 from __future__ import annotations

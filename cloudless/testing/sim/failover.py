@@ -1,4 +1,4 @@
-"""A scripted run: a service on stable nodes, some of whose links are then cut, once or again and again."""
+"""A scripted run: a service on stable nodes, some of whose links are then cut, once or repeatedly."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What breaks, and for how long. Each fault undoes itself, unless the run ends before."""
+"""The injected faults and their durations. Each fault heals automatically unless the run ends first."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A machine and the process on it, whatever it runs."""
+"""A simulated machine and the process that runs on it."""
 
 from __future__ import annotations
 

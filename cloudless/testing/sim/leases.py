@@ -1,5 +1,4 @@
-"""For how long devices run what they were assigned without a coordinator: each running container is held against the
-last word that its agent had, in the simulation's own time."""
+"""Checks lease expiry: compares each running container with its agent's last coordinator contact, in simulated time."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""What the fabric did so far, as seen from outside: the one log, who led when, what agents were told, who was heard.
+"""Records the fabric's observable history: the log, the leaders, and the messages to and from agents.
 
-Everything is checked at the moment at which it happens. A check that fails is a failure of the run (`World.failures`),
-for the callers are simulated processes, which must not go on as if it were an error of their own.
+Each event is checked when it happens. A failed check is recorded as a failure of the run (`World.failures`), because
+the callers are simulated processes that must not handle it as their own error.
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
-"""What each entry of the reconciler may do to services, system workloads and others' replicas.
+"""Checks the effect of each reconciler entry on services, system workloads and other workloads' replicas.
 
-The checks know nothing of how the reconciler decides; they hold what there is after an entry against what was there
-before it and when it was planned. Where a replica counts:
+The checks are independent of the reconciler's logic. They compare the state after an entry with the states before it
+and at planning time. Replicas are classified as:
 
-- *staying*: not told to stop, and placed nowhere yet or on a node that is ready and keeps it. Replicas on nodes that
-  are out of reach, drain, are tainted NoExecute or wanted back by their owner are there beside those that replace them.
+- *staying*: not told to stop, and either unplaced or on a node that is ready and keeps it. Replicas on nodes that are
+  unreachable, draining, tainted NoExecute or reclaimed by their owner exist in addition to their replacements.
 - *ready*: reported ready, not told to stop, on a node that is ready.
 """
 

@@ -1,9 +1,10 @@
-"""Known mistakes in the rules of rollouts, drains, reconnects, leases, preemption, runs, removals and services, put
-into the code in memory, to show that the simulation would find them: `python -m cloudless.testing.sim.mutants` says
-what finds each.
+"""Mutation tests: injects known bugs in memory to show that the simulation detects them.
 
-A mutant is the source of one function with some text exchanged (see `cloudless.testing.sim_raft.mutants`), or constants
-of modules with other values, where two places hold the same rule.
+The bugs are in the rules for rollouts, drains, reconnects, leases, preemption, runs, removals and services. `python -m
+cloudless.testing.sim.mutants` reports the check that detects each.
+
+A mutant replaces text in the source of one function (see `cloudless.testing.sim_raft.mutants`), or changes module
+constants where two places enforce the same rule.
 """
 
 from __future__ import annotations

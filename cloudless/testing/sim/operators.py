@@ -1,7 +1,7 @@
-"""People once the faults are over: what only they can decide, until the fabric has come right.
+"""Simulated operators, who take the manual steps that the fabric needs to converge once the faults are over.
 
-They look at what the coordinators say each second, and do what the documentation tells them to: let nodes take work
-again, resume and promote what waits for them, replace versions that never work, suspend what is due each minute.
+They poll the coordinators every second and follow the documentation: they uncordon nodes, resume and promote waiting
+rollouts, replace versions that never work, and suspend crons that are due every minute.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""How one run is set up and what breaks in it: drawn from the seed, or given to look for one thing."""
+"""The configuration and faults of one run: drawn from the seed, or set explicitly to target one case."""
 
 from __future__ import annotations
 

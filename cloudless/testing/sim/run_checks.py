@@ -1,4 +1,4 @@
-"""What each entry may say of the runs of jobs and crons, held against what replicas reported."""
+"""Checks each entry's changes to the runs of jobs and crons against the replicas' reports."""
 
 from __future__ import annotations
 

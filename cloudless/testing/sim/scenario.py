@@ -1,4 +1,4 @@
-"""One seed: random work under random faults, then peace, in which everything must come right."""
+"""Runs one seed: random work under random faults, then a fault-free phase in which the fabric must converge."""
 
 from __future__ import annotations
 

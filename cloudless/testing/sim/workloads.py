@@ -1,14 +1,14 @@
-"""What is asked of the simulated fabric: workloads of every kind, and how their containers behave.
+"""The workloads of the simulated fabric, and the behaviour of their containers.
 
-A container's arguments say what it does on the devices of this simulation: `[VERSION, BEHAVIOUR, MILLISECONDS]`.
+A container's arguments specify its behaviour on the simulated devices: `[VERSION, BEHAVIOUR, MILLISECONDS]`.
 
     ok       runs until it is stopped
-    slow     the same, and takes a while to start
+    slow     the same, but starts slowly
     unready  runs, and never becomes ready
-    crash    ends in failure shortly after each start
-    done     (jobs) ends well after a while
-    fails    (jobs) ends in failure after a while
-    flaky    (jobs) fails the first time on each device, and ends well the second time
+    crash    fails shortly after each start
+    done     (jobs) succeeds after a while
+    fails    (jobs) fails after a while
+    flaky    (jobs) fails the first time on each device, and succeeds the second time
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""The simulated fabric: coordinators and agents, made of the same parts as the real programs.
+"""The simulated fabric: coordinators and agents, built from the same components as the real programs.
 
-Only the edges are replaced: event loop and processes (`sim_raft.processes`), connections (`simnet`, `member_network`),
-the coordinators' disks (`disk.SimDisk`), containers (`runtime.FakeRuntime`). Agents' journals are real files in a
-scratch folder.
+Only the I/O boundaries are replaced: event loop and processes (`sim_raft.processes`), connections (`fakes.simnet`,
+`fakes.member_network`), the coordinators' disks (`fakes.disk.SimDisk`) and containers (`fakes.runtime.FakeRuntime`).
+Agents' journals are real files in a temporary directory.
 """
 
 from __future__ import annotations

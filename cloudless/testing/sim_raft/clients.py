@@ -1,7 +1,7 @@
-"""Random clients, and the history of what they asked and were told, for the checker of linearizability.
+"""Random clients that record their requests and results for the linearizability checker.
 
-A client stays with a member until that fails it; then it repeats the operation at another one, under the same request
-id. What is refused for certain never happened; whatever may have happened stays open to the end of the history.
+A client uses one member until a call fails, and then retries at another member with the same request id. An operation
+that was definitely rejected never happened; one with an unknown outcome stays open until the end of the history.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Known mistakes, put into the core, the engine or the log in memory, to show that the simulation would find them.
+"""Mutation tests: injects known bugs into the core, engine or log in memory to show that the simulation detects them.
 
-A mutant replaces the code of one function by its source with some text exchanged; whoever imported the function runs
-the mutated one. A text that is not found exactly once is an error: the mutant has to follow the code.
+A mutant recompiles one function with some of its source text replaced, which affects every module that imported the
+function. The text must occur exactly once, so that mutants stay in step with the code.
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
-"""What must hold at every step, seen over all members and all their lives (Ongaro, §3.2, figure 3.2, and §4.1).
+"""Checks Raft's invariants at every step, across all members and restarts (Ongaro, §3.2, figure 3.2, and §4.1).
 
-The oracle is told of each step of each core, of what each member sends, applies, installs and answers, and remembers
-what can never change again: who led a term, whom a member voted for, which entry is where in the log, what was
-committed. It keeps the work of each step proportional to what the step did.
+The oracle observes each step of each core and everything that a member sends, applies, installs and answers. It records
+the facts that must never change: each term's leader, each member's votes, the entry at each log position, and the
+committed entries. The cost of a check is proportional to the work of the step.
 
-Beyond the properties that Raft names it checks one that makes lost writes visible long before one is lost: at every
-commit, no member that lacks the entry could be elected by what is on the members' disks.
+One further invariant reveals the risk of a lost write long before a write is lost: at every commit, no member that
+lacks the entry could be elected, given the contents of the members' disks.
 """
 
 from __future__ import annotations

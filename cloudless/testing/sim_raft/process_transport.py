@@ -1,4 +1,4 @@
-"""The simulated network of members, as one process sees it: what comes for it waits while it is frozen."""
+"""One process's view of the simulated network: incoming messages are queued while the process is frozen."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """An event loop whose callbacks belong to simulated processes.
 
-A callback belongs to the process in whose context it was scheduled (`contextvars`; tasks inherit it). So a process can
-be killed as `kill -9` does it, without a line of its code running any more, and frozen as SIGSTOP does it: what became
-due meanwhile runs when it goes on. Timers follow the process's own clock, which may run fast or slow.
+A callback belongs to the process in whose context it was scheduled (`contextvars`; tasks inherit it). A process can
+therefore be killed as with `kill -9`, after which none of its code runs, or frozen as with SIGSTOP, in which case
+overdue callbacks run when it resumes. Timers follow the process's own clock, which may run fast or slow.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""How one run is set up and how much of each fault it gets: drawn from the seed, or given to look for one thing."""
+"""The configuration and fault rates of one run: drawn from the seed, or set explicitly to target one case."""
 
 from __future__ import annotations
 

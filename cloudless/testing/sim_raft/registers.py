@@ -1,7 +1,7 @@
-"""The state machine that the simulation replicates: named registers, and the answers that were given.
+"""The state machine that the simulation replicates: named registers and a cache of results.
 
-Its operations are those of `linearizability.Register`. A repeated request id gets its first answer, as the fabric's own
-machine does it.
+Its operations are those of `checkers.linearizability.Register`. A repeated request id returns its first result, as in
+the fabric's state machine.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""One seed: a phase with faults, in which nothing wrong may happen, then one without, in which everything must.
+"""Runs one seed: a phase with faults that checks safety, then a phase without faults that checks liveness.
 
-Afterwards every member holds the same state, every acknowledged write is in it once, no refused one is, and the history
-of every register is linearizable.
+Afterwards all members must hold the same state, with every acknowledged write applied once and no rejected write
+applied, and the history of every register must be linearizable.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""The simulated cluster: members made of the real store, engine, core and log, and the network between them.
+"""The simulated cluster: members built from the real store, engine, core and log, and the network between them.
 
-Only the edges are replaced: event loop and processes (`processes`), disks (`disk.SimDisk`), connections
-(`member_network`), the state machine (`registers`).
+Only the I/O boundaries and the state machine are replaced: event loop and processes (`processes`), disks
+(`fakes.disk.SimDisk`), connections (`fakes.member_network`) and the state machine (`registers`).
 """
 
 from __future__ import annotations
