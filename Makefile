@@ -8,6 +8,10 @@ SEED ?=
 ONLY ?=
 ALL ?=
 FUZZ_SECONDS ?= 60
+SOAK_FUZZ_SECONDS ?= 600
+SOAK_RAFT_SEEDS ?= 20000
+SOAK_SEEDS ?= 5200
+SOAK_ROUNDS ?= 5
 PARSERS := codec manifest registry image copy seccomp policy overlay fastpath http2 dns proxy gateway
 COORDINATORS ?= 1
 # 1.6, 1.7 or 2: the containerd that demo, test, chaos and bench run against
@@ -47,10 +51,12 @@ fuzz: setup-dev ## Parsers on arbitrary and damaged input, each for some seconds
 	@FUZZ_SECONDS=$(FUZZ_SECONDS) $(PY) -m pytest -q -n 2 --dist worksteal --hypothesis-profile=ci \
 		$(patsubst %,test/fuzz/test_fuzz_%.py,$(or $(ONLY),$(PARSERS)))
 
-soak: setup-dev ## Simulation over many seeds: 20,000 of the replicated log, 5,000 of the fabric; ten minutes of CPU for each parser
-	@$(MAKE) --no-print-directory fuzz FUZZ_SECONDS=600
-	@$(PY) -m cloudless.testing.sim_raft --jobs 2 --seeds 20000
-	@$(PY) -m cloudless.testing.sim --jobs 2 --first 200 --seeds 5000 --keep-going
+soak: setup-dev ## The long runs, for hours: timed fuzzing, also under sanitizers; simulation seeds; chaos rounds (root)
+	@$(MAKE) --no-print-directory fuzz FUZZ_SECONDS=$(SOAK_FUZZ_SECONDS)
+	@FUZZ_SECONDS=$(FUZZ_SECONDS) $(PY) -m pytest -q $$(find test/unit -name 'test*_memory.py') -k test_no_access_goes_astray
+	@$(PY) -m cloudless.testing.sim_raft --jobs 2 --seeds $(SOAK_RAFT_SEEDS)
+	@$(PY) -m cloudless.testing.sim --jobs 2 --seeds $(SOAK_SEEDS) --keep-going
+	@CHAOS_ROUNDS=$(SOAK_ROUNDS) $(PY) -m pytest -q test/chaos --ignore test/chaos/test_store_kill.py --timeout 1200
 
 chaos: setup-dev ## Real processes and containers: kill -9, full disks, broken logs, devices without power, cable or a third of their packets
 	@CHAOS_ROUNDS=50 OFFLINE_S=120 $(PY) -m pytest test/chaos test/integration/test_overlay.py -q --timeout 1200

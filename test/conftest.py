@@ -1,4 +1,4 @@
-"""What is left out where nobody waits for it: this takes most of the time. CI has it, and `make test ALL=1`."""
+"""Suite-wide hooks, and the list of slow tests, which run only in CI and with `make test ALL=1`."""
 
 from __future__ import annotations
 

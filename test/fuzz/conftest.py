@@ -1,6 +1,5 @@
-"""Fuzzing for a time: with FUZZ_SECONDS set, each file gets that much CPU time, shared evenly by its tests, instead of
-a fixed number of examples. FUZZ_TARGETS: only these (`policy seccomp`). Every round has a seed of its own; one that
-fails says how to replay it.
+"""Timed fuzzing. With FUZZ_SECONDS set, each file gets that much CPU time, shared evenly by its tests, instead of a
+fixed number of examples. Every round has its own seed, and a failure prints the command that replays it.
 """
 
 from __future__ import annotations
@@ -19,7 +18,6 @@ import pytest
 
 SECONDS = float(os.environ.get("FUZZ_SECONDS") or 0)
 SEED = os.environ.get("FUZZ_SEED", "")
-TARGETS = os.environ.get("FUZZ_TARGETS", "").split()
 # the clock's time that a second of CPU may take on a machine that is busy with other things
 _PATIENCE = 20
 
@@ -28,14 +26,10 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     if not (SECONDS or SEED):
         return
     here = Path(__file__).parent
-    names = {f"test_fuzz_{target}.py" for target in TARGETS}
     chosen = [
         item
         for item in items
-        if item.path.parent == here
-        and (item.path.name in names or not names)
-        and isinstance(item, pytest.Function)
-        and hypothesis.is_hypothesis_test(item.obj)
+        if item.path.parent == here and isinstance(item, pytest.Function) and hypothesis.is_hypothesis_test(item.obj)
     ]
     tests = Counter(item.path for item in chosen)
     for item in chosen:

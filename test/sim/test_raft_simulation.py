@@ -12,7 +12,7 @@ import pytest
 from cloudless.testing.sim_raft.profile import EVERY_WRITE
 from cloudless.testing.sim_raft.scenario import run_seed
 
-SEEDS = int(os.environ.get("SIM_RAFT_SEEDS", "40"))
+SEEDS = int(os.environ.get("SIM_RAFT_SEEDS", "100"))
 CHUNK = 50  # of seeds in one test, so that workers share them
 
 # Seeds that found something once: a write whose repetition was refused although its first attempt was accepted (258);

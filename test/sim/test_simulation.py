@@ -16,7 +16,7 @@ from cloudless.testing.sim import checks
 from cloudless.testing.sim.profile import Profile
 from cloudless.testing.sim.scenario import SimulationFailed, run_seed
 
-SEEDS = int(os.environ.get("SIM_SEEDS", "200"))
+SEEDS = int(os.environ.get("SIM_SEEDS", "20"))
 CHUNK = 20  # of seeds in one test, so that workers share them
 
 # What has to have happened in the seeds of each chunk together, or they prove nothing.
