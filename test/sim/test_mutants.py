@@ -17,7 +17,7 @@ SEEDS_MAX = 200
 def test_a_mistake_is_caught(mutant: Mutant) -> None:
     took, outcome = hunt(mutant, seeds_max=SEEDS_MAX)
     assert outcome is not None, f"not caught within {SEEDS_MAX} seeds"
-    print(f"caught at seed {took}: {outcome.violation[:200]}")
+    print(f"caught by seed {outcome.seed} after {took} seeds: {outcome.violation[:200]}")
     assert not run_seed(outcome.seed, profile=mutant.profile).violation
 
 

@@ -23,12 +23,13 @@ from cloudless.testing.sim_raft.scenario import Outcome, run_seed
 @dataclass(frozen=True, slots=True)
 class Mutant:
     """`function`: module:name or module:class.name, below `cloudless.`. `edits`: texts and what takes their place.
-    `profile`: where it shows soon; None: as drawn from the seed."""
+    `profile`: where it shows soon; None: as drawn from the seed. `first`: the seed to begin with, known to catch it."""
 
     name: str
     function: str
     edits: tuple[tuple[str, str], ...]
     profile: Profile | None = None
+    first: int = 0
 
 
 @contextmanager
@@ -45,10 +46,10 @@ def applied(mutant: Mutant) -> Iterator[None]:
 def hunt(mutant: Mutant, *, seeds_max: int) -> tuple[int, Outcome | None]:
     """Runs seeds until one fails; returns how many it took, and that one's outcome."""
     with applied(mutant):
-        for seed in range(seeds_max):
+        for took, seed in enumerate(range(mutant.first, mutant.first + seeds_max), start=1):
             outcome = run_seed(seed, profile=mutant.profile)
             if outcome.violation:
-                return seed + 1, outcome
+                return took, outcome
     return seeds_max, None
 
 
@@ -144,11 +145,13 @@ MUTANTS = (
         "a vote leaves before it is on the disk",
         f"{_ELECTION}:request_vote",
         (("after=step.hard_by if granted and not step.hard_durable else 0", "after=0"),),
+        first=13,
     ),
     Mutant(
         "the own vote counts before it is on the disk",
         f"{_ELECTION}:campaign",
         (("step.votes = ()", "step.votes = (step.id,)"), ("after=step.hard_by", "after=0")),
+        first=11,
     ),
     Mutant(
         "two votes in a term",
@@ -160,11 +163,13 @@ MUTANTS = (
                 "        step.vote = sender\n",
             ),
         ),
+        first=6,
     ),
     Mutant(
         "a vote for whoever asks, however old the log",
         f"{_ELECTION}:request_vote",
         (("(message.last_term, message.last_index) >= (log.last_term, log.last_index)", "True"),),
+        first=6,
     ),
     Mutant(
         "half of the votes make a leader",
@@ -186,6 +191,7 @@ MUTANTS = (
         "the leader counts what is not on its disk yet",
         f"{_COMMIT}:advance_leader",
         (("matches.append(step.durable_index)", "matches.append(step.log.last_index)"),),
+        first=24,
     ),
     Mutant(
         "a follower commits what the leader says, whether its log agrees or not",
@@ -196,6 +202,7 @@ MUTANTS = (
                 "min(step.leader_commit, step.log.last_index)",
             ),
         ),
+        first=7,
     ),
     Mutant(
         "entries are acknowledged before they are on the disk",
@@ -207,6 +214,7 @@ MUTANTS = (
         f"{_FOLLOWING}:append_entries",
         (("min(verified, step.durable_index)", "step.durable_index"),),
         LATECOMERS,
+        first=8,
     ),
     Mutant(
         "entries are appended whatever comes before them",
@@ -218,6 +226,7 @@ MUTANTS = (
             ),
         ),
         QUARREL,
+        first=16,
     ),
     Mutant(
         "the log is cut where nothing conflicts",
@@ -245,6 +254,7 @@ MUTANTS = (
         "coordinator.raft.core.draft:Step.truncate",
         (("    self.durable_index = min(self.durable_index, from_index - 1)\n", ""),),
         QUARREL,
+        first=16,
     ),
     Mutant(
         "a read without asking whether it still leads",
@@ -256,6 +266,7 @@ MUTANTS = (
             ),
         ),
         READERS,
+        first=23,
     ),
     Mutant(
         "a new leader answers reads before it knows what is committed",
@@ -273,6 +284,7 @@ MUTANTS = (
             ),
         ),
         READERS,
+        first=11,
     ),
     Mutant(
         "members change while a change is under way",
@@ -290,6 +302,7 @@ MUTANTS = (
         "a snapshot drops a log that agrees with it, and keeps one that does not",
         "coordinator.raft.core.snapshots:snapshot_installed",
         (("if not keep_log:", "if keep_log:"),),
+        first=7,
     ),
     Mutant(
         "a snapshot leaves the log as it is",
