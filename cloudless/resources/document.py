@@ -9,7 +9,6 @@ from __future__ import annotations
 import typing
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from functools import cache
 from typing import Any, ClassVar, Protocol, Self, TypeVar
 
 from cloudless.core.spec import Metadata
@@ -18,6 +17,8 @@ from cloudless.resources import Kind
 from cloudless.yamlfile.loader import Mapping as MappingNode
 
 S = TypeVar("S")
+
+_FIELD_TYPES: dict[type, Mapping[str, Any]] = {}
 
 
 class Reader(Protocol):
@@ -88,10 +89,11 @@ class Document:
         return self
 
 
-@cache
 def field_types(cls: type[Document]) -> Mapping[str, Any]:
     """The type of each attribute of a document class."""
-    return typing.get_type_hints(cls)
+    if cls not in _FIELD_TYPES:  # evaluating annotations takes longer than decoding a document
+        _FIELD_TYPES[cls] = typing.get_type_hints(cls)
+    return _FIELD_TYPES[cls]
 
 
 def document_class(kind: Kind) -> type[Document]:

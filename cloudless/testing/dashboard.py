@@ -9,11 +9,11 @@ from typing import Final
 
 from textual.pilot import Pilot
 
-from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.dashboard.listing import Listing
 from cloudless.ctl.commands.dashboard.program import Dashboard
 from cloudless.ctl.resources import Resource
+from cloudless.ctl.resources.workload.resource import WORKLOAD
 
 PATIENCE_S: Final = 60
 
@@ -67,7 +67,7 @@ class Screen:
 
 @asynccontextmanager
 async def shown(
-    app: App, *, first: Resource = resources.WORKLOAD, size: tuple[int, int] = (100, 24), namespace: str = "default"
+    app: App, *, first: Resource = WORKLOAD, size: tuple[int, int] = (100, 24), namespace: str = "default"
 ) -> AsyncIterator[Screen]:
     """The dashboard of an app, which is closed afterwards."""
     dashboard = Dashboard(app, first=first, namespace=namespace)

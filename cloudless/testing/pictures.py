@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.contexts import Contexts
-from cloudless.ctl import resources
+from cloudless.ctl.resources.node.resource import NODE
 from cloudless.testing.ctl import Ctl, context_of
 from cloudless.testing.dashboard import shown
 from cloudless.testing.fake_control import FakeControl
@@ -109,7 +109,7 @@ async def draw() -> dict[str, str]:
             await screen.press("j", "enter")
             await screen.until("search-00002", "It would fit if you", "Back")
             made["dashboard"] = await screen.picture()
-        async with shown(ctl.app(), size=(WIDTH, 10), first=resources.NODE) as screen:
+        async with shown(ctl.app(), size=(WIDTH, 10), first=NODE) as screen:
             await screen.until("1 nodes 4/5", "3 replicas 7/9", "61%", "Drain")
             made["dashboard-nodes"] = await screen.picture()
     return made

@@ -73,7 +73,7 @@ def names_of(kind: str) -> Callable[[typer.Context, str], list[str]]:
 
 def complete_targets(ctx: typer.Context, incomplete: str) -> list[str]:
     """Completes `TYPE NAME...` and `TYPE/NAME` in a command's variadic argument."""
-    from cloudless.ctl.resources import RESOURCES
+    from cloudless.ctl.resources.kinds import TYPES
 
     (argument,) = (param.name or "" for param in ctx.command.params if param.nargs == -1)
     given = [word for word in ctx.params.get(argument) or () if word]
@@ -81,7 +81,7 @@ def complete_targets(ctx: typer.Context, incomplete: str) -> list[str]:
         return _typed(ctx, incomplete)
     if given:
         return _names(_app(ctx), given[0])
-    return [word for resource in RESOURCES for word in (resource.plural, resource.singular)]
+    return [word for kind in TYPES for word in (kind.plural, kind.singular)]
 
 
 def _typed(ctx: Context, incomplete: str) -> list[str]:

@@ -1,23 +1,25 @@
-"""Calls to the coordinators: deadline, idempotency key, repeats, and errors in the fabric's own words.
+"""The gRPC client: deadlines, request IDs, retries, failover and error translation.
 
-With `hedging` the only module of the program that imports gRPC. A call goes to the coordinator that answered last; when
-that one fails, or says nothing for a second, the next one is asked at once. A write carries a request id made once;
-while no coordinator answers it is repeated under the same id until its deadline, which cannot do it twice: each repeat
-says how old the request is, so that coordinators know whether they would still remember having done it. A read then
-fails, after a moment in which a new leader may have been elected. When no connection comes about at all, a write waits
-for `CONNECT_GRACE_MS` only: then nothing was sent. Where something was, every error says that it may have been done.
+A call goes to the coordinator that answered last. If that one fails or is silent for a second, the next is tried.
+
+A write gets one request ID and is retried under that ID until its deadline. Coordinators deduplicate by ID; each retry
+carries the request's age, so that they can tell whether they would still remember it. If no connection can be made,
+nothing was sent, and the write fails after `CONNECT_GRACE_MS`. Once something was sent, every error says that the write
+may have been applied. A read is retried only for as long as a leader election may take.
 """
 
 from __future__ import annotations
 
+import importlib
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
 import grpc
+from google.protobuf import descriptor_pool
 
-from cloudless.api.v1 import control_pb2_grpc, discovery_pb2_grpc, policy_pb2_grpc, secret_pb2_grpc
 from cloudless.clock import Clock
 from cloudless.ctl.client.hedging import HEDGE_MS, answers, first_answer, moves_on, was_never_sent
 from cloudless.ctl.terminal import signals
@@ -150,7 +152,7 @@ class Client:
         return self._first
 
     def close(self) -> None:
-        """After a signal that is left to the program's end: see `ending.keep`."""
+        """After a signal that is left to the program's end: see `signals.keep`."""
         if signals.has_begun():
             signals.keep(self)
             return
@@ -389,10 +391,7 @@ class Client:
             return channel
 
     def _stub(self, address: str, service: str) -> Any:
-        name = f"{service}ServiceStub"
-        modules = (control_pb2_grpc, policy_pb2_grpc, secret_pb2_grpc, discovery_pb2_grpc)
-        stub = next(getattr(module, name) for module in modules if hasattr(module, name))
-        return stub(self._channel(address))
+        return _stub_class(service)(self._channel(address))
 
     def _metadata(self, attempts: _Attempts) -> Metadata:
         metadata = attempts.metadata()
@@ -438,6 +437,14 @@ class Client:
             reason="CoordinatorUnreachable",
             remedy="check that it runs and that this machine reaches it; `cloudlessctl config view` shows the context",
         )
+
+
+@cache
+def _stub_class(service: str) -> Any:
+    """The generated stub of a service. The caller has imported the service's messages, which registers its file."""
+    file = descriptor_pool.Default().FindServiceByName(f"cloudless.api.v1.{service}Service").file.name
+    module = importlib.import_module(f"{file.removesuffix('.proto').replace('/', '.')}_pb2_grpc")
+    return getattr(module, f"{service}ServiceStub")
 
 
 def _is_named(error: grpc.RpcError) -> bool:

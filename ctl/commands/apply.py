@@ -1,34 +1,35 @@
-"""`apply`: manifests to the fabric, all or nothing as far as their form goes."""
+"""`apply`: creates or updates resources from manifests. If any manifest is invalid, nothing is applied."""
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from itertools import groupby
 from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 
 import typer
 
 from cloudless.api.v1 import control_pb2
+from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.output import formats
 from cloudless.ctl.resources import manifests
-from cloudless.ctl.resources import wait as waiting
 from cloudless.ctl.resources.namespace import manifests as namespaces
 from cloudless.ctl.resources.node import manifests as nodes
-from cloudless.ctl.resources.policy import calls as policies
-from cloudless.ctl.resources.secret import calls as secrets
-from cloudless.ctl.resources.service import calls as services
+from cloudless.ctl.resources.stub import fill_spec
 from cloudless.ctl.resources.workload import compose_projects
 from cloudless.ctl.resources.workload import status as verdicts
+from cloudless.ctl.resources.workload import wait as waiting
 from cloudless.errors import BY_CODE, CloudlessError, Internal
 from cloudless.request_size import check_request_size
+from cloudless.resources import KINDS, NAMESPACE, WORKLOAD
 
 if TYPE_CHECKING:
     from cloudless.manifest import Manifest
-    from cloudless.manifest.documents import AnyManifest
+    from cloudless.resources.document import Document
 
 BATCH_MAX: Final = 500
 BATCH_BYTES_MAX: Final = 3 * 2**20  # below the transport's 4 MiB
@@ -81,7 +82,7 @@ def apply(
     parsed = read.manifests
     suffix = f" ({dry_run} dry run)" if dry_run != "none" else ""
     if dry_run == "client":
-        _print_manifests(app, (*read.others, *parsed), format, suffix)
+        _print_manifests(app, [each for each in read.documents if each.kind is not NAMESPACE], format, suffix)
         return 0
     server = dry_run == "server"
     batches = list(_batches(parsed, dry_run=server))
@@ -94,18 +95,8 @@ def apply(
         nodes.check_role(app)
     for change in changes:
         change.put_before_workloads(dry_run=server)
-    put = [
-        _Beside("policy", manifest.key, answer.changed, answer.policy.revision)
-        for manifest, answer in policies.put(app, read.policies, dry_run=server)
-    ]
-    put += [
-        _Beside("secret", held.key, answer.changed, answer.secret.revision)
-        for held, answer in secrets.put_all(app, read.secrets, dry_run=server)
-    ]
-    put += [
-        _Beside("service", each.key, answer.changed, answer.service.revision)
-        for each, answer in services.put(app, read.services, dry_run=server)
-    ]
+    registered = [each for each in read.documents if each.kind in KINDS]
+    before = _put(app, [each for each in registered if each.kind.apply_order < WORKLOAD.apply_order], dry_run=server)
     outcomes = [
         outcome
         for batch in batches
@@ -114,8 +105,9 @@ def apply(
     accepted = not any(outcome.error_code for outcome in outcomes)
     for change in changes:
         change.put_after_workloads(accepted=accepted, dry_run=server)
-    changed = [_Beside("node", each.manifest.key, each.changed, each.revision, each.error) for each in changes]
-    failure = _report(app, [*changed, *put, *outcomes], format, suffix)
+    after = _put(app, [each for each in registered if each.kind.apply_order >= WORKLOAD.apply_order], dry_run=server)
+    changed = [_Beside("Node", each.manifest.key, each.changed, each.revision, each.error) for each in changes]
+    failure = _report(app, [*changed, *before, *outcomes, *after], format, suffix)
     for line in still_open:
         app.note(line)
     if wait and not suffix:
@@ -135,9 +127,11 @@ def _done(app: App, workload: Any, format: str) -> None:
         app.print(f"workload/{workload.metadata.name} is available ({status.ready} of {status.desired} ready)")
 
 
-def _print_manifests(app: App, parsed: Sequence[AnyManifest], format: str, suffix: str) -> None:
+def _print_manifests(app: App, parsed: Sequence[Document], format: str, suffix: str) -> None:
     if format in ("json", "yaml"):
-        documents = [_document(item) for item in parsed]
+        from cloudless.manifest import encode
+
+        documents = [encode.document(item) for item in parsed]
         if format == "json":
             app.print(formats.to_json({"items": documents}))
         else:
@@ -147,32 +141,24 @@ def _print_manifests(app: App, parsed: Sequence[AnyManifest], format: str, suffi
         app.print(f"{len(parsed)} manifests are well formed{suffix}")
         return
     for item in parsed:
-        app.print(f"{_kind(item)}/{item.metadata.name}" + ("" if format == "name" else f" is well formed{suffix}"))
+        app.print(
+            f"{item.kind.singular}/{item.metadata.name}" + ("" if format == "name" else f" is well formed{suffix}")
+        )
 
 
-def _kind(item: AnyManifest) -> str:
-    from cloudless.manifest.documents import WORDS
-
-    return WORDS[type(item)]
-
-
-def _document(item: AnyManifest) -> dict[str, Any]:
-    from cloudless.manifest import NodeManifest, PolicyManifest, SecretManifest, ServiceManifest
-    from cloudless.manifest.encode import manifest, node_manifest, policy_manifest, service_manifest
-
-    if isinstance(item, SecretManifest):
-        return secrets.without_values(item.metadata, item.type)
-    if isinstance(item, PolicyManifest):
-        return policy_manifest(item.metadata, item.spec)
-    if isinstance(item, ServiceManifest):
-        return service_manifest(item.metadata, item.spec)
-    if isinstance(item, NodeManifest):
-        return node_manifest(item.metadata, item.spec)
-    return manifest(item.metadata, item.spec)
+def _put(app: App, documents: Sequence[Document], *, dry_run: bool) -> list[_Beside]:
+    """Writes documents of registered kinds, in order. Raises the first CloudlessError."""
+    outcomes = []
+    for kind, group in groupby(documents, key=lambda document: document.kind):
+        put, of_kind = resources.load(kind).put, list(group)
+        assert put is not None
+        for document, answer in zip(of_kind, put(app, of_kind, dry_run=dry_run), strict=True):
+            outcomes.append(_Beside(kind.name, document.key, answer.changed, getattr(answer, kind.singular).revision))
+    return outcomes
 
 
 class _Beside:
-    """The outcome of anything else beside those of workloads."""
+    """The outcome of a resource that is not a workload. `kind` is spelled as in the manifest."""
 
     def __init__(
         self, kind: str, key: tuple[str, str], changed: str, revision: int, error: CloudlessError | None = None
@@ -189,25 +175,22 @@ class _Beside:
 
 
 def _full_name(outcome: Any) -> str:
-    return f"{outcome.kind if isinstance(outcome, _Beside) else 'workload'}/{outcome.name}"
+    return f"{outcome.kind.lower() if isinstance(outcome, _Beside) else 'workload'}/{outcome.name}"
 
 
 def _data(outcome: Any) -> dict[str, Any]:
     if isinstance(outcome, _Beside):
-        return {"kind": outcome.kind.capitalize(), **formats.plain(outcome.outcome)}
+        return {"kind": outcome.kind, **formats.plain(outcome.outcome)}
     return formats.plain(outcome)
 
 
 def _batches(parsed: Sequence[Manifest], *, dry_run: bool) -> Iterator[Any]:
     """The requests that apply the workloads, in order."""
-    from cloudless.api.v1 import convert
-
     batch = control_pb2.ApplyWorkloadsRequest(dry_run=dry_run)
     size = 0
     for item in parsed:
         message = control_pb2.WorkloadManifest()
-        convert.fill(item.metadata, message.metadata)
-        convert.fill(item.spec, message.spec)
+        fill_spec(item, message)
         bytes_more = message.ByteSize()
         if batch.workloads and (len(batch.workloads) >= BATCH_MAX or size + bytes_more > BATCH_BYTES_MAX):
             yield batch

@@ -1,28 +1,27 @@
-"""`delete`: workloads, services, policies, secrets, tokens, users and nodes, by name or by manifest."""
+"""`delete`: deletes resources by name, label or manifest."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from collections.abc import Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from cloudless.api.v1 import control_pb2
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.client.client import gather
-from cloudless.ctl.resources import manifests
-from cloudless.ctl.resources import wait as waiting
+from cloudless.ctl.resources import Resource, kinds, manifests
 from cloudless.ctl.resources.namespace import manifests as namespaces
-from cloudless.ctl.resources.policy import calls as policies
-from cloudless.ctl.resources.secret import calls as secrets
+from cloudless.ctl.resources.resource import default_namespace
 from cloudless.ctl.resources.selection import selected
-from cloudless.ctl.resources.service import calls as services
 from cloudless.ctl.resources.targets import targets
 from cloudless.ctl.resources.workload import compose_projects
+from cloudless.ctl.resources.workload import wait as waiting
+from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.errors import CloudlessError, NotFound
 
 if TYPE_CHECKING:
@@ -30,6 +29,8 @@ if TYPE_CHECKING:
 
 LINES_MAX: Final = 50
 _NOTHING: Final = "; nothing was deleted"
+
+Target = tuple[Resource, str, str]  # type, namespace, name
 
 
 @command("delete")
@@ -115,93 +116,57 @@ def run(
         compose_projects.check_projects(app, found.manifests, consequence=_NOTHING)
         still_open = compose_projects.left_open(app, found)
         spaces = found.namespaces
-        keys = [manifest.key for manifest in found.manifests]
-        jobs = [(f"workload/{name}", _workload(app, namespace, name)) for namespace, name in keys]
-        jobs += [(f"policy/{each.key[1]}", policies.delete(app, *each.key)) for each in found.policies]
-        jobs += [(f"secret/{each.key[1]}", secrets.delete(app, *each.key)) for each in found.secrets]
-        jobs += [(f"service/{each.key[1]}", services.delete(app, *each.key)) for each in found.services]
+        things = [(resources.load(each.kind), *each.key) for each in found.every if each.kind in kinds.APPLIED]
         for each in found.nodes:  # nobody takes a device out of the fabric by tidying up after a test
             app.note(f"node/{each.metadata.name} stays; to remove it: cloudlessctl node remove {each.metadata.name}")
     else:
         things = selected(app, what, selector, confirmed=yes) if many else _named(app, what)
-        keys = [(namespace, name) for resource, namespace, name in things if resource is resources.WORKLOAD]
-        jobs = [
-            (f"{resource.singular}/{name}", _job(app, resource, name, namespace, force))
-            for resource, namespace, name in things
-        ]
-    places = {f"workload/{name}": namespace for namespace, name in keys}
-    # What was selected and is gone by now was deleted by somebody who was faster.
-    code = _run(app, jobs, ignore_not_found=ignore_not_found or many, namespaces=places)
+    # A selected resource that is gone by now was deleted concurrently.
+    code = _delete(app, things, force=force, ignore_not_found=ignore_not_found or many)
     for line in still_open:
         app.note(line)
     left = namespaces.ended(app, spaces)
     if wait:
-        for key in keys:
-            waiting.gone(app, key, timeout_ms=timeout_ms)
+        for resource, namespace, name in things:
+            if resource is WORKLOAD:
+                waiting.gone(app, (namespace, name), timeout_ms=timeout_ms)
     return code or left
 
 
-Job = tuple[str, Callable[[], Any]]
+def _named(app: App, what: tuple[str, ...]) -> list[Target]:
+    found = [(resources.find(word), name) for word, name in targets(what)]
+    return [(resource, default_namespace(app, resource.kind), name) for resource, name in found]
 
 
-def _named(app: App, what: tuple[str, ...]) -> list[tuple[resources.Resource, str, str]]:
-    """(kind, namespace, name) of each."""
-    found = []
-    for kind, name in targets(what):
-        resource = resources.find(kind)
-        found.append((resource, app.explicit_namespace if resource is resources.POLICY else app.namespace, name))
-    return found
-
-
-def _job(app: App, resource: resources.Resource, name: str, namespace: str, force: bool) -> Callable[[], Any]:
-    if resource is resources.WORKLOAD:
-        return _workload(app, namespace, name)
-    if resource is resources.NODE:
-        request = control_pb2.RemoveNodeRequest(id=name, force=force)
-        return lambda: app.client.call("Node", "RemoveNode", request, write=True)
-    if resource is resources.TOKEN:
-        return lambda: app.client.call("Token", "RevokeToken", control_pb2.RevokeTokenRequest(id=name), write=True)
-    if resource is resources.USER:
-        return lambda: app.client.call("User", "RevokeUser", control_pb2.RevokeUserRequest(name=name), write=True)
-    if resource is resources.POLICY:
-        return policies.delete(app, namespace, name)
-    if resource is resources.SECRET:
-        return secrets.delete(app, namespace, name)
-    if resource is resources.SERVICE:
-        return services.delete(app, namespace, name)
-    remedy = "scale or delete its workload" if resource is resources.REPLICA else ""
-    raise usage(f"{resource.plural} cannot be deleted", remedy)
-
-
-def _workload(app: App, namespace: str, name: str) -> Callable[[], Any]:
-    request = control_pb2.DeleteWorkloadRequest(namespace=namespace, name=name)
-    return lambda: app.client.call("Workload", "DeleteWorkload", request, write=True)
-
-
-def _cause(name: str, error: CloudlessError, namespace: str) -> str:
-    """What is not there is said as `get` says it; anything else names the thing first."""
+def _cause(target: Target, error: CloudlessError) -> str:
+    """A missing resource is reported as `get` reports it. Other errors start with the resource's name."""
+    resource, namespace, name = target
     if not isinstance(error, NotFound):
-        return f"{name}: {error.message}"
-    kind, _, bare = name.partition("/")
-    return f"{kind} {bare!r} was not found" + (f" in namespace {namespace}" if namespace else "")
+        return f"{resource.singular}/{name}: {error.message}"
+    return f"{resource.singular} {name!r} was not found" + (f" in namespace {namespace}" if namespace else "")
 
 
-def _run(app: App, jobs: list[Job], *, ignore_not_found: bool, namespaces: Mapping[str, str]) -> int:
-    """Runs them side by side and says what became of each; the exit code of the first failure, or 0."""
+def _delete(app: App, things: Sequence[Target], *, force: bool, ignore_not_found: bool) -> int:
+    """Deletes them concurrently and prints each result. Returns the exit status of the first failure, or 0."""
+    jobs = []
+    for resource, namespace, name in things:
+        if resource.delete is None:
+            raise usage(f"{resource.plural} cannot be deleted")
+        jobs.append(partial(resource.delete, app, namespace, name, force))
     code = deleted = 0
-    words = {"token": "revoked", "user": "revoked", "node": "removed"}
-    for (name, _), outcome in zip(jobs, gather([job for _, job in jobs]), strict=True):
+    for target, outcome in zip(things, gather(jobs), strict=True):
+        resource, _, name = target
         if isinstance(outcome, CloudlessError):
             if isinstance(outcome, NotFound) and ignore_not_found:
                 continue
-            app.note(f"error: {_cause(name, outcome, namespaces.get(name, ''))}")
+            app.note(f"error: {_cause(target, outcome)}")
             if outcome.remedy:
                 app.note(f"hint: {outcome.remedy}")
             code = code or outcome.exit_code
             continue
         deleted += 1
         if len(jobs) <= LINES_MAX:
-            app.print(f"{name} {words.get(name.partition('/')[0], 'deleted')}")
+            app.print(f"{resource.singular}/{name} {resource.deleted_word}")
     if len(jobs) > LINES_MAX:
         app.print(f"{deleted} deleted")
     return code

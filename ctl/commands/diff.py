@@ -1,24 +1,25 @@
-"""`diff`: what an apply would change, line by line."""
+"""`diff`: shows line by line what `apply` would change."""
 
 from __future__ import annotations
 
-import contextlib
 import difflib
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.output import formats
-from cloudless.ctl.resources import live_objects, manifests
+from cloudless.ctl.resources import Resource, kinds, manifests
 from cloudless.ctl.resources.namespace import manifests as namespaces
 from cloudless.ctl.resources.node import manifests as nodes
-from cloudless.ctl.resources.secret import calls as secrets
 from cloudless.errors import NotFound
 
 if TYPE_CHECKING:
-    from cloudless.manifest.documents import AnyManifest
+    from cloudless.manifest import Manifest
+    from cloudless.resources.document import Document
 
 
 @command("diff")
@@ -36,52 +37,57 @@ def diff(
     \b
     cloudlessctl diff -f web.yaml
     """
-    from cloudless.manifest.encode import node_manifest
+    from cloudless.manifest import encode
 
     read = manifests.read_all(app, files, recursive=recursive)
     namespaces.told(app, read.namespaces)
-    every: tuple[AnyManifest, ...] = (*read.policies, *read.services, *read.manifests)
-    pairs = [(live_objects.of(app, manifest), _filled(app, manifest), manifest) for manifest in every]
+    applied = [(resources.load(each.kind), each) for each in read.documents if each.kind in kinds.APPLIED]
+    pairs = [(*_versions(app, resource, each), each) for resource, each in applied if resource.to_manifest]
     for change in nodes.changes(app, read.nodes):
-        node = change.manifest
-        pairs.append((node_manifest(*change.before()), node_manifest(node.metadata, node.spec), node))
+        pairs.append((encode.node_manifest(*change.before()), encode.document(change.manifest), change.manifest))
     differs = 0
-    for before, after, manifest in pairs:
-        found = list(_lines(before, after, manifest))
+    for before, after, document in pairs:
+        found = list(_lines(before, after, document))
         if found:
             app.print("\n".join(found))
             differs = 1
-    for held, answer in secrets.put_all(app, read.secrets, dry_run=True):
-        if answer.changed != "unchanged":
-            app.print(f"secret/{held.metadata.name} would be {answer.changed}; values are not shown")
-            differs = 1
+    for resource, document in applied:
+        if resource.to_manifest is None and resource.put is not None:  # write-only: ask the coordinator
+            (answer,) = resource.put(app, [document], dry_run=True)
+            if answer.changed != "unchanged":
+                name = f"{resource.singular}/{document.metadata.name}"
+                app.print(f"{name} would be {answer.changed}; values are not shown")
+                differs = 1
     return differs
 
 
-def _lines(before: dict[str, Any], after: dict[str, Any], manifest: AnyManifest) -> Iterator[str]:
-    from cloudless.manifest.documents import WORDS
-
-    name = f"{WORDS[type(manifest)]}/{manifest.metadata.name}"
+def _lines(before: dict[str, Any], after: dict[str, Any], document: Document) -> Iterator[str]:
+    name = f"{document.kind.singular}/{document.metadata.name}"
     old, new = (formats.to_yaml(each).splitlines() if each else [] for each in (before, after))
-    return difflib.unified_diff(old, new, f"{name} now", f"{name} in {manifest.file}", lineterm="")
+    return difflib.unified_diff(old, new, f"{name} now", f"{name} in {document.file}", lineterm="")
 
 
-def _filled(app: App, manifest: AnyManifest) -> dict[str, Any]:
-    """As it would be stored."""
+def _versions(app: App, resource: Resource, document: Document) -> tuple[dict[str, Any], dict[str, Any]]:
+    """The stored manifest, empty if there is none, and the one that `apply` would store."""
+    from cloudless.manifest import Manifest, encode
+
+    assert resource.stub is not None
+    assert resource.to_manifest is not None
+    try:
+        stored = resource.stub.get(app, *document.key)
+    except NotFound:
+        stored = None
+    after = _workload(document, stored) if isinstance(document, Manifest) else document.with_defaults()
+    return {} if stored is None else resource.to_manifest(stored), encode.document(after)
+
+
+def _workload(document: Manifest, stored: Any | None) -> Manifest:
+    """The workload with its defaults. A stored workload keeps the defaults that it was created with."""
     from cloudless.api.v1.convert import from_proto
-    from cloudless.core import defaults, service_rules, stored_defaults
+    from cloudless.core import defaults, stored_defaults
     from cloudless.core.spec import WorkloadSpec
-    from cloudless.manifest import Manifest, PolicyManifest, ServiceManifest, encode
 
-    if isinstance(manifest, Manifest):
-        metadata, spec = defaults.apply(manifest.metadata, manifest.spec)
-        with contextlib.suppress(NotFound):
-            before = from_proto(
-                live_objects.KINDS["workload"].of(app, metadata.namespace, metadata.name).spec, WorkloadSpec
-            )
-            spec = stored_defaults.kept(metadata, spec, asked=manifest.spec, stored=before)
-        return encode.manifest(metadata, spec)
-    if isinstance(manifest, ServiceManifest):
-        return encode.service_manifest(manifest.metadata, service_rules.with_defaults(manifest.spec))
-    assert isinstance(manifest, PolicyManifest)
-    return encode.policy_manifest(manifest.metadata, manifest.spec)
+    metadata, spec = defaults.apply(document.metadata, document.spec)
+    if stored is not None:
+        spec = stored_defaults.kept(metadata, spec, asked=document.spec, stored=from_proto(stored.spec, WorkloadSpec))
+    return replace(document, metadata=metadata, spec=spec)

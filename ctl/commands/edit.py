@@ -1,4 +1,4 @@
-"""`edit`: a stored manifest in the editor, and back."""
+"""`edit`: opens a stored manifest in an editor and applies the result."""
 
 from __future__ import annotations
 
@@ -39,23 +39,17 @@ def edit(
     if len(things) != 1:
         raise usage("one thing is edited at a time", "name a single one")
     ((word, name),) = things
-    kind, item = live_objects.find(app, word, name)
-    full_name = f"{kind.word}/{item.metadata.name}"
+    live = live_objects.find(app, word, name)
+    full_name = live.full_name
     text = f"# {full_name}: save and close to apply your changes, or close it as it is.\n"
-    text += formats.to_yaml(live_objects.written(kind, item))
+    text += formats.to_yaml(live.manifest)
     with terminal.lent():
         edited = editor.edit(text, app.environment, suffix=".yaml")
     if edited == text:
         app.print(f"{full_name} unchanged")
         return
-    from cloudless.api.v1 import convert
-
     try:
-        manifest = _read(app, edited, full_name)
-        metadata, spec = type(item.metadata)(), type(item.spec)()
-        convert.fill(manifest.metadata, metadata)
-        convert.fill(manifest.spec, spec)
-        live_objects.put(app, kind, item, metadata=metadata, spec=spec)
+        live.stub.put(app, _read(app, edited, full_name), expected_revision=live.item.revision)
     except CloudlessError:
         app.note(f"your changes are in {_keep(edited)}")
         raise
@@ -65,14 +59,13 @@ def edit(
 def _read(app: App, text: str, full_name: str) -> Any:
     """The manifest in the text, which is of the same thing."""
     from cloudless.manifest import Source, parse
-    from cloudless.manifest.documents import WORDS
 
     parsed = parse([Source("your changes", text)], namespace=app.namespace)
     if parsed.problems:
         for problem in parsed.problems:
             app.note(str(problem))
         raise InvalidArgument("nothing was changed", reason="BadManifest")
-    found = [f"{WORDS[type(each)]}/{each.metadata.name}" for each in parsed.every]
+    found = [f"{each.kind.singular}/{each.metadata.name}" for each in parsed.every]
     if full_name not in found:
         raise InvalidArgument(
             f"this is not {full_name} any more", remedy="apply a new one with `cloudlessctl apply -f`"

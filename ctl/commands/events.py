@@ -16,6 +16,8 @@ from cloudless.ctl.cli.tree import command
 from cloudless.ctl.client import watch as watching
 from cloudless.ctl.output import formats, table
 from cloudless.ctl.resources import Moment, Query
+from cloudless.ctl.resources.event.resource import EVENT
+from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.errors import DeadlineExceeded, Unavailable
 
 LIMIT: Final = 100
@@ -89,7 +91,7 @@ def events(
 
 
 def _list(app: App, events: Sequence[Any], query: Query, format: str, no_headers: bool) -> None:
-    kind = resources.EVENT
+    kind = EVENT
     if format not in ("table", "wide"):
         formats.show_data(app, format, events, single=False, data=kind.data, name=kind.full_name)
         return
@@ -102,7 +104,7 @@ def _list(app: App, events: Sequence[Any], query: Query, format: str, no_headers
 
 def _table(app: App, events: Sequence[Any], query: Query, format: str) -> tuple[list[str], list[list[str]]]:
     moment = Moment(app.clock.now_ms())
-    return resources.EVENT.table(events, moment, wide=format == "wide", with_namespace=query.all_namespaces)
+    return EVENT.table(events, moment, wide=format == "wide", with_namespace=query.all_namespaces)
 
 
 def _widths(app: App, events: Sequence[Any], query: Query, format: str) -> list[int]:
@@ -188,7 +190,7 @@ def _show(app: App, event: Any, query: Query, format: str, widths: list[int]) ->
     elif format in ("table", "wide"):
         app.print(table.row(_table(app, [event], query, format)[1][0], widths))
     else:
-        kind = resources.EVENT
+        kind = EVENT
         formats.show_data(app, format, [event], single=True, data=kind.data, name=kind.full_name)
 
 
@@ -200,6 +202,6 @@ def _resource(app: App, text: str) -> tuple[str, bool]:
     if not slash or not name:
         raise usage(f"--for: {text!r} is not of the form TYPE/NAME")
     resource = resources.find(kind)
-    if resource is resources.WORKLOAD and "/" not in name:
+    if resource is WORKLOAD and "/" not in name:
         name = f"{app.namespace}/{name}"
     return f"{resource.singular}/{name}", not resource.namespaced

@@ -1,4 +1,4 @@
-"""`explain`: the manifest's fields, from the same dataclasses that it is read into."""
+"""`explain`: documents manifest fields, using the dataclasses that manifests are decoded into."""
 
 from __future__ import annotations
 
@@ -11,9 +11,6 @@ from typing import Annotated, Any, Final
 import typer
 
 from cloudless.core import defaults, quantity
-from cloudless.core.node_spec import NodeSpec
-from cloudless.core.policy import PolicySpec
-from cloudless.core.service import ServiceSpec
 from cloudless.core.spec import (
     AntiAffinity,
     Container,
@@ -24,44 +21,19 @@ from cloudless.core.spec import (
     Probe,
     SpreadConstraint,
     Toleration,
-    WorkloadSpec,
 )
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli.tree import command
 from cloudless.errors import NotFound
-from cloudless.manifest import schema, secrets
+from cloudless.manifest import schema
 from cloudless.manifest.docs import DOCS
+from cloudless.manifest.documents import CLASSES, Manifest
 from cloudless.manifest.schema import Field, Type
+from cloudless.resources.document import Document, field_types
 
-_ROOTS: Final = (
-    ("metadata", Metadata, "Names the workload."),
-    ("spec", WorkloadSpec, "What to run, how many, and where."),
-)
-_POLICY_ROOTS: Final = (
-    ("metadata", Metadata, "Names the policy; without a namespace it is of the whole fabric."),
-    ("spec", PolicySpec, "Which workloads it is about, and what it says of them."),
-)
-_SERVICE_ROOTS: Final = (
-    ("metadata", Metadata, "Names the service: it is NAME.NAMESPACE.svc.cloudless."),
-    ("spec", ServiceSpec, "Whose replicas serve, and on which ports."),
-)
-_NODE_ROOTS: Final = (
-    ("metadata", Metadata, "Names a node, which has joined already, and gives it labels; those not named here stay."),
-    ("spec", NodeSpec, "What keeps replicas away."),
-)
-_NAMESPACE_ROOTS: Final = (
-    ("metadata", Metadata, "Names the namespace. It needs no making: it exists as soon as something is in it."),
-)
-_OTHERS: Final[Mapping[str, tuple[tuple[str, Any, str], ...]]] = {
-    "policy": _POLICY_ROOTS, "service": _SERVICE_ROOTS, "node": _NODE_ROOTS, "namespace": _NAMESPACE_ROOTS,
-}  # fmt: skip
-_KINDS: Final[Mapping[str, str]] = {
-    "policy": "policy", "policies": "policy", "pol": "policy",
-    "service": "service", "services": "service", "svc": "service",
-    "node": "node", "nodes": "node", "no": "node",
-    "namespace": "namespace", "namespaces": "namespace", "ns": "namespace",
-}  # fmt: skip
+# The document class for each word that names a kind.
+_CLASSES: Final = {word: cls for cls in CLASSES.values() for word in cls.kind.names}
 _WORDS: Final[Mapping[str, str]] = {
     "text": "text", "number": "whole number", "switch": "true or false", "map": "map of text to text",
     "cpu": "CPUs, as in 250m, 0.5 or 2", "bytes": "size, as in 128Mi or 2Gi", "bitrate": "bit rate, as in 5Mbps",
@@ -124,21 +96,17 @@ def explain(
         raise usage(f"{len(words)} fields are named", "name one: cloudlessctl explain spec.containers")
     path = words[0] if words else ""
     path = re.sub(r"\[[^\]]*\]", "", path)
-    kind, _, below = path.partition(".")
-    if kind.lower() in ("workload", "workloads", "wl"):
-        path = below
-    if kind.lower() in ("secret", "secrets"):
-        _explain_secret(app, below)
+    document, below = _split(path)
+    if "spec" not in field_types(document):
+        _explain_flat(app, document, below)
         return
-    if other := _KINDS.get(kind.lower(), ""):
-        path = f"{other}.{below}" if below else other
-    if path in ("", *_OTHERS):
-        _overview(app, recursive, path)
+    if not below:
+        _overview(app, document, recursive)
         return
+    path = _prefix(document) + below
     cls, field = resolve(path)
     if field is None:
-        doc = next(doc for name, _, doc in _roots(path) if name == _below(path))
-        app.print(f"{path}  <object>\n    {doc}\n")
+        app.print(f"{path}  <object>\n    {document.field_docs[below]}\n")
         _children(app, cls, path, 0, recursive)
         return
     app.print(_line(cls, field, path, "", path))
@@ -148,32 +116,39 @@ def explain(
         _children(app, inner, path, 0, recursive)
 
 
-def _explain_secret(app: App, field: str) -> None:
-    if field and field not in secrets.FIELDS:
-        raise _unknown(field, list(secrets.FIELDS), "secret")
+def _explain_flat(app: App, document: type[Document], field: str) -> None:
+    """For a kind without a spec, which has only top-level fields."""
+    docs = document.field_docs
+    if field and field not in docs:
+        raise _unknown(field, list(docs), document.kind.singular)
     if not field:
-        app.print(f"apiVersion: {schema.API_VERSION}\nkind: Secret\n")
-    for name in [field] if field else secrets.FIELDS:
-        app.print(f"{name}  <{'text' if name == 'type' else 'object'}>\n    {secrets.FIELDS[name]}")
+        app.print(f"apiVersion: {schema.API_VERSION}\nkind: {document.kind.name}\n")
+    for name in [field] if field else docs:
+        app.print(f"{name}  <{'text' if field_types(document).get(name) is str else 'object'}>\n    {docs[name]}")
 
 
-def _roots(path: str) -> tuple[tuple[str, Any, str], ...]:
-    """Those of the kind that the path is of: `spec.x` of a workload, `policy.spec.x` of a policy."""
-    return _OTHERS.get(path.partition(".")[0], _ROOTS)
+def _split(path: str) -> tuple[type[Document], str]:
+    """The kind that a path starts with, and the rest of the path. The default kind is Workload."""
+    word, _, below = path.partition(".")
+    return (_CLASSES[word.lower()], below) if word.lower() in _CLASSES else (Manifest, path)
 
 
-def _below(path: str) -> str:
-    """The path within its kind."""
-    kind, _, below = path.partition(".")
-    return below if kind in _OTHERS else path
+def _prefix(document: type[Document]) -> str:
+    return "" if document is Manifest else f"{document.kind.singular}."
 
 
-def _overview(app: App, recursive: bool, kind: str) -> None:
-    app.print(f"apiVersion: {schema.API_VERSION}\nkind: {kind.capitalize() or 'Workload'}\n")
-    for name, cls, doc in _roots(kind):
-        app.print(f"{name}  <object>\n    {doc}")
+def _roots(document: type[Document]) -> dict[str, Any]:
+    """The dataclass of `metadata` and of `spec`. Empty for a kind without a spec."""
+    types = field_types(document)
+    return {name: types[name] for name in document.field_docs} if "spec" in types else {}
+
+
+def _overview(app: App, document: type[Document], recursive: bool) -> None:
+    app.print(f"apiVersion: {schema.API_VERSION}\nkind: {document.kind.name}\n")
+    for name, cls in _roots(document).items():
+        app.print(f"{name}  <object>\n    {document.field_docs[name]}")
         if recursive:
-            _children(app, cls, f"{kind}.{name}" if kind else name, 1, recursive)
+            _children(app, cls, _prefix(document) + name, 1, recursive)
 
 
 def _children(app: App, cls: Any, path: str, depth: int, recursive: bool) -> None:
@@ -206,8 +181,8 @@ def _inner(kind: Type) -> Any:
 def resolve(path: str) -> tuple[Any, Field | None]:
     """The dataclass that holds a field, and the field; for `metadata` and `spec` the class itself and None.
     Raises NotFound with what was probably meant."""
-    words = _below(path).split(".")
-    roots: dict[str, Any] = {name: cls for name, cls, _ in _roots(path)}
+    document, rest = _split(path)
+    words, roots = rest.split("."), _roots(document)
     if words[0] not in roots:
         raise _unknown(words[0], list(roots), "")
     cls, field = roots[words[0]], None
@@ -275,7 +250,5 @@ def paths() -> list[str]:
             found += [here] if inner is None else below(inner, here)
         return found
 
-    of_others = [
-        path for kind, roots in _OTHERS.items() for name, cls, _ in roots for path in below(cls, f"{kind}.{name}")
-    ]
-    return [path for name, cls, _ in _ROOTS for path in below(cls, name)] + of_others
+    roots = [(cls, _prefix(each) + name) for each in CLASSES.values() for name, cls in _roots(each).items()]
+    return [path for cls, root in roots for path in below(cls, root)]

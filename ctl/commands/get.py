@@ -1,4 +1,4 @@
-"""`get`: lists and single things, in every format, once or as they change."""
+"""`get`: lists or watches resources in any output format."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import Command, command
 from cloudless.ctl.client import watch as watching
 from cloudless.ctl.output import formats, table
-from cloudless.ctl.resources import Moment, Query, Resource
+from cloudless.ctl.resources import Moment, Query, Resource, kinds
 from cloudless.ctl.resources.targets import targets
 
 _TABLES: Final = ("table", "wide")
@@ -160,7 +160,7 @@ def _check_query(resource: Resource, query: Query) -> None:
         from cloudless.core import selectors
 
         selectors.parse(query.selector)
-        if resource in (resources.EVENT, resources.TOKEN, resources.USER):
+        if not resource.has_labels:
             raise usage(f"{resource.plural} have no labels to select by", "leave out -l")
 
 
@@ -180,7 +180,7 @@ def _table(app: App, resource: Resource, items: list[Any], *, format: str, no_he
         where = f" in namespace {query.namespace}" if query.namespace else ""
         app.note(f"no {resource.plural}{where}")
         return
-    away = resources.away(app, items) if resource is resources.REPLICA else {}
+    away = resource.unreachable_nodes(app, items)
     moment = Moment(app.clock.now_ms(), away)
     header, rows = resource.table(items, moment, wide=format == "wide", with_namespace=query.all_namespaces)
     table.show(app, header, rows, show_header=not no_headers)
@@ -206,7 +206,7 @@ def _sorted(app: App, resource: Resource, items: list[Any], path: str) -> list[A
 def _watch(app: App, resource: Resource, query: Query, items: list[Any], revision: int, format: str) -> None:
     """A line or document for each change, until interrupted."""
     app.flush_lines()
-    if resource is resources.EVENT:
+    if resource.kind is kinds.EVENT:
         from cloudless.ctl.commands.events import watch_events
 
         watch_events(app, query, revision, shown=items, format=format)

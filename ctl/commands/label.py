@@ -1,4 +1,4 @@
-"""`label`: labels of nodes, workloads, services and policies."""
+"""`label`: sets and removes the labels of resources."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.node import update
 from cloudless.ctl.resources import live_objects
+from cloudless.ctl.resources.node.resource import NODE
 from cloudless.ctl.resources.targets import targets
 
 
@@ -41,15 +42,15 @@ def label(
         raise usage("no label is named", "write KEY=VALUE to set one, KEY- to remove it")
     changed, removed = label_changes(changes)
     for word, name in targets(names):
-        if resources.find(word) is resources.NODE:
+        if resources.find(word) is NODE:
             update(app, name, set_labels=changed, remove_labels=removed)
             app.print(f"node/{name} labelled")
             continue
-        kind, item = live_objects.find(app, word, name)
-        metadata = type(item.metadata)()
-        metadata.CopyFrom(item.metadata)
+        live = live_objects.find(app, word, name)
+        metadata = type(live.item.metadata)()
+        metadata.CopyFrom(live.item.metadata)
         metadata.labels.update(changed)
         for key in removed:
             metadata.labels.pop(key, None)
-        live_objects.put(app, kind, item, metadata=metadata, spec=item.spec)
-        app.print(f"{kind.word}/{name} labelled")
+        live.stub.put_metadata(app, live.item, metadata)
+        app.print(f"{live.full_name} labelled")

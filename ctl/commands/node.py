@@ -15,8 +15,8 @@ from cloudless.ctl.commands import delete as delete_
 from cloudless.ctl.commands import describe as describe_
 from cloudless.ctl.commands import get as get_
 from cloudless.ctl.output.times import instant
-from cloudless.ctl.resources import NODE, exact_node
-from cloudless.ctl.resources import wait as waiting
+from cloudless.ctl.resources.node import wait as waiting
+from cloudless.ctl.resources.node.resource import NODE, exact_node
 
 node = group("node", "Look after nodes.")
 _Names = Annotated[tuple[str, ...], typer.Argument(metavar="NODE...", autocompletion=options.names_of("node"))]

@@ -10,6 +10,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.output import formats, table
 from cloudless.ctl.resources import describe
+from cloudless.ctl.resources.replica.placement import placement
 
 
 def explain_placement(app: App, words: tuple[str, ...], format: str) -> None:
@@ -48,9 +49,9 @@ def _named(words: tuple[str, ...]) -> tuple[str, str]:
 def lines(name: str, replica: str, answer: Any) -> Iterator[str]:
     """The answer for people."""
     if answer.HasField("recorded"):
-        yield from describe.block(f"Replica {replica}, as it was decided", describe.placement(answer.recorded))
+        yield from describe.block(f"Replica {replica}, as it was decided", placement(answer.recorded))
         yield ""
-    yield from describe.block(f"One more replica of {name}, now", describe.placement(answer.decision))
+    yield from describe.block(f"One more replica of {name}, now", placement(answer.decision))
     if answer.remedies:
         yield ""
         yield "It would fit if you"

@@ -1,4 +1,4 @@
-"""`plan` and `simulate`: what would happen, computed by the coordinator with the code that decides."""
+"""`plan` and `simulate`: dry runs of the scheduler and the reconciler on the coordinator."""
 
 from __future__ import annotations
 
@@ -18,6 +18,9 @@ from cloudless.ctl.cli.tree import command
 from cloudless.ctl.output import formats, table
 from cloudless.ctl.output.times import instant
 from cloudless.ctl.resources import manifests
+from cloudless.ctl.resources.namespace import manifests as namespaces
+from cloudless.ctl.resources.stub import fill_spec
+from cloudless.errors import InvalidArgument
 
 LINES_MAX: Final = 200  # of changes; above it the rest is counted
 _VERBS: Final = {
@@ -46,17 +49,13 @@ def plan(
     cloudlessctl plan -f web.yaml
     """
     _check(format)
-    from cloudless.api.v1 import convert
-
     request = control_pb2.PlanWorkloadsRequest()
-    workloads = manifests.read(app, files, recursive=recursive)
+    workloads = _workloads(app, files, recursive=recursive)
     if not workloads:  # only namespaces, of which something was said
         _print(app, control_pb2.PlanWorkloadsResponse(), format)
         return
     for item in workloads:
-        message = request.workloads.add()
-        convert.fill(item.metadata, message.metadata)
-        convert.fill(item.spec, message.spec)
+        fill_spec(item, request.workloads.add())
     _print(app, app.client.call("Planning", "PlanWorkloads", request), format)
 
 
@@ -103,6 +102,22 @@ def simulate(
         when = f" at {instant(at_ms)}" if at_ms else ""
         app.print(f"away{when}: {', '.join(answer.nodes_away) or 'no node'}")
     _print(app, answer, format)
+
+
+def _workloads(app: App, files: Sequence[str], *, recursive: bool) -> Sequence[Any]:
+    """The workloads in the files. Raises InvalidArgument for another resource that would affect their placement."""
+    parsed = manifests.read_all(app, files, recursive=recursive)
+    namespaces.told(app, parsed.namespaces)
+    for other in parsed.others:
+        if other.affects_placement:
+            raise InvalidArgument(
+                f"{other.file}:{other.line}: a {other.kind.singular} cannot be part of a plan",
+                remedy="pass files without it",
+            )
+    if parsed.others:
+        skipped = " and ".join(sorted({other.kind.plural for other in parsed.others}, reverse=True))
+        app.note(f"{skipped} are skipped because they have no replicas: `cloudlessctl diff` shows what would change")
+    return parsed.manifests
 
 
 def moment_ms(text: str, now_ms: int) -> int:

@@ -1,4 +1,4 @@
-"""`policy`: what the fabric denies, allows and reports; and what it would say of a manifest."""
+"""`policy`: manages policies and tests manifests against them."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import Annotated, Any
 
 import typer
 
-from cloudless.api.v1 import convert, policy_pb2
+from cloudless.api.v1 import policy_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
@@ -17,7 +17,7 @@ from cloudless.ctl.commands import get as get_
 from cloudless.ctl.commands.apply import apply
 from cloudless.ctl.output import formats
 from cloudless.ctl.resources import manifests
-from cloudless.ctl.resources.policy import calls as policies
+from cloudless.ctl.resources.stub import fill_spec
 from cloudless.errors import InvalidArgument, PermissionDenied
 
 policy = group("policy", "Look after policies, and try manifests on them.")
@@ -119,16 +119,21 @@ def evaluate(
     for at in range(0, len(found.manifests), TESTED_MAX):
         request = policy_pb2.TestPoliciesRequest(only_given=only, actor=actor)
         for manifest in tried:
-            policies.message_of(manifest, request.policies.add())
+            fill_spec(manifest, request.policies.add())
         for workload in found.manifests[at : at + TESTED_MAX]:
-            message = request.workloads.add()
-            convert.fill(workload.metadata, message.metadata)
-            convert.fill(workload.spec, message.spec)
+            fill_spec(workload, request.workloads.add())
         answer = app.client.call("Policy", "TestPolicies", request)
         verdicts += answer.verdicts
         count = answer.policies
     _show(app, verdicts, count, format)
     return 0 if all(verdict.allowed for verdict in verdicts) else PermissionDenied.exit_code
+
+
+def _finding(finding: Any) -> str:
+    """A finding in one line."""
+    name = f"{finding.policy_namespace}/{finding.policy}" if finding.policy_namespace else finding.policy
+    where = f"{finding.field}: " if finding.field else ""
+    return f"policy {name}, rule {finding.rule}: {where}{finding.message}"
 
 
 def _show(app: App, verdicts: list[Any], count: int, format: str) -> None:
@@ -140,9 +145,9 @@ def _show(app: App, verdicts: list[Any], count: int, format: str) -> None:
         name = f"workload/{verdict.name}"
         app.print(f"{name} passes {count} policies" if verdict.allowed else f"{name} is denied")
         for finding in verdict.denials:
-            app.print(f"  deny   {policies.told(finding)}")
+            app.print(f"  deny   {_finding(finding)}")
         for finding in verdict.audits:
-            app.print(f"  audit  {policies.told(finding)}")
+            app.print(f"  audit  {_finding(finding)}")
         for demand in verdict.signatures if verdict.allowed else ():
             whom = "the key" if len(demand.keys) == 1 else f"one of {len(demand.keys)} keys"
             app.print(f"  node   {demand.policy}: {demand.reference} has to be signed by {whom}, or it does not start")

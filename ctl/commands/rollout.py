@@ -15,9 +15,10 @@ from cloudless.ctl.cli.tree import Command, command, group
 from cloudless.ctl.output import formats, table
 from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.times import age
-from cloudless.ctl.resources import wait as waiting
 from cloudless.ctl.resources.targets import targets
 from cloudless.ctl.resources.workload import status as verdicts
+from cloudless.ctl.resources.workload import wait as waiting
+from cloudless.ctl.resources.workload.resource import WORKLOAD, source
 from cloudless.errors import FailedPrecondition, NotFound
 
 rollout = group("rollout", "Follow rollouts, and pause, promote, undo or restart them.")
@@ -29,7 +30,7 @@ def _keys(app: App, names: tuple[str, ...]) -> list[tuple[str, str]]:
     words = names[1:] if len(names) > 1 and names[0] in ("workload", "workloads", "wl") else names
     keys = []
     for kind, name in targets(words, default_type="workload"):
-        if resources.find(kind) is not resources.WORKLOAD:
+        if resources.find(kind) is not WORKLOAD:
             raise usage(f"{kind}/{name} has no rollout")
         keys.append((app.namespace, name))
     return keys
@@ -66,10 +67,10 @@ def status(
     code = 0
     timeout_ms = duration_ms(timeout, "--timeout")
     for namespace, name in _keys(app, names):
-        workload = resources.WORKLOAD.get(app, name)
+        workload = WORKLOAD.get(app, name)
         if wait and not verdicts.is_available(workload):
             waiting.rolled_out(app, (namespace, name), timeout_ms=timeout_ms)
-            workload = resources.WORKLOAD.get(app, name)
+            workload = WORKLOAD.get(app, name)
         app.print(f"workload/{name} generation {workload.generation} is {_how_far(workload)}")
         if wait and field_word(workload.rollout, "phase") in ("Failed", "RolledBack"):
             code = FailedPrecondition.exit_code
@@ -127,7 +128,7 @@ def history(
     elif format == "yaml" or revision is not None:
         app.print("---\n".join(formats.to_yaml(_document(name, namespace, kept)) for kept in revisions), end="")
     else:
-        _print_history(app, revisions, resources.WORKLOAD.get(app, name), no_headers)
+        _print_history(app, revisions, WORKLOAD.get(app, name), no_headers)
 
 
 def _document(name: str, namespace: str, revision: Any) -> dict[str, Any]:
@@ -147,7 +148,7 @@ def _print_history(app: App, revisions: list[Any], workload: Any, no_headers: bo
             marks.append("now")
         if kept.generation == workload.rollout.stable_generation:
             marks.append("stable")
-        images = ", ".join(map(resources.source, kept.spec.containers))
+        images = ", ".join(map(source, kept.spec.containers))
         rows.append(
             [str(kept.generation), age(kept.created_at_ms, now_ms), images, kept.change_cause or "-", " ".join(marks)]
         )

@@ -12,8 +12,9 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
-from cloudless.ctl.resources import wait as waiting
 from cloudless.ctl.resources.targets import targets
+from cloudless.ctl.resources.workload import wait as waiting
+from cloudless.ctl.resources.workload.resource import WORKLOAD
 
 
 @command("scale")
@@ -36,7 +37,7 @@ def scale(
     words = what[1:] if len(what) > 1 and what[0] in ("workload", "workloads", "wl") else what
     keys = []
     for kind, name in targets(words, default_type="workload"):
-        if resources.find(kind) is not resources.WORKLOAD:
+        if resources.find(kind) is not WORKLOAD:
             raise usage(f"{kind}/{name} cannot be scaled", "scale a workload")
         request = control_pb2.ScaleWorkloadRequest(namespace=app.namespace, name=name, replicas=replicas)
         app.client.call("Workload", "ScaleWorkload", request, write=True)

@@ -1,5 +1,4 @@
-"""`secret`: secrets, and the master key that protects them all. Values come from stdin or a file, never from an
-argument, and are never shown."""
+"""`secret`: manages secrets and their master key. Values come from stdin or files, never from arguments."""
 
 from __future__ import annotations
 
@@ -18,7 +17,7 @@ from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands import delete as delete_
 from cloudless.ctl.commands import describe as describe_
 from cloudless.ctl.commands import get as get_
-from cloudless.ctl.resources.secret import calls as secrets
+from cloudless.ctl.resources.secret.resource import STUB
 from cloudless.errors import InvalidArgument
 
 secret = group("secret", "Look after secrets, and their master key.")
@@ -187,9 +186,10 @@ for _command in (create, get_.lister("secrets"), describe, delete, rotate_master
 
 def _put(app: App, name: str, labels: tuple[str, ...], type: str, data: Mapping[str, bytes]) -> None:
     from cloudless.core.spec import Metadata
+    from cloudless.resources.secret.manifest import SecretManifest
 
     metadata = Metadata(name, app.namespace, pairs(labels, "--label"))
-    answer = secrets.put(app, metadata, type, data)
+    answer = STUB.put(app, SecretManifest("", 0, metadata, type, data))
     app.print(f"secret/{name} {'configured' if answer.changed == 'updated' else answer.changed}")
 
 

@@ -9,14 +9,16 @@ from typing import Annotated, Any, Final, Literal
 import typer
 
 from cloudless.api.v1 import control_pb2
-from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.output import formats, table
-from cloudless.ctl.resources import Query, rough_bytes, rough_cpu
+from cloudless.ctl.resources import Query
+from cloudless.ctl.resources.cells import rough_bytes, rough_cpu
+from cloudless.ctl.resources.node.resource import NODE
 from cloudless.ctl.resources.replica import lookup
+from cloudless.ctl.resources.replica.resource import REPLICA
 
 top = group("top", "Show what nodes and replicas use now.")
 
@@ -52,11 +54,7 @@ def nodes(
     formats.check(format)
     if names and selector:
         raise usage("name nodes, or select with -l")
-    views = (
-        [resources.NODE.get(app, name) for name in names]
-        if names
-        else resources.NODE.items(app, Query(selector=selector))[0]
-    )
+    views = [NODE.get(app, name) for name in names] if names else NODE.items(app, Query(selector=selector))[0]
     rows = [_node(view) for view in views if view.HasField("usage")]
     rows.sort(key=_ORDERS[sort_by])
     cells = [
@@ -129,7 +127,7 @@ def _wanted(app: App, what: str, selector: str, all_namespaces: bool) -> dict[st
         found = lookup.of(app, what, verb="top replicas")[0]
     else:
         query = Query(namespace=app.namespace, all_namespaces=all_namespaces, selector=selector)
-        found = resources.REPLICA.items(app, query)[0]
+        found = REPLICA.items(app, query)[0]
     return {replica.id: replica for replica in found}
 
 

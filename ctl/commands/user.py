@@ -19,7 +19,7 @@ from cloudless.ctl.commands import delete as delete_
 from cloudless.ctl.commands import get as get_
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import instant
-from cloudless.ctl.resources import roles
+from cloudless.ctl.resources.user.resource import roles
 from cloudless.errors import InvalidArgument
 
 user = group("user", "Look after people and what they may do.")

@@ -11,9 +11,12 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
-from cloudless.ctl.resources import wait as waiting
+from cloudless.ctl.resources.node import wait as nodes
+from cloudless.ctl.resources.node.resource import NODE
 from cloudless.ctl.resources.targets import targets
 from cloudless.ctl.resources.workload import status
+from cloudless.ctl.resources.workload import wait as waiting
+from cloudless.ctl.resources.workload.resource import WORKLOAD
 
 
 @command("wait")
@@ -45,20 +48,20 @@ def wait(
     timeout_ms = duration_ms(timeout, "--timeout")
     for kind, name in targets(what):
         resource = resources.find(kind)
-        if resource is resources.WORKLOAD and condition in ("available", "ready"):
+        if resource is WORKLOAD and condition in ("available", "ready"):
             key = (app.namespace, resource.get(app, name).metadata.name)
             waiting.available(app, [key], timeout_ms=timeout_ms, done=lambda workload: None)
-        elif resource is resources.WORKLOAD and condition == "complete":
+        elif resource is WORKLOAD and condition == "complete":
             found = resource.get(app, name)
             if not status.has_runs(found):
                 raise usage(f"workload/{name} is no job or cron: it has no end", "wait for it to be available")
             waiting.complete(app, (app.namespace, found.metadata.name), timeout_ms=timeout_ms)
-        elif resource is resources.WORKLOAD and condition == "deleted":
+        elif resource is WORKLOAD and condition == "deleted":
             waiting.gone(app, (app.namespace, name), timeout_ms=timeout_ms)
-        elif resource is resources.NODE and condition in ("ready", "available"):
-            waiting.node_ready(app, name, timeout_ms=timeout_ms)
-        elif resource is resources.NODE and condition == "drained":
-            waiting.node_drained(app, name, timeout_ms=timeout_ms)
+        elif resource is NODE and condition in ("ready", "available"):
+            nodes.node_ready(app, name, timeout_ms=timeout_ms)
+        elif resource is NODE and condition == "drained":
+            nodes.node_drained(app, name, timeout_ms=timeout_ms)
         else:
             raise usage(f"one cannot wait for {resource.plural} to be {condition}")
         app.print(f"{resource.singular}/{name} is {condition}")

@@ -1,9 +1,9 @@
-"""Each kind of thing once: its names, how it is listed and found, and its columns.
+"""Resource types in `cloudlessctl`: how each is named, listed, printed, written and deleted.
 
-Every kind is a `Resource` (see `base`) in the module that is named after it; tokens and users are in `people`.
-`RESOURCES` has them all, and `find` the one that a word names.
+The modules of this package are the framework, and import no type's package. Each type has a package whose `resource`
+module defines a `Resource` named after it in upper case, such as `node.resource.NODE`. `find` imports it on first use.
 
-Columns and data are read from the proto messages themselves: no domain objects are built to print a table.
+Tables are built directly from protobuf messages, without converting them to domain objects.
 """
 
 from __future__ import annotations
@@ -12,81 +12,42 @@ import difflib
 from typing import Final
 
 from cloudless.ctl.arguments import usage
-from cloudless.ctl.resources.cells import rough_bytes, rough_cpu
-from cloudless.ctl.resources.event.resource import EVENT
-from cloudless.ctl.resources.node.resource import NODE, exact_node, node_status
-from cloudless.ctl.resources.policy.resource import POLICY
-from cloudless.ctl.resources.replica.resource import REPLICA, away, port, replica_status, restarts
+from cloudless.ctl.resources import kinds
 from cloudless.ctl.resources.resource import Cell, Moment, Query, Resource, Watch
-from cloudless.ctl.resources.secret.resource import SECRET
-from cloudless.ctl.resources.service.resource import SERVICE
-from cloudless.ctl.resources.user.resource import TOKEN, USER, roles, token_status
-from cloudless.ctl.resources.workload.resource import WORKLOAD, of_type, source
+from cloudless.resources import Kind
 
-__all__ = [
-    "EVENT",
-    "NODE",
-    "POLICY",
-    "REPLICA",
-    "RESOURCES",
-    "SECRET",
-    "SERVICE",
-    "TOKEN",
-    "USER",
-    "WORKLOAD",
-    "Cell",
-    "Moment",
-    "Query",
-    "Resource",
-    "Watch",
-    "away",
-    "exact_node",
-    "find",
-    "find_many",
-    "node_status",
-    "port",
-    "replica_status",
-    "restarts",
-    "roles",
-    "rough_bytes",
-    "rough_cpu",
-    "source",
-    "token_status",
-]
+__all__ = ["Cell", "Moment", "Query", "Resource", "Watch", "find", "find_many", "load"]
 
-RESOURCES: Final = (WORKLOAD, NODE, REPLICA, SERVICE, EVENT, TOKEN, USER, POLICY, SECRET)
-
-# How Kubernetes, Nomad and Swarm call these things.
-_ELSEWHERE: Final = {
+# Names from Kubernetes, Nomad and Swarm that are not aliases, and the type to suggest for each.
+_SUGGESTED: Final = {
     **dict.fromkeys(("pod", "alloc", "allocation", "task", "instance"), "replica"),
     **dict.fromkeys(("pods", "po", "allocs", "allocations", "tasks", "instances", "replicaset", "replicasets", "rs"),
                     "replicas"),
-    **dict.fromkeys(("deployment", "deploy", "job", "statefulset", "sts", "daemonset", "ds", "app"),
-                    "workload"),
+    **dict.fromkeys(("deployment", "deploy", "job", "statefulset", "sts", "daemonset", "ds", "app"), "workload"),
     **dict.fromkeys(("deployments", "jobs", "statefulsets", "daemonsets", "apps", "all"), "workloads"),
     **dict.fromkeys(("device", "client", "machine", "host"), "node"),
     **dict.fromkeys(("devices", "clients", "machines", "hosts"), "nodes"),
 }  # fmt: skip
 
-# Workloads of one type, where a whole type is meant.
-_TYPES: Final = {"jobs": "job", "crons": "cron", "cronjobs": "cron", "cj": "cron"}
 
-
-def find_many(word: str) -> Resource:
-    """As `find`, for lists and what is done to all of a type: `jobs` and `crons` are workloads, and not all of them."""
-    type = _TYPES.get(word.lower())
-    return of_type(type) if type else find(word)
+def load(kind: Kind) -> Resource:
+    """Imports the `Resource` of a kind."""
+    resource: Resource = getattr(kind.load(__name__, "resource"), kind.name.upper())
+    return resource
 
 
 def find(word: str) -> Resource:
-    """The kind that a word names: singular, plural or short. Raises InvalidArgument with what was probably meant."""
+    """The type with this singular, plural or alias. Raises InvalidArgument with a suggestion."""
     lower = word.lower()
-    for resource in RESOURCES:
-        if lower in (resource.singular, resource.plural, *resource.short):
-            return resource
-    if lower in _ELSEWHERE:
-        raise usage(f"there is no type {word!r}", f"did you mean {_ELSEWHERE[lower]!r}?")
-    names = [name for resource in RESOURCES for name in (resource.singular, resource.plural)]
-    close = difflib.get_close_matches(lower, names, n=1, cutoff=0.6)
-    kinds = ", ".join(resource.plural for resource in RESOURCES)
-    raise usage(f"there is no type {word!r}", f"did you mean {close[0]!r}?" if close else f"the types are {kinds}")
+    for kind in kinds.TYPES:
+        if lower in kind.names:
+            return load(kind)
+    names = [name for kind in kinds.TYPES for name in (kind.singular, kind.plural)]
+    close = [_SUGGESTED[lower]] if lower in _SUGGESTED else difflib.get_close_matches(lower, names, n=1, cutoff=0.6)
+    known = ", ".join(kind.plural for kind in kinds.TYPES)
+    raise usage(f"unknown resource type {word!r}", f"did you mean {close[0]!r}?" if close else f"the types are {known}")
+
+
+def find_many(word: str) -> Resource:
+    """Like `find`, for commands that act on a whole type. Also accepts `jobs` and `crons`, which filter workloads."""
+    return load(kinds.WORKLOAD).subsets[word.lower()] if word.lower() in kinds.WORKLOAD_SUBSETS else find(word)

@@ -1,4 +1,4 @@
-"""Labels and amounts as tables show them to people."""
+"""Formats labels and quantities for table cells."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Manifests from files, folders and stdin: all of them, or every problem and nothing else."""
+"""Reads manifests from files, directories and stdin. If any has a problem, all are rejected."""
 
 from __future__ import annotations
 
@@ -10,39 +10,20 @@ from typing import TYPE_CHECKING, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
-from cloudless.ctl.resources.namespace import manifests as namespaces
 from cloudless.errors import InvalidArgument, NotFound
 
 if TYPE_CHECKING:
-    from cloudless.manifest import Manifest, Parsed, Source
+    from cloudless.manifest import Parsed, Source
 
 SUFFIXES: Final = (".yaml", ".yml", ".json")
 KUSTOMIZATIONS: Final = ("kustomization.yaml", "kustomization.yml", "Kustomization")
 PROBLEMS_SHOWN: Final = 100
 
 
-def read(app: App, files: Sequence[str], *, recursive: bool) -> tuple[Manifest, ...]:
-    """The workloads of all files. Leaves out services and secrets, of which nothing is placed, and says so; refuses
-    anything else but namespaces. As `read_all`."""
-    from cloudless.manifest.documents import WORDS, SecretManifest, ServiceManifest
-
-    parsed = read_all(app, files, recursive=recursive)
-    namespaces.told(app, parsed.namespaces)
-    for other in parsed.others:
-        if not isinstance(other, ServiceManifest | SecretManifest):
-            raise InvalidArgument(
-                f"{other.file}:{other.line}: a {WORDS[type(other)]} has no place here", remedy="name files without one"
-            )
-    if parsed.others:
-        kinds = " and ".join(sorted({f"{WORDS[type(other)]}s" for other in parsed.others}, reverse=True))
-        app.note(f"{kinds} are left out, for no replica comes of them: `cloudlessctl diff` shows what would change")
-    return parsed.manifests
-
-
 def read_all(app: App, files: Sequence[str], *, recursive: bool, consequence: str = "") -> Parsed:
     """What all files hold. Prints every problem and raises InvalidArgument, which ends with the `consequence`, where
     there is one."""
-    from cloudless.manifest import NodeManifest, parse
+    from cloudless.manifest import parse
 
     if not files:
         raise usage("no manifest is named", "name files or folders with -f, or - for stdin")
@@ -52,14 +33,14 @@ def read_all(app: App, files: Sequence[str], *, recursive: bool, consequence: st
     problems = list(parsed.problems)
     wanted = app.explicit_namespace
     if wanted and not problems:
-        for manifest in (*parsed.manifests, *parsed.others):
-            if manifest.metadata.namespace != wanted and not isinstance(manifest, NodeManifest):
+        for manifest in parsed.every:
+            if manifest.metadata.namespace != wanted and manifest.kind.namespaced:
                 raise InvalidArgument(
                     f"{manifest.file}:{manifest.line}: the manifest is for namespace "
                     f"{manifest.metadata.namespace!r}, -n says {wanted!r}",
                     remedy="leave out -n, or the manifest's namespace"
                     if manifest.metadata.namespace
-                    else "leave out -n for a policy of the whole fabric, or give it the namespace",
+                    else f"leave out -n for a fabric-wide {manifest.kind.singular}, or give it the namespace",
                 )
     if problems:
         for problem in problems[:PROBLEMS_SHOWN]:

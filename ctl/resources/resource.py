@@ -1,21 +1,26 @@
-"""What all kinds share: how a kind is described, and what lists, tables and watches of it are asked with."""
+"""`Resource`: everything that the generic commands need to know about a resource type."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
-from typing import Any
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import KW_ONLY, dataclass, field
+from typing import TYPE_CHECKING, Any, Protocol
 
-from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import plain
+from cloudless.ctl.resources.stub import Query as Query
+from cloudless.ctl.resources.stub import Stub
+from cloudless.ctl.resources.stub import Watch as Watch
 from cloudless.errors import InvalidArgument, NotFound
+from cloudless.resources import Kind
+
+if TYPE_CHECKING:
+    from cloudless.resources.document import Document
 
 
 @dataclass(frozen=True)
 class Moment:
-    """What a table is made with beside its items: the wall clock, and the nodes that are out of reach, each with its
-    state (`Unreachable`, `Lost`)."""
+    """The context of a table: the current time, and the state of each node that is `Unreachable` or `Lost`."""
 
     now_ms: int
     away: Mapping[str, str] = field(default_factory=dict)
@@ -31,47 +36,50 @@ class Column:
     wide: bool = False
 
 
-@dataclass(frozen=True)
-class Query:
-    """What a list asks for. `namespace` is empty with `all_namespaces`."""
-
-    namespace: str = ""
-    all_namespaces: bool = False
-    selector: str = ""
-
-    def options(self) -> Any:
-        return control_pb2.ListOptions(
-            namespace=self.namespace, all_namespaces=self.all_namespaces, label_selector=self.selector
-        )
+class Put(Protocol):
+    def __call__(self, app: App, documents: Sequence[Document], *, dry_run: bool) -> list[Any]:
+        """Writes documents of one kind and returns the response to each. Raises the first CloudlessError."""
 
 
-@dataclass(frozen=True)
-class Watch:
-    """How a kind is watched: the call, its request for a query and a revision, its item, the key of what is gone."""
-
-    service: str
-    method: str
-    request: Callable[[Query, int], Any]
-    item: str
-    deleted: Callable[[Any], str]
-
-
-@dataclass(frozen=True)
+@dataclass(frozen=True, eq=False)
 class Resource:
-    """A kind of thing. `items` gives them all and the revision to watch from; `get` finds one by name, raising
-    NotFound; `name` is what follows `TYPE/`."""
+    """A resource type. An item is one of its protobuf records. `standard` builds this for a registered kind."""
 
-    singular: str
-    plural: str
-    short: tuple[str, ...]
-    namespaced: bool
+    kind: Kind
     columns: tuple[Column, ...]
-    items: Callable[[App, Query], tuple[list[Any], int]]
-    get: Callable[[App, str], Any]
-    name: Callable[[Any], str]
+    items: Callable[[App, Query], tuple[list[Any], int]]  # all matching items, and the revision to watch from
+    get: Callable[[App, str], Any]  # by name; raises NotFound
+    name: Callable[[Any], str]  # the part after `TYPE/`
+    describe: Callable[[App, Any], Iterator[str]]
+    _: KW_ONLY
     namespace: Callable[[Any], str] = field(default=lambda item: "")
-    data: Callable[[Any], dict[str, Any]] = plain
+    data: Callable[[Any], dict[str, Any]] = plain  # for `-o json`, `yaml` and `jsonpath`
+    has_labels: bool = True  # whether `-l` can select items
+    unreachable_nodes: Callable[[App, Sequence[Any]], Mapping[str, str]] = field(default=lambda app, items: {})
+    subsets: Mapping[str, Resource] = field(default_factory=dict)  # filtered lists, by command-line word
+    deleted_word: str = "deleted"
+    # None: the type does not support the operation.
     watch: Watch | None = None
+    stub: Stub | None = None
+    put: Put | None = None
+    delete: Callable[[App, str, str, bool], None] | None = None  # takes the namespace, the name and `--force`
+    to_manifest: Callable[[Any], dict[str, Any]] | None = None  # for `diff`, `edit` and `label`
+
+    @property
+    def singular(self) -> str:
+        return self.kind.singular
+
+    @property
+    def plural(self) -> str:
+        return self.kind.plural
+
+    @property
+    def short(self) -> tuple[str, ...]:
+        return self.kind.aliases
+
+    @property
+    def namespaced(self) -> bool:
+        return self.kind.namespaced
 
     def full_name(self, item: Any) -> str:
         return f"{self.singular}/{self.name(item)}"
@@ -84,6 +92,13 @@ class Resource:
         if with_namespace and self.namespaced:
             columns.insert(0, Column("NAMESPACE", lambda item, _: self.namespace(item)))
         return [c.header for c in columns], [[c.cell(item, at) or "-" for c in columns] for item in items]
+
+
+def default_namespace(app: App, kind: Kind) -> str:
+    """The namespace of a resource that is named on the command line. Empty: it is fabric-wide."""
+    if not kind.namespaced:
+        return ""
+    return app.explicit_namespace if kind.namespace_optional else app.namespace
 
 
 def by_prefix(items: Sequence[Any], key: Callable[[Any], str], text: str, kind: str) -> Any:

@@ -1,4 +1,4 @@
-"""`delete TYPE --all` and `delete TYPE -l SELECTOR`: which things that means."""
+"""Resolves `delete TYPE --all` and `delete TYPE -l SELECTOR` to the resources that they match."""
 
 from __future__ import annotations
 
@@ -8,29 +8,27 @@ from typing import Final
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
-from cloudless.ctl.resources import Query, Resource
+from cloudless.ctl.resources import Query, Resource, kinds
+from cloudless.ctl.resources.resource import default_namespace
 
-_KINDS: Final = (resources.WORKLOAD, resources.SERVICE, resources.SECRET, resources.POLICY, resources.NODE)
+_SELECTABLE: Final = (*kinds.APPLIED, kinds.NODE)
 _NAMED: Final = 10
 
 
 def selected(app: App, what: Sequence[str], selector: str, *, confirmed: bool) -> list[tuple[Resource, str, str]]:
-    """(kind, namespace, name) of each. `what` is one word: a type, or several joined by commas; no selector selects
-    all. What belongs to no namespace (nodes, policies without one) is the whole fabric's: raises InvalidArgument that
-    names it, unless `confirmed`."""
+    """(type, namespace, name) of each match. `what` is one word: a type, or several joined by commas. An empty selector
+    matches everything. Raises InvalidArgument if a fabric-wide resource matches, unless `confirmed`."""
     if len(what) != 1 or "/" in what[0]:
-        raise usage("-l and --all go with a type, as in `delete workloads --all`", "name the type alone")
+        raise usage("-l and --all take a type, as in `delete workloads --all`", "give the type without names")
     found = []
     for listed in dict.fromkeys(map(resources.find_many, what[0].split(","))):
         resource = resources.find(listed.singular)
-        if resource not in _KINDS:
-            known = ", ".join(kind.plural for kind in _KINDS)
+        if resource.kind not in _SELECTABLE:
+            known = ", ".join(kind.plural for kind in _SELECTABLE)
             raise usage(
-                f"-l and --all do not go with {resource.plural}", f"they go with {known}; name others one by one"
+                f"-l and --all do not support {resource.plural}", f"they support {known}; delete others by name"
             )
-        # As a policy's name does, `policies` means those of the whole fabric unless -n says otherwise.
-        namespace = app.explicit_namespace if resource is resources.POLICY else app.namespace
-        scope = namespace if resource.namespaced else ""
+        scope = default_namespace(app, resource.kind)
         items, _ = listed.items(app, Query(scope, False, selector))
         those = [(resource, scope, resource.name(item)) for item in items if resource.namespace(item) == scope]
         if not those:
@@ -39,5 +37,5 @@ def selected(app: App, what: Sequence[str], selector: str, *, confirmed: bool) -
     wide = [f"{resource.singular}/{name}" for resource, scope, name in found if not scope]
     if wide and not confirmed:
         named = ", ".join(wide[:_NAMED]) + (f" and {len(wide) - _NAMED} more" if len(wide) > _NAMED else "")
-        raise usage(f"nothing was deleted: this takes {named} from the whole fabric", "if you mean that, add --yes")
+        raise usage(f"nothing was deleted: this would remove {named} from the whole fabric", "add --yes to confirm")
     return found

@@ -123,7 +123,7 @@ async def test_policies_and_secrets_are_deleted_by_their_labels(ctl: Run) -> Non
     out, _ = await ctl("apply", "-n", "shop", "-f", "-", stdin=LABELLED)
     assert out.splitlines() == ["policy/few created", "secret/db created", "secret/mail created"]
     _, errors = await ctl("delete", "policies", "--all", code=2)
-    assert "this takes policy/deny-" in errors, "the policies that hold for everybody"
+    assert "this would remove policy/deny-" in errors, "the policies that hold for everybody"
     out, _ = await ctl("delete", "policies,secrets", "-l", "app=web", "-n", "shop")
     assert out.splitlines() == ["policy/few deleted", "secret/db deleted"]
     out, _ = await ctl("get", "secrets", "-n", "shop", "-o", "name")
@@ -143,6 +143,6 @@ async def test_policies_of_a_namespace_are_named_with_it(ctl: Run) -> None:
     out, _ = await ctl("delete", "policies", "--all", "-n", "shop")
     assert out == "policy/quota deleted\n"
     _, errors = await ctl("plan", "-f", str(EXAMPLES / "policies" / "expressions.yaml"), code=2)
-    assert "a policy has no place here" in errors
+    assert "a policy cannot be part of a plan" in errors
     _, errors = await ctl("apply", "-f", "-", stdin=WITH_POLICY.replace("> 1", "> > 1"), code=2)
     assert "does not compile" in errors

@@ -20,7 +20,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.output import table
 from cloudless.ctl.output.progress import Progress
-from cloudless.ctl.resources import rough_bytes
+from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.ctl.resources.replica import lookup
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound, Unavailable
 from cloudless.flow import Receipts, Window

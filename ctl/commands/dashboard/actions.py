@@ -12,8 +12,11 @@ from cloudless.api.v1 import control_pb2
 from cloudless.ctl.commands.dashboard.dialogs import AskCount, Confirm, Say
 from cloudless.ctl.commands.dashboard.logs import LogScreen
 from cloudless.ctl.output.times import span
-from cloudless.ctl.resources import NODE, REPLICA, WORKLOAD, Resource
+from cloudless.ctl.resources import Resource
+from cloudless.ctl.resources.node.resource import NODE
+from cloudless.ctl.resources.replica.resource import REPLICA
 from cloudless.ctl.resources.workload import status
+from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.ctl.terminal.terminal import harmless
 from cloudless.errors import CloudlessError
 

@@ -9,7 +9,10 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from cloudless.ctl.output.formats import field_word
-from cloudless.ctl.resources import EVENT, NODE, WORKLOAD, Resource
+from cloudless.ctl.resources import Resource
+from cloudless.ctl.resources.event.resource import EVENT
+from cloudless.ctl.resources.node.resource import NODE
+from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.errors import CloudlessError
 
 EVENTS_KEPT: Final = 1_000

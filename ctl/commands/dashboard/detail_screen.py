@@ -16,7 +16,10 @@ from cloudless.ctl.commands.dashboard.listing import Listing
 from cloudless.ctl.commands.dashboard.views import BY_KIND, REPLICAS
 from cloudless.ctl.commands.dashboard.wrapping import fold
 from cloudless.ctl.output import table
-from cloudless.ctl.resources import NODE, REPLICA, WORKLOAD, Moment, Resource
+from cloudless.ctl.resources import Moment, Resource
+from cloudless.ctl.resources.node.resource import NODE
+from cloudless.ctl.resources.replica.resource import REPLICA
+from cloudless.ctl.resources.workload.resource import WORKLOAD
 
 PAUSE_MS: Final = 2_000  # at least, between two looks at a thing that keeps changing
 

@@ -7,11 +7,14 @@ from itertools import groupby
 from typing import Any
 
 from cloudless.ctl.app import App
-from cloudless.ctl.commands import describe as asking
 from cloudless.ctl.commands import placement
 from cloudless.ctl.output.formats import field_word
-from cloudless.ctl.resources import NODE, WORKLOAD, Resource, describe, rough_bytes, rough_cpu
+from cloudless.ctl.resources import Resource, describe
+from cloudless.ctl.resources.cells import rough_bytes, rough_cpu
 from cloudless.ctl.resources.node import device
+from cloudless.ctl.resources.node.resource import NODE
+from cloudless.ctl.resources.workload import describe as workloads
+from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.ctl.terminal.terminal import harmless
 from cloudless.errors import CloudlessError
 
@@ -27,13 +30,13 @@ def _lines(app: App, resource: Resource, item: Any, replicas: Sequence[Any]) -> 
         now_ms, namespace, name = app.clock.now_ms(), item.metadata.namespace, item.metadata.name
         yield from _asked(lambda: placement.lines(name, "", placement.ask(app, namespace, name)))
         yield ""
-        yield from describe.workload_itself(item, now_ms)
-        yield from _asked(lambda: describe.workload_events(asking.workload_events(app, namespace, name), now_ms))
+        yield from workloads.workload_itself(item, now_ms)
+        yield from _asked(lambda: workloads.workload_events(workloads.events_of(app, namespace, name), now_ms))
         return
     if resource is NODE:
         yield from describe.block("More work", more_work(item, replicas))
         yield ""
-    yield from _asked(lambda: asking.lines(app, resource, item))
+    yield from _asked(lambda: resource.describe(app, item))
 
 
 def _asked(lines: Any) -> Iterator[str]:

@@ -15,7 +15,11 @@ from cloudless.api.v1 import control_pb2
 from cloudless.clock import Clock
 from cloudless.ctl.client.client import Client
 from cloudless.ctl.commands.dashboard.board import Board, Outage
-from cloudless.ctl.resources import EVENT, NODE, REPLICA, WORKLOAD, Query, Resource
+from cloudless.ctl.resources import Query, Resource
+from cloudless.ctl.resources.event.resource import EVENT
+from cloudless.ctl.resources.node.resource import NODE
+from cloudless.ctl.resources.replica.resource import REPLICA
+from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.errors import CloudlessError, Compacted, PermissionDenied, WatchLagged
 
 RETRY_MS_FIRST: Final = 200

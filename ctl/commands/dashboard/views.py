@@ -6,12 +6,18 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from cloudless.ctl import resources
 from cloudless.ctl.commands.dashboard.columns import Field
 from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.times import age
-from cloudless.ctl.resources import EVENT, NODE, REPLICA, WORKLOAD, Moment, Resource, rough_bytes, rough_cpu
+from cloudless.ctl.resources import Moment, Resource
+from cloudless.ctl.resources.cells import rough_bytes, rough_cpu
+from cloudless.ctl.resources.event.resource import EVENT
+from cloudless.ctl.resources.node.device import node_status
+from cloudless.ctl.resources.node.resource import NODE
+from cloudless.ctl.resources.replica.resource import REPLICA
+from cloudless.ctl.resources.replica.status import replica_status, restarts
 from cloudless.ctl.resources.workload import status as verdicts
+from cloudless.ctl.resources.workload.resource import WORKLOAD
 
 
 @dataclass(frozen=True)
@@ -58,7 +64,7 @@ NODES: Final = View(
     NODE,
     (
         Field("NAME", lambda v, _: v.node.id, least=12),
-        Field("STATUS", lambda v, _: resources.node_status(v.node), least=11),
+        Field("STATUS", lambda v, _: node_status(v.node), least=11),
         Field("CLASS", lambda v, _: field_word(v.node.device, "device_class"), rank=4),
         Field("CPU", lambda v, _: _used(v, "cpu_millis", rough_cpu), rank=1),
         Field("MEMORY", lambda v, _: _used(v, "memory_bytes", rough_bytes), rank=2),
@@ -68,7 +74,7 @@ NODES: Final = View(
         Field("ZONE", lambda v, _: v.node.zone, rank=7),
     ),
     lambda v: v.node.id,
-    lambda v, _: resources.node_status(v.node) == "Ready",
+    lambda v, _: node_status(v.node) == "Ready",
     (NODE,),
     "No nodes yet. `cloudlessctl token create` makes a token that lets one join.",
 )
@@ -94,14 +100,14 @@ REPLICAS: Final = View(
     REPLICA,
     (
         Field("NAME", lambda r, _: r.id, least=12),
-        Field("STATUS", lambda r, at: resources.replica_status(r, at.away), least=18),
+        Field("STATUS", lambda r, at: replica_status(r, at.away), least=18),
         Field("NODE", lambda r, _: r.node_id, rank=1, least=10),
-        Field("RESTARTS", lambda r, _: str(resources.restarts(r)), rank=4),
+        Field("RESTARTS", lambda r, _: str(restarts(r)), rank=4),
         Field("AGE", lambda r, at: age(r.created_at_ms, at.now_ms), rank=3),
         Field("MESSAGE", lambda r, _: _why(r), rank=5, least=16),
     ),
     lambda r: (r.namespace, r.workload, r.id),
-    lambda r, at: resources.replica_status(r, at.away) in ("Ready", "Succeeded"),
+    lambda r, at: replica_status(r, at.away) in ("Ready", "Succeeded"),
     (REPLICA, NODE),
     "No replicas.",
 )

@@ -18,7 +18,8 @@ from cloudless.ctl.commands.doctor import coordinators
 from cloudless.ctl.commands.doctor import nodes as node_findings
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import span
-from cloudless.ctl.resources import NODE, Query
+from cloudless.ctl.resources import Query
+from cloudless.ctl.resources.node.resource import NODE
 from cloudless.errors import CloudlessError, DeadlineExceeded
 from cloudless.findings import OK, PROBLEM, WARNING, Finding, exit_code, in_words
 from cloudless.identity.credentials import NEW_FOR_A_PERSON

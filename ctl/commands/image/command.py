@@ -10,7 +10,6 @@ from typing import Annotated, Any, Final
 import typer
 
 from cloudless.api.v1 import control_pb2
-from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
@@ -21,7 +20,9 @@ from cloudless.ctl.output import formats, table
 from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.progress import Progress
 from cloudless.ctl.output.times import age
-from cloudless.ctl.resources import Query, rough_bytes
+from cloudless.ctl.resources import Query
+from cloudless.ctl.resources.cells import rough_bytes
+from cloudless.ctl.resources.node.resource import NODE, exact_node
 from cloudless.errors import CloudlessError, FailedPrecondition
 
 NODES_AT_ONCE: Final = 4
@@ -64,7 +65,7 @@ def import_(
         source as image_source,  # not at the top: every other command would load the decoders
     )
 
-    named = [resources.exact_node(app, name).node.id for name in nodes]
+    named = [exact_node(app, name).node.id for name in nodes]
     with image_source.opened(archive) as source:
         module = source.starts_with(_MODULE)
         if module and not reference:
@@ -93,7 +94,7 @@ def import_(
 def _ready_nodes(app: App, *, module: bool = False) -> list[str]:
     """Those that are ready and have a runtime for images, or for modules. Raises FailedPrecondition when there are
     none."""
-    views, _ = resources.NODE.items(app, Query())
+    views, _ = NODE.items(app, Query())
     found = [
         view.node.id
         for view in views
@@ -178,7 +179,7 @@ def list_(
     """
     if format not in ("table", "wide", "json", "yaml", "name"):
         raise usage(f"-o: unknown format {format!r}", "use table, wide, json, yaml or name")
-    wanted = [resources.NODE.get(app, name).node.id for name in nodes] or _ready_nodes(app)
+    wanted = [NODE.get(app, name).node.id for name in nodes] or _ready_nodes(app)
     answers = gather([_lister(app, node) for node in wanted], threads=NODES_AT_ONCE)
     code = 0
     rows: list[dict[str, Any]] = []

@@ -9,7 +9,6 @@ from typing import Annotated, Any, Final
 import typer
 
 from cloudless.api.v1 import control_pb2
-from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
@@ -17,7 +16,9 @@ from cloudless.ctl.cli.tree import command
 from cloudless.ctl.client.client import gather
 from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.progress import Progress
-from cloudless.ctl.resources import Query, rough_bytes
+from cloudless.ctl.resources import Query
+from cloudless.ctl.resources.cells import rough_bytes
+from cloudless.ctl.resources.node.resource import NODE, exact_node
 from cloudless.errors import CloudlessError, FailedPrecondition
 
 NODES_AT_ONCE: Final = 16
@@ -117,9 +118,9 @@ def prune(
 
 def _wanted(app: App, nodes: tuple[str, ...], selector: str, all_nodes: bool) -> list[str]:
     """The ids of the nodes that were asked for. Raises FailedPrecondition when there are none."""
-    found = [resources.exact_node(app, name).node.id for name in nodes]
+    found = [exact_node(app, name).node.id for name in nodes]
     if selector or all_nodes:
-        views, _ = resources.NODE.items(app, Query(selector=selector))
+        views, _ = NODE.items(app, Query(selector=selector))
         found += [
             view.node.id
             for view in views

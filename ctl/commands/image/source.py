@@ -20,7 +20,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from typing import IO, Final
 
-from cloudless.ctl.resources import rough_bytes
+from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.errors import InvalidArgument
 
 if sys.version_info >= (3, 14):

@@ -19,6 +19,8 @@ from cloudless.ctl.client import watch
 from cloudless.ctl.commands.logs import merge
 from cloudless.ctl.commands.logs.resume import Tail
 from cloudless.ctl.resources.replica import lookup
+from cloudless.ctl.resources.replica.resource import REPLICA
+from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.ctl.terminal import terminal
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound, Unavailable
 
@@ -106,7 +108,7 @@ def _replicas(app: App, what: str, selector: str, *, all_replicas: bool) -> tupl
         found, single = lookup.of(app, what, verb="logs", selector=selector)
     except NotFound:
         kind, slash, name = what.rpartition("/")
-        if selector or (slash and resources.find(kind) is not resources.REPLICA) or "-" not in name:
+        if selector or (slash and resources.find(kind) is not REPLICA) or "-" not in name:
             raise
         return [types_pb2.Replica(id=name, namespace=app.namespace)], True
     if single and all_replicas:
@@ -120,7 +122,7 @@ def _containers(app: App, replica: Any, container: str, all_containers: bool) ->
         return [container]
     names = [each.name for each in replica.status.containers]
     if not names and replica.workload:
-        names = [each.name for each in resources.WORKLOAD.get(app, replica.workload).spec.containers]
+        names = [each.name for each in WORKLOAD.get(app, replica.workload).spec.containers]
     return names or [""]
 
 

@@ -21,9 +21,9 @@ def way(path: Any) -> str:
 def target_of(request: Any, text: str, *, namespace: str) -> None:
     """Fills in whom a PingRequest is for: `n2`, `node/n2`, `service/web`, `service/default/web`, `default/web`. Raises
     InvalidArgument for anything else."""
-    from cloudless.ctl.resources import RESOURCES
+    from cloudless.ctl.resources.kinds import TYPES
 
-    kinds = {word: each.singular for each in RESOURCES for word in (each.singular, each.plural, *each.short)}
+    kinds = {word: each.singular for each in TYPES for word in each.names}
     parts = text.split("/")
     kind = kinds.get(parts[0], "name") if len(parts) > 1 else "node"
     *where, name = parts if kind == "name" or len(parts) == 1 else parts[1:]

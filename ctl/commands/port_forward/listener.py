@@ -17,10 +17,10 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from cloudless.api.v1 import control_pb2
-from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.resources.replica import lookup
+from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound, Unavailable
 from cloudless.flow import Receipts, Window
 
@@ -73,7 +73,7 @@ class Target:
         """The number of a port that is given by number or by its name in the manifest."""
         if text.isdigit():
             return int(text)
-        spec = resources.WORKLOAD.get(self._app, self._replica.workload).spec
+        spec = WORKLOAD.get(self._app, self._replica.workload).spec
         named = {port.name: port.container_port for c in spec.containers for port in c.ports if port.name}
         if text not in named:
             has = ", ".join(sorted(named)) or "none"

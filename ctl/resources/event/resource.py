@@ -1,4 +1,4 @@
-"""Events: what happened, and to what."""
+"""The Event type."""
 
 from __future__ import annotations
 
@@ -6,8 +6,10 @@ from typing import Any, Final
 
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
-from cloudless.ctl.output.formats import field_word
+from cloudless.ctl.output.formats import field_word, plain
 from cloudless.ctl.output.times import age
+from cloudless.ctl.resources import kinds
+from cloudless.ctl.resources.describe import fields
 from cloudless.ctl.resources.resource import Column, Query, Resource, by_prefix
 
 EVENTS_MAX: Final = 1000
@@ -42,5 +44,12 @@ EVENT_COLUMNS: Final = (
 )
 
 EVENT: Final = Resource(
-    "event", "events", ("ev",), True, EVENT_COLUMNS, _list_events, _get_event, event_name, lambda e: e.namespace
+    kinds.EVENT,
+    EVENT_COLUMNS,
+    _list_events,
+    _get_event,
+    event_name,
+    lambda _app, event: fields(plain(event)),
+    namespace=lambda e: e.namespace,
+    has_labels=False,
 )

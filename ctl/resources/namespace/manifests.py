@@ -1,4 +1,4 @@
-"""Namespaces as manifests name them. There is one as soon as something is in it: none is ever made, or deleted."""
+"""Handles Namespace manifests. A namespace exists while it holds a resource; it is never created or deleted."""
 
 from __future__ import annotations
 
@@ -9,13 +9,12 @@ from typing import TYPE_CHECKING, Final
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.client.client import gather
-from cloudless.ctl.resources import Query
+from cloudless.ctl.resources import Query, kinds
 from cloudless.errors import CloudlessError, FailedPrecondition
 
 if TYPE_CHECKING:
     from cloudless.manifest import NamespaceManifest
 
-_HELD: Final = (resources.WORKLOAD, resources.SERVICE, resources.SECRET, resources.POLICY)
 _NAMED: Final = 10
 
 
@@ -50,8 +49,9 @@ def ended(app: App, manifests: Sequence[NamespaceManifest]) -> int:
 def _left(app: App, namespace: str) -> list[str]:
     """What is in the namespace, as `TYPE/NAME`, but for what is being deleted."""
     query = Query(namespace)
+    held = [resources.load(kind) for kind in kinds.APPLIED if kind.namespaced]
     found = []
-    for kind, answer in zip(_HELD, gather([partial(kind.items, app, query) for kind in _HELD]), strict=True):
+    for kind, answer in zip(held, gather([partial(kind.items, app, query) for kind in held]), strict=True):
         if isinstance(answer, CloudlessError):
             raise answer
         items, _ = answer

@@ -1,4 +1,4 @@
-"""A device in words: what its owner lets the fabric do, how steady it is, and when it is usually online."""
+"""A node's status, owner terms, reliability and usual online hours as text."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from cloudless.core.hours import DAYS
+from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.times import age
 
 DAY_HOURS: Final = 24
@@ -19,6 +20,18 @@ Pairs = Iterator[tuple[str, str]]
 def accepts(device: Any) -> bool:
     """Whether its owner admits work now. An agent that tells no terms admits all."""
     return not device.HasField("owner") or bool(device.owner.accepting)
+
+
+def node_status(node: Any) -> str:
+    """`Ready`, `Ready,Cordoned`, `Unreachable,Draining`, `Ready,NotAccepting` where its owner admits no work now."""
+    words = [field_word(node, "state")]
+    if node.draining:
+        words.append("Draining")
+    elif node.cordoned:
+        words.append("Cordoned")
+    if not accepts(node.device):
+        words.append("NotAccepting")
+    return ",".join(words)
 
 
 def owner(device: Any) -> Pairs:

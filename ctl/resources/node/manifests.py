@@ -1,4 +1,4 @@
-"""Nodes as manifests name them: labels and taints that they are to have. What a manifest does not name stays."""
+"""Applies Node manifests, which add labels and taints. Those that a manifest does not name are kept."""
 
 from __future__ import annotations
 

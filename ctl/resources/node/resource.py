@@ -1,4 +1,4 @@
-"""Nodes: the devices that run replicas, and how much of each is reserved."""
+"""The Node type: a device that runs replicas."""
 
 from __future__ import annotations
 
@@ -8,22 +8,13 @@ from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.times import age
+from cloudless.ctl.resources import kinds
 from cloudless.ctl.resources.cells import labels, rough_bytes, rough_cpu
 from cloudless.ctl.resources.node import device
+from cloudless.ctl.resources.node.describe import describe
+from cloudless.ctl.resources.node.device import node_status
 from cloudless.ctl.resources.resource import Column, Query, Resource, Watch
 from cloudless.errors import NotFound
-
-
-def node_status(node: Any) -> str:
-    """`Ready`, `Ready,Cordoned`, `Unreachable,Draining`, `Ready,NotAccepting` where its owner admits no work now."""
-    words = [field_word(node, "state")]
-    if node.draining:
-        words.append("Draining")
-    elif node.cordoned:
-        words.append("Cordoned")
-    if not device.accepts(node.device):
-        words.append("NotAccepting")
-    return ",".join(words)
 
 
 def _list_nodes(app: App, query: Query) -> tuple[list[Any], int]:
@@ -33,6 +24,10 @@ def _list_nodes(app: App, query: Query) -> tuple[list[Any], int]:
 
 def _get_node(app: App, name: str) -> Any:
     return app.client.call("Node", "GetNode", control_pb2.GetNodeRequest(id=name)).node
+
+
+def _remove_node(app: App, _namespace: str, name: str, force: bool) -> None:
+    app.client.call("Node", "RemoveNode", control_pb2.RemoveNodeRequest(id=name, force=force), write=True)
 
 
 def exact_node(app: App, name: str) -> Any:
@@ -62,10 +57,7 @@ def _share(used: str, capacity: str) -> str:
 
 
 NODE: Final = Resource(
-    "node",
-    "nodes",
-    ("no",),
-    False,
+    kinds.NODE,
     (
         Column("NAME", lambda v, _: v.node.id),
         Column("STATUS", lambda v, _: node_status(v.node)),
@@ -94,6 +86,9 @@ NODE: Final = Resource(
     _list_nodes,
     _get_node,
     lambda v: v.node.id,
+    describe,
+    delete=_remove_node,
+    deleted_word="removed",
     watch=Watch(
         "Node",
         "WatchNodes",

@@ -1,31 +1,74 @@
-"""The Policy resource: names and table columns."""
+"""The Policy kind. A name refers to a fabric-wide policy unless `-n` is given."""
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Final
 
+from cloudless.api.v1 import policy_pb2
+from cloudless.ctl.app import App
+from cloudless.ctl.output.formats import field_word, to_yaml
 from cloudless.ctl.output.times import age
-from cloudless.ctl.resources.policy import calls as policies
-from cloudless.ctl.resources.resource import Column, Resource
+from cloudless.ctl.resources.describe import block, labels, pair, rows
+from cloudless.ctl.resources.resource import Column
+from cloudless.ctl.resources.standard import standard, to_manifest
+from cloudless.ctl.resources.stub import Stub
+from cloudless.resources import registered
 
-POLICY: Final = Resource(
-    "policy",
-    "policies",
-    ("pol",),
-    True,
-    (
-        Column("NAME", lambda p, _: p.metadata.name),
-        Column("SCOPE", lambda p, _: policies.scope(p)),
-        Column("PRIORITY", lambda p, _: str(p.spec.priority)),
-        Column("RULES", lambda p, _: str(len(p.spec.rules))),
-        Column("EFFECTS", lambda p, _: policies.effects(p)),
-        Column("AGE", lambda p, at: age(p.created_at_ms, at.now_ms)),
-        Column("TYPES", lambda p, _: ",".join(sorted({policies.condition(r) for r in p.spec.rules})), wide=True),
-        Column("DESCRIPTION", lambda p, _: p.spec.description, wide=True),
-    ),
-    policies.listed,
-    policies.get,
-    lambda p: p.metadata.name,
-    lambda p: p.metadata.namespace,
-    policies.document,
+if TYPE_CHECKING:
+    from cloudless.resources.document import Document
+
+
+_STUB: Final = Stub(registered("Policy"), "Policy", policy_pb2)
+
+
+def _put(app: App, documents: Sequence[Document], *, dry_run: bool) -> list[Any]:
+    """The coordinator checks all policies before the first is written."""
+    if len(documents) > 1 and not dry_run:
+        _put(app, documents, dry_run=True)
+    return [_STUB.put(app, document, dry_run=dry_run) for document in documents]
+
+
+def scope(policy: Any) -> str:
+    return policy.metadata.namespace or "fabric"
+
+
+def effects(policy: Any) -> str:
+    """`deny`, or `allow,deny`."""
+    return ",".join(sorted({field_word(rule, "effect").lower() for rule in policy.spec.rules}))
+
+
+def condition(rule: Any) -> str:
+    """The name of the rule's condition, as the manifest has it."""
+    names = [field.json_name for field, _ in rule.ListFields() if field.name not in ("name", "effect", "message")]
+    return ",".join(names)
+
+
+def _describe(app: App, policy: Any) -> Iterator[str]:
+    yield pair("Name", policy.metadata.name)
+    yield pair("Scope", f"namespace {policy.metadata.namespace}" if policy.metadata.namespace else "the whole fabric")
+    yield pair("Labels", labels(policy.metadata.labels))
+    yield pair("Description", policy.spec.description)
+    yield pair("Priority", policy.spec.priority)
+    yield pair("Revision", f"{policy.revision}, changed {age(policy.updated_at_ms, app.clock.now_ms())} ago")
+    spec = to_manifest(_STUB.kind, policy)["spec"]
+    yield from block("Match", to_yaml(spec["match"]).splitlines() if spec.get("match") else ["every workload"])
+    cells = [(r.name, field_word(r, "effect").lower(), condition(r), r.message) for r in policy.spec.rules]
+    yield from block("Rules", rows(("NAME", "EFFECT", "TYPE", "MESSAGE"), cells))
+    for rule in spec["rules"]:
+        known = {key: value for key, value in rule.items() if key not in ("name", "effect", "message")}
+        yield from block(f"Rule {rule['name']}", to_yaml(known).splitlines())
+
+
+_COLUMNS: Final = (
+    Column("NAME", lambda p, _: p.metadata.name),
+    Column("SCOPE", lambda p, _: scope(p)),
+    Column("PRIORITY", lambda p, _: str(p.spec.priority)),
+    Column("RULES", lambda p, _: str(len(p.spec.rules))),
+    Column("EFFECTS", lambda p, _: effects(p)),
+    Column("AGE", lambda p, at: age(p.created_at_ms, at.now_ms)),
+    Column("TYPES", lambda p, _: ",".join(sorted({condition(r) for r in p.spec.rules})), wide=True),
+    Column("DESCRIPTION", lambda p, _: p.spec.description, wide=True),
 )
+POLICY: Final = replace(standard(_STUB, _COLUMNS, describe=_describe), put=_put)

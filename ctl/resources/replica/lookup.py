@@ -1,15 +1,16 @@
-"""Which replicas a word means: one by id or prefix, or those of a workload."""
+"""Resolves a command-line argument to replicas: one by ID or prefix, or those of a workload."""
 
 from __future__ import annotations
 
 from typing import Any
 
-from cloudless.api.v1 import control_pb2
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.output.formats import field_word
-from cloudless.ctl.resources import Query
+from cloudless.ctl.resources import Query, kinds
+from cloudless.ctl.resources.replica.calls import get_workload, list_replicas
+from cloudless.ctl.resources.replica.resource import REPLICA
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound
 
 
@@ -20,12 +21,12 @@ def of(app: App, word: str, *, verb: str, selector: str = "") -> tuple[list[Any]
     Raises NotFound where there are none, InvalidArgument for a prefix of several.
     """
     if selector:
-        found, _ = resources.REPLICA.items(app, Query(app.namespace, False, selector))
+        found, _ = REPLICA.items(app, Query(app.namespace, False, selector))
         return _some(found, f"{selector!r} selects no replicas"), False
     kind, slash, name = word.partition("/")
     if not slash:
         try:
-            return [resources.REPLICA.get(app, word)], True
+            return [REPLICA.get(app, word)], True
         except NotFound:
             found = _of_workload(app, word)
             if found:
@@ -36,9 +37,9 @@ def of(app: App, word: str, *, verb: str, selector: str = "") -> tuple[list[Any]
                 ambiguous.remedy = f"`cloudlessctl {verb} workload/{word}` means the workload; else give more of the id"
             raise
     resource = resources.find(kind)
-    if resource is resources.REPLICA:
+    if resource is REPLICA:
         return [resource.get(app, name)], True
-    if resource is not resources.WORKLOAD:
+    if resource.kind is not kinds.WORKLOAD:
         raise usage(f"{word} has no replicas", "name a replica, or workload/NAME")
     resource.get(app, name)
     return _some(_of_workload(app, name), f"workload/{name} has no replicas"), False
@@ -67,16 +68,14 @@ def one(app: App, word: str, *, verb: str) -> Any:
 
 def _is_workload(app: App, name: str) -> bool:
     try:
-        resources.WORKLOAD.get(app, name)
+        get_workload(app, app.namespace, name)
     except CloudlessError:  # not there, or not to be seen: either way no hint to give
         return False
     return True
 
 
 def _of_workload(app: App, name: str) -> list[Any]:
-    request = control_pb2.ListReplicasRequest(options=control_pb2.ListOptions(namespace=app.namespace), workload=name)
-    items, _ = app.client.pages("Workload", "ListReplicas", request, "replicas")
-    return items
+    return list_replicas(app, namespace=app.namespace, workload=name)
 
 
 def _some(found: list[Any], message: str) -> list[Any]:

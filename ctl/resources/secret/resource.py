@@ -1,30 +1,62 @@
-"""Secrets: their names and keys, never their values. Their calls are in `cloudless.ctl.resources.secret.calls`."""
+"""The Secret kind. Values are write-only: the API returns only their keys and sizes."""
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Final
 
+from cloudless.api.v1 import secret_pb2
+from cloudless.ctl.app import App
 from cloudless.ctl.output.times import age
-from cloudless.ctl.resources.cells import labels
-from cloudless.ctl.resources.resource import Column, Resource
-from cloudless.ctl.resources.secret import calls as secrets
+from cloudless.ctl.resources import cells
+from cloudless.ctl.resources.describe import block, labels, pair, rows
+from cloudless.ctl.resources.resource import Column
+from cloudless.ctl.resources.standard import standard, with_revision
+from cloudless.ctl.resources.stub import Stub
+from cloudless.resources import registered
 
-SECRET: Final = Resource(
-    "secret",
-    "secrets",
-    (),
-    True,
-    (
-        Column("NAME", lambda s, _: s.metadata.name),
-        Column("TYPE", lambda s, _: s.type),
-        Column("KEYS", lambda s, _: str(len(s.entries))),
-        Column("VERSION", lambda s, _: str(s.version)),
-        Column("AGE", lambda s, at: age(s.created_at_ms, at.now_ms)),
-        Column("LABELS", lambda s, _: labels(s.metadata.labels), wide=True),
-    ),
-    secrets.listed,
-    secrets.get,
-    lambda s: s.metadata.name,
-    lambda s: s.metadata.namespace,
-    secrets.document,
+if TYPE_CHECKING:
+    from cloudless.resources.secret.manifest import SecretManifest
+
+
+def _fill(document: SecretManifest, request: Any) -> None:
+    from cloudless.api.v1 import convert
+
+    convert.fill(document.metadata, request.metadata)
+    request.type = document.type
+    request.data.update(document.data)
+
+
+def _data(secret: Any) -> dict[str, Any]:
+    """Has the shape of a manifest, but cannot be applied: it has no values."""
+    from cloudless.api.v1.convert import from_proto
+    from cloudless.core.spec import Metadata
+    from cloudless.manifest import encode
+    from cloudless.resources.secret.manifest import SecretManifest
+
+    manifest = encode.document(SecretManifest("", 0, from_proto(secret.metadata, Metadata), secret.type, {}))
+    entries = [{"key": entry.key, "sizeBytes": entry.size_bytes} for entry in secret.entries]
+    return with_revision(manifest, secret) | {"status": {"version": secret.version, "entries": entries}}
+
+
+def _describe(app: App, secret: Any) -> Iterator[str]:
+    yield pair("Name", secret.metadata.name)
+    yield pair("Namespace", secret.metadata.namespace)
+    yield pair("Labels", labels(secret.metadata.labels))
+    yield pair("Type", secret.type)
+    yield pair("Version", f"{secret.version}, changed {age(secret.updated_at_ms, app.clock.now_ms())} ago")
+    sizes = [(entry.key, f"{entry.size_bytes} bytes") for entry in secret.entries]
+    yield from block("Data", rows(("KEY", "SIZE"), sizes))
+
+
+_COLUMNS: Final = (
+    Column("NAME", lambda s, _: s.metadata.name),
+    Column("TYPE", lambda s, _: s.type),
+    Column("KEYS", lambda s, _: str(len(s.entries))),
+    Column("VERSION", lambda s, _: str(s.version)),
+    Column("AGE", lambda s, at: age(s.created_at_ms, at.now_ms)),
+    Column("LABELS", lambda s, _: cells.labels(s.metadata.labels), wide=True),
 )
+STUB: Final = Stub(registered("Secret"), "Secret", secret_pb2, fill=_fill)
+SECRET: Final = replace(standard(STUB, _COLUMNS, describe=_describe), data=_data, to_manifest=None)

@@ -1,38 +1,107 @@
-"""Services: names and virtual IPs that lead to replicas. Their calls are in `cloudless.ctl.resources.service.calls`."""
+"""The Service kind: a DNS name and a virtual IP that route to replicas."""
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api.v1 import discovery_pb2
+from cloudless.ctl.app import App
+from cloudless.ctl.client.client import gather
+from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.times import age
-from cloudless.ctl.resources.resource import Column, Resource, Watch
-from cloudless.ctl.resources.service import calls as services
+from cloudless.ctl.resources.describe import block, labels, pair, rows
+from cloudless.ctl.resources.resource import Column
+from cloudless.ctl.resources.standard import standard
+from cloudless.ctl.resources.stub import Stub
+from cloudless.errors import CloudlessError
+from cloudless.resources import registered
 
-SERVICE: Final = Resource(
-    "service",
-    "services",
-    ("svc",),
-    True,
-    (
-        Column("NAME", lambda s, _: s.metadata.name),
-        Column("VIRTUAL IP", lambda s, _: s.virtual_ip or "None"),
-        Column("PORTS", lambda s, _: ",".join(map(services.port, s.spec.ports))),
-        Column("ENDPOINTS", lambda s, _: str(len(s.endpoints))),
-        Column("AGE", lambda s, at: age(s.created_at_ms, at.now_ms)),
-        Column("SERVES", lambda s, _: services.selects(s), wide=True),
-        Column("DNS NAME", lambda s, _: services.name(s), wide=True),
-    ),
-    services.listed,
-    services.get,
-    lambda s: s.metadata.name,
-    lambda s: s.metadata.namespace,
-    services.document,
-    watch=Watch(
-        "Discovery",
-        "WatchServices",
-        lambda query, revision: discovery_pb2.WatchServicesRequest(options=query.options(), from_revision=revision),
-        "service",
-        lambda message: message.deleted_name,
-    ),
+if TYPE_CHECKING:
+    from cloudless.resources.document import Document
+
+
+_STUB: Final = Stub(registered("Service"), "Discovery", discovery_pb2)
+
+
+def _put(app: App, documents: Sequence[Document], *, dry_run: bool) -> list[Any]:
+    """Services do not depend on each other, so they are written concurrently."""
+    answers = gather([partial(_STUB.put, app, document, dry_run=dry_run) for document in documents])
+    for answer in answers:
+        if isinstance(answer, CloudlessError):
+            raise answer
+    return answers
+
+
+def _status(service: Any) -> dict[str, Any]:
+    endpoints = [
+        {"replica": e.replica_id, "node": e.node_id, "address": e.address, "ports": list(e.ports)}
+        for e in service.endpoints
+    ]
+    return {"virtualIP": service.virtual_ip or "None", "endpoints": endpoints}
+
+
+def name(service: Any) -> str:
+    """Its full DNS name."""
+    from cloudless.core.service import DOMAIN
+
+    return f"{service.metadata.name}.{service.metadata.namespace}.{DOMAIN}"
+
+
+def port(port: Any) -> str:
+    """`80/TCP`; `80:8080/TCP` with a port of the nodes."""
+    return f"{port.port}{f':{port.node_port}' if port.node_port else ''}/{field_word(port, 'protocol').upper()}"
+
+
+def selects(service: Any) -> str:
+    """Whose replicas serve: `workload/web`, `app=web`, `workload/v1 (90), workload/v2 (10)`."""
+    if service.spec.backends:
+        return ", ".join(f"{_selected(backend)} ({backend.weight})" for backend in service.spec.backends)
+    return _selected(service.spec)
+
+
+def _selected(spec: Any) -> str:
+    """Of a service's spec, or of one of its backends."""
+    if spec.workload:
+        return f"workload/{spec.workload}"
+    if not spec.selector:
+        return " ".join(spec.addresses)
+    return ",".join(f"{label}={value}" for label, value in sorted(spec.selector.items()))
+
+
+def _describe(app: App, service: Any) -> Iterator[str]:
+    yield pair("Name", service.metadata.name)
+    yield pair("Namespace", service.metadata.namespace)
+    yield pair("Labels", labels(service.metadata.labels))
+    yield pair("DNS name", name(service))
+    yield pair("Virtual IP", service.virtual_ip or "none: it is headless")
+    yield pair("Names have", ", ".join(service.spec.ip_families) or "IPv4")
+    yield pair("Serves", selects(service))
+    yield pair("Session affinity", field_word(service.spec, "session_affinity"))
+    yield pair("Leads to", "what is close" if service.spec.prefer_close else "all alike")
+    yield pair("Allowed from", ", ".join([service.metadata.namespace, *service.spec.allow_from]))
+    yield pair("Revision", f"{service.revision}, changed {age(service.updated_at_ms, app.clock.now_ms())} ago")
+    cells = [(p.name, port(p), p.target_port) for p in service.spec.ports]
+    yield from block("Ports", rows(("NAME", "PORT", "TARGET"), cells))
+    ready = [(e.replica_id or "outside", e.node_id, e.address, _targets(service, e)) for e in service.endpoints]
+    yield from block("Endpoints", rows(("REPLICA", "NODE", "ADDRESS", "PORTS"), ready))
+
+
+def _targets(service: Any, endpoint: Any) -> str:
+    missing = [p.target_port for p, number in zip(service.spec.ports, endpoint.ports, strict=True) if not number]
+    numbers = ",".join(str(number) for number in endpoint.ports if number)
+    return f"{numbers} (it has no port {', '.join(missing)})" if missing else numbers
+
+
+_COLUMNS: Final = (
+    Column("NAME", lambda s, _: s.metadata.name),
+    Column("VIRTUAL IP", lambda s, _: s.virtual_ip or "None"),
+    Column("PORTS", lambda s, _: ",".join(map(port, s.spec.ports))),
+    Column("ENDPOINTS", lambda s, _: str(len(s.endpoints))),
+    Column("AGE", lambda s, at: age(s.created_at_ms, at.now_ms)),
+    Column("SERVES", lambda s, _: selects(s), wide=True),
+    Column("DNS NAME", lambda s, _: name(s), wide=True),
 )
+SERVICE: Final = replace(standard(_STUB, _COLUMNS, describe=_describe, status=_status), put=_put)

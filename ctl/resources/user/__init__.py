@@ -1,1 +1,1 @@
-"""Users and join tokens in `cloudlessctl`."""
+"""Users in `cloudlessctl`."""

@@ -1,4 +1,4 @@
-"""Compose files at the fabric. Two of them may have a service `db`: their labels tell whose a workload is."""
+"""Keeps Compose projects apart. Two projects may each have a service `db`; a label records the owner."""
 
 from __future__ import annotations
 
@@ -7,10 +7,11 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from cloudless.core.labels import COMPOSE_PROJECT, COMPOSE_SERVICE
-from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.client.client import gather
 from cloudless.ctl.resources import Query, Resource
+from cloudless.ctl.resources.service.resource import SERVICE
+from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.errors import CloudlessError, Conflict
 
 if TYPE_CHECKING:
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
 def check_projects(app: App, workloads: Sequence[Manifest], *, consequence: str) -> None:
     """Raises Conflict, which ends with the `consequence`, where one has the name of another Compose project's."""
     ours = {each.key: each for each in workloads if COMPOSE_PROJECT in each.metadata.labels}
-    for there in _listed(app, resources.WORKLOAD, ours, COMPOSE_PROJECT):
+    for there in _listed(app, WORKLOAD, ours, COMPOSE_PROJECT):
         namespace, name = there.metadata.namespace, there.metadata.name
         mine = ours.get((namespace, name))
         theirs = there.metadata.labels[COMPOSE_PROJECT]
@@ -43,7 +44,7 @@ def left_open(app: App, read: Parsed) -> list[str]:
         each.key: each for each in read.manifests if COMPOSE_SERVICE in each.metadata.labels and each.key not in served
     }
     lines = []
-    for there in _listed(app, resources.SERVICE, bare, COMPOSE_SERVICE):
+    for there in _listed(app, SERVICE, bare, COMPOSE_SERVICE):
         namespace, name = there.metadata.namespace, there.metadata.name
         if (namespace, name) not in bare:
             continue

@@ -1,4 +1,4 @@
-"""What a workload's status says of it: whether it is as wanted, has come to its end, or will not get there."""
+"""Interprets a workload's status: whether it is available, complete or failed."""
 
 from __future__ import annotations
 

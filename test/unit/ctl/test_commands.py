@@ -378,7 +378,7 @@ def test_nodes_are_removed_by_their_labels_when_that_is_confirmed(ctl: Ctl, fabr
     assert (refused.code, refused.out, refused.err) == (
         2,
         "",
-        "error: nothing was deleted: this takes node/n1 from the whole fabric\nhint: if you mean that, add --yes\n",
+        "error: nothing was deleted: this would remove node/n1 from the whole fabric\nhint: add --yes to confirm\n",
     )
     assert ctl("delete", "nodes", "-l", "disk=ssd", "--force", "--yes").out == "node/n1 removed\n"
     assert list(fabric.nodes) == ["n2"]
@@ -387,9 +387,9 @@ def test_nodes_are_removed_by_their_labels_when_that_is_confirmed(ctl: Ctl, fabr
 @pytest.mark.parametrize(
     ("words", "told"),
     [
-        (["users", "--all"], "-l and --all do not go with users"),
-        (["replicas", "-l", "app=web"], "-l and --all do not go with replicas"),
-        (["workload", "web", "--all"], "-l and --all go with a type"),
+        (["users", "--all"], "-l and --all do not support users"),
+        (["replicas", "-l", "app=web"], "-l and --all do not support replicas"),
+        (["workload", "web", "--all"], "-l and --all take a type"),
         (["-f", "-", "-l", "app=web"], "either -l or --all or -f, not both"),
     ],
 )
@@ -403,7 +403,7 @@ def test_what_cannot_be_selected_is_not_deleted(ctl: Ctl, fabric: FakeControl, w
 def test_replicas_are_not_deleted(ctl: Ctl, fabric: FakeControl) -> None:
     outcome = ctl("delete", "replica", "web-00000")
     assert outcome.code == 2
-    assert "scale or delete its workload" in outcome.err
+    assert "replicas cannot be deleted" in outcome.err
 
 
 @pytest.mark.parametrize("words", [["web"], ["workload/web"], ["workload", "web"], ["wl", "web"]])
@@ -709,7 +709,7 @@ def test_a_refusal_is_4_with_the_server_s_words(ctl: Ctl, fabric: FakeControl) -
     ("arguments", "message"),
     [
         (["gett", "nodes"], "error: there is no command 'gett'\nhint: did you mean `cloudlessctl get`?"),
-        (["get", "nods"], "error: there is no type 'nods'"),
+        (["get", "nods"], "error: unknown resource type 'nods'"),
         (["get", "nodes", "-o", "xml"], "error: -o: unknown format 'xml'"),
         (["get", "nodes", "-o", "jsonpath={.items["], "error: cannot read the jsonpath template"),
         (["get", "wl", "-l", "=x"], "error: cannot read the label selector"),

@@ -196,7 +196,7 @@ def test_delete_says_not_found_as_get_does(ctl: Ctl, fabric: FakeControl, words:
 )  # fmt: skip
 def test_types_of_other_systems_lead_to_ours(ctl: Ctl, word: str, meant: str) -> None:
     outcome = ctl("get", word)
-    assert (outcome.code, outcome.err) == (2, f"error: there is no type {word!r}\nhint: did you mean {meant!r}?\n")
+    assert (outcome.code, outcome.err) == (2, f"error: unknown resource type {word!r}\nhint: did you mean {meant!r}?\n")
 
 
 @pytest.mark.parametrize(

@@ -12,13 +12,15 @@ import pytest
 
 from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.clock import SystemClock
-from cloudless.ctl import resources
 from cloudless.ctl.commands.dashboard import columns
 from cloudless.ctl.commands.dashboard.columns import Field
 from cloudless.ctl.commands.dashboard.details import refusal
 from cloudless.ctl.commands.dashboard.logs import clean
 from cloudless.ctl.commands.dashboard.program import Dashboard
 from cloudless.ctl.commands.dashboard.wrapping import fold
+from cloudless.ctl.resources.node.resource import NODE
+from cloudless.ctl.resources.replica.resource import REPLICA
+from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.errors import Compacted, PermissionDenied
 from cloudless.testing.ctl import Ctl
 from cloudless.testing.dashboard import PATIENCE_S, shown
@@ -88,7 +90,7 @@ async def test_changes_appear_by_themselves(ctl: Ctl, control: FakeControl) -> N
 
 
 async def test_filter_move_and_command(ctl: Ctl) -> None:
-    async with shown(ctl.app(), first=resources.REPLICA) as screen:
+    async with shown(ctl.app(), first=REPLICA) as screen:
         await screen.until("db-00000", "web-00001")
         await screen.press(*"jj")
         assert screen.listing.selected.id == "web-00001"
@@ -153,7 +155,7 @@ async def test_who_leaves_before_the_answer_comes_is_not_bothered_by_it(ctl: Ctl
 async def test_why_a_node_gets_no_more(ctl: Ctl, control: FakeControl) -> None:
     control.nodes["laptop"].node.cordoned = True
     control.nodes["laptop"].usage.pressure.append("memory")
-    async with shown(ctl.app(), first=resources.NODE) as screen:
+    async with shown(ctl.app(), first=NODE) as screen:
         await screen.until("Ready,Cordoned")
         await screen.press("j", "enter")
         await screen.until("no: it is cordoned; no: it is short of memory", "nothing: every replica has its place")
@@ -161,7 +163,7 @@ async def test_why_a_node_gets_no_more(ctl: Ctl, control: FakeControl) -> None:
 
 async def test_logs(ctl: Ctl, control: FakeControl) -> None:
     control.logs["web-00000"] = b"\x1b[31mred\x1b[0m\n\tlast \x07\x9b2J"
-    async with shown(ctl.app(), first=resources.REPLICA) as screen:
+    async with shown(ctl.app(), first=REPLICA) as screen:
         await screen.until("web-00001")
         await screen.press("j", "l")
         await screen.until("Logs of replica/web-00000", "red", "        last", "-- the log ends here")
@@ -203,7 +205,7 @@ async def test_what_changes_much_asks_first(ctl: Ctl, control: FakeControl) -> N
 
 
 async def test_nodes_are_drained_and_taken_back(ctl: Ctl, control: FakeControl) -> None:
-    async with shown(ctl.app(), first=resources.NODE) as screen:
+    async with shown(ctl.app(), first=NODE) as screen:
         await screen.until("laptop")
         await screen.press("s", "l")  # nothing that a node has
         await screen.press("r")
@@ -231,7 +233,7 @@ async def test_a_refusal_says_why(ctl: Ctl, control: FakeControl) -> None:
 async def test_who_may_not_see_nodes_sees_the_rest(ctl: Ctl, control: FakeControl) -> None:
     for method in ("WatchNodes", "ListNodes"):
         control.fail(method, PermissionDenied("needs role viewer everywhere", reason="RoleRequired"), times=50)
-    async with shown(ctl.app(), first=resources.NODE) as screen:
+    async with shown(ctl.app(), first=NODE) as screen:
         await screen.until("error: needs role viewer everywhere", "2 workloads 2/2")
         assert "STALE" not in screen.text
 
@@ -285,17 +287,17 @@ async def test_what_was_deleted_during_a_break_is_gone_after_it(ctl: Ctl, contro
 
 async def test_a_thousand_replicas_that_all_change_are_one_change_of_the_screen(ctl: Ctl, control: FakeControl) -> None:
     assert ctl("scale", "web", "--replicas", "1000").code == 0
-    async with shown(ctl.app(), first=resources.REPLICA) as screen:
+    async with shown(ctl.app(), first=REPLICA) as screen:
         await screen.until("3 replicas 1001/1001")
         board, listing = screen.dashboard.board, screen.listing
-        items = board.items(resources.REPLICA)
+        items = board.items(REPLICA)
         rebuilt, repainted = listing.rebuilt, listing.repainted
         for _ in range(5):  # without a pause: as when a coordinator sends them at once
             for item in items:
                 changed = types_pb2.Replica()
                 changed.CopyFrom(item)
                 changed.status.phase = types_pb2.REPLICA_PHASE_STARTING
-                board.put(resources.REPLICA, changed)
+                board.put(REPLICA, changed)
         await screen.until("3 replicas 0/1001", "Starting")
         assert (listing.rebuilt - rebuilt, listing.repainted - repainted) == (1, 1)
         await screen.press("G")
@@ -411,7 +413,7 @@ async def test_a_fault_of_a_feed_is_not_kept_quiet(ctl: Ctl, control: FakeContro
 
 async def test_a_fault_ends_it_without_a_traceback(ctl: Ctl, capfd: pytest.CaptureFixture[str]) -> None:
     app = ctl.app()
-    dashboard = Dashboard(app, first=resources.WORKLOAD, namespace="default")
+    dashboard = Dashboard(app, first=WORKLOAD, namespace="default")
 
     def fail() -> None:
         raise ZeroDivisionError("a fault")

@@ -134,4 +134,4 @@ def test_labels_are_set_and_removed(ctl: Ctl, fabric: FakeControl) -> None:
 
 
 def test_what_has_no_manifest_is_not_edited(ctl: Ctl) -> None:
-    assert "has no manifest" in ctl("edit", "node/n1").err
+    assert "has no editable manifest" in ctl("edit", "node/n1").err

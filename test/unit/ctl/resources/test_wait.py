@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from cloudless.api.v1 import control_pb2, types_pb2
-from cloudless.ctl.resources import wait
+from cloudless.ctl.resources.node import wait
 from cloudless.errors import CloudlessError, Compacted, DeadlineExceeded, Unavailable
 
 Message = control_pb2.WatchReplicasResponse

@@ -1,21 +1,20 @@
-"""Blocking until something is true: workloads available or gone, nodes ready or empty."""
+"""Waits until workloads are available, complete or deleted."""
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator
 from typing import Any, Final
 
 from cloudless.api.v1 import control_pb2
-from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.client.client import deadline
 from cloudless.ctl.client.watch import follow
 from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.progress import Progress
+from cloudless.ctl.resources.replica.calls import WatchedReplicas
+from cloudless.ctl.resources.replica.status import replica_status
 from cloudless.ctl.resources.workload import status as verdicts
-from cloudless.errors import CloudlessError, DeadlineExceeded, FailedPrecondition, Unplaceable
-from cloudless.identity.channel import LINEARIZABLE
+from cloudless.errors import CloudlessError, DeadlineExceeded, NotFound, Unplaceable
 
 Key = tuple[str, str]  # namespace, name
 EXPLAINED_MAX: Final = 5
@@ -115,8 +114,6 @@ def _summary(left: Collection[Key], latest: dict[Key, Any]) -> str:
 
 
 def _gone(name: str) -> CloudlessError:
-    from cloudless.errors import NotFound
-
     return NotFound(f"workload {name!r} was deleted meanwhile", reason="WorkloadNotFound")
 
 
@@ -149,7 +146,7 @@ def _late(app: App, left: Collection[Key], latest: dict[Key, Any], timeout_ms: i
             why = replica.placement.summary if not replica.node_id else replica.status.message
             if ready:
                 why = f"still of generation {replica.generation}"
-            reasons.append(f"replica/{replica.id}: {resources.replica_status(replica)}{f': {why}' if why else ''}")
+            reasons.append(f"replica/{replica.id}: {replica_status(replica)}{f': {why}' if why else ''}")
         told = workload and verdicts.has_runs(workload)
         if workload and not told and workload.status.message and reasons[-1].startswith("workload/"):
             reasons[-1] += f": {workload.status.message}"
@@ -162,27 +159,6 @@ def _late(app: App, left: Collection[Key], latest: dict[Key, Any], timeout_ms: i
     if not placed:
         return Unplaceable(message, reason="Unplaceable", remedy=remedy)
     return DeadlineExceeded(message, reason="NotAvailable", remedy=remedy)
-
-
-class _Seen:
-    """The replicas that a watch has told of, and whether it has told of all."""
-
-    def __init__(self) -> None:
-        self.replicas: dict[str, Any] = {}
-        self._synced = False
-
-    def forget(self) -> None:
-        """It tells of all anew."""
-        self.replicas.clear()
-        self._synced = False
-
-    def take(self, message: Any) -> None:
-        self.replicas.pop(message.deleted_id, None)
-        self._synced = self._synced or message.synced
-
-    @property
-    def is_empty(self) -> bool:
-        return self._synced and not self.replicas
 
 
 def gone(app: App, key: Key, *, timeout_ms: int) -> None:
@@ -211,7 +187,7 @@ def gone(app: App, key: Key, *, timeout_ms: int) -> None:
                 if message.deleted_name or (message.synced and not present):
                     break
             deleting = True
-            there = _Seen()
+            there = WatchedReplicas()
             for message in follow(
                 app.client, "Workload", "WatchReplicas", replicas, left_ms=left_ms, lists_anew=there.forget
             ):
@@ -224,106 +200,11 @@ def gone(app: App, key: Key, *, timeout_ms: int) -> None:
         except DeadlineExceeded:
             listed = control_pb2.ListReplicasRequest(options=options, workload=name)
             left, _ = app.client.pages("Workload", "ListReplicas", listed, "replicas")
-            still = "".join(
-                f"\n  replica/{r.id}: {resources.replica_status(r)} on {r.node_id or 'no node'}" for r in left
-            )
+            still = "".join(f"\n  replica/{r.id}: {replica_status(r)} on {r.node_id or 'no node'}" for r in left)
             raise DeadlineExceeded(
                 f"workload/{name} is not gone yet{still}",
                 reason="NotGone",
                 remedy="it goes on being removed; a node that is away removes its replicas when it returns"
                 if deleting
                 else f"nobody has deleted it: `cloudlessctl delete workload {name}` does",
-            ) from None
-
-
-def node_drained(app: App, name: str, *, timeout_ms: int) -> None:
-    """Until a node that takes no new work runs no replica. Raises NotFound for what is no node, FailedPrecondition
-    where it takes new work, DeadlineExceeded as `node_empty`."""
-    node = resources.exact_node(app, name).node
-    if not (node.cordoned or node.draining):
-        raise FailedPrecondition(
-            f"node/{name} is not being drained: it takes new work",
-            reason="NotDraining",
-            remedy=f"drain it: `cloudlessctl drain {name}`",
-        )
-    node_empty(app, name, timeout_ms=timeout_ms)
-
-
-def node_empty(app: App, node: str, *, timeout_ms: int) -> dict[str, Key]:
-    """Until no replica runs on a node; returns those that did, each with its workload. Raises DeadlineExceeded that
-    names those that stay."""
-    there = _Seen()
-    left: dict[str, Key] = {}
-    app.client.consistency = LINEARIZABLE  # a coordinator that lags behind may not know yet what was placed there
-
-    def request(revision: int) -> Any:
-        return control_pb2.WatchReplicasRequest(
-            options=control_pb2.ListOptions(all_namespaces=True), node_id=node, from_revision=revision
-        )
-
-    with Progress(app) as progress:
-        try:
-            left_ms = deadline(app.clock, timeout_ms)
-            for message in follow(
-                app.client, "Workload", "WatchReplicas", request, left_ms=left_ms, lists_anew=there.forget
-            ):
-                if message.HasField("replica"):
-                    replica = message.replica
-                    if replica.node_id == node and not _ended(replica):
-                        there.replicas[replica.id] = replica
-                        left[replica.id] = (replica.namespace, replica.workload)
-                    else:
-                        there.replicas.pop(replica.id, None)
-                there.take(message)
-                if there.is_empty:
-                    return left
-                progress.show(f"node/{node}: {len(there.replicas)} replicas left")
-        except DeadlineExceeded:
-            progress.clear()
-            stay = list(there.replicas.values())
-            names = ", ".join(f"{r.namespace}/{r.id}" for r in stay[:EXPLAINED_MAX])
-            raise DeadlineExceeded(
-                f"{len(stay)} {'replica still runs' if len(stay) == 1 else 'replicas still run'} on {node}: {names}",
-                reason="NotDrained",
-                remedy=f"draining goes on; `cloudlessctl describe node {node}` shows them, "
-                f"`cloudlessctl uncordon {node}` ends it",
-            ) from None
-    return left
-
-
-def nowhere(app: App, replicas: Mapping[str, Key]) -> dict[Key, int]:
-    """Of the workloads whose replicas left a node: how many have found no other node, at most as many as left."""
-    wanted = Counter(replicas.values())
-    options = control_pb2.ListOptions(all_namespaces=True)
-    request = control_pb2.ListReplicasRequest(options=options)
-    every = app.client.pages("Workload", "ListReplicas", request, "replicas")[0] if wanted else []
-    pending = Counter((r.namespace, r.workload) for r in every if not r.node_id and not r.stopping)
-    return {key: min(count, pending[key]) for key, count in sorted(wanted.items()) if pending[key]}
-
-
-def _ended(replica: Any) -> bool:
-    return field_word(replica.status, "phase") in ("Succeeded", "Failed", "Lost")
-
-
-def node_ready(app: App, name: str, *, timeout_ms: int) -> None:
-    """Until a node is connected and ready; it may have to join yet. Raises DeadlineExceeded with its state."""
-    state = "not known"
-
-    def request(revision: int) -> Any:
-        return control_pb2.WatchNodesRequest(from_revision=revision)
-
-    with Progress(app) as progress:
-        try:
-            for message in follow(app.client, "Node", "WatchNodes", request, left_ms=deadline(app.clock, timeout_ms)):
-                if message.HasField("node") and message.node.node.id == name:
-                    state = field_word(message.node.node, "state")
-                    if state == "Ready":
-                        return
-                elif message.synced and state == "not known":
-                    state = "no node of this name has joined"
-                progress.show(f"node/{name}: {state}")
-        except DeadlineExceeded:
-            raise DeadlineExceeded(
-                f"node/{name} is not ready: {state}",
-                remedy=f"`cloudlessctl get nodes` lists them, `cloudlessctl describe node {name}` tells more",
             ) from None

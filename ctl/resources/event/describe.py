@@ -1,0 +1,25 @@
+"""The recent events that `describe` shows for a resource."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+from cloudless.api.v1 import control_pb2
+from cloudless.ctl.app import App
+from cloudless.ctl.output.times import age
+from cloudless.ctl.resources.describe import rows
+
+EVENTS_SHOWN: Final = 20
+
+
+def recent_events(app: App, namespace: str, resource: str, limit: int = EVENTS_SHOWN) -> list[Any]:
+    request = control_pb2.ListEventsRequest(
+        namespace=namespace, all_namespaces=not namespace, resource=resource, limit=limit
+    )
+    return list(app.client.call("Event", "ListEvents", request).events)
+
+
+def event_lines(events: Sequence[Any], now_ms: int) -> list[str]:
+    cells = [[age(e.time_ms, now_ms), e.type, e.description] for e in events]
+    return rows(["AGE", "TYPE", "DESCRIPTION"], cells)

@@ -1,0 +1,21 @@
+"""The names of all resource types that `cloudlessctl` can list. Importing this module loads none of them."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.resources import KINDS, Kind
+from cloudless.resources import NODE as NODE
+from cloudless.resources import WORKLOAD as WORKLOAD
+
+# Types without a manifest.
+REPLICA: Final = Kind("Replica", "replicas", aliases=("rep", "reps"))
+EVENT: Final = Kind("Event", "events", aliases=("ev",))
+TOKEN: Final = Kind("Token", "tokens", aliases=("tok",), namespaced=False)
+USER: Final = Kind("User", "users", namespaced=False)
+
+TYPES: Final = (WORKLOAD, NODE, REPLICA, *KINDS, EVENT, TOKEN, USER)
+# The kinds that users create from manifests, in reverse apply order.
+APPLIED: Final = tuple(sorted((WORKLOAD, *KINDS), key=lambda kind: -kind.apply_order))
+# Words for the workloads of one `spec.type`.
+WORKLOAD_SUBSETS: Final = {"jobs": "job", "crons": "cron", "cronjobs": "cron", "cj": "cron"}

@@ -1,0 +1,122 @@
+"""The output of `describe node`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+from cloudless.core import quantity
+from cloudless.ctl.app import App
+from cloudless.ctl.output.formats import field_word
+from cloudless.ctl.output.times import age, instant, span
+from cloudless.ctl.resources.cells import rough_bytes, rough_cpu
+from cloudless.ctl.resources.describe import amounts, block, labels, pair, rows
+from cloudless.ctl.resources.event.describe import event_lines, recent_events
+from cloudless.ctl.resources.node import device as device_words
+from cloudless.ctl.resources.node.device import node_status
+from cloudless.ctl.resources.replica.calls import list_replicas
+from cloudless.ctl.resources.replica.status import replica_status
+
+_CONFLICT: Final = "security.identity_conflict"
+
+
+def describe(app: App, view: Any) -> Iterator[str]:
+    now_ms, name = app.clock.now_ms(), view.node.id
+    return _lines(view, list_replicas(app, node=name), recent_events(app, "", f"node/{name}"), now_ms)
+
+
+def _lines(view: Any, replicas: Sequence[Any], events: Sequence[Any], now_ms: int) -> Iterator[str]:
+    item, device = view.node, view.node.device
+    yield pair("Name", item.id)
+    yield pair("Status", node_status(item) + (f" ({item.state_reason})" if item.state_reason else ""))
+    yield pair("Since", f"{instant(item.state_since_ms)} ({age(item.state_since_ms, now_ms)} ago)")
+    connected = f"heartbeat {view.heartbeat_age_ms} ms ago" if view.heartbeat_age_ms >= 0 else "no"
+    yield pair("Connected", connected)
+    skew_ms = view.clock_skew_ms if view.heartbeat_age_ms >= 0 else item.clock_skew_ms  # as last recorded
+    if abs(skew_ms) >= 1000:
+        yield pair("Clock skew", f"{'-' if skew_ms < 0 else ''}{span(abs(skew_ms))}")
+    conflict = next((event for event in reversed(events) if event.type == _CONFLICT), None)
+    if conflict is not None:
+        yield pair("Identity", f"{conflict.description} ({age(conflict.time_ms, now_ms)} ago)")
+    yield pair("Reliability", device_words.reliability(item, now_ms))
+    yield pair("Usually online", device_words.presence(item))
+    yield pair("Region, zone", f"{item.region or '-'}, {item.zone or '-'}")
+    yield pair("Labels", labels(item.labels))
+    taints = [f"{t.key}={t.value}:{field_word(t, 'effect')}" for t in item.taints]
+    yield pair("Taints", ", ".join(taints) or "none")
+    yield pair(
+        "Device", f"{field_word(device, 'device_class') or 'unknown'}, {device.os}/{device.arch}, {device.kernel}"
+    )
+    yield pair("Host name", device.hostname)
+    yield pair("Addresses", ", ".join(device.addresses))
+    yield pair("Agent", device.agent_version)
+    yield pair("Power", _power(view))
+    if view.HasField("usage"):
+        yield pair("Pressure", ", ".join(view.usage.pressure) or "none")
+    yield pair("Disk", f"measured IOPS class {device.iops_class}" if device.iops_class else "not measured")
+    yield pair("Enrolled", f"{instant(item.enrolled_at_ms)} with token {item.token_id or '-'}")
+    yield pair("Certificate", f"{item.certificate_serial or '-'}, until {instant(item.certificate_expires_at_ms)}")
+    yield from block("Owner", (pair(label, words) for label, words in device_words.owner(device)))
+    if item.HasField("network"):
+        yield from block("Network", network(item.network))
+    yield from block("Resources", _resources(view))
+    yield from block("Runtimes", _runtimes(device.runtimes))
+    yield from block("Features", _features(device.features))
+    state = field_word(item, "state")
+    away = {} if state == "Ready" else {item.id: state}
+    cells = [[r.namespace, r.id, r.workload, replica_status(r, away), amounts(r.fragment)] for r in replicas]
+    yield from block("Replicas", rows(["NAMESPACE", "NAME", "WORKLOAD", "STATUS", "RESERVED"], cells))
+    yield from block("Events", event_lines(events, now_ms))
+
+
+def network(place: Any) -> Iterator[str]:
+    """A node's place in the overlay network."""
+    yield pair("subnets", ", ".join(place.subnets) or "none")
+    if place.relays:
+        yield pair("relays", "between nodes that have no direct way")
+    yield pair("reached at", ", ".join(place.endpoints) or "nowhere: it takes no part in the overlay network")
+    if place.refused:
+        yield pair("refused", place.refused)
+
+
+def _power(view: Any) -> str:
+    usage, device = view.usage, view.node.device
+    text = usage.power_source or device.power_source or "unknown"
+    if view.HasField("usage") and usage.power_source == "battery" and usage.battery_percent >= 0:
+        text += f", battery at {usage.battery_percent} %"
+    return text + (", metered link" if usage.metered or device.metered else "")
+
+
+def _resources(view: Any) -> list[str]:
+    capacity, reserved, used = view.node.device.capacity, view.reserved, view.usage
+    live = view.HasField("usage")
+    cells = []
+    for name, key, write in (
+        ("cpu", "cpu_millis", rough_cpu),
+        ("memory", "memory_bytes", rough_bytes),
+        ("storage", "storage_bytes", rough_bytes),
+        ("egress", "egress_bps", quantity.format_bitrate),
+        ("pids", "pids", str),
+    ):
+        total = getattr(capacity, key)
+        if not total:
+            continue
+        usage = write(getattr(used, key)) if live and hasattr(used, key) else "-"
+        cells.append([name, write(total), write(getattr(reserved, key)), usage])
+    if view.node.device.gpus:
+        cells.append(["gpus", str(view.node.device.gpus), "-", "-"])
+    return rows(["", "CAPACITY", "RESERVED", "DEVICE IN USE"], cells)
+
+
+def _runtimes(items: Sequence[Any]) -> list[str]:
+    cells = []
+    for item in items:
+        lacking = item.detail.removeprefix("without ")
+        detail = f"lacks {lacking}" if item.available and lacking != item.detail else item.detail
+        cells.append([item.name, "yes" if item.available else "no", item.version, detail])
+    return rows(["NAME", "AVAILABLE", "VERSION", "DETAIL"], cells)
+
+
+def _features(items: Sequence[Any]) -> list[str]:
+    cells = [[item.name, "yes" if item.available else "no", item.detail] for item in items]
+    return rows(["NAME", "AVAILABLE", "DETAIL"], cells)

@@ -1,0 +1,114 @@
+"""Waits until a node is ready or drained."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping
+from typing import Any, Final
+
+from cloudless.api.v1 import control_pb2
+from cloudless.ctl.app import App
+from cloudless.ctl.client.client import deadline
+from cloudless.ctl.client.watch import follow
+from cloudless.ctl.output.formats import field_word
+from cloudless.ctl.output.progress import Progress
+from cloudless.ctl.resources.node.resource import exact_node
+from cloudless.ctl.resources.replica.calls import WatchedReplicas
+from cloudless.errors import DeadlineExceeded, FailedPrecondition
+from cloudless.identity.channel import LINEARIZABLE
+
+Key = tuple[str, str]  # namespace and name of a workload
+EXPLAINED_MAX: Final = 5
+
+
+def node_drained(app: App, name: str, *, timeout_ms: int) -> None:
+    """Until a node that takes no new work runs no replica. Raises NotFound for what is no node, FailedPrecondition
+    where it takes new work, DeadlineExceeded as `node_empty`."""
+    node = exact_node(app, name).node
+    if not (node.cordoned or node.draining):
+        raise FailedPrecondition(
+            f"node/{name} is not being drained: it takes new work",
+            reason="NotDraining",
+            remedy=f"drain it: `cloudlessctl drain {name}`",
+        )
+    node_empty(app, name, timeout_ms=timeout_ms)
+
+
+def node_empty(app: App, node: str, *, timeout_ms: int) -> dict[str, Key]:
+    """Until no replica runs on a node; returns those that did, each with its workload. Raises DeadlineExceeded that
+    names those that stay."""
+    there = WatchedReplicas()
+    left: dict[str, Key] = {}
+    app.client.consistency = LINEARIZABLE  # a coordinator that lags behind may not know yet what was placed there
+
+    def request(revision: int) -> Any:
+        return control_pb2.WatchReplicasRequest(
+            options=control_pb2.ListOptions(all_namespaces=True), node_id=node, from_revision=revision
+        )
+
+    with Progress(app) as progress:
+        try:
+            left_ms = deadline(app.clock, timeout_ms)
+            for message in follow(
+                app.client, "Workload", "WatchReplicas", request, left_ms=left_ms, lists_anew=there.forget
+            ):
+                if message.HasField("replica"):
+                    replica = message.replica
+                    if replica.node_id == node and not _ended(replica):
+                        there.replicas[replica.id] = replica
+                        left[replica.id] = (replica.namespace, replica.workload)
+                    else:
+                        there.replicas.pop(replica.id, None)
+                there.take(message)
+                if there.is_empty:
+                    return left
+                progress.show(f"node/{node}: {len(there.replicas)} replicas left")
+        except DeadlineExceeded:
+            progress.clear()
+            stay = list(there.replicas.values())
+            names = ", ".join(f"{r.namespace}/{r.id}" for r in stay[:EXPLAINED_MAX])
+            raise DeadlineExceeded(
+                f"{len(stay)} {'replica still runs' if len(stay) == 1 else 'replicas still run'} on {node}: {names}",
+                reason="NotDrained",
+                remedy=f"draining goes on; `cloudlessctl describe node {node}` shows them, "
+                f"`cloudlessctl uncordon {node}` ends it",
+            ) from None
+    return left
+
+
+def nowhere(app: App, replicas: Mapping[str, Key]) -> dict[Key, int]:
+    """Of the workloads whose replicas left a node: how many have found no other node, at most as many as left."""
+    wanted = Counter(replicas.values())
+    options = control_pb2.ListOptions(all_namespaces=True)
+    request = control_pb2.ListReplicasRequest(options=options)
+    every = app.client.pages("Workload", "ListReplicas", request, "replicas")[0] if wanted else []
+    pending = Counter((r.namespace, r.workload) for r in every if not r.node_id and not r.stopping)
+    return {key: min(count, pending[key]) for key, count in sorted(wanted.items()) if pending[key]}
+
+
+def _ended(replica: Any) -> bool:
+    return field_word(replica.status, "phase") in ("Succeeded", "Failed", "Lost")
+
+
+def node_ready(app: App, name: str, *, timeout_ms: int) -> None:
+    """Until a node is connected and ready; it may have to join yet. Raises DeadlineExceeded with its state."""
+    state = "not known"
+
+    def request(revision: int) -> Any:
+        return control_pb2.WatchNodesRequest(from_revision=revision)
+
+    with Progress(app) as progress:
+        try:
+            for message in follow(app.client, "Node", "WatchNodes", request, left_ms=deadline(app.clock, timeout_ms)):
+                if message.HasField("node") and message.node.node.id == name:
+                    state = field_word(message.node.node, "state")
+                    if state == "Ready":
+                        return
+                elif message.synced and state == "not known":
+                    state = "no node of this name has joined"
+                progress.show(f"node/{name}: {state}")
+        except DeadlineExceeded:
+            raise DeadlineExceeded(
+                f"node/{name} is not ready: {state}",
+                remedy=f"`cloudlessctl get nodes` lists them, `cloudlessctl describe node {name}` tells more",
+            ) from None

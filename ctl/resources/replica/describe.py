@@ -1,0 +1,92 @@
+"""The output of `describe replica`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from cloudless.ctl.app import App
+from cloudless.ctl.output.times import age, instant, span
+from cloudless.ctl.resources.describe import amounts, block, command, pair
+from cloudless.ctl.resources.event.describe import event_lines, recent_events
+from cloudless.ctl.resources.replica.calls import get_workload
+from cloudless.ctl.resources.replica.placement import placement
+from cloudless.ctl.resources.replica.status import away, port, replica_status, restarts
+from cloudless.errors import NotFound
+
+
+def describe(app: App, item: Any) -> Iterator[str]:
+    now_ms = app.clock.now_ms()
+    events = recent_events(app, item.namespace, f"replica/{item.id}")
+    return _lines(item, _spec(app, item), events, now_ms, away(app, [item]))
+
+
+def _spec(app: App, replica: Any) -> Any | None:
+    """The workload's spec, if the replica runs its current generation."""
+    try:
+        workload = get_workload(app, replica.namespace, replica.workload)
+    except NotFound:
+        return None
+    return workload.spec if workload.generation == replica.generation else None
+
+
+def _lines(
+    item: Any, spec: Any | None, events: Sequence[Any], now_ms: int, unreachable: Mapping[str, str]
+) -> Iterator[str]:
+    status = item.status
+    yield pair("Name", item.id)
+    yield pair("Namespace", item.namespace)
+    yield pair("Workload", f"{item.workload} (generation {item.generation})")
+    shown, heard = replica_status(item, unreachable), replica_status(item)
+    yield pair("Status", shown if shown == heard else f"{shown}; last heard: {heard}")
+    if status.message:
+        yield pair("Message", status.message)
+    if item.stopping:
+        yield pair("Stopping", item.stop_reason or "yes")
+    yield pair("Node", item.node_id or "none")
+    yield pair("Address", status.address)
+    yield pair("Ports", ", ".join(map(port, status.ports)))
+    yield pair("Runtime", status.runtime)
+    yield pair("Reserved", amounts(item.fragment))
+    yield pair("Restarts", restarts(item))
+    if item.attempt:
+        yield pair("Attempt", f"{item.attempt + 1} (the {item.attempt} before it failed)")
+    yield pair("Created", f"{instant(item.created_at_ms)} ({age(item.created_at_ms, now_ms)} ago)")
+    yield from block("Containers", _containers(status.containers, spec, now_ms))
+    yield from block("Placement", placement(item.placement))
+    yield from block("Events", event_lines(events, now_ms))
+
+
+def _containers(statuses: Sequence[Any], spec: Any | None, now_ms: int) -> Iterator[str]:
+    images = {container.name: container for container in spec.containers} if spec is not None else {}
+    for status in statuses:
+        yield f"{status.name}:"
+        container = images.get(status.name)
+        if container is not None:
+            yield from sources(container)
+        if status.image_digest:
+            yield pair("digest", status.image_digest, 2)
+        state = status.state + (f" ({status.reason})" if status.reason and status.reason != status.state else "")
+        if status.state == "exited":
+            state += f", exit code {status.exit_code}"
+        elif status.state == "running" and status.started_at_ms:
+            state += f" since {instant(status.started_at_ms)} ({age(status.started_at_ms, now_ms)})"
+        yield pair("state", state, 2)
+        if status.message:
+            yield pair("message", status.message, 2)
+        if status.retry_at_ms and status.state != "running":
+            left_ms = status.retry_at_ms - now_ms
+            yield pair("next start", f"in {span(left_ms)}" if left_ms > 0 else "now", 2)
+        yield pair("ready", "yes" if status.ready else "no", 2)
+        yield pair("restarts", status.restart_count, 2)
+        if status.last_reason:
+            yield pair("last ended", f"{status.last_reason}, exit code {status.last_exit_code}", 2)
+
+
+def sources(container: Any) -> Iterator[str]:
+    if container.image:
+        yield pair("image", container.image, 2)
+    if container.module:
+        yield pair("module", container.module, 2)
+    if container.process:
+        yield pair("process", command(container.process), 2)

@@ -1,0 +1,51 @@
+"""A replica's status, restart count and ports as text."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+from cloudless.api.v1 import control_pb2
+from cloudless.ctl.app import App
+from cloudless.ctl.output.formats import field_word
+from cloudless.errors import CloudlessError
+
+_ENDED: Final = ("Succeeded", "Failed", "Lost")
+
+
+def away(app: App, replicas: Sequence[Any]) -> dict[str, str]:
+    """The nodes of these replicas that are out of reach, each with its state. What a replica there does is not known:
+    its status is the last that was heard. Empty where nodes may not be seen or cannot be asked for."""
+    used = {r.node_id for r in replicas if r.node_id and field_word(r.status, "phase") not in _ENDED}
+    if not used:
+        return {}
+    try:
+        views, _ = app.client.pages("Node", "ListNodes", control_pb2.ListNodesRequest(), "nodes")
+    except CloudlessError:
+        return {}
+    states = {view.node.id: field_word(view.node, "state") for view in views}
+    return {node: states[node] for node in sorted(used & set(states)) if states[node] != "Ready"}
+
+
+def replica_status(replica: Any, away: Mapping[str, str] | None = None) -> str:
+    """The phase, and in brackets what explains it, as in `Starting (ImageMissing)`. Of a replica whose node is out
+    of reach (`away`, by `away()`) it is `Unknown (node unreachable)`."""
+    phase = field_word(replica.status, "phase")
+    if away and replica.node_id in away and phase not in _ENDED:
+        return f"Unknown (node {away[replica.node_id].lower()})"
+    if replica.stopping and phase not in _ENDED:
+        phase = "Stopping"
+    waiting = [c.reason for c in replica.status.containers if c.state != "running" and c.reason]
+    reason = replica.status.reason or (waiting[0] if waiting else "")
+    if phase in ("Ready", "Running") or not reason or reason == phase:
+        return phase
+    return f"{phase} ({reason})"
+
+
+def restarts(replica: Any) -> int:
+    return int(max(replica.status.restart_count, sum(c.restart_count for c in replica.status.containers)))
+
+
+def port(binding: Any) -> str:
+    text = f"{binding.container_port}/{field_word(binding, 'protocol')}"
+    return f"{binding.host_port}:{text}" if binding.host_port else text

@@ -1,0 +1,71 @@
+"""Builds the `Resource` of a kind from its standard RPCs and its table columns.
+
+The kind's record has `metadata`, `spec`, `revision`, `created_at_ms` and `updated_at_ms`. A kind that differs from
+these defaults overrides fields of the result with `dataclasses.replace`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from cloudless.ctl.app import App
+from cloudless.ctl.output.times import instant
+from cloudless.ctl.resources.describe import fields
+from cloudless.ctl.resources.resource import Column, Resource, default_namespace
+from cloudless.ctl.resources.stub import Stub
+from cloudless.resources import Kind
+
+if TYPE_CHECKING:
+    from cloudless.resources.document import Document
+
+
+def standard(
+    stub: Stub,
+    columns: tuple[Column, ...],
+    *,
+    describe: Callable[[App, Any], Iterator[str]] | None = None,
+    status: Callable[[Any], dict[str, Any]] | None = None,
+) -> Resource:
+    """`describe` defaults to the manifest's fields. `status` returns the `status` of `-o json` and `-o yaml`."""
+    kind = stub.kind
+
+    def data(item: Any) -> dict[str, Any]:
+        return with_revision(to_manifest(kind, item), item) | ({"status": status(item)} if status else {})
+
+    def put(app: App, documents: Sequence[Document], *, dry_run: bool) -> list[Any]:
+        return [stub.put(app, document, dry_run=dry_run) for document in documents]
+
+    return Resource(
+        kind,
+        columns,
+        items=stub.items,
+        get=lambda app, name: stub.get(app, default_namespace(app, kind), name),
+        name=lambda item: item.metadata.name,
+        namespace=lambda item: item.metadata.namespace,
+        describe=describe or (lambda _app, item: fields(data(item))),
+        data=data,
+        watch=stub.watch(),
+        stub=stub,
+        put=put,
+        delete=lambda app, namespace, name, _force: stub.delete(app, namespace, name),
+        to_manifest=partial(to_manifest, kind),
+    )
+
+
+def to_manifest(kind: Kind, item: Any) -> dict[str, Any]:
+    """The manifest that would create this record."""
+    from cloudless.api.v1.convert import from_proto
+    from cloudless.manifest import documents, encode
+    from cloudless.resources.document import field_types
+
+    cls = documents.CLASSES[kind.name]
+    values = {name: from_proto(getattr(item, name), field_types(cls)[name]) for name in ("metadata", "spec")}
+    return encode.document(cls("", 0, **values))
+
+
+def with_revision(manifest: dict[str, Any], item: Any) -> dict[str, Any]:
+    """The manifest with the record's revision and timestamps in its metadata."""
+    times = {"createdAt": instant(item.created_at_ms), "updatedAt": instant(item.updated_at_ms)}
+    return manifest | {"metadata": manifest["metadata"] | {"revision": item.revision, **times}}

@@ -1,0 +1,123 @@
+"""The standard RPCs of a kind, found by their names.
+
+For a kind `Thing`, the gRPC service has `GetThing` and `DeleteThing` (`namespace`, `name`), `PutThing` (`metadata`,
+`spec`, `dry_run`, `expected_revision`), `ListThings`, and optionally `WatchThings`. Each takes a `<method>Request`.
+Responses hold the record in the field `thing`, or a page of records in `things`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from types import ModuleType
+from typing import TYPE_CHECKING, Any
+
+from cloudless.api.v1 import control_pb2
+from cloudless.ctl.app import App
+from cloudless.resources import Kind
+
+if TYPE_CHECKING:
+    from cloudless.resources.document import Document
+
+
+@dataclass(frozen=True)
+class Query:
+    """The filter of a list. `namespace` is empty with `all_namespaces`."""
+
+    namespace: str = ""
+    all_namespaces: bool = False
+    selector: str = ""
+
+    def options(self) -> Any:
+        return control_pb2.ListOptions(
+            namespace=self.namespace, all_namespaces=self.all_namespaces, label_selector=self.selector
+        )
+
+
+@dataclass(frozen=True)
+class Watch:
+    """A watch RPC. `request` takes a query and the revision to start from. `item` is the response field with the
+    changed record, and `deleted` returns the name of a deleted one."""
+
+    service: str
+    method: str
+    request: Callable[[Query, int], Any]
+    item: str
+    deleted: Callable[[Any], str]
+
+
+def fill_spec(document: Any, message: Any) -> None:
+    """Copies a document's `metadata` and `spec` into a message."""
+    from cloudless.api.v1 import convert
+
+    convert.fill(document.metadata, message.metadata)
+    convert.fill(document.spec, message.spec)
+
+
+@dataclass(frozen=True)
+class Stub:
+    """Every method raises CloudlessError if the coordinator refuses the call."""
+
+    kind: Kind
+    service: str  # without the suffix "Service"
+    messages: ModuleType  # the generated _pb2 module
+    fill: Callable[[Any, Any], None] = fill_spec  # copies a document into a put request
+    put_verb: str = "Put"
+
+    def items(self, app: App, query: Query) -> tuple[list[Any], int]:
+        """All matching records, and the revision to watch from."""
+        method = f"List{self.kind.plural.capitalize()}"
+        return app.client.pages(self.service, method, self._query(method, query), self.kind.plural)
+
+    def get(self, app: App, namespace: str, name: str) -> Any:
+        method = f"Get{self.kind.name}"
+        return getattr(app.client.call(self.service, method, self._named(method, namespace, name)), self.kind.singular)
+
+    def put(self, app: App, document: Document, *, dry_run: bool = False, expected_revision: int | None = None) -> Any:
+        """Returns the response. Raises Conflict if the record's revision is not `expected_revision`."""
+        request = self._request(self._put_method)
+        self.fill(document, request)
+        if dry_run:
+            request.dry_run = True
+        if expected_revision is not None:
+            request.expected_revision = expected_revision
+        return app.client.call(self.service, self._put_method, request, write=not dry_run)
+
+    def put_metadata(self, app: App, item: Any, metadata: Any) -> None:
+        """Replaces a record's metadata. Raises Conflict if the record has changed since it was read."""
+        request = self._request(self._put_method, metadata=metadata, spec=item.spec, expected_revision=item.revision)
+        app.client.call(self.service, self._put_method, request, write=True)
+
+    def delete(self, app: App, namespace: str, name: str) -> None:
+        method = f"Delete{self.kind.name}"
+        app.client.call(self.service, method, self._named(method, namespace, name), write=True)
+
+    def watch(self) -> Watch | None:
+        method = f"Watch{self.kind.plural.capitalize()}"
+        if method not in self.messages.DESCRIPTOR.services_by_name[f"{self.service}Service"].methods_by_name:
+            return None
+        return Watch(
+            self.service,
+            method,
+            lambda query, revision: self._query(method, query, from_revision=revision),
+            self.kind.singular,
+            lambda message: message.deleted_name,
+        )
+
+    @property
+    def _put_method(self) -> str:
+        return f"{self.put_verb}{self.kind.name}"
+
+    def _request(self, method: str, **fields: Any) -> Any:
+        return getattr(self.messages, f"{method}Request")(**fields)
+
+    def _named(self, method: str, namespace: str, name: str) -> Any:
+        return self._request(method, name=name, **({"namespace": namespace} if self.kind.namespaced else {}))
+
+    def _query(self, method: str, query: Query, **fields: Any) -> Any:
+        """A request takes its filter either as `options` or as fields of its own."""
+        request = self._request(method, **fields)
+        target = request.options if "options" in request.DESCRIPTOR.fields_by_name else request
+        for field, value in query.options().ListFields():
+            setattr(target, field.name, value)
+        return request

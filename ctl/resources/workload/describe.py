@@ -1,0 +1,185 @@
+"""The output of `describe workload`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final
+
+from cloudless.core import quantity
+from cloudless.ctl.app import App
+from cloudless.ctl.output.formats import field_word
+from cloudless.ctl.output.times import age, instant, span
+from cloudless.ctl.resources.describe import amounts, block, command, labels, pair, rows
+from cloudless.ctl.resources.event.describe import EVENTS_SHOWN, recent_events
+from cloudless.ctl.resources.replica.calls import list_replicas
+from cloudless.ctl.resources.replica.describe import sources
+from cloudless.ctl.resources.replica.placement import placement
+from cloudless.ctl.resources.replica.status import away, replica_status, restarts
+from cloudless.ctl.resources.workload import status as verdicts
+
+REPLICA_EVENTS_READ: Final = 1000  # of a namespace, to find those of one workload's replicas
+
+
+def describe(app: App, item: Any) -> Iterator[str]:
+    now_ms, namespace, name = app.clock.now_ms(), item.metadata.namespace, item.metadata.name
+    replicas = list_replicas(app, namespace=namespace, workload=name)
+    return _lines(item, replicas, events_of(app, namespace, name), now_ms, away(app, replicas))
+
+
+def events_of(app: App, namespace: str, name: str) -> list[Any]:
+    """Its own, and of its replicas where they were placed and what went wrong, those that are gone included: the
+    newest, oldest first."""
+    found = recent_events(app, namespace, f"workload/{namespace}/{name}")
+    for event in recent_events(app, namespace, "replica/", REPLICA_EVENTS_READ):
+        replica = event.resource.removeprefix("replica/")
+        telling = event.type.startswith("scheduling.") or field_word(event, "severity") in ("warning", "error")
+        if telling and replica.rpartition("-")[0] == name:
+            found.append(event)
+    return sorted(found, key=lambda event: (event.index, event.sequence))[-EVENTS_SHOWN:]
+
+
+def _lines(
+    item: Any, replicas: Sequence[Any], events: Sequence[Any], now_ms: int, unreachable: Mapping[str, str]
+) -> Iterator[str]:
+    """`events` are its own and those of its replicas."""
+    yield from workload_itself(item, now_ms)
+    cells = [
+        [r.id, replica_status(r, unreachable), r.node_id, restarts(r), age(r.created_at_ms, now_ms)] for r in replicas
+    ]
+    yield from block("Replicas", rows(["NAME", "STATUS", "NODE", "RESTARTS", "AGE"], cells))
+    nowhere = [r for r in replicas if not r.node_id and not r.stopping]
+    if nowhere:
+        more = f" (and {len(nowhere) - 1} more like it)" if len(nowhere) > 1 else ""
+        yield from block(f"Why {nowhere[0].id} is nowhere{more}", placement(nowhere[0].placement))
+    yield from workload_events(events, now_ms)
+
+
+def workload_itself(item: Any, now_ms: int) -> Iterator[str]:
+    """What is wanted and how far it is, without its replicas."""
+    spec, status = item.spec, item.status
+    yield pair("Name", item.metadata.name)
+    yield pair("Namespace", item.metadata.namespace)
+    yield pair("Labels", labels(item.metadata.labels))
+    if item.metadata.annotations:
+        yield pair("Annotations", labels(item.metadata.annotations))
+    yield pair("Type", field_word(spec, "type"))
+    yield pair("Status", verdicts.status(item) + (", being deleted" if item.deleting else ""))
+    if status.message:
+        yield pair("Message", status.message)
+    yield pair(
+        "Replicas",
+        f"{status.desired} desired, {status.ready} ready, {status.running} running, {status.pending} pending, "
+        f"{status.updated} of the present generation",
+    )
+    yield pair("Priority", spec.priority)
+    yield pair("Generation", item.generation)
+    yield pair("Created", f"{instant(item.created_at_ms)} ({age(item.created_at_ms, now_ms)} ago)")
+    yield pair("Updated", f"{instant(item.updated_at_ms)} ({age(item.updated_at_ms, now_ms)} ago)")
+    if verdicts.has_runs(item):
+        yield from _when(spec)
+    else:
+        yield pair("Strategy", _strategy(spec.rollout))
+    yield from _rollout(item, now_ms)
+    yield from _runs(item, now_ms)
+    yield from block("Containers", _templates(spec.containers))
+
+
+def workload_events(events: Sequence[Any], now_ms: int) -> Iterator[str]:
+    """With what each is about: the workload, or a replica."""
+    cells = [[age(e.time_ms, now_ms), e.type, e.resource.rpartition("/")[2], e.description] for e in events]
+    yield from block("Events", rows(["AGE", "TYPE", "OF", "DESCRIPTION"], cells))
+
+
+def _rollout(item: Any, now_ms: int) -> Iterator[str]:
+    """How far the newest generation has come."""
+    progress = item.rollout
+    phase = field_word(progress, "phase")
+    if not phase:
+        return
+    text = f"{phase}, generation {progress.generation}"
+    if progress.stable_generation and progress.stable_generation != progress.generation:
+        text += f"; {progress.stable_generation} was the last that was complete"
+    yield pair("Rollout", text)
+    if progress.message:
+        yield pair("", progress.message)
+    if phase in ("Progressing", "Paused", "AwaitingPromotion", "Failed"):
+        yield pair("Began", f"{age(progress.started_at_ms, now_ms)} ago")
+        yield pair("Last progress", f"{age(progress.progressed_at_ms, now_ms)} ago")
+    steps = item.spec.rollout.canary.steps
+    if steps and phase != "Complete":
+        yield pair("Canary step", f"{min(progress.step + 1, len(steps))} of {len(steps)}")
+
+
+def _runs(item: Any, now_ms: int) -> Iterator[str]:
+    """What a job or cron did and will do, newest first."""
+    if item.next_run_at_ms:
+        yield pair("Next run", f"{instant(item.next_run_at_ms)} (in {span(max(0, item.next_run_at_ms - now_ms))})")
+    cells = [
+        [
+            run.number,
+            field_word(run, "phase") + (f" ({run.reason})" if run.reason else ""),
+            instant(run.scheduled_at_ms) if run.scheduled_at_ms else "by hand" if run.manual else "-",
+            age(run.started_at_ms, now_ms),
+            span(run.finished_at_ms - run.started_at_ms) if run.finished_at_ms and run.started_at_ms else "-",
+            f"{run.succeeded} succeeded, {run.failed} failed",
+        ]
+        for run in reversed(item.runs)
+    ]
+    if cells:
+        yield from block("Runs", rows(["RUN", "STATUS", "DUE", "STARTED", "TOOK", "REPLICAS"], cells))
+
+
+def _when(spec: Any) -> Iterator[str]:
+    """When a job or cron runs, and what a run is."""
+    schedule, completion = spec.schedule, spec.completion
+    if schedule.cron:
+        zone = f" in {schedule.time_zone}" if schedule.time_zone else ""
+        yield pair("Schedule", f"{schedule.cron}{zone}" + (", suspended" if schedule.suspend else ""))
+        rules = field_word(schedule, "concurrency"), field_word(schedule, "missed")
+        yield pair("Concurrency", f"{rules[0] or '-'}; missed runs: {rules[1] or '-'}")
+    text = f"{max(1, completion.completions)} completed, {max(1, completion.parallelism)} at a time"
+    if completion.active_deadline_ms:
+        text += f", within {span(completion.active_deadline_ms)}"
+    yield pair("A run is", text)
+
+
+def _strategy(rollout: Any) -> str:
+    text = field_word(rollout, "strategy")
+    if text == "RollingUpdate":
+        text += f", {rollout.max_surge} more and {rollout.max_unavailable} fewer at a time"
+    if rollout.min_available:
+        text += f", at least {rollout.min_available} available"
+    return text
+
+
+def _templates(containers: Sequence[Any]) -> Iterator[str]:
+    for container in containers:
+        yield f"{container.name}:"
+        yield from sources(container)
+        if container.command or container.args:
+            yield pair("command", command([*container.command, *container.args]), 2)
+        ports = [f"{p.name or p.container_port}={p.container_port}" for p in container.ports]
+        if ports:
+            yield pair("ports", ", ".join(ports), 2)
+        yield pair("requests", amounts(container.resources.requests), 2)
+        yield pair("limits", amounts(container.resources.limits), 2)
+        for kind in ("startup", "liveness", "readiness"):
+            if container.HasField(f"{kind}_probe"):
+                yield pair(kind, probe(getattr(container, f"{kind}_probe")), 2)
+        if container.env:
+            yield pair("env", ", ".join(f"{variable.name}={variable.value}" for variable in container.env), 2)
+
+
+def probe(message: Any) -> str:
+    """`http :http/ every 1s, timeout 1s, 3 failures`."""
+    what = "none"
+    if message.HasField("http"):
+        what = f"{message.http.scheme.lower() or 'http'} :{message.http.port}{message.http.path}"
+    elif message.HasField("tcp"):
+        what = f"tcp :{message.tcp.port}"
+    elif message.HasField("exec"):
+        what = f"exec {command(message.exec.command)}"
+    elif message.HasField("grpc"):
+        what = f"grpc :{message.grpc.port}"
+    every, limit = quantity.format_duration(message.period_ms), quantity.format_duration(message.timeout_ms)
+    return f"{what} every {every}, timeout {limit}, {message.failure_threshold} failures"
