@@ -32,9 +32,9 @@ from cloudless.coordinator.engine.members import one_of_several
 from cloudless.coordinator.engine_factory import Prepared, Wiring
 from cloudless.coordinator.metrics import collector, endpoint
 from cloudless.coordinator.relay import RelayPort
+from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.peers import GrpcPeers
 from cloudless.coordinator.rpc.server import RpcServer
-from cloudless.coordinator.rpc.services.backend import Backend
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine

@@ -31,10 +31,11 @@ from cloudless.clock import Clock
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.cluster import join
 from cloudless.coordinator.core import rbac
-from cloudless.coordinator.core.commands import PutPolicy, PutUser
+from cloudless.coordinator.core.commands import PutUser
 from cloudless.coordinator.core.policy.defaults import default_policies
 from cloudless.coordinator.core.rbac import EVERYWHERE
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.resources.policy.state import PutPolicy
 from cloudless.coordinator.rpc import addresses
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.files import DirectoryLock, OsFilesystem

@@ -1,4 +1,4 @@
-"""The API as its .proto files say it: an OpenAPI document for the HTTP gateway, and docs/api.md for people.
+"""Generates the API reference from the .proto files: the HTTP gateway's OpenAPI document and docs/api.md.
 
 python -m grpc_tools.protoc -Iproto --include_imports --include_source_info --descriptor_set_out=api.pb ...
 python -m cloudless.dev.api_reference api.pb openapi.json api.md
@@ -18,9 +18,10 @@ from google.protobuf.descriptor import Descriptor, EnumDescriptor, FieldDescript
 from google.protobuf.descriptor_pb2 import FileDescriptorSet
 
 from cloudless import __version__
-from cloudless.coordinator.rpc.access import API, TABLE, Rule, Scope
+from cloudless.coordinator.rpc.access import API, Rule, Scope
 from cloudless.coordinator.rpc.gateway.routes import ROUTES, Route
 from cloudless.coordinator.rpc.gateway.transcoding import found
+from cloudless.coordinator.rpc.registry import METHODS
 
 _ABOUT: Final = """\
 The calls of a Cloudless fabric as HTTP and JSON, served by each coordinator at `listen.http`, to holders of a
@@ -214,7 +215,8 @@ def markdown(api: Api) -> Iterator[str]:
     """The tables of docs/api.md: each call that a person may make."""
     routes = {route.method: route for route in ROUTES}
     service = ""
-    for name, rule in TABLE.items():
+    for name, declared in METHODS.items():
+        rule = declared.access
         if not name.startswith(API) or "user" not in rule.kinds:
             continue
         method = api.method(name)

@@ -1,16 +1,18 @@
-"""The golden log: entries of every command, whose bytes and state hashes are committed and must hold for ever.
+"""The golden logs: entries of every command, whose bytes and state hashes are committed and must never change.
 
     python -m cloudless.testing.golden_log DIRECTORY
 
-writes each log of `LOGS`: `NAME.hex` (one entry a line) and `NAME.hashes` (the state hash after each entry). It refuses
-to change lines that are there already: a later version may add entries at the end and alter nothing before them.
+writes each log in `LOGS` as `NAME.hex` (one entry per line) and `NAME.hashes` (the state hash after each entry). It
+refuses to change existing lines: a later version may only append entries.
 """
 
 from __future__ import annotations
 
 import dataclasses
+import importlib
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -66,11 +68,9 @@ from cloudless.core.spec import (
     Volume,
     WorkloadType,
 )
+from cloudless.resources import KINDS, Kind
 from cloudless.testing.fakes.fabric_model import device, service
 from cloudless.testing.fakes.job_fabric import job
-from cloudless.testing.golden_policies import policy_commands
-from cloudless.testing.golden_secrets import secret_commands
-from cloudless.testing.golden_services import service_commands
 
 TRUST_DOMAIN = "golden.local"
 _START_MS = 1_750_000_000_000
@@ -104,19 +104,9 @@ def run_entries() -> list[bytes]:
     return _encoded(_run_commands())
 
 
-def policy_entries() -> list[bytes]:
-    """The log of policies, which schema 4 brought. Append only."""
-    return _encoded(policy_commands())
-
-
-def secret_entries() -> list[bytes]:
-    """The log of secrets, which schema 5 brought. Append only."""
-    return _encoded(secret_commands())
-
-
-def service_entries() -> list[bytes]:
-    """The log of services, which schema 6 brought. Append only."""
-    return _encoded(service_commands())
+def kind_entries(kind: Kind) -> list[bytes]:
+    """The log of a registered kind, from `commands` in the module `golden_<plural>`. Append only."""
+    return _encoded(importlib.import_module(f"cloudless.testing.golden_{kind.plural}").commands())
 
 
 def network_entries() -> list[bytes]:
@@ -173,12 +163,10 @@ LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "coordinators": coordinator_entries,
     "lifecycle": lifecycle_entries,
     "runs": run_entries,
-    "policies": policy_entries,
-    "secrets": secret_entries,
-    "services": service_entries,
     "network": network_entries,
     "repeats": repeat_entries,
     "failover": failover_entries,
+    **{kind.plural: partial(kind_entries, kind) for kind in KINDS},
 }
 
 

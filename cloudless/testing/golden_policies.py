@@ -1,10 +1,11 @@
-"""The golden log of policies: they come, change and go, and writes and plans that rest on old ones are refused."""
+"""The golden log of policies, and of the workload commands that they admit."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
 from cloudless.coordinator.core import commands as c
+from cloudless.coordinator.resources.policy.state import DeletePolicy, PutPolicy
 from cloudless.core.model import PlacementDecision, RolloutAction
 from cloudless.core.policy import (
     Admission,
@@ -54,16 +55,16 @@ _TEAM = PolicySpec(
 _AUDIT = (PolicyFinding("team", "own", "pinned", "spec.containers[0].image", "pin it"),)
 
 
-def policy_commands() -> Iterator[tuple[str, c.Command]]:
+def commands() -> Iterator[tuple[str, c.Command]]:
     """(actor, command) of each entry, from index 1."""
     admin, alice = "user/admin", "user/alice"
     web = Metadata("web", "team", {"tier": "front"})
     yield alice, c.PutWorkload(web, service(replicas=1))  # 1: before there is a policy
-    yield admin, c.PutPolicy(Metadata("base"), _BASE, 0)  # 2
-    yield admin, c.PutPolicy(Metadata("base"), _BASE, 0)  # 3: exists
-    yield admin, c.PutPolicy(Metadata("base"), _BASE)  # 4: unchanged
-    yield admin, c.PutPolicy(Metadata("own", "team", {"a": "b"}), _TEAM)  # 5
-    yield admin, c.PutPolicy(Metadata("Bad name"), _TEAM)  # 6
+    yield admin, PutPolicy(Metadata("base"), _BASE, 0)  # 2
+    yield admin, PutPolicy(Metadata("base"), _BASE, 0)  # 3: exists
+    yield admin, PutPolicy(Metadata("base"), _BASE)  # 4: unchanged
+    yield admin, PutPolicy(Metadata("own", "team", {"a": "b"}), _TEAM)  # 5
+    yield admin, PutPolicy(Metadata("Bad name"), _TEAM)  # 6
     yield alice, c.PutWorkload(web, service(replicas=2))  # 7: decided on none
     yield alice, c.PutWorkload(web, service(replicas=2), admission=Admission(2))  # 8: decided on older ones
     yield alice, c.PutWorkload(web, service(replicas=2), admission=Admission(5, 0, _AUDIT))  # 9
@@ -77,10 +78,10 @@ def policy_commands() -> Iterator[tuple[str, c.Command]]:
     planned = c.PlannedReplica("web-1", 3, PlacementDecision(summary="no node fits"))
     yield "system/reconciler", c.ApplyPlan("team", "web", replicas=(planned,))  # 17: decided on none
     yield "system/reconciler", c.ApplyPlan("team", "web", replicas=(planned,), policies_revision=5)  # 18
-    yield admin, c.DeletePolicy("team", "own", 2)  # 19: at another revision
-    yield admin, c.DeletePolicy("team", "own")  # 20
-    yield admin, c.DeletePolicy("team", "own")  # 21: gone
+    yield admin, DeletePolicy("team", "own", 2)  # 19: at another revision
+    yield admin, DeletePolicy("team", "own")  # 20
+    yield admin, DeletePolicy("team", "own")  # 21: gone
     yield alice, c.PutWorkload(web, service(replicas=3), admission=Admission(5))  # 22: one is gone since
     yield alice, c.PutWorkload(web, service(replicas=3), admission=Admission(20))  # 23
     inward = PolicyRule("inward", PolicyEffect.DENY, egress=EgressCondition(("10.0.0.0/8",), ("1-1023",)))
-    yield admin, c.PutPolicy(Metadata("outside"), PolicySpec(rules=(inward,)))  # 24
+    yield admin, PutPolicy(Metadata("outside"), PolicySpec(rules=(inward,)))  # 24

@@ -1,5 +1,6 @@
-"""The golden log of secrets: they come, change and go, their master key too, and what was sealed for another state is
-refused. The sealed bytes are no real ones: apply never opens them."""
+"""The golden log of secrets: create, update, delete, master key rotation, and rejection of stale entries. The
+ciphertexts are not real, because apply never decrypts them.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +8,7 @@ import dataclasses
 from collections.abc import Iterator
 
 from cloudless.coordinator.core import commands as c
+from cloudless.coordinator.resources.secret.state import DeleteSecret, PutSecret, RewrappedKey, RotateMasterKey
 from cloudless.core.secret import REGISTRY, SealedData, Secret, SecretEntry
 from cloudless.core.spec import (
     ConfigVolume,
@@ -31,29 +33,29 @@ def sealed(word: str, *, master_key: int = 0) -> SealedData:
     return SealedData(f"data of {word}".encode(), f"key of {word}".encode(), master_key)
 
 
-def secret_commands() -> Iterator[tuple[str, c.Command]]:
+def commands() -> Iterator[tuple[str, c.Command]]:
     """The comments say the index of each entry."""
     alice, admin = "user/alice", "user/admin"
-    yield alice, c.PutSecret(secret(), sealed("one"))  # 1
-    yield alice, c.PutSecret(secret(), sealed("one"))  # 2: unchanged
-    yield alice, c.PutSecret(secret(labels={"a": "b"}), sealed("one"))  # 3: the same data, another label
-    yield alice, c.PutSecret(secret(), sealed("two"))  # 4: sealed for a version that is there
-    yield alice, c.PutSecret(secret(version=2), sealed("two"))  # 5
-    yield alice, c.PutSecret(secret("Bad name"), sealed("three"))  # 6
-    yield alice, c.PutSecret(secret("empty"), SealedData())  # 7
-    yield alice, c.PutSecret(secret("other"), sealed("other"))  # 8
-    keys = (c.RewrappedKey("team", "other", 8, b"other, again"), c.RewrappedKey("team", "regcred", 5, b"two, again"))
-    yield admin, c.RotateMasterKey(1, keys[:1])  # 9: not all of them
-    yield admin, c.RotateMasterKey(2, keys)  # 10: not the next one
-    yield admin, c.RotateMasterKey(1, keys)  # 11
-    yield alice, c.PutSecret(secret(version=3), sealed("three"))  # 12: under the former master key
-    yield alice, c.PutSecret(secret(version=3), sealed("three", master_key=1))  # 13
+    yield alice, PutSecret(secret(), sealed("one"))  # 1
+    yield alice, PutSecret(secret(), sealed("one"))  # 2: unchanged
+    yield alice, PutSecret(secret(labels={"a": "b"}), sealed("one"))  # 3: the same data, another label
+    yield alice, PutSecret(secret(), sealed("two"))  # 4: sealed for a version that is there
+    yield alice, PutSecret(secret(version=2), sealed("two"))  # 5
+    yield alice, PutSecret(secret("Bad name"), sealed("three"))  # 6
+    yield alice, PutSecret(secret("empty"), SealedData())  # 7
+    yield alice, PutSecret(secret("other"), sealed("other"))  # 8
+    keys = (RewrappedKey("team", "other", 8, b"other, again"), RewrappedKey("team", "regcred", 5, b"two, again"))
+    yield admin, RotateMasterKey(1, keys[:1])  # 9: not all of them
+    yield admin, RotateMasterKey(2, keys)  # 10: not the next one
+    yield admin, RotateMasterKey(1, keys)  # 11
+    yield alice, PutSecret(secret(version=3), sealed("three"))  # 12: under the former master key
+    yield alice, PutSecret(secret(version=3), sealed("three", master_key=1))  # 13
     spec = dataclasses.replace(service(replicas=1), image_pull_secrets=(SecretReference("regcred"),))
     yield alice, c.PutWorkload(Metadata("web", "team"), spec)  # 14
-    yield alice, c.DeleteSecret("team", "regcred")  # 15
-    yield alice, c.DeleteSecret("team", "regcred")  # 16: gone
-    yield alice, c.PutSecret(secret(version=4), sealed("four", master_key=1))  # 17: it begins anew
-    yield alice, c.PutSecret(secret(), sealed("four", master_key=1))  # 18
+    yield alice, DeleteSecret("team", "regcred")  # 15
+    yield alice, DeleteSecret("team", "regcred")  # 16: gone
+    yield alice, PutSecret(secret(version=4), sealed("four", master_key=1))  # 17: it begins anew
+    yield alice, PutSecret(secret(), sealed("four", master_key=1))  # 18
     volumes = (Volume("key", secret=SecretVolume("regcred")), Volume("conf", config=ConfigVolume({"a.ini": "a = 1\n"})))
     spec = dataclasses.replace(service(replicas=1), volumes=volumes)
     yield alice, c.PutWorkload(Metadata("files", "team"), spec)  # 19

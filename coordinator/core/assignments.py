@@ -10,6 +10,7 @@ from cloudless.coordinator.core.policy.signing import asks_for_signatures, signa
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.workloads.runs import is_result
 from cloudless.core.model import Assignment, Replica, SignatureDemand
+from cloudless.core.policy import Policy
 from cloudless.core.replacing import replace
 from cloudless.core.spec import (
     Rollout,
@@ -51,7 +52,7 @@ def assignments_for(state: State, node_id: str) -> tuple[Assignment, ...]:
 
 def _signatures(state: State, replica: Replica, spec: WorkloadSpec) -> tuple[SignatureDemand, ...]:
     record = state.workloads.get((replica.namespace, replica.workload))
-    if record is None or replica.stopping or not state.policies:
+    if record is None or replica.stopping or not state.table(Policy):
         return ()
     return signatures_of(policies_of(state), record.metadata, spec)
 
@@ -104,7 +105,7 @@ def nodes_to_tell(before: State, after: State, changes: Iterable[Change]) -> tup
 
 def _signatures_change(before: State, after: State, change: Change) -> bool:
     key = (change.namespace, change.key)
-    return asks_for_signatures(before.policies.get(key)) or asks_for_signatures(after.policies.get(key))
+    return asks_for_signatures(before.table(Policy).get(key)) or asks_for_signatures(after.table(Policy).get(key))
 
 
 def _same_assignment(before: Replica | None, after: Replica | None) -> bool:

@@ -1,14 +1,14 @@
-"""The commands of the replicated log: one frozen class per field of `RaftEntry.command`, by the field's name.
+"""The built-in commands of the replicated log. A resource kind defines its own in `resources.<kind>.state`.
 
-Times, ids and random numbers are made by the proposer and travel inside the command, because apply may look at nothing
-else. `log_entry` has their bytes, `schemas` what an older version makes of them.
+The proposer puts times, ids and random numbers into the command, because apply functions must be deterministic.
+`fsm.log_entry` encodes commands, and a `CommandType` declares each one's apply function and log schema.
 """
 
 from __future__ import annotations
 
 import dataclasses
 from collections.abc import Mapping
-from typing import Any, Final, TypeAlias
+from typing import Final
 
 from cloudless.core.model import (
     DeviceInfo,
@@ -25,34 +25,38 @@ from cloudless.core.model import (
     Taint,
     User,
 )
-from cloudless.core.policy import Admission, PolicySpec
+from cloudless.core.policy import Admission
 from cloudless.core.quick import quick_frozen
-from cloudless.core.secret import SealedData, Secret
-from cloudless.core.service import ServiceSpec
 from cloudless.core.spec import Metadata, WorkloadSpec
 
 EXISTS: Final = -1  # as an expected revision
 
 
+class Command:
+    """The base class of all commands. Each is frozen, and has the name and fields of its message in log.proto."""
+
+    __slots__ = ()
+
+
 @quick_frozen
-class NoOp:
+class NoOp(Command):
     """Changes nothing. Begins a leader's term."""
 
 
 @quick_frozen
-class CreateToken:
+class CreateToken(Command):
     """Admits as many nodes as the token says. `uses`, `used_by`, `revoked` and `revision` are the log's own."""
 
     token: JoinToken = JoinToken()
 
 
 @quick_frozen
-class RevokeToken:
+class RevokeToken(Command):
     token_id: str = ""
 
 
 @quick_frozen
-class EnrollNode:
+class EnrollNode(Command):
     """Counts one use of the token and admits the node, or refuses both."""
 
     token_id: str = ""
@@ -63,7 +67,7 @@ class EnrollNode:
 
 
 @quick_frozen
-class RenewCertificate:
+class RenewCertificate(Command):
     """A certificate was signed for a known node, which proved who it is with the one that it had."""
 
     node_id: str = ""
@@ -73,7 +77,7 @@ class RenewCertificate:
 
 
 @quick_frozen
-class UpdateNode:
+class UpdateNode(Command):
     """Operator's settings of a node. None and empty mean: as it is. Draining cordons; uncordoning ends a drain.
 
     A taint replaces the one of the same key and effect; `remove_taints` names keys.
@@ -89,7 +93,7 @@ class UpdateNode:
 
 
 @quick_frozen
-class RemoveNode:
+class RemoveNode(Command):
     """Forgets a node. Refused while replicas are assigned to it, unless `force`, which forgets them too."""
 
     node_id: str = ""
@@ -97,7 +101,7 @@ class RemoveNode:
 
 
 @quick_frozen
-class ReportNode:
+class ReportNode(Command):
     """A transition of a node. A state of None and a device of None mean: as it is."""
 
     node_id: str = ""
@@ -110,7 +114,7 @@ class ReportNode:
 
 
 @quick_frozen
-class PutWorkload:
+class PutWorkload(Command):
     """Creates or replaces a workload; defaults are filled in. `expected_revision` of 0: it must not exist; `EXISTS`: it
     must, at whatever revision.
 
@@ -124,7 +128,7 @@ class PutWorkload:
 
 
 @quick_frozen
-class ScaleWorkload:
+class ScaleWorkload(Command):
     namespace: str = ""
     name: str = ""
     replicas: int = 0
@@ -132,7 +136,7 @@ class ScaleWorkload:
 
 
 @quick_frozen
-class DeleteWorkload:
+class DeleteWorkload(Command):
     """Stops all replicas; the workload is gone when the last of them is."""
 
     namespace: str = ""
@@ -140,7 +144,7 @@ class DeleteWorkload:
 
 
 @quick_frozen
-class RestartWorkload:
+class RestartWorkload(Command):
     """Replaces every replica, by the rollout's rule, without a change of the spec."""
 
     namespace: str = ""
@@ -168,7 +172,7 @@ class PlannedStop:
 
 
 @quick_frozen
-class ApplyPlan:
+class ApplyPlan(Command):
     """What the reconcile loop decided for one workload.
 
     Everything is checked again when it is applied: what still fits is committed, the rest stays pending.
@@ -195,7 +199,7 @@ class ApplyPlan:
 
 
 @quick_frozen
-class ControlRollout:
+class ControlRollout(Command):
     """What people say to a rollout. `to_generation` of an undo: 0 is the one before the present one."""
 
     namespace: str = ""
@@ -206,7 +210,7 @@ class ControlRollout:
 
 
 @quick_frozen
-class StartRun:
+class StartRun(Command):
     """A run of a job or cron by hand."""
 
     namespace: str = ""
@@ -221,7 +225,7 @@ class ReportedReplica:
 
 
 @quick_frozen
-class ReportReplicas:
+class ReportReplicas(Command):
     """What a node says of its replicas. The proposer has checked that it is that node."""
 
     node_id: str = ""
@@ -229,19 +233,19 @@ class ReportReplicas:
 
 
 @quick_frozen
-class PutUser:
+class PutUser(Command):
     """Creates a user or replaces its bindings."""
 
     user: User = User()
 
 
 @quick_frozen
-class RevokeUser:
+class RevokeUser(Command):
     name: str = ""
 
 
 @quick_frozen
-class EnrollCoordinator:
+class EnrollCoordinator(Command):
     """Counts one use of the token and admits the coordinator, or refuses both.
 
     `log_schema` is the newest schema of entries that its software understands.
@@ -256,7 +260,7 @@ class EnrollCoordinator:
 
 
 @quick_frozen
-class AnnounceCoordinator:
+class AnnounceCoordinator(Command):
     """What a running coordinator says of itself, at each start. Creates its record where there is none."""
 
     coordinator_id: str = ""
@@ -268,14 +272,14 @@ class AnnounceCoordinator:
 
 
 @quick_frozen
-class RemoveCoordinator:
+class RemoveCoordinator(Command):
     """It is no member any more; its id is never used again."""
 
     coordinator_id: str = ""
 
 
 @quick_frozen
-class RecordEvent:
+class RecordEvent(Command):
     """Something that happened outside the log and belongs into the event stream: a refused member, a restore.
 
     `type` begins with `security.` or `cluster.`. No severity stands for info.
@@ -290,78 +294,7 @@ class RecordEvent:
 
 
 @quick_frozen
-class PutPolicy:
-    """Creates or replaces a policy; without a namespace it is of the whole fabric. `expected_revision` of 0: it must
-    not exist."""
-
-    metadata: Metadata = Metadata()
-    spec: PolicySpec = PolicySpec()
-    expected_revision: int | None = None
-
-
-@quick_frozen
-class DeletePolicy:
-    namespace: str = ""
-    name: str = ""
-    expected_revision: int | None = None
-
-
-@quick_frozen
-class PutSecret:
-    """Creates or replaces a secret, whose `revision` and times are the log's own.
-
-    `sealed` is that of the version that there is, or that of the next one: where the secret changed since it was made,
-    the entry is refused, and the proposer seals again.
-    """
-
-    secret: Secret = Secret()
-    sealed: SealedData = SealedData()
-
-
-@quick_frozen
-class DeleteSecret:
-    namespace: str = ""
-    name: str = ""
-
-
-@quick_frozen
-class RewrappedKey:
-    """The data key of a secret under the next master key; `revision` is that of the secret when it was made."""
-
-    namespace: str = ""
-    name: str = ""
-    revision: int = 0
-    data_key: bytes = b""
-
-
-@quick_frozen
-class RotateMasterKey:
-    """The master key of this number, one above the one in use, and the data keys of all secrets under it."""
-
-    master_key: int = 0
-    data_keys: tuple[RewrappedKey, ...] = ()
-
-
-@quick_frozen
-class PutService:
-    """Creates or replaces a service. `expected_revision` of 0: it must not exist. `network` (CIDR) is what a virtual IP
-    is taken from, where the service needs one and has none."""
-
-    metadata: Metadata = Metadata()
-    spec: ServiceSpec = ServiceSpec()
-    expected_revision: int | None = None
-    network: str = ""
-
-
-@quick_frozen
-class DeleteService:
-    namespace: str = ""
-    name: str = ""
-    expected_revision: int | None = None
-
-
-@quick_frozen
-class ReportNetwork:
+class ReportNetwork(Command):
     """What a node says of its place in the overlay network. A node without a subnet gets the lowest free one of
     `replicas`, the fabric's network. `subnet`: what its operator has set; where that is out of the
     question it is empty, and `subnet_refused` says why (schema 11). `held`: where its replicas still have addresses."""
@@ -373,72 +306,3 @@ class ReportNetwork:
     endpoints: tuple[str, ...] = ()
     relays: bool = False
     subnet_refused: str = ""
-
-
-Command: TypeAlias = (
-    NoOp
-    | CreateToken
-    | RevokeToken
-    | EnrollNode
-    | RenewCertificate
-    | UpdateNode
-    | RemoveNode
-    | ReportNode
-    | PutWorkload
-    | ScaleWorkload
-    | DeleteWorkload
-    | RestartWorkload
-    | ApplyPlan
-    | ReportReplicas
-    | PutUser
-    | RevokeUser
-    | EnrollCoordinator
-    | AnnounceCoordinator
-    | RemoveCoordinator
-    | RecordEvent
-    | ControlRollout
-    | StartRun
-    | PutPolicy
-    | DeletePolicy
-    | PutSecret
-    | DeleteSecret
-    | RotateMasterKey
-    | PutService
-    | DeleteService
-    | ReportNetwork
-)
-
-# The oneof field of each command; a field's number is the command's permanent tag.
-BY_FIELD: Final[Mapping[str, type[Any]]] = {
-    "no_op": NoOp,
-    "create_token": CreateToken,
-    "revoke_token": RevokeToken,
-    "enroll_node": EnrollNode,
-    "renew_certificate": RenewCertificate,
-    "update_node": UpdateNode,
-    "remove_node": RemoveNode,
-    "report_node": ReportNode,
-    "put_workload": PutWorkload,
-    "scale_workload": ScaleWorkload,
-    "delete_workload": DeleteWorkload,
-    "apply_plan": ApplyPlan,
-    "report_replicas": ReportReplicas,
-    "put_user": PutUser,
-    "revoke_user": RevokeUser,
-    "restart_workload": RestartWorkload,
-    "enroll_coordinator": EnrollCoordinator,
-    "announce_coordinator": AnnounceCoordinator,
-    "remove_coordinator": RemoveCoordinator,
-    "record_event": RecordEvent,
-    "control_rollout": ControlRollout,
-    "start_run": StartRun,
-    "put_policy": PutPolicy,
-    "delete_policy": DeletePolicy,
-    "put_secret": PutSecret,
-    "delete_secret": DeleteSecret,
-    "rotate_master_key": RotateMasterKey,
-    "put_service": PutService,
-    "delete_service": DeleteService,
-    "report_network": ReportNetwork,
-}
-FIELD_OF: Final[Mapping[type[Any], str]] = {cls: field for field, cls in BY_FIELD.items()}

@@ -1,12 +1,8 @@
-"""What an entry of the log led to: the answer to its proposer and the list of objects that changed."""
+"""The outcome of a log entry: the result for its proposer, and the objects that changed."""
 
 from __future__ import annotations
 
-from typing import Literal
-
 from cloudless.core.quick import quick_frozen
-
-ObjectKind = Literal["node", "workload", "replica", "token", "user", "coordinator", "policy", "secret", "service"]
 
 
 @quick_frozen
@@ -46,7 +42,7 @@ class Change:
     its labels and annotations changed. `priority_fell`: of one that may have to make room for more others now.
     """
 
-    kind: ObjectKind
+    kind: str  # node, workload, replica, token, user, coordinator, or a `Table.kind`
     key: str
     namespace: str = ""
     deleted: bool = False

@@ -1,42 +1,29 @@
-"""Which schema of log entries a command needs.
+"""Log schema versions, and the `CommandType.needs` functions of the built-in commands.
 
-A schema numbers what entries can say. An entry carries the oldest one that understands all of it, so that members of
-different versions agree on what each of them understands: see `versions`, which keeps a command out of the log until
-every member knows it.
+A log schema is a version of the entry format. Each entry carries the oldest schema that can represent it, so members of
+different versions agree on which entries they understand. `versions` keeps a command out of the log until every member
+supports its schema.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from typing import Any, Final
+from typing import Final
 
 from cloudless.coordinator.core.commands import (
     EXISTS,
-    FIELD_OF,
     AnnounceCoordinator,
     ApplyPlan,
-    Command,
     ControlRollout,
     CreateToken,
-    DeletePolicy,
-    DeleteSecret,
-    DeleteService,
     EnrollCoordinator,
-    PutPolicy,
-    PutSecret,
-    PutService,
     PutWorkload,
-    RecordEvent,
     RemoveCoordinator,
     ReportNetwork,
     ReportNode,
     RestartWorkload,
-    RotateMasterKey,
     ScaleWorkload,
-    StartRun,
 )
 from cloudless.core.remembered import remembered
-from cloudless.core.service import ServiceSpec
 from cloudless.core.spec import AUTO, NO_RETRIES, RolloutStrategy, SecurityContext, WorkloadSpec, WorkloadType
 
 SCHEMA: Final = 13  # the newest that this software understands
@@ -53,37 +40,9 @@ MENDED_TIMES_SCHEMA: Final = 12
 # the room there.
 RECOUNTED_SCHEMA: Final = 12
 
-# The schema in which each command appeared.
-SINCE: Final[Mapping[type[Any], int]] = dict.fromkeys(FIELD_OF, 1) | {
-    EnrollCoordinator: 2,
-    AnnounceCoordinator: 2,
-    RemoveCoordinator: 2,
-    RecordEvent: 2,
-    ControlRollout: 3,
-    StartRun: 3,
-    PutPolicy: 4,
-    DeletePolicy: 4,
-    PutSecret: 5,
-    DeleteSecret: 5,
-    RotateMasterKey: 5,
-    PutService: 6,
-    DeleteService: 6,
-    ReportNetwork: 7,
-}
-
 # What makes several coordinators possible is understood wherever there are several: software that knows none of it
 # (schema 1) is always alone. `versions` rests on these and cannot hold them back.
 FOUNDATION: Final = frozenset({CreateToken, EnrollCoordinator, AnnounceCoordinator, RemoveCoordinator})
-
-
-def schema_of(command: Command) -> int:
-    """The oldest schema that understands all that this command says."""
-    cls = type(command)
-    since, needed = SINCE[cls], _NEEDED.get(cls)
-    if needed is None:
-        return since
-    schema = needed(command)
-    return schema if schema > since else since
 
 
 def _workload_schema(spec: WorkloadSpec) -> int:
@@ -107,13 +66,7 @@ def _workload_schema(spec: WorkloadSpec) -> int:
 _schema_of_workload: Final = remembered(_workload_schema)
 
 
-def _service_schema(spec: ServiceSpec) -> int:
-    if spec.ip_families:
-        return 9
-    return 8 if _serves_more(spec) else 1
-
-
-def _plan_schema(plan: ApplyPlan) -> int:
+def of_plan(plan: ApplyPlan) -> int:
     if plan.scheduled_until_ms < 0:
         return SET_BACK_SCHEMA
     if plan.policies_revision:
@@ -121,48 +74,32 @@ def _plan_schema(plan: ApplyPlan) -> int:
     return 3 if plan.rollout or plan.runs or plan.preemptions or _decides_more(plan) else 1
 
 
-def _network_schema(command: ReportNetwork) -> int:
+def of_network_report(command: ReportNetwork) -> int:
     if command.subnet_refused:
         return 11
     return 9 if command.relays else 1
 
 
-def _report_schema(report: ReportNode) -> int:
+def of_node_report(report: ReportNode) -> int:
     record = report.reliability
     if record is not None and (record.absent_since_ms or record.short_absences_milli or record.short_absence_ms):
         return AUTO_GRACE_SCHEMA
     return 3 if _tells_more(report) else 1
 
 
-def _with_admission(command: PutWorkload | ScaleWorkload | RestartWorkload | ControlRollout) -> int:
+def of_admission(command: PutWorkload | ScaleWorkload | RestartWorkload | ControlRollout) -> int:
     return 4 if command.admission else 1
 
 
-def _put_schema(command: PutWorkload) -> int:
+def of_workload(command: PutWorkload) -> int:
     schema = _schema_of_workload(command.spec)
     if command.admission:
         schema = max(schema, 4)
     return max(schema, EXISTS_SCHEMA) if command.expected_revision == EXISTS else schema
 
 
-# What the content of a command asks for, where an older schema knows the command and would lose a part of it.
-_NEEDED: Final[Mapping[type[Any], Callable[[Any], int]]] = {
-    CreateToken: lambda command: 2 if command.token.coordinator_id else 1,  # else taken for a token of nodes
-    PutWorkload: _put_schema,
-    ScaleWorkload: _with_admission,
-    RestartWorkload: _with_admission,
-    ControlRollout: _with_admission,
-    ApplyPlan: _plan_schema,
-    ReportNode: _report_schema,
-    PutPolicy: lambda command: 9 if any(rule.egress is not None for rule in command.spec.rules) else 1,
-    PutService: lambda command: _service_schema(command.spec),
-    ReportNetwork: _network_schema,
-}
-
-
-def _serves_more(spec: ServiceSpec) -> bool:
-    """Whether the spec has a part that schema 7 would lose."""
-    return bool(spec.allow_from or spec.backends or spec.prefer_close or any(port.node_port for port in spec.ports))
+def of_token(command: CreateToken) -> int:
+    return 2 if command.token.coordinator_id else 1  # schema 1 would take it for a node's token
 
 
 def _says_more(spec: WorkloadSpec) -> bool:

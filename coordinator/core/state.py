@@ -1,7 +1,7 @@
-"""The replicated state: persistent maps with the indexes that decisions need.
+"""The replicated state: persistent maps and the indexes that the scheduler and the reconciler need.
 
-A `State` never changes: each `with_*` returns the next one, sharing all that is equal, so that a snapshot is
-simply a reference. Maps iterate in no stable order; whatever affects a decision iterates over sorted ids.
+A `State` is immutable. Each `with_*` method returns a new state that shares all unchanged data, so a snapshot is just a
+reference. Map iteration order is arbitrary; code whose result depends on order must iterate over sorted keys.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from cloudless.coordinator.core.bounded_log import BoundedLog
 from cloudless.coordinator.core.dedup_cache import Answers
 from cloudless.coordinator.core.outcome import RememberedResult
 from cloudless.coordinator.core.persistent import Map
+from cloudless.coordinator.core.table import Key, Table, TableContents
 from cloudless.coordinator.core.workloads import resources
 from cloudless.coordinator.core.workloads.port_sharing import may_share
 from cloudless.coordinator.core.workloads.priority import PREEMPTED
@@ -29,10 +30,7 @@ from cloudless.core.model import (
     WorkloadRecord,
 )
 from cloudless.core.overlay.subnets import blocks
-from cloudless.core.policy import Policy
 from cloudless.core.quick import quick_frozen, replace
-from cloudless.core.secret import SecretRecord
-from cloudless.core.service import Service
 from cloudless.core.spec import ResourceAmounts, WorkloadSpec, WorkloadType
 
 EVENTS_MAX: Final = 10_000
@@ -40,9 +38,6 @@ RESULTS_MAX: Final = 50_000
 NEVER_MS: Final = 2**63 - 1
 
 WorkloadKey: TypeAlias = tuple[str, str]  # (namespace, name)
-PolicyKey: TypeAlias = tuple[str, str]  # (namespace, name); no namespace: of the whole fabric
-SecretKey: TypeAlias = tuple[str, str]  # (namespace, name)
-ServiceKey: TypeAlias = tuple[str, str]  # (namespace, name)
 Ids: TypeAlias = Map[str, bool]  # a set: the values are all True
 
 _INDEXES: Final = (
@@ -58,6 +53,9 @@ _INDEXES: Final = (
 )
 
 K = TypeVar("K")
+R = TypeVar("R")
+
+_NO_RECORDS: Final[Map[Key, Any]] = Map()
 
 _LINKS_MAX: Final = 8192  # of a chain; a longer one begins anew, so that old links can go
 
@@ -94,11 +92,11 @@ def touched_since(newest: Touched | None, known: Touched | None) -> list[Any] | 
 
 @quick_frozen
 class State:
-    """Everything that the log has decided so far.
+    """The result of all log entries so far.
 
-    Desired and observed state of nodes, workloads and replicas, tokens, users, coordinators, policies, secrets,
-    services, the newest events and the newest answers by request id. The fields after `services` are indexes: they
-    follow from the others and are rebuilt when a snapshot is read.
+    Holds nodes, workloads, replicas, tokens, users, coordinators, the newest events, the newest results by request id,
+    and one table for each registered kind. The fields after `tables` are indexes: they are derived from the other
+    fields and rebuilt when a snapshot is read.
     """
 
     trust_domain: str
@@ -110,11 +108,7 @@ class State:
     coordinators: Map[str, Coordinator]  # removed ones too: their ids are never used again
     events: BoundedLog[Event]
     results: Answers
-    policies: Map[PolicyKey, Policy]
-    policies_revision: int  # the index of the newest change of any policy; 0: there has never been one
-    secrets: Map[SecretKey, SecretRecord]
-    master_key: int  # the number of the one that wraps the data keys of all secrets
-    services: Map[ServiceKey, Service]
+    tables: Map[type, TableContents[Any]]  # by record type; no entry: no records, and epoch 0
     # -- indexes ------------------------------------------------------------------------------------------
     replicas_by_node: Map[str, Ids]  # no entry: none
     replicas_by_workload: Map[WorkloadKey, Ids]
@@ -141,11 +135,7 @@ class State:
             coordinators=Map(),
             events=BoundedLog(EVENTS_MAX),
             results=Answers(BoundedLog(RESULTS_MAX)),
-            policies=Map(),
-            policies_revision=0,
-            secrets=Map(),
-            master_key=0,
-            services=Map(),
+            tables=Map(),
             replicas_by_node=Map(),
             replicas_by_workload=Map(),
             making_room=Map(),
@@ -158,6 +148,16 @@ class State:
         )
 
     # -- reading ------------------------------------------------------------------------------------------
+
+    def table(self, record_type: type[R]) -> Map[Key, R]:
+        """The records of a registered kind, by namespace and name: see `Table`."""
+        contents = self.tables.get(record_type)
+        return _NO_RECORDS if contents is None else contents.records
+
+    def epoch(self, record_type: type) -> int:
+        """The epoch of a registered kind's table (see `Table`); 0 until it is first set."""
+        contents = self.tables.get(record_type)
+        return 0 if contents is None else contents.epoch
 
     def replicas_on(self, node_id: str) -> list[Replica]:
         """The replicas of a node, stopping and lost ones too, by id."""
@@ -263,31 +263,11 @@ class State:
     def with_coordinator(self, coordinator: Coordinator) -> State:
         return replace(self, coordinators=self.coordinators.set(coordinator.id, coordinator))
 
-    def with_policy(self, policy: Policy) -> State:
-        """The policy, whose revision is that of its change."""
-        key = (policy.metadata.namespace, policy.metadata.name)
-        return replace(self, policies=self.policies.set(key, policy), policies_revision=policy.revision)
-
-    def without_policy(self, namespace: str, name: str, *, revision: int) -> State:
-        return replace(self, policies=self.policies.delete((namespace, name)), policies_revision=revision)
-
-    def with_secret(self, record: SecretRecord) -> State:
-        metadata = record.secret.metadata
-        return replace(self, secrets=self.secrets.set((metadata.namespace, metadata.name), record))
-
-    def without_secret(self, namespace: str, name: str) -> State:
-        return replace(self, secrets=self.secrets.delete((namespace, name)))
-
-    def with_master_key(self, master_key: int, secrets: Map[SecretKey, SecretRecord]) -> State:
-        """The master key of this number, and all secrets with data keys under it."""
-        return replace(self, master_key=master_key, secrets=secrets)
-
-    def with_service(self, service: Service) -> State:
-        key = (service.metadata.namespace, service.metadata.name)
-        return replace(self, services=self.services.set(key, service))
-
-    def without_service(self, namespace: str, name: str) -> State:
-        return replace(self, services=self.services.delete((namespace, name)))
+    def with_table(self, table: Table[R], records: Map[Key, R], *, epoch: int) -> State:
+        """Replaces a table's contents. Empty tables are dropped, so that a state equals its restored snapshot."""
+        if records or epoch:
+            return replace(self, tables=self.tables.set(table.record, TableContents(table, records, epoch)))
+        return replace(self, tables=self.tables.delete(table.record)) if table.record in self.tables else self
 
     def with_outcome(self, events: Sequence[Event], remembered: RememberedResult | None) -> State:
         """What an entry leaves behind: its events, and the answer to its request id, which is not remembered yet (None:
@@ -379,18 +359,8 @@ class State:
             assert generations[-1:] == [record.generation], f"{key}: {record.generation} {generations}"
             assert record.history[-1].spec == record.spec, f"newest history of {key} is not its spec"
             assert not record.deleting or key in self.replicas_by_workload, f"{key} is deleted and has no replicas"
-        for key, policy in self.policies.items():
-            assert key == (policy.metadata.namespace, policy.metadata.name), f"{key} holds {policy.metadata}"
-            assert 0 < policy.revision <= self.policies_revision, f"{key} is newer than {self.policies_revision}"
-        for key, secret in self.secrets.items():
-            metadata, number = secret.secret.metadata, secret.sealed.master_key
-            assert key == (metadata.namespace, metadata.name), f"{key} holds {metadata}"
-            assert number == self.master_key, f"the data key of {key} is under master key {number}"
-        given = [service.virtual_ip for service in self.services.values() if service.virtual_ip]
-        assert len(given) == len(set(given)), "two services have one virtual IP"
-        for key, service in self.services.items():
-            assert key == (service.metadata.namespace, service.metadata.name), f"{key} holds {service.metadata}"
-            assert service.spec.headless is not bool(service.virtual_ip), f"{key}: {service}"
+        for contents in self.tables.values():
+            contents.validate()
         order = list(self.results)
         assert len(order) == len(set(order)), "a request id is remembered twice"
         assert all(self.results.get(answer.request_id) is answer for answer in self.results.log), "an answer is lost"

@@ -1,18 +1,18 @@
-"""One entry being applied: the state as it grows, and what is to be told of it."""
+"""Collects the writes, changes and events of one log entry while it is applied."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Final
+from typing import Final, TypeVar
 
 from cloudless.coordinator.core.outcome import ApplyResult, Change
 from cloudless.coordinator.core.persistent import Map
-from cloudless.coordinator.core.state import SecretKey, State
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Key, Table
 from cloudless.core.model import Coordinator, Event, JoinToken, Node, Replica, Severity, User, WorkloadRecord
-from cloudless.core.policy import Policy
 from cloudless.core.quick import replace
-from cloudless.core.secret import SecretRecord
-from cloudless.core.service import Service
+
+R = TypeVar("R")
 
 _DESCRIPTION_MAX: Final = 1024
 _METADATA_MAX: Final = 256
@@ -21,7 +21,7 @@ _METADATA_MAX: Final = 256
 class Transition:
     """Collects the writes of one apply function; lives for one entry only.
 
-    Each `put_*` stamps the entry's index as the object's revision and records the change. Nothing of it reaches
+    Each `put` method stamps the entry's index as the object's revision and records the change. Nothing of it reaches
     the state of the machine when the function raises.
     """
 
@@ -107,34 +107,26 @@ class Transition:
         self.state = self.state.with_coordinator(replace(coordinator, revision=self.index))
         self._touch(Change("coordinator", coordinator.id))
 
-    def put_policy(self, policy: Policy) -> None:
-        self.state = self.state.with_policy(replace(policy, revision=self.index))
-        self._touch(Change("policy", policy.metadata.name, policy.metadata.namespace))
+    # -- tables of registered kinds -----------------------------------------------------------------------
 
-    def remove_policy(self, namespace: str, name: str) -> None:
-        self.state = self.state.without_policy(namespace, name, revision=self.index)
-        self._touch(Change("policy", name, namespace, deleted=True))
+    def put(self, table: Table[R], record: R) -> None:
+        """Creates or replaces a record."""
+        namespace, name = key = table.key(record)
+        self.rewrite(table, self.state.table(table.record).set(key, table.with_revision(record, self.index)))
+        self._touch(Change(table.kind, name, namespace))
 
-    def put_secret(self, record: SecretRecord) -> None:
-        secret = replace(record.secret, revision=self.index)
-        self.state = self.state.with_secret(replace(record, secret=secret))
-        self._touch(Change("secret", secret.metadata.name, secret.metadata.namespace))
+    def remove(self, table: Table[R], key: Key) -> None:
+        """Deletes a record, which must exist."""
+        namespace, name = key
+        self.rewrite(table, self.state.table(table.record).delete(key))
+        self._touch(Change(table.kind, name, namespace, deleted=True))
 
-    def remove_secret(self, namespace: str, name: str) -> None:
-        self.state = self.state.without_secret(namespace, name)
-        self._touch(Change("secret", name, namespace, deleted=True))
+    def rewrite(self, table: Table[R], records: Map[Key, R]) -> None:
+        """Replaces all records without new revisions or watch events. Only for changes that the API does not show."""
+        self.state = self.state.with_table(table, records, epoch=self.state.epoch(table.record))
 
-    def rotate_master_key(self, master_key: int, secrets: Map[SecretKey, SecretRecord]) -> None:
-        """As `State.with_master_key`. Nothing that is shown of a secret changes."""
-        self.state = self.state.with_master_key(master_key, secrets)
-
-    def put_service(self, service: Service) -> None:
-        self.state = self.state.with_service(replace(service, revision=self.index))
-        self._touch(Change("service", service.metadata.name, service.metadata.namespace))
-
-    def remove_service(self, namespace: str, name: str) -> None:
-        self.state = self.state.without_service(namespace, name)
-        self._touch(Change("service", name, namespace, deleted=True))
+    def set_epoch(self, table: Table[R], epoch: int) -> None:
+        self.state = self.state.with_table(table, self.state.table(table.record), epoch=epoch)
 
     # -- events -------------------------------------------------------------------------------------------
 

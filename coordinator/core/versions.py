@@ -1,12 +1,11 @@
-"""Which commands may be proposed while coordinators of different versions are members.
+"""Decides which commands may be proposed during a rolling upgrade.
 
-Every member applies every entry, and must do the same with it. One that does not know a command would refuse what its
-peers accept, and hold another state from then on. So each coordinator says which schema of entries it understands
-(`EnrollCoordinator`, `AnnounceCoordinator`), and what is newer than the oldest of them is not proposed: in a rolling
-upgrade, new commands begin with the last member's restart.
+Every member must apply every entry in the same way; a member that rejected an unknown command would diverge. Each
+coordinator therefore announces its log schema (`EnrollCoordinator`, `AnnounceCoordinator`), and commands that need a
+newer schema than the oldest member's are not proposed. New commands become available when the last member restarts.
 
-The fabric's level (`level`) never falls: a coordinator that would lower it is refused when it joins or starts. What a
-member that lags behind reads in its own state is therefore at most too cautious.
+The fabric's `level` never falls: a coordinator that would lower it is rejected when it joins or starts. A lagging
+member can therefore only underestimate the level, which is safe.
 """
 
 from __future__ import annotations
@@ -20,7 +19,6 @@ from cloudless.coordinator.core.schemas import (
     RECOUNTED_SCHEMA,
     REPEATS_SCHEMA,
     SCHEMA,
-    schema_of,
 )
 from cloudless.coordinator.core.state import State
 from cloudless.core.model import Coordinator
@@ -61,9 +59,8 @@ def recount(state: State) -> bool:
     return level(state) >= RECOUNTED_SCHEMA
 
 
-def refusal(command: Command, state: State, *, known: int = SCHEMA) -> FailedPrecondition | None:
-    """Why this command must not be proposed yet (reason UpgradeNotFinished), or None."""
-    needed = schema_of(command)
+def refusal(command: Command, state: State, *, needed: int, known: int = SCHEMA) -> FailedPrecondition | None:
+    """Why this command, which needs log schema `needed`, must not be proposed yet (UpgradeNotFinished), or None."""
     if needed <= schema_of_all(state, known=known) or type(command) in FOUNDATION:
         return None
     behind = _furthest_behind(state.coordinators)

@@ -1,8 +1,7 @@
-"""A large message in pieces of whole fields, each of which can be parsed or written by itself.
+"""Splits a large protobuf message into chunks of whole fields, which can be parsed or written separately.
 
-To parse or write 150 MB at once takes half a second in which no other thread of the process runs, however it is
-called. The wire format allows for pieces: a message's bytes are those of its fields, one behind the other
-(https://protobuf.dev/programming-guides/encoding/#last-one-wins).
+Parsing or writing 150 MB in one call holds the GIL for half a second. The wire format allows chunks, because a message
+is the concatenation of its fields (https://protobuf.dev/programming-guides/encoding/#last-one-wins).
 """
 
 from __future__ import annotations

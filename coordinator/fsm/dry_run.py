@@ -1,9 +1,8 @@
-"""What would happen: the reconciler and the state machine, run on a snapshot until nothing is left to do.
+"""Dry runs: runs the reconciler and the state machine on a snapshot until they converge.
 
-Nothing here decides anything itself. A command is applied to the snapshot as the log would apply it, the workloads that
-it concerns are reconciled as the leader would, and each node is taken at its word at once: what is assigned to it is
-ready, what it shall stop is gone. Time passes only where a plan waits for it. No move to a better node is begun: these
-follow from no question, but from a look at every minute for as long as the fabric runs.
+A command is applied to the snapshot and the affected workloads are reconciled, with the same code as on the leader.
+Nodes are assumed to obey at once: assigned replicas become ready, and stopping replicas disappear. Time advances only
+when a plan waits. Rebalancing is left out, because it runs periodically and is not a consequence of the command.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ from cloudless.coordinator.core.scheduler.score import Weights
 from cloudless.coordinator.core.state import State, WorkloadKey
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.core.workloads.priority import PREEMPTED
-from cloudless.coordinator.fsm.machine import APPLY
+from cloudless.coordinator.fsm.registry import COMMANDS
 from cloudless.core.model import NodeState, NodeUsage, Replica, ReplicaPhase, ReplicaStatus
 from cloudless.core.replacing import replace
 from cloudless.core.spec import WorkloadType
@@ -87,7 +86,7 @@ class WhatIf:
         """Does what the log would do with it. Raises the error of a command that would be refused."""
         self._index += 1
         t = Transition(self.state, index=self._index, now_ms=self._now_ms, actor="system/what-if", request_id="")
-        APPLY[type(command)](t, command)
+        COMMANDS[type(command)].apply(t, command)
         self.state = t.state
         self._enqueue(in_order(dirty_keys(t.changes, t.state), t.state))
         self._nodes_obey(t.changes)

@@ -1,13 +1,21 @@
-"""Entries of the replicated log: a command with who proposed it and when, as bytes and back."""
+"""Encodes and decodes log entries: a command with its actor, time and request id."""
 
 from __future__ import annotations
+
+from typing import TYPE_CHECKING, Union
 
 from google.protobuf.message import DecodeError
 
 from cloudless.api.v1 import convert, log_pb2
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.commands import Command
+from cloudless.coordinator.fsm.registry import COMMANDS, schema_of
 from cloudless.core.quick import quick_frozen, replace
+
+if TYPE_CHECKING:
+    _AnyCommand = Command
+else:
+    _AnyCommand = Union[*COMMANDS]  # `convert` maps a union of classes to the oneof
 
 
 @quick_frozen
@@ -26,14 +34,14 @@ class Entry:
     request_id: str
     issued_at_ms: int
     actor: str
-    command: Command
+    command: _AnyCommand
     traceparent: str = ""
     since_index: int = 0
 
 
 def encode(entry: Entry) -> bytes:
     """The entry's bytes for the log. Raises ValueError when a number does not fit its field."""
-    schema = schemas.schema_of(entry.command)
+    schema = schema_of(entry.command)
     if entry.since_index:
         schema = max(schema, schemas.REPEATS_SCHEMA)
     return convert.encode(entry if entry.schema == schema else replace(entry, schema=schema), log_pb2.RaftEntry)
@@ -53,7 +61,7 @@ def decode(data: bytes, *, known: int = schemas.SCHEMA) -> Entry:
     if command is None:
         raise ValueError("log entry holds no command of this version")
     if schema < schemas.SCHEMA:
-        if schema < schemas.schema_of(command):
+        if schema < schema_of(command):
             raise ValueError(f"log entry has schema {schema}, which has no such {type(command).__name__}")
         if entry.since_index and schema < schemas.REPEATS_SCHEMA:
             raise ValueError(f"log entry has schema {schema}, which knows no since_index")

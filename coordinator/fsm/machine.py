@@ -1,13 +1,12 @@
-"""The state machine: the only way in which the replicated state changes.
+"""The state machine. The replicated state changes only through `apply`.
 
-`apply` is total and deterministic. It looks at nothing but the state and the entry: no clock, no randomness, no
-iteration order of a hash table. Every member that applies the same entries holds the same state, bit for bit.
+`apply` is total and deterministic. It reads only the state and the entry: no clock, randomness or hash table order.
+Members that apply the same entries hold identical states.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from typing import Any, Final, TypeAlias
+from typing import Final
 
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas, versions
@@ -15,77 +14,15 @@ from cloudless.coordinator.core.outcome import ApplyResult, Change, RememberedRe
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.fsm import log_entry
-from cloudless.coordinator.fsm.apply.coordinators import (
-    announce_coordinator,
-    enroll_coordinator,
-    record_event,
-    remove_coordinator,
-)
-from cloudless.coordinator.fsm.apply.network import report_network
-from cloudless.coordinator.fsm.apply.nodes import enroll_node, remove_node, renew_certificate, report_node, update_node
-from cloudless.coordinator.fsm.apply.plan import apply_plan
-from cloudless.coordinator.fsm.apply.policies import delete_policy, put_policy
-from cloudless.coordinator.fsm.apply.replicas import report_replicas
-from cloudless.coordinator.fsm.apply.rollouts import control_rollout
-from cloudless.coordinator.fsm.apply.runs import start_run
-from cloudless.coordinator.fsm.apply.secrets import delete_secret, put_secret, rotate_master_key
-from cloudless.coordinator.fsm.apply.services import delete_service, put_service
-from cloudless.coordinator.fsm.apply.tokens import create_token, revoke_token
-from cloudless.coordinator.fsm.apply.users import put_user, revoke_user
-from cloudless.coordinator.fsm.apply.workloads import (
-    delete_workload,
-    put_workload,
-    restart_workload,
-    scale_workload,
-)
+from cloudless.coordinator.fsm.registry import COMMANDS
 from cloudless.core.model import Event
 from cloudless.core.quick import quick_frozen
 from cloudless.errors import CloudlessError, FailedPrecondition
 
-__all__ = ["APPLY", "Applied", "ApplyResult", "Change", "apply"]
+__all__ = ["Applied", "ApplyResult", "Change", "apply"]
 
 _MESSAGE_MAX: Final = 2048  # characters
 _REMEDY_MAX: Final = 512
-
-ApplyFunction: TypeAlias = Callable[[Transition, Any], ApplyResult]
-
-
-def _no_op(t: Transition, command: c.NoOp) -> ApplyResult:
-    return t.accepted("unchanged")
-
-
-APPLY: Final[Mapping[type[Any], ApplyFunction]] = {
-    c.NoOp: _no_op,
-    c.CreateToken: create_token,
-    c.RevokeToken: revoke_token,
-    c.EnrollNode: enroll_node,
-    c.RenewCertificate: renew_certificate,
-    c.UpdateNode: update_node,
-    c.RemoveNode: remove_node,
-    c.ReportNode: report_node,
-    c.PutWorkload: put_workload,
-    c.ScaleWorkload: scale_workload,
-    c.DeleteWorkload: delete_workload,
-    c.RestartWorkload: restart_workload,
-    c.ApplyPlan: apply_plan,
-    c.ReportReplicas: report_replicas,
-    c.PutUser: put_user,
-    c.RevokeUser: revoke_user,
-    c.EnrollCoordinator: enroll_coordinator,
-    c.AnnounceCoordinator: announce_coordinator,
-    c.RemoveCoordinator: remove_coordinator,
-    c.RecordEvent: record_event,
-    c.ControlRollout: control_rollout,
-    c.StartRun: start_run,
-    c.PutPolicy: put_policy,
-    c.DeletePolicy: delete_policy,
-    c.PutSecret: put_secret,
-    c.DeleteSecret: delete_secret,
-    c.RotateMasterKey: rotate_master_key,
-    c.PutService: put_service,
-    c.DeleteService: delete_service,
-    c.ReportNetwork: report_network,
-}
 
 
 @quick_frozen
@@ -124,7 +61,7 @@ def apply(
     try:
         if 0 < entry.since_index < state.answers_since:
             raise _forgotten()
-        result = APPLY[type(entry.command)](t, entry.command)
+        result = COMMANDS[type(entry.command)].apply(t, entry.command)
     except CloudlessError as refusal:
         t, result = _refused(state, t, refusal)
     except MemoryError:

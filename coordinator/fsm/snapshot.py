@@ -1,7 +1,7 @@
-"""The whole state as bytes, in canonical order: equal states have equal bytes, whatever led to them.
+"""Encodes and decodes snapshots. The encoding is canonical: equal states have equal bytes.
 
-It may take seconds, in a thread beside one that serves. Both functions call `between` after each small piece of work,
-for whoever wants to give way then.
+A large snapshot takes seconds and is processed in a background thread. Both functions call `between` after each small
+chunk, so that the caller can yield the GIL.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ import hashlib
 from collections.abc import Callable, Iterator
 from io import BytesIO
 from itertools import islice
+from types import GenericAlias
 from typing import Any, Final
 
 from google.protobuf.message import DecodeError
@@ -19,17 +20,15 @@ from cloudless.coordinator.core.outcome import RememberedResult
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import chunks
+from cloudless.coordinator.fsm.registry import TABLES
 from cloudless.coordinator.fsm.snapshot_builder import StateBuilder
 from cloudless.core.model import Coordinator, Event, JoinToken, Node, Replica, User, WorkloadRecord
-from cloudless.core.policy import Policy
 from cloudless.core.quick import quick_frozen
-from cloudless.core.secret import SecretRecord
-from cloudless.core.service import Service
 from cloudless.errors import Corrupt
 
-# The newest that this version reads and writes. 2 has coordinators and their tokens; 3 rollouts, runs, and how steady
-# nodes are; 4 policies; 5 secrets; 6 services; 7 the nodes' places in the overlay network.
-SCHEMA: Final = 7
+# The newest snapshot schema that this version reads and writes. 2 added coordinators and their tokens; 3 rollouts, runs
+# and node reliability; 7 node subnets. Each table declares its own (`Table.since`).
+SCHEMA: Final = max(7, *(table.since for table in TABLES))
 
 _WRITE_OBJECTS: Final = 16  # at once
 _READ_BYTES: Final = 16 * 2**10
@@ -37,62 +36,63 @@ _READ_BYTES: Final = 16 * 2**10
 Between = Callable[[], None]
 
 
-@quick_frozen
-class _Part:
-    """A part of a snapshot. The bytes of the whole are those of its parts, one behind the other."""
-
-    schema: int = 0
-    index: int = 0
-    term: int = 0
-    trust_domain: str = ""
-    nodes: tuple[Node, ...] = ()
-    workloads: tuple[WorkloadRecord, ...] = ()
-    replicas: tuple[Replica, ...] = ()
-    tokens: tuple[JoinToken, ...] = ()
-    users: tuple[User, ...] = ()
-    events: tuple[Event, ...] = ()
-    results: tuple[RememberedResult, ...] = ()
-    coordinators: tuple[Coordinator, ...] = ()
-    policies: tuple[Policy, ...] = ()
-    policies_revision: int = 0
-    secrets: tuple[SecretRecord, ...] = ()
-    master_key: int = 0
-    services: tuple[Service, ...] = ()
+# The fields of `StateSnapshot`, with their types.
+_FIELDS: Final[dict[str, Any]] = {
+    "schema": int,
+    "index": int,
+    "term": int,
+    "trust_domain": str,
+    "nodes": tuple[Node, ...],
+    "workloads": tuple[WorkloadRecord, ...],
+    "replicas": tuple[Replica, ...],
+    "tokens": tuple[JoinToken, ...],
+    "users": tuple[User, ...],
+    "events": tuple[Event, ...],
+    "results": tuple[RememberedResult, ...],
+    "coordinators": tuple[Coordinator, ...],
+    **{table.field: GenericAlias(tuple, (table.record, ...)) for table in TABLES},
+    **{table.epoch_field: int for table in TABLES if table.epoch_field},
+}
+# A chunk of a snapshot, with some of these fields set and the others empty. A snapshot is its chunks, joined.
+_Part: Final[Any] = quick_frozen(
+    type("_Part", (), {"__annotations__": _FIELDS, **{name: empty() for name, empty in _FIELDS.items()}})
+)
 
 
 def encode(state: State, *, index: int, term: int, between: Between = lambda: None) -> bytes:
     """The snapshot of `state` as of log index `index`, whose entry was of `term`."""
     out = BytesIO()
     _write(out, _Part(schema=_schema_of(state), index=index, term=term, trust_domain=state.trust_domain))
-    # By field number, as one message with all of it would be written.
-    _write_all(out, "nodes", _by_key(state.nodes), between)
-    _write_all(out, "workloads", _by_key(state.workloads), between)
-    _write_all(out, "replicas", _by_key(state.replicas), between)
-    _write_all(out, "tokens", _by_key(state.tokens), between)
-    _write_all(out, "users", _by_key(state.users), between)
-    _write_all(out, "events", iter(state.events), between)
-    _write_all(out, "results", iter(state.results.log), between)
-    _write_all(out, "coordinators", _by_key(state.coordinators), between)
-    _write_all(out, "policies", _by_key(state.policies), between)
-    _write(out, _Part(policies_revision=state.policies_revision))
-    _write_all(out, "secrets", _by_key(state.secrets), between)
-    _write(out, _Part(master_key=state.master_key))
-    _write_all(out, "services", _by_key(state.services), between)
+    repeated: dict[str, Iterator[Any]] = {
+        "nodes": _by_key(state.nodes),
+        "workloads": _by_key(state.workloads),
+        "replicas": _by_key(state.replicas),
+        "tokens": _by_key(state.tokens),
+        "users": _by_key(state.users),
+        "events": iter(state.events),
+        "results": iter(state.results.log),
+        "coordinators": _by_key(state.coordinators),
+        **{table.field: _by_key(state.table(table.record)) for table in TABLES},
+    }
+    epochs = {table.epoch_field: state.epoch(table.record) for table in TABLES if table.epoch_field}
+    # In field number order, as protobuf writes a whole message.
+    numbers = log_pb2.StateSnapshot.DESCRIPTOR.fields_by_name
+    for field in sorted((*repeated, *epochs), key=lambda name: numbers[name].number):
+        if field in epochs:
+            _write(out, _Part(**{field: epochs[field]}))
+            continue
+        while some := tuple(islice(repeated[field], _WRITE_OBJECTS)):
+            _write(out, _Part(**{field: some}))
+            between()
     return out.getvalue()
 
 
 def _by_key(objects: Map[Any, Any]) -> Iterator[Any]:
-    return (objects[key] for key in chunks.in_order(objects))
+    for key in chunks.in_order(objects):
+        yield objects[key]
 
 
-def _write_all(out: BytesIO, field: str, objects: Iterator[Any], between: Between) -> None:
-    while some := tuple(islice(objects, _WRITE_OBJECTS)):
-        part: dict[str, Any] = {field: some}
-        _write(out, _Part(**part))
-        between()
-
-
-def _write(out: BytesIO, part: _Part) -> None:
+def _write(out: BytesIO, part: Any) -> None:
     out.write(convert.encode(part, log_pb2.StateSnapshot))
 
 
@@ -115,7 +115,7 @@ def decode(data: bytes, *, between: Between = lambda: None) -> tuple[State, int,
     return builder.finish(trust_domain), index, term
 
 
-def _read(part: _Part, builder: StateBuilder) -> None:
+def _read(part: Any, builder: StateBuilder) -> None:
     for node in part.nodes:
         builder.add_node(node)
     for record in part.workloads:
@@ -128,14 +128,9 @@ def _read(part: _Part, builder: StateBuilder) -> None:
         builder.add_user(user)
     for coordinator in part.coordinators:
         builder.add_coordinator(coordinator)
-    for policy in part.policies:
-        builder.add_policy(policy)
-    for service in part.services:
-        builder.add_service(service)
-    builder.policies_revision = part.policies_revision or builder.policies_revision
-    for secret in part.secrets:
-        builder.add_secret(secret)
-    builder.master_key = part.master_key or builder.master_key
+    for table in TABLES:
+        epoch = getattr(part, table.epoch_field) if table.epoch_field else 0
+        builder.add_table(table, getattr(part, table.field), epoch=epoch)
     builder.add_events(part.events)
     builder.add_results(part.results)
 
@@ -151,18 +146,14 @@ def _check_schema(schema: int) -> None:
 
 def _schema_of(state: State) -> int:
     """The oldest schema that holds all of the state: a version that would drop a part must refuse the whole."""
+    return max([_built_in_schema(state), *(contents.table.since for contents in state.tables.values())])
+
+
+def _built_in_schema(state: State) -> int:
     if any(node.network for node in state.nodes.values()):
         return 7
-    if state.services:
-        return 6
-    if (
-        state.secrets
-        or state.master_key
-        or any(revision.spec.image_pull_secrets for record in state.workloads.values() for revision in record.history)
-    ):
+    if any(revision.spec.image_pull_secrets for record in state.workloads.values() for revision in record.history):
         return 5
-    if state.policies_revision:
-        return 4
     if any(record.rollout or record.runs for record in state.workloads.values()) or any(
         node.reliability or node.presence or node.clock_skew_ms or node.device.owner for node in state.nodes.values()
     ):

@@ -1,10 +1,11 @@
-"""A whole state from its objects at once, as a snapshot brings them: `State.with_*` one by one takes three times as
-long. `State.validate` compares the indexes that are made here with those that `with_*` make."""
+"""Builds a state from all objects of a snapshot at once, which is faster than calling `State.with_*` for each.
+`State.validate` checks that both ways produce the same indexes.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Any
+from collections.abc import Iterable, Sequence
+from typing import Any, TypeVar
 
 from cloudless.coordinator.core.bounded_log import BoundedLog
 from cloudless.coordinator.core.dedup_cache import Answers
@@ -14,22 +15,19 @@ from cloudless.coordinator.core.state import (
     EVENTS_MAX,
     NEVER_MS,
     RESULTS_MAX,
-    PolicyKey,
-    SecretKey,
-    ServiceKey,
     State,
     Touched,
     WorkloadKey,
     has_to_be_near,
     makes_room,
 )
+from cloudless.coordinator.core.table import Key, Table
 from cloudless.coordinator.core.workloads import resources
 from cloudless.core.model import Coordinator, Event, JoinToken, Node, Replica, User, WorkloadRecord
 from cloudless.core.overlay.subnets import blocks
-from cloudless.core.policy import Policy
-from cloudless.core.secret import SecretRecord
-from cloudless.core.service import Service
 from cloudless.core.spec import ResourceAmounts, WorkloadType
+
+R = TypeVar("R")
 
 
 class StateBuilder:
@@ -43,11 +41,8 @@ class StateBuilder:
         self._users = Map[str, User]().mutate()
         self._coordinators = Map[str, Coordinator]().mutate()
         self._results = Answers(BoundedLog(RESULTS_MAX))
-        self._policies = Map[PolicyKey, Policy]().mutate()
-        self.policies_revision = 0
-        self._secrets = Map[SecretKey, SecretRecord]().mutate()
-        self.master_key = 0
-        self._services = Map[ServiceKey, Service]().mutate()
+        self._records: dict[Table[Any], Any] = {}  # a mutation of each table's Map
+        self._epochs: dict[Table[Any], int] = {}
         self._events: BoundedLog[Event] = BoundedLog(EVENTS_MAX)
         self._by_node: dict[str, Any] = {}  # the id's own mutation of a Map
         self._by_workload: dict[WorkloadKey, Any] = {}
@@ -94,14 +89,14 @@ class StateBuilder:
     def add_coordinator(self, coordinator: Coordinator) -> None:
         self._coordinators[coordinator.id] = coordinator
 
-    def add_policy(self, policy: Policy) -> None:
-        self._policies[policy.metadata.namespace, policy.metadata.name] = policy
-
-    def add_secret(self, record: SecretRecord) -> None:
-        self._secrets[record.secret.metadata.namespace, record.secret.metadata.name] = record
-
-    def add_service(self, service: Service) -> None:
-        self._services[service.metadata.namespace, service.metadata.name] = service
+    def add_table(self, table: Table[R], records: Iterable[R], *, epoch: int) -> None:
+        """Adds more records to a table. An epoch of 0 leaves the epoch unchanged."""
+        if table not in self._records:
+            self._records[table] = Map[Key, R]().mutate()
+        stored = self._records[table]
+        for record in records:
+            stored[table.key(record)] = record
+        self._epochs[table] = epoch or self._epochs.get(table, 0)
 
     def add_events(self, events: Sequence[Event]) -> None:
         """The next ones, in order."""
@@ -112,7 +107,7 @@ class StateBuilder:
         self._results = self._results.extended(results)
 
     def finish(self, trust_domain: str) -> State:
-        return State(
+        state = State(
             trust_domain=trust_domain,
             nodes=self._nodes.finish(),
             workloads=self._workloads.finish(),
@@ -122,11 +117,7 @@ class StateBuilder:
             coordinators=self._coordinators.finish(),
             events=self._events,
             results=self._results,
-            policies=self._policies.finish(),
-            policies_revision=self.policies_revision,
-            secrets=self._secrets.finish(),
-            master_key=self.master_key,
-            services=self._services.finish(),
+            tables=Map(),
             replicas_by_node=Map({node_id: ids.finish() for node_id, ids in self._by_node.items()}),
             replicas_by_workload=Map({key: ids.finish() for key, ids in self._by_workload.items()}),
             making_room=Map({node_id: ids.finish() for node_id, ids in self._making_room.items()}),
@@ -139,6 +130,9 @@ class StateBuilder:
             touched_nodes=Touched("", None),  # where the chains of this state's successors begin
             touched_workloads=Touched(("", ""), None),
         )
+        for table, records in self._records.items():
+            state = state.with_table(table, records.finish(), epoch=self._epochs[table])
+        return state
 
 
 def _add(index: dict[Any, Any], key: Any, member: str) -> None:

@@ -26,6 +26,7 @@ from cloudless.coordinator.core.workloads.runs import RUN_TYPES
 from cloudless.coordinator.sessions.connected_nodes import LiveNode
 from cloudless.coordinator.store.store import Store
 from cloudless.core.model import Node, NodeState, ReplicaPhase, WorkloadPhase
+from cloudless.core.policy import Policy
 from cloudless.core.spec import ResourceAmounts
 
 # Nodes, and workloads, with figures of their own. Where there are more, only those that are away, or lack replicas.
@@ -91,7 +92,7 @@ async def count(store: Store[State], live: Callable[[str], LiveNode | None]) -> 
         state = store.snapshot.state
         await _count_nodes(sheet, state, live)
         await _count_workloads(sheet, state)
-        sheet.put("cloudless_policies", len(state.policies))
+        sheet.put("cloudless_policies", len(state.table(Policy)))
         families = tuple(sheet.families.values())
     _latest.families = families if store.leading else ()
 

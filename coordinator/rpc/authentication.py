@@ -11,7 +11,7 @@ from prometheus_client import Counter
 
 from cloudless.clock import Clock
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.rpc.call import Call, Method, Principal
+from cloudless.coordinator.rpc.call import Call, Principal, Signature
 from cloudless.coordinator.rpc.pipeline import Proceed
 from cloudless.core.model import Node, RoleBinding
 from cloudless.errors import CloudlessError, Unauthenticated
@@ -55,7 +55,7 @@ class Authentication:
         self._known: OrderedDict[bytes, _Known] = OrderedDict()
         self._look_through_at = _LOOKED_THROUGH_MIN  # so many known ones
 
-    def __call__(self, method: Method, proceed: Proceed) -> Proceed:
+    def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
         def authenticate(call: Call, request: Any) -> Awaitable[Any]:
             call.principal = self.caller(call.context)
             return proceed(call, request)

@@ -1,11 +1,11 @@
-"""May the caller: the row of `access`, before the handler runs, and again for as long as a stream lasts."""
+"""Authorization: checks a method's access rule before its handler runs, and again while a stream stays open."""
 
 from __future__ import annotations
 
 import asyncio
 import operator
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any, NoReturn
 
 import prometheus_client
@@ -15,9 +15,10 @@ from cloudless.clock import Clock
 from cloudless.coordinator.core import rbac
 from cloudless.coordinator.core.rbac import EVERYWHERE
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.rpc.access import TABLE, Rule, Scope, described
+from cloudless.coordinator.rpc.access import Rule, Scope, described
 from cloudless.coordinator.rpc.authentication import Authentication, expired
-from cloudless.coordinator.rpc.call import Call, Method, Principal, Unread
+from cloudless.coordinator.rpc.call import Call, Principal, Signature, Unread
+from cloudless.coordinator.rpc.method import Method
 from cloudless.coordinator.rpc.pipeline import Proceed
 from cloudless.errors import CloudlessError, InvalidArgument, PermissionDenied, ResourceExhausted
 
@@ -54,7 +55,10 @@ class Authorization:
     A stream outlives the moment of its authorisation: `watch_streams` ends those whose caller lost the right.
     """
 
-    def __init__(self, authentication: Authentication, *, state: Callable[[], State], clock: Clock) -> None:
+    def __init__(
+        self, methods: Mapping[str, Method], authentication: Authentication, *, state: Callable[[], State], clock: Clock
+    ) -> None:
+        self._methods = methods
         self._authentication = authentication
         self._state = state
         self._clock = clock
@@ -63,8 +67,9 @@ class Authorization:
         self._earliest_expiry_ms = _NEVER_MS
         self._ending: CloudlessError | None = None
 
-    def __call__(self, method: Method, proceed: Proceed) -> Proceed:
-        rule, streaming = TABLE.get(method.name, _NOBODY), method.streaming
+    def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
+        declared, streaming = self._methods.get(method.name), method.streaming
+        rule = _NOBODY if declared is None else declared.access
         # Who was let through last, and where to: mostly the next call is the same one's. Who gains or loses a role is
         # another principal from then on.
         last: tuple[Principal | None, Iterable[str] | None] = None, None

@@ -40,8 +40,8 @@ class Principal:
         return rbac.grants_somewhere(self.bindings, role)
 
 
-class Method(NamedTuple):
-    """What is the same for each call of a method."""
+class Signature(NamedTuple):
+    """The name of an RPC, and which of its sides stream."""
 
     name: str  # /package.Service/Method
     request_streaming: bool = False

@@ -1,73 +1,27 @@
-"""Reads see every write that was acknowledged before them, whichever coordinator is asked.
+"""Linearizable reads: a read sees every write that was acknowledged before it, on any coordinator.
 
-A call that only reads waits first until this coordinator's state is as new as the leader's (`Store.read_barrier`);
-the metadata `cloudless-consistency: stale` leaves that out, and then any coordinator answers from what it has, also
-where there is no leader. Where this coordinator leads alone the barrier costs nothing.
+A `READ` method first waits until this coordinator has caught up with the leader (`Store.read_barrier`). The metadata
+`cloudless-consistency: stale` skips the barrier, so any coordinator answers from its own state, even without a leader.
+On a single coordinator the barrier costs nothing.
 
-A follower lags behind the leader by a moment. A call that it refuses because of something that it does not know (yet)
-is looked at once more behind the barrier, so that what one coordinator acknowledged is never unknown to the next.
+Other methods do not wait. If a follower rejects such a call because of something it may not have applied yet, it runs
+the call once more after the barrier.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final, Protocol
 
 from prometheus_client import Counter
 
-from cloudless.coordinator.rpc.access import API
-from cloudless.coordinator.rpc.call import Call, Method, Principal
+from cloudless.coordinator.rpc.call import Call, Principal, Signature
+from cloudless.coordinator.rpc.method import READ, Method
 from cloudless.coordinator.rpc.pipeline import Proceed
 from cloudless.errors import InvalidArgument, NotFound, PermissionDenied, Unauthenticated, Unavailable
 from cloudless.identity.channel import CONSISTENCY_METADATA, LINEARIZABLE, STALE
 from cloudless.identity.spiffe import USER
 from cloudless.observe.counters import LoopCounter
-
-# People's calls that only read the replicated state, and streams that begin with it. Not here: what has to be answered
-# without a leader (sessions, what coordinators ask of each other, health, the cluster's own status), and writes.
-READS: Final = frozenset(
-    API + name
-    for name in (
-        "TokenService/ListTokens",
-        "NodeService/GetNode",
-        "NodeService/ListNodes",
-        "NodeService/WatchNodes",
-        "NodeService/GetPath",
-        "NodeService/Ping",
-        "NodeService/DiagnoseNetwork",
-        "WorkloadService/GetWorkload",
-        "WorkloadService/ListWorkloads",
-        "WorkloadService/WatchWorkloads",
-        "WorkloadService/GetReplica",
-        "WorkloadService/ListReplicas",
-        "WorkloadService/WatchReplicas",
-        "WorkloadService/ListRevisions",
-        "WorkloadService/Logs",
-        "PlanningService/ExplainPlacement",
-        "PlanningService/PlanWorkloads",
-        "PlanningService/Simulate",
-        "WorkloadService/Exec",
-        "WorkloadService/PortForward",
-        "WorkloadService/Copy",
-        "WorkloadService/GetUsage",
-        "ImageService/ImportImage",
-        "ImageService/ListImages",
-        "ImageService/PullImage",
-        "ImageService/PruneImages",
-        "PolicyService/GetPolicy",
-        "PolicyService/ListPolicies",
-        "PolicyService/TestPolicies",
-        "SecretService/GetSecret",
-        "SecretService/ListSecrets",
-        "DiscoveryService/GetService",
-        "DiscoveryService/ListServices",
-        "DiscoveryService/WatchServices",
-        "UserService/ListUsers",
-        "UserService/WhoAmI",
-        "EventService/ListEvents",
-        "EventService/WatchEvents",
-    )
-)
 
 # What a coordinator that lags behind may say, and a current one may not.
 _LACKING: Final = frozenset(
@@ -96,18 +50,20 @@ class Consistency:
     that says are refused first, so that they cause the leader no work: `identify` tells by a call's context who makes
     it, or raises Unauthenticated. Raises Unavailable (NoLeader), InvalidArgument (BadConsistency)."""
 
-    def __init__(self, store: Replicated, identify: Callable[[Any], Principal]) -> None:
+    def __init__(self, methods: Mapping[str, Method], store: Replicated, identify: Callable[[Any], Principal]) -> None:
+        self._methods = methods
         self._store = store
         self._identify = identify
 
-    def __call__(self, method: Method, proceed: Proceed) -> Proceed:
+    def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
         def read(call: Call, request: Any) -> Awaitable[Any]:
             return self._read(call, request, proceed)
 
         def write(call: Call, request: Any) -> Awaitable[Any]:
             return proceed(call, request) if self._store.leading else self._twice(call, request, proceed)
 
-        return read if method.name in READS else write
+        declared = self._methods.get(method.name)
+        return read if declared is not None and declared.consistency is READ else write
 
     async def _read(self, call: Call, request: Any, proceed: Proceed) -> Any:
         wanted = call.metadata.get(CONSISTENCY_METADATA, LINEARIZABLE)

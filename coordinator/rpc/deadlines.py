@@ -7,7 +7,7 @@ from collections.abc import Awaitable
 from contextvars import Context
 from typing import Any
 
-from cloudless.coordinator.rpc.call import Call, Method
+from cloudless.coordinator.rpc.call import Call, Signature
 from cloudless.coordinator.rpc.pipeline import Proceed
 from cloudless.errors import DeadlineExceeded
 
@@ -20,7 +20,7 @@ class Deadlines:
         self._default = _Limit(default_ms / 1000)
         self._max = _Limit(max_ms / 1000)
 
-    def __call__(self, method: Method, proceed: Proceed) -> Proceed:
+    def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
         def limit(call: Call, request: Any) -> Awaitable[Any]:
             remaining = call.context.time_remaining()
             if remaining is None:

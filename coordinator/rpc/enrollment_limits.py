@@ -10,7 +10,7 @@ from urllib.parse import unquote
 import structlog
 
 from cloudless.coordinator.rpc.authentication import REFUSED
-from cloudless.coordinator.rpc.call import Call, Method
+from cloudless.coordinator.rpc.call import Call, Signature
 from cloudless.coordinator.rpc.pipeline import Proceed
 from cloudless.errors import Unavailable
 
@@ -30,7 +30,7 @@ class Fairness:
         self._open: Counter[str] = Counter()  # calls by source; none with 0
         self._told: set[str] = set()  # of those that have calls open
 
-    def __call__(self, method: Method, proceed: Proceed) -> Proceed:
+    def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
         async def share(call: Call, request: Any) -> Any:
             source = source_of(call.context.peer())
             if self._open[source] >= self._per_address or self._open.total() >= self._total:

@@ -14,7 +14,7 @@ from typing import Any, Final, Generic, TypeVar
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.call import Call
-from cloudless.coordinator.rpc.kinds import Collection, Key
+from cloudless.coordinator.rpc.collection import Collection, Key
 from cloudless.core import selectors
 from cloudless.core.model import Role
 from cloudless.core.selectors import Selector

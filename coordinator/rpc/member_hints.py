@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from cloudless.coordinator.rpc.call import Call, Method
+from cloudless.coordinator.rpc.call import Call, Signature
 from cloudless.coordinator.rpc.pipeline import Proceed
 from cloudless.identity.channel import COORDINATORS_METADATA, COORDINATORS_NOW_TRAILER, addresses_digest
 
@@ -20,7 +20,7 @@ class Learning:
         self._digest = ""
         self._trailer: tuple[tuple[str, str], ...] = ()
 
-    def __call__(self, method: Method, proceed: Proceed) -> Proceed:
+    def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
         def tell(call: Call, request: Any) -> Awaitable[Any]:
             known = call.metadata.get(COORDINATORS_METADATA)
             if known is not None:

@@ -13,7 +13,7 @@ from typing import Any
 import structlog
 from opentelemetry import trace
 
-from cloudless.coordinator.rpc.call import Call, Method
+from cloudless.coordinator.rpc.call import Call, Signature
 from cloudless.coordinator.rpc.failures import answered
 from cloudless.coordinator.rpc.pipeline import Proceed
 from cloudless.errors import InvalidArgument
@@ -74,7 +74,7 @@ class Observation:
         self._log = log.bind()  # once: calls that are not logged then cost nothing
         self._logs_all = self._log.is_enabled_for(logging.DEBUG)
 
-    def __call__(self, method: Method, proceed: Proceed) -> Proceed:
+    def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
         durations = None if method.streaming else DURATION.series(method.name)
 
         async def observe(call: Call, request: Any) -> Any:

@@ -4,7 +4,7 @@ gRPC's own chain of server interceptors wraps handlers anew for each call, diffe
 and asks every service for each call. Here each method's handler is found once, and each interceptor puts something
 around it, once:
 
-    def __call__(self, method: Method, proceed: Proceed) -> Proceed
+    def __call__(self, method: Signature, proceed: Proceed) -> Proceed
 
 What it answers takes each call and its request, raises, or goes on with `proceed(call, request)`. Only where it waits
 for something, or has to do with what comes of the call, is that a coroutine function, which costs more. `request` is a
@@ -17,13 +17,13 @@ from __future__ import annotations
 import inspect
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from contextlib import aclosing
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 import grpc
 import grpc.aio
 from google.protobuf.message import DecodeError
 
-from cloudless.coordinator.rpc.call import Call, Method, enter
+from cloudless.coordinator.rpc.call import Call, Signature, enter
 from cloudless.coordinator.rpc.streams import GrpcMessageStream
 from cloudless.errors import InvalidArgument
 
@@ -31,9 +31,17 @@ UNKNOWN_METHOD = "/unknown"
 
 Proceed = Callable[[Call, Any], Awaitable[Any]]
 
+# gRPC's handler constructors, by whether the request and the response are streams.
+HANDLER_OF: Final = {
+    (False, False): grpc.unary_unary_rpc_method_handler,
+    (False, True): grpc.unary_stream_rpc_method_handler,
+    (True, False): grpc.stream_unary_rpc_method_handler,
+    (True, True): grpc.stream_stream_rpc_method_handler,
+}
+
 
 class Interceptor(Protocol):
-    def __call__(self, method: Method, proceed: Proceed) -> Proceed: ...
+    def __call__(self, method: Signature, proceed: Proceed) -> Proceed: ...
 
 
 class Pipeline(grpc.GenericRpcHandler):  # type: ignore[misc]
@@ -74,7 +82,7 @@ class Pipeline(grpc.GenericRpcHandler):  # type: ignore[misc]
     def _wrap(self, name: str, handler: Any) -> Any:
         request_streaming, response_streaming = handler.request_streaming, handler.response_streaming
         early = self._early and not request_streaming and not response_streaming
-        method = Method(name, request_streaming, response_streaming)
+        method = Signature(name, request_streaming, response_streaming)
         run = _exchange(handler) if early else _innermost(handler)
         for interceptor in reversed(self._interceptors):
             run = interceptor(method, run)
@@ -90,12 +98,7 @@ class Pipeline(grpc.GenericRpcHandler):  # type: ignore[misc]
 
         if early:
             return grpc.stream_stream_rpc_method_handler(serve, None, handler.response_serializer)
-        make = {
-            (False, False): grpc.unary_unary_rpc_method_handler,
-            (False, True): grpc.unary_stream_rpc_method_handler,
-            (True, False): grpc.stream_unary_rpc_method_handler,
-            (True, True): grpc.stream_stream_rpc_method_handler,
-        }[request_streaming, response_streaming]
+        make = HANDLER_OF[request_streaming, response_streaming]
         served = make(serve, handler.request_deserializer, handler.response_serializer)
         served.begin = begin  # the same, for a server that needs no coroutine function
         return served

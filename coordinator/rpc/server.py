@@ -1,4 +1,4 @@
-"""The two gRPC listeners and what is served on each."""
+"""The two gRPC listeners: the API listener (mTLS) and the enrollment listener (no client certificate)."""
 
 from __future__ import annotations
 
@@ -11,29 +11,14 @@ from typing import TYPE_CHECKING, Any, Final
 
 import grpc
 import structlog
-from grpc_health.v1 import health_pb2, health_pb2_grpc
-from grpc_health.v1.health import SERVICE_NAME as HEALTH
-from grpc_health.v1.health import aio as health
-from grpc_reflection.v1alpha import reflection, reflection_pb2_grpc
+from grpc_health.v1 import health_pb2
 
-from cloudless.api.v1 import (
-    control_pb2,
-    control_pb2_grpc,
-    discovery_pb2,
-    discovery_pb2_grpc,
-    member_pb2,
-    member_pb2_grpc,
-    policy_pb2,
-    policy_pb2_grpc,
-    secret_pb2,
-    secret_pb2_grpc,
-    session_pb2,
-    session_pb2_grpc,
-)
 from cloudless.coordinator.cluster.addresses import Directory
-from cloudless.coordinator.rpc import access, addresses
+from cloudless.coordinator.rpc import addresses, registry
+from cloudless.coordinator.rpc.access import API
 from cloudless.coordinator.rpc.authentication import Authentication
 from cloudless.coordinator.rpc.authorization import Authorization
+from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.consistency import Consistency
 from cloudless.coordinator.rpc.deadlines import Deadlines
 from cloudless.coordinator.rpc.enrollment_limits import Fairness
@@ -43,21 +28,6 @@ from cloudless.coordinator.rpc.http2.server import Http2Server
 from cloudless.coordinator.rpc.member_hints import Learning
 from cloudless.coordinator.rpc.observation import Observation
 from cloudless.coordinator.rpc.pipeline import Pipeline
-from cloudless.coordinator.rpc.services import workload_service
-from cloudless.coordinator.rpc.services.backend import Backend
-from cloudless.coordinator.rpc.services.cluster import Cluster
-from cloudless.coordinator.rpc.services.discovery import Discovery
-from cloudless.coordinator.rpc.services.enrollment import Enrollment
-from cloudless.coordinator.rpc.services.events import Events
-from cloudless.coordinator.rpc.services.images import Images
-from cloudless.coordinator.rpc.services.members import Members
-from cloudless.coordinator.rpc.services.nodes import Nodes
-from cloudless.coordinator.rpc.services.planning import Planning
-from cloudless.coordinator.rpc.services.policies import Policies
-from cloudless.coordinator.rpc.services.secrets import Secrets
-from cloudless.coordinator.rpc.services.sessions import Sessions
-from cloudless.coordinator.rpc.services.tokens import Tokens
-from cloudless.coordinator.rpc.services.users import Users
 from cloudless.errors import Unauthenticated, Unavailable
 from cloudless.identity.channel import (
     SERVER_OPTIONS,
@@ -94,13 +64,9 @@ _ENROLL_OPTIONS: Final[Sequence[Option]] = (
     ("grpc.max_connection_age_grace_ms", ENROLL_DEADLINE_MS),
 )
 
-API_SERVICES: Final = tuple(
-    service.full_name
-    for file in (control_pb2, session_pb2, member_pb2, policy_pb2, secret_pb2, discovery_pb2)
-    for service in file.DESCRIPTOR.services_by_name.values()
-    if service.name != "EnrollmentService"
+_HEALTH_CHECKED: Final = sorted(
+    {path.split("/")[1] for path in (*registry.METHODS, *registry.OPEN_METHODS) if path.startswith(API)}
 )
-ENROLL_SERVICES: Final = ("cloudless.api.v1.EnrollmentService",)
 
 
 class RpcServer:
@@ -109,17 +75,17 @@ class RpcServer:
     def __init__(self, backend: Backend, certificate: ServerCertificate) -> None:
         self._backend = backend
         self._certificate = certificate
-        self._health = health.HealthServicer()
+        self._health: Any = registry.HEALTH.create(backend)
         store, clock = backend.store, backend.clock
         state = partial(attrgetter("snapshot.state"), store)
         authentication = Authentication(trust_domain=backend.trust_domain, state=state, clock=clock)
-        self._authorization = Authorization(authentication, state=state, clock=clock)
+        self._authorization = Authorization(registry.METHODS, authentication, state=state, clock=clock)
         observation = Observation()
         api = (
             observation,
             Deadlines(),
             Learning(backend.directory.api_addresses),
-            Consistency(store, authentication.caller),
+            Consistency(registry.METHODS, store, authentication.caller),
             authentication,
             self._authorization,
         )
@@ -128,8 +94,8 @@ class RpcServer:
             Fairness(per_address=ENROLL_CALLS_PER_ADDRESS, total=ENROLL_CALLS),
             Deadlines(default_ms=ENROLL_DEADLINE_MS, max_ms=ENROLL_DEADLINE_MS),
         )
-        self._api_services = Pipeline(api, known=access.TABLE)
-        self._enroll_services = Pipeline(enroll, known=access.OPEN, early=True)
+        self._api_services = Pipeline(api, known=registry.METHODS)
+        self._enroll_services = Pipeline(enroll, known=registry.OPEN_METHODS, early=True)
         self._api: Http2Server | GrpcioServer
         if why_not := session.why_not():
             log.info("rpc.slower_server", cause=why_not)
@@ -167,7 +133,7 @@ class RpcServer:
     async def ready(self, serving: bool) -> None:
         """What the health service answers."""
         status = health_pb2.HealthCheckResponse.SERVING if serving else health_pb2.HealthCheckResponse.NOT_SERVING
-        for service in ("", *API_SERVICES, *ENROLL_SERVICES):
+        for service in ("", *_HEALTH_CHECKED):
             await self._health.set(service, status)
 
     async def stop(self, *, grace_s: float) -> None:
@@ -206,44 +172,19 @@ class RpcServer:
         return addresses.joined(host, bound if port == 0 else port)
 
     def _serve_api(self) -> None:
-        backend, server = self._backend, self._api_services
-        control, session = _registrations(control_pb2_grpc), _registrations(session_pb2_grpc)
-        session.add_SessionServiceServicer_to_server(Sessions(backend), server)
-        _registrations(member_pb2_grpc).add_MemberServiceServicer_to_server(Members(backend), server)
-        _registrations(policy_pb2_grpc).add_PolicyServiceServicer_to_server(Policies(backend), server)
-        _registrations(secret_pb2_grpc).add_SecretServiceServicer_to_server(Secrets(backend), server)
-        _registrations(discovery_pb2_grpc).add_DiscoveryServiceServicer_to_server(Discovery(backend), server)
-        control.add_TokenServiceServicer_to_server(Tokens(backend), server)
-        control.add_NodeServiceServicer_to_server(Nodes(backend), server)
-        workload_service.add_to_server(workload_service.WorkloadService(backend), server)
-        control.add_PlanningServiceServicer_to_server(Planning(backend), server)
-        control.add_ImageServiceServicer_to_server(Images(backend), server)
-        control.add_UserServiceServicer_to_server(Users(backend), server)
-        control.add_EventServiceServicer_to_server(Events(backend), server)
-        control.add_ClusterServiceServicer_to_server(Cluster(backend), server)
-        health_pb2_grpc.add_HealthServicer_to_server(self._health, server)
-        shown = reflection.aio.ReflectionServicer((*API_SERVICES, HEALTH, reflection.SERVICE_NAME))
-        reflection_pb2_grpc.add_ServerReflectionServicer_to_server(shown, server)
+        self._api_services.add_generic_rpc_handlers(
+            servicer.bind(self._health if servicer is registry.HEALTH else servicer.create(self._backend))
+            for servicer in registry.SERVICERS
+        )
 
     def _serve_enrollment(self) -> None:
-        control, server = _registrations(control_pb2_grpc), self._enroll_services
-        control.add_EnrollmentServiceServicer_to_server(Enrollment(self._backend), server)
-        check = grpc.unary_unary_rpc_method_handler(
-            self._health.Check,
-            request_deserializer=health_pb2.HealthCheckRequest.FromString,
-            response_serializer=health_pb2.HealthCheckResponse.SerializeToString,
-        )  # without Watch, which would let strangers hold calls for as long as they like
-        server.add_generic_rpc_handlers(
+        self._enroll_services.add_generic_rpc_handlers(
             (
-                grpc.method_handlers_generic_handler(HEALTH, {"Check": check}),
+                registry.ENROLLMENT.bind(registry.ENROLLMENT.create(self._backend)),
+                registry.OPEN_HEALTH.bind(self._health),
                 _NeedsCertificate(self._backend.directory),
             )
         )
-
-
-def _registrations(module: Any) -> Any:
-    """Generated code carries no types."""
-    return module
 
 
 class _NeedsCertificate(grpc.GenericRpcHandler):  # type: ignore[misc]

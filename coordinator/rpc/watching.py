@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.rpc.kinds import Collection, Key
+from cloudless.coordinator.rpc.collection import Collection, Key
 from cloudless.coordinator.rpc.listing import Query
 from cloudless.coordinator.store.store import Batch, Store
 from cloudless.core.replacing import replace

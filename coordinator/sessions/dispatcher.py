@@ -20,6 +20,8 @@ from cloudless.coordinator.sessions.service_catalog import Catalogue
 from cloudless.coordinator.sessions.session import AgentSession
 from cloudless.coordinator.store.store import Store
 from cloudless.core.model import NodeState
+from cloudless.core.policy import Policy
+from cloudless.core.service import Service
 from cloudless.errors import Compacted, Unavailable, WatchLagged
 
 log = structlog.get_logger(__name__)
@@ -162,10 +164,10 @@ class Follower:
 def _tells_nobody(changes: Sequence[Change], state: State) -> bool:
     """Whether a batch concerns no session, as most do that are about workloads alone: services choose those by their
     labels, and what runs of them hears of other labels only where policies may look at them."""
-    if state.services:
+    if state.table(Service):
         return False
     for change in changes:
         runs = (change.namespace, change.key) in state.replicas_by_workload
-        if change.kind != "workload" or (runs and (state.policies or not change.metadata_only)):
+        if change.kind != "workload" or (runs and (state.table(Policy) or not change.metadata_only)):
             return False
     return True

@@ -19,7 +19,9 @@ from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.core.network.address_owners import nodes_touched, residents_of
 from cloudless.coordinator.core.network.endpoints import Selection, entry_of, services_touched
 from cloudless.coordinator.core.outcome import Change
-from cloudless.coordinator.core.state import ServiceKey, State
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Key as ServiceKey
+from cloudless.core.service import Service
 
 SERVICES = Gauge("cloudless_services", "Services that this coordinator tells nodes of.")
 
@@ -54,7 +56,7 @@ class Catalogue:
 
     def restart(self, state: State) -> None:
         """The present state may differ from the last one in anything."""
-        self._dirty |= {*state.services, *state.nodes, *self._entries}
+        self._dirty |= {*state.table(Service), *state.nodes, *self._entries}
         self._due.set()
 
     async def run(self, state: Callable[[], tuple[State, int]], on_change: Callable[[], None]) -> None:
@@ -88,7 +90,7 @@ class Catalogue:
         if changed:
             self.version = version
             self._forget()
-            SERVICES.set(len(state.services))
+            SERVICES.set(len(state.table(Service)))
         return changed
 
     def _forget(self) -> None:
@@ -126,7 +128,7 @@ def _entry(state: State, key: Key, selection: Selection) -> Entry | None:
     if isinstance(key, str):
         node = residents_of(state, key)
         return None if node is None else to_proto(node, service_pb2.CatalogueNode)
-    service = state.services.get(key)
+    service = state.table(Service).get(key)
     return None if service is None else to_proto(entry_of(state, service, selection), service_pb2.CatalogueService)
 
 

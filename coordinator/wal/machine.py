@@ -12,7 +12,7 @@ from typing import Any, Protocol, TypeVar
 from cloudless.coordinator.core import schemas, versions
 from cloudless.coordinator.core.outcome import ApplyResult, Change
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.fsm import log_entry, machine, snapshot
+from cloudless.coordinator.fsm import log_entry, machine, registry, snapshot
 from cloudless.core.model import Event
 
 S = TypeVar("S")
@@ -101,8 +101,10 @@ class FabricMachine:
     ) -> bytes:
         """Raises FailedPrecondition (UpgradeNotFinished) for a command that a member does not understand yet."""
         understood = versions.schema_of_all(state, known=self.schema)
-        if understood < schemas.SCHEMA and (refusal := versions.refusal(command, state, known=self.schema)):
-            raise refusal
+        if understood < schemas.SCHEMA:
+            refusal = versions.refusal(command, state, needed=registry.schema_of(command), known=self.schema)
+            if refusal is not None:
+                raise refusal
         if understood < schemas.REPEATS_SCHEMA:
             since_index = 0
         return log_entry.encode(

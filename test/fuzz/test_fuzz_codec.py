@@ -2,13 +2,12 @@
 
 import pytest
 from google.protobuf.message import DecodeError
-from google.protobuf.message_factory import GetMessageClass
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from cloudless.api.v1 import by_field, convert, log_pb2
-from cloudless.coordinator.core.commands import BY_FIELD
 from cloudless.coordinator.fsm import log_entry
+from cloudless.coordinator.fsm.registry import COMMANDS
 from cloudless.testing import golden_log
 from cloudless.testing.missing import missing
 from cloudless.testing.strategies import instances
@@ -18,10 +17,9 @@ FUZZ = settings(
     deadline=None,
     suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large, HealthCheck.large_base_example],
 )
-ENTRY = log_pb2.RaftEntry.DESCRIPTOR
 TYPES = [
     (log_entry.Entry, log_pb2.RaftEntry),
-    *((cls, GetMessageClass(ENTRY.fields_by_name[name].message_type)) for name, cls in BY_FIELD.items()),
+    *((cls, getattr(log_pb2, cls.__name__)) for cls in COMMANDS),
 ]
 LOG = golden_log.entries()
 

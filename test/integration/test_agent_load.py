@@ -6,7 +6,7 @@ from cloudless.api.v1 import types_pb2
 from cloudless.coordinator.core.commands import PutWorkload, RemoveNode
 from cloudless.core import defaults
 from cloudless.core.model import NodeState
-from cloudless.core.policy import Admission
+from cloudless.core.policy import Admission, Policy
 from cloudless.core.spec import Container, Disruption, Metadata, WorkloadSpec
 from cloudless.testing.coordinator import running_coordinator
 from cloudless.testing.load.agents import LoadAgent
@@ -39,7 +39,7 @@ async def test_it_is_told_signed_sets_and_renewals_and_obeys(tmp_path):
                 replicas=2,
                 disruption=Disruption(lease_duration_ms=10_000),
             )
-            admission = Admission(coordinator.state.policies_revision)
+            admission = Admission(coordinator.state.epoch(Policy))
             put = PutWorkload(Metadata("web", "default"), defaults.spec_of(spec), admission=admission)
             await coordinator.store.propose(put, actor="user/admin")
             await until(lambda state: [r.status.phase.name for r in state.replicas.values()] == ["READY"] * 2)

@@ -24,7 +24,7 @@ from cloudless.api.v1 import (
 )
 from cloudless.clock import SystemClock
 from cloudless.coordinator.rpc import authorization
-from cloudless.coordinator.rpc.access import OPEN, TABLE
+from cloudless.coordinator.rpc.registry import METHODS, OPEN_METHODS
 from cloudless.core.model import Role
 from cloudless.errors import CloudlessError, Unauthenticated
 from cloudless.identity.ca import CertificateAuthority
@@ -81,7 +81,7 @@ async def test_without_a_certificate_only_enrolment_and_health_answer(c: Running
     async with _without_certificate(c, c.enroll_address) as channel:
         for method in [*_every_rpc(), "/made.up.Service/Method"]:
             failure = await _call(channel, method)
-            if method not in OPEN:
+            if method not in OPEN_METHODS:
                 assert _status(failure) == ("UNAUTHENTICATED", "CertificateMissing"), method
                 assert failure is not None
                 assert c.api_address in failure.message
@@ -146,8 +146,8 @@ async def test_a_node_speaks_for_itself_on_its_session_only(c: RunningCoordinato
     one = await c.node("n1")
     await c.node("n2")
     async with c.channel(one) as channel:
-        for method in TABLE:
-            if "/cloudless." in method and NODE not in TABLE[method].kinds:
+        for method in METHODS:
+            if "/cloudless." in method and NODE not in METHODS[method].access.kinds:
                 assert _status(await _call(channel, method)) == ("PERMISSION_DENIED", "NotForThisCaller"), method
         other = make_csr(new_private_key(), SpiffeId(TRUST_DOMAIN, NODE, "n2"))
         with pytest.raises(grpc.aio.AioRpcError) as caught:

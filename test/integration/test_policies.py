@@ -12,12 +12,14 @@ import grpc.aio
 import pytest
 
 from cloudless.api.v1 import control_pb2, control_pb2_grpc, policy_pb2, policy_pb2_grpc, spec_pb2
-from cloudless.coordinator.core.commands import PutPolicy, PutWorkload
+from cloudless.coordinator.core.commands import PutWorkload
 from cloudless.coordinator.core.policy.defaults import default_policies
+from cloudless.coordinator.resources.policy.state import PutPolicy
 from cloudless.core.model import Role
 from cloudless.core.policy import (
     Admission,
     ImageCondition,
+    Policy,
     PolicyEffect,
     PolicyRule,
     PolicySpec,
@@ -116,10 +118,10 @@ async def test_a_restart_of_the_coordinator_leaves_the_policies_as_an_administra
     async with running_coordinator(tmp_path) as c, c.channel() as channel:
         stub = policy_pb2_grpc.PolicyServiceStub(channel)
         await stub.DeletePolicy(policy_pb2.DeletePolicyRequest(name="require-limits"))
-        revision = c.state.policies_revision
+        revision = c.state.epoch(Policy)
     async with running_coordinator(tmp_path) as c:
-        assert len(c.state.policies) == len(default_policies()) - 1
-        assert c.state.policies_revision == revision
+        assert len(c.state.table(Policy)) == len(default_policies()) - 1
+        assert c.state.epoch(Policy) == revision
 
 
 async def test_create_read_update_delete_with_revisions_and_events(
@@ -131,7 +133,7 @@ async def test_create_read_update_delete_with_revisions_and_events(
     request.dry_run = False
     assert (tried.changed, tried.policy.revision) == ("created", 0)
     made = await policies.PutPolicy(request)
-    assert (made.changed, made.policy.revision) == ("created", c.state.policies_revision)
+    assert (made.changed, made.policy.revision) == ("created", c.state.epoch(Policy))
     assert (await policies.PutPolicy(request)).changed == "unchanged"
     request.expected_revision = made.policy.revision + 1
     assert (await failure_of(policies.PutPolicy(request))).reason == "RevisionMismatch"
@@ -257,7 +259,7 @@ async def test_a_denied_workload_runs_on_and_gets_nothing_new(
 
 
 async def test_a_policy_put_between_decision_and_write_holds(c: RunningCoordinator) -> None:
-    before = c.state.policies_revision
+    before = c.state.epoch(Policy)
     deny = PolicySpec(rules=(PolicyRule("r", PolicyEffect.DENY, images=ImageCondition(("*",))),))
     await c.store.propose(PutPolicy(Metadata("late"), deny), actor="user/admin")
     stale = PutWorkload(Metadata("web", "default"), service(), admission=Admission(before))
@@ -345,7 +347,7 @@ async def test_policies_can_be_tried_out_before_they_are_put(c: RunningCoordinat
     assert [f.policy for f in (await policies.TestPolicies(request)).verdicts[0].denials] == ["mine", "deny-privileged"]
     request.only_given = True
     assert [f.policy for f in (await policies.TestPolicies(request)).verdicts[0].denials] == ["mine"]
-    assert "mine" not in {name for _, name in c.state.policies}
+    assert "mine" not in {name for _, name in c.state.table(Policy)}
     olga = await c.user("olga", (Role.OPERATOR, "default"))
     async with c.channel(olga) as channel:
         stub = policy_pb2_grpc.PolicyServiceStub(channel)

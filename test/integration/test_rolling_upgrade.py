@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 import functools
 from pathlib import Path
 
@@ -12,9 +13,10 @@ from cloudless.coordinator import assembly
 from cloudless.coordinator.cluster import join
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.commands import RestartWorkload
+from cloudless.coordinator.fsm.registry import COMMANDS
 from cloudless.coordinator.fsm.snapshot import state_hash
 from cloudless.coordinator.wal.machine import FabricMachine
-from cloudless.core.policy import Admission
+from cloudless.core.policy import Admission, Policy
 from cloudless.errors import CloudlessError, FailedPrecondition
 from cloudless.testing.coordinator import Cluster, RunningCoordinator, eventually
 
@@ -23,7 +25,7 @@ OLD, NEW = schemas.SCHEMA, schemas.SCHEMA + 1
 
 def only_new(member: RunningCoordinator) -> RestartWorkload:
     """As if the next version had brought it."""
-    return RestartWorkload("default", "web", Admission(member.state.policies_revision))
+    return RestartWorkload("default", "web", Admission(member.state.epoch(Policy)))
 
 
 class Upgrading:
@@ -34,7 +36,7 @@ class Upgrading:
         self.cluster = Cluster(directory, store__snapshot_entries=5)
         self._monkeypatch = monkeypatch
         monkeypatch.setattr(schemas, "SCHEMA", NEW)
-        monkeypatch.setitem(schemas.SINCE, RestartWorkload, NEW)
+        monkeypatch.setitem(COMMANDS, RestartWorkload, dataclasses.replace(COMMANDS[RestartWorkload], since=NEW))
 
     def version(self, schema: int) -> None:
         """What is started from now on."""

@@ -15,7 +15,7 @@ from cloudless.coordinator.core.commands import PutWorkload, RemoveNode
 from cloudless.coordinator.sessions.channels import NodeChannel
 from cloudless.coordinator.sessions.session import AgentSession
 from cloudless.core.model import DeviceInfo, NodeState, RuntimeInfo
-from cloudless.core.policy import Admission
+from cloudless.core.policy import Admission, Policy
 from cloudless.core.spec import Container, EnvVar, Metadata, ResourceAmounts, Resources, WorkloadSpec
 from cloudless.errors import FailedPrecondition, PermissionDenied, Unavailable
 from cloudless.identity.channel import error_from_rpc
@@ -158,7 +158,7 @@ async def test_a_node_is_told_of_more_than_a_request_may_hold(coordinator):
         limits = Resources(limits=ResourceAmounts(memory_bytes=2**20, pids=8))  # without requests: all fit
         main = Container(name="main", image="web:1", env=large, resources=limits)
         spec = WorkloadSpec(containers=(main,), replicas=30)
-        admission = Admission(coordinator.state.policies_revision)
+        admission = Admission(coordinator.state.epoch(Policy))
         put = PutWorkload(Metadata("web", "default"), spec, admission=admission)
         await coordinator.store.propose(put, actor="user/admin")
         await until(coordinator, lambda state: len(state.replicas_by_node.get("n1", ())) == 30)

@@ -12,12 +12,13 @@ from hypothesis import strategies as st
 from cloudless.api.v1 import by_field, convert, log_pb2, service_pb2, session_pb2, spec_pb2, types_pb2
 from cloudless.coordinator.core import commands, outcome
 from cloudless.coordinator.fsm import log_entry, snapshot
-from cloudless.core import model, policy, secret, service, spec
+from cloudless.coordinator.fsm.registry import COMMANDS, TABLES
+from cloudless.core import model, service, spec
 from cloudless.findings import Finding
 from cloudless.testing.missing import missing
 from cloudless.testing.strategies import instances
 
-ENTRY, SNAPSHOT = log_pb2.RaftEntry.DESCRIPTOR, log_pb2.StateSnapshot.DESCRIPTOR
+SNAPSHOT = log_pb2.StateSnapshot.DESCRIPTOR
 RECORDS = {
     "nodes": model.Node,
     "workloads": model.WorkloadRecord,
@@ -27,12 +28,10 @@ RECORDS = {
     "events": model.Event,
     "results": outcome.RememberedResult,
     "coordinators": model.Coordinator,
-    "policies": policy.Policy,
-    "secrets": secret.SecretRecord,
-    "services": service.Service,
+    **{table.field: table.record for table in TABLES},
 }
 TYPES = [
-    *((cls, GetMessageClass(ENTRY.fields_by_name[name].message_type)) for name, cls in commands.BY_FIELD.items()),
+    *((cls, getattr(log_pb2, cls.__name__)) for cls in COMMANDS),
     *((cls, GetMessageClass(SNAPSHOT.fields_by_name[name].message_type)) for name, cls in RECORDS.items()),
     (model.Assignment, session_pb2.Assignment),
 ]
@@ -42,7 +41,7 @@ entries = st.builds(
     request_id=st.text(max_size=9),
     issued_at_ms=st.integers(-(2**63), 2**63 - 1),
     actor=st.text(max_size=9),
-    command=st.sampled_from(list(commands.BY_FIELD.values())).flatmap(instances),
+    command=st.sampled_from(list(COMMANDS)).flatmap(instances),
     since_index=st.integers(0, 2**63 - 1),
 )
 

@@ -12,6 +12,7 @@ from cloudless.coordinator.core import schemas, versions
 from cloudless.coordinator.core.bounded_log import BoundedLog
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, machine, snapshot
+from cloudless.coordinator.fsm.registry import COMMANDS
 from cloudless.core.model import (
     JoinToken,
     NodeState,
@@ -235,7 +236,7 @@ def test_arbitrary_bytes_never_raise(data):
 def test_arbitrary_commands_never_raise_and_can_be_stored(data):
     """Any value that the wire can carry, in any field of any command, on a state with something in it."""
     state, _ = run(State.empty("t"), log_of([]))
-    cls = data.draw(st.sampled_from(list(c.FIELD_OF)))
+    cls = data.draw(st.sampled_from(list(COMMANDS)))
     command = data.draw(instances(cls))
     now = data.draw(st.sampled_from([-(2**63), -1, 0, 1, 2**63 - 1]))
     entry = log_entry.encode(log_entry.Entry(schemas.SCHEMA, data.draw(st.sampled_from(["", "r"])), now, "x", command))

@@ -14,12 +14,13 @@ from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.assignments import assignments_for
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.encryption import Envelope
 from cloudless.coordinator.fsm import log_entry, machine
 from cloudless.coordinator.fsm.snapshot import encode
-from cloudless.coordinator.rpc.services import secret_proposals
+from cloudless.coordinator.resources.secret import proposals
+from cloudless.coordinator.resources.secret.encryption import Envelope
+from cloudless.coordinator.resources.secret.state import DeleteSecret
 from cloudless.core.model import Node, Replica, ReplicaPhase, ReplicaStatus
-from cloudless.core.secret import REGISTRY
+from cloudless.core.secret import REGISTRY, SecretRecord
 from cloudless.core.spec import Metadata, SecretReference
 from cloudless.testing.fakes.fabric_model import service
 
@@ -57,18 +58,20 @@ def test_no_entry_no_snapshot_and_no_journal_has_a_value(writes: list) -> None:
     values: set[bytes] = set()
     for write in writes:
         if write == "rotate":
-            propose(secret_proposals.rotate_master_key(state, ENVELOPE))
+            propose(proposals.rotate_master_key(state, ENVELOPE))
             continue
         name, data = write
         if data is None:
-            propose(c.DeleteSecret("team", name))
+            propose(DeleteSecret("team", name))
             model.pop(name, None)
             continue
         values |= set(data.values())
         model[name] = data
-        propose(secret_proposals.put_secret(state, ENVELOPE, Metadata(name, "team"), REGISTRY, data))
+        propose(proposals.put_secret(state, ENVELOPE, Metadata(name, "team"), REGISTRY, data))
     state.validate()
-    assert {name: ENVELOPE.open(record) for (_, name), record in state.secrets.items()} == model, "it is all there"
+    assert {name: ENVELOPE.open(record) for (_, name), record in state.table(SecretRecord).items()} == model, (
+        "it is all there"
+    )
     written.append(encode(state, index=1, term=1))
     written.append(encode_assignments(1, assignments_for(state, "n1")))
     for data in written:

@@ -21,7 +21,8 @@ from cloudless.coordinator.raft.engine import open_raft
 from cloudless.coordinator.raft.options import RaftOptions
 from cloudless.coordinator.rpc.authentication import Authentication, is_superseded
 from cloudless.coordinator.rpc.authorization import Authorization
-from cloudless.coordinator.rpc.call import Call, Method
+from cloudless.coordinator.rpc.call import Call, Signature
+from cloudless.coordinator.rpc.services import sessions as session_service
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.sessions.peer_sessions import RelayStream
 from cloudless.coordinator.store.store import Store
@@ -44,7 +45,7 @@ if TYPE_CHECKING:
 
 DATA: Final = Path("/data")
 STOP_S: Final = 10.0
-_CONNECT: Final = Method("/cloudless.api.v1.SessionService/Connect", request_streaming=True, response_streaming=True)
+_CONNECT: Final = Signature("/cloudless.api.v1.SessionService/Connect", request_streaming=True, response_streaming=True)
 
 
 class SimCoordinator(Host):
@@ -110,7 +111,9 @@ class SimCoordinator(Host):
             jitter=rng.random,
         )
         authentication = Authentication(trust_domain=TRUST_DOMAIN, state=lambda: store.snapshot.state, clock=self.clock)
-        authorization = Authorization(authentication, state=lambda: store.snapshot.state, clock=self.clock)
+        authorization = Authorization(
+            session_service.SERVICER.by_path, authentication, state=lambda: store.snapshot.state, clock=self.clock
+        )
         self.spawn(authorization.watch_streams())
         self._doors = authentication, authorization
         self.store, self.hub = store, hub

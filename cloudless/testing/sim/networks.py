@@ -14,11 +14,11 @@ from cloudless.agent.network.catalogue import CatalogueCopy
 from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.overlay.membership import Membership
 from cloudless.agent.runtime_api import Sandbox, SandboxView
-from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.resources.service.state import PutService
 from cloudless.core.model import ReplicaPhase
 from cloudless.core.replacing import replace
-from cloudless.core.service import ServicePort, ServiceSpec
+from cloudless.core.service import Service, ServicePort, ServiceSpec
 from cloudless.core.spec import Metadata, WorkloadType
 from cloudless.testing.fakes.runtime import FakeDevice, FakeRuntime
 from cloudless.testing.sim.authority import TRUST_DOMAIN
@@ -32,11 +32,11 @@ _FIRST_HOST: Final = 2  # the gateway has the one before it
 _PORTS: Final = (ServicePort("http", 80, "8080"),)
 
 
-def services(names: tuple[str, ...]) -> list[commands.PutService]:
+def services(names: tuple[str, ...]) -> list[PutService]:
     """One for each service workload, by its name; and one that selects them all."""
     specs = {name: ServiceSpec(workload=name, ports=_PORTS) for name in names}
     specs["all"] = ServiceSpec(selector={"kind": str(WorkloadType.SERVICE)}, ports=_PORTS)
-    return [commands.PutService(Metadata(name, NAMESPACE), spec, network=VIRTUAL_IPS) for name, spec in specs.items()]
+    return [PutService(Metadata(name, NAMESPACE), spec, network=VIRTUAL_IPS) for name, spec in specs.items()]
 
 
 class NodeNetwork:
@@ -110,7 +110,7 @@ def unreachable(world: World, state: State) -> str:
         network = agent.network
         if network is None:
             return f"{agent.name} has no network"
-        for key, service in state.services.items():
+        for key, service in state.table(Service).items():
             known = network.catalogue.services.get(key)
             if known is None:
                 return f"{agent.name} does not know service {key[1]}"

@@ -11,7 +11,8 @@ from collections.abc import Iterable, Mapping
 from cloudless.coordinator.core.network.address_owners import has_address
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.scheduler.topology import value_of
-from cloudless.coordinator.core.state import ServiceKey, State, Touched, WorkloadKey, touched_since
+from cloudless.coordinator.core.state import State, Touched, WorkloadKey, touched_since
+from cloudless.coordinator.core.table import Key
 from cloudless.core.model import NodeState, Replica, ReplicaPhase
 from cloudless.core.replacing import replace
 from cloudless.core.service import (
@@ -156,11 +157,11 @@ def entry_of(state: State, service: Service, selection: Selection | None = None)
     )
 
 
-def services_touched(before: State, after: State, changes: Iterable[Change]) -> frozenset[ServiceKey]:
+def services_touched(before: State, after: State, changes: Iterable[Change]) -> frozenset[Key]:
     """The services whose entries may differ between two states, those that are gone included."""
-    if not before.services and not after.services:
+    if not before.table(Service) and not after.table(Service):
         return frozenset()
-    touched: set[ServiceKey] = set()
+    touched: set[Key] = set()
     workloads: set[WorkloadKey] = set()
     for change in changes:
         if change.kind == "service":
@@ -174,8 +175,8 @@ def services_touched(before: State, after: State, changes: Iterable[Change]) -> 
                 ids = state.replicas_by_node.get(change.key, ())
                 workloads.update((state.replicas[i].namespace, state.replicas[i].workload) for i in ids)
         if change.kind == "node" and _describes(before, change.key) != _describes(after, change.key):
-            touched.update(key for key, service in after.services.items() if service.spec.node_selector)
-    if workloads and after.services:
+            touched.update(key for key, service in after.table(Service).items() if service.spec.node_selector)
+    if workloads and after.table(Service):
         touched.update(_selecting(before, after, workloads))
     return frozenset(touched)
 
@@ -199,13 +200,13 @@ def _describes(state: State, node_id: str) -> tuple[object, ...] | None:
     return None if node is None else (node.labels, node.region, node.zone, node.device)
 
 
-def _selecting(before: State, after: State, workloads: set[WorkloadKey]) -> Iterable[ServiceKey]:
+def _selecting(before: State, after: State, workloads: set[WorkloadKey]) -> Iterable[Key]:
     """The services that select one of these workloads, with the labels that it has or had."""
     labels: dict[str, list[Mapping[str, str]]] = {}
     for key in workloads:
         records = [record for state in (before, after) if (record := state.workloads.get(key)) is not None]
         labels.setdefault(key[0], []).extend(record.metadata.labels for record in records)
-    for service_key, service in after.services.items():
+    for service_key, service in after.table(Service).items():
         found = labels.get(service_key[0])
         if found is None:
             continue

@@ -11,7 +11,7 @@ from cloudless.coordinator.core.network.endpoints import entry_of
 from cloudless.coordinator.core.network.ping_targets import tcp_ports
 from cloudless.coordinator.core.state import State
 from cloudless.core.model import Replica
-from cloudless.core.service import EVERYBODY
+from cloudless.core.service import EVERYBODY, Service
 from cloudless.errors import NotFound, PermissionDenied
 
 
@@ -47,7 +47,7 @@ def _has_own_network(state: State, replica: Replica) -> bool:
 def _opened(state: State, replica: Replica, namespace: str, port: int) -> bool:
     opening = (
         entry_of(state, service)
-        for (home, _), service in state.services.items()
+        for (home, _), service in state.table(Service).items()
         if home == replica.namespace and not {namespace, EVERYBODY}.isdisjoint(service.spec.allow_from)
     )
     return any(

@@ -11,7 +11,7 @@ from cloudless.coordinator.core.policy.placement import policies_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.workloads import rollouts
 from cloudless.core.model import RolloutAction, WorkloadRecord
-from cloudless.core.policy import Admission
+from cloudless.core.policy import Admission, Policy
 from cloudless.core.quick import replace
 from cloudless.core.spec import WorkloadSpec
 
@@ -27,7 +27,7 @@ def admitted(state: State, command: C, actor: str, role: Callable[[], str], now_
 
     Raises Denied (reason PolicyDenied), which names policies, rules and fields.
     """
-    if not state.policies_revision:
+    if not state.epoch(Policy):
         return command
     record = None
     match command:
@@ -49,7 +49,7 @@ def admitted(state: State, command: C, actor: str, role: Callable[[], str], now_
             if record is None:
                 return command
             if found is None:  # with what was looked at, or the refusal would speak of policies
-                return replace(command, admission=Admission(state.policies_revision, record.revision))
+                return replace(command, admission=Admission(state.epoch(Policy), record.revision))
             generation, spec = found
             command = replace(command, to_generation=generation)  # that one, and none that is found when it is applied
         case _:
@@ -62,7 +62,7 @@ def admitted(state: State, command: C, actor: str, role: Callable[[], str], now_
         decision = policies.evaluate(metadata, spec, actor=actor, role=role())
     if decision.denials:
         raise denied(metadata.namespace, metadata.name, decision.denials)
-    return replace(command, admission=Admission(state.policies_revision, revision, decision.audits))
+    return replace(command, admission=Admission(state.epoch(Policy), revision, decision.audits))
 
 
 def _undone(state: State, record: WorkloadRecord, to_generation: int, now_ms: int) -> tuple[int, WorkloadSpec] | None:

@@ -12,6 +12,7 @@ from cloudless.coordinator.core.policy.evaluation import PolicySet
 from cloudless.coordinator.core.policy.messages import told
 from cloudless.coordinator.core.state import State
 from cloudless.core.model import WorkloadRecord
+from cloudless.core.policy import Policy
 from cloudless.core.spec import Metadata, WorkloadSpec
 
 _SETS_KEPT: Final = 4
@@ -26,18 +27,18 @@ _answers: dict[tuple[int, int], tuple[PolicySet, Metadata, WorkloadSpec, str]] =
 def policies_of(state: State) -> PolicySet:
     """The state's policies, compiled once for each revision of theirs."""
     for policies, made in _sets:
-        if policies is state.policies:
+        if policies is state.table(Policy):
             return made
     before = _sets[0][1] if _sets else None
-    made = PolicySet(state.policies.values(), before=before)
-    _sets.insert(0, (state.policies, made))
+    made = PolicySet(state.table(Policy).values(), before=before)
+    _sets.insert(0, (state.table(Policy), made))
     del _sets[_SETS_KEPT:]
     return made
 
 
 def why_not_placed(state: State, record: WorkloadRecord) -> str:
     """Why no more replicas of the record's present spec may be placed; empty where they may."""
-    if not state.policies:
+    if not state.table(Policy):
         return ""
     policies, metadata, spec = policies_of(state), record.metadata, record.spec
     key = (id(metadata), id(spec))

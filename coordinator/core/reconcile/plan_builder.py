@@ -27,6 +27,7 @@ from cloudless.core.model import (
     WorkloadRecord,
     WorkloadRevision,
 )
+from cloudless.core.policy import Policy
 from cloudless.core.replacing import replace
 
 ENTRIES_MAX: Final = 200  # of placements, of stops and of given-up replicas each
@@ -237,5 +238,5 @@ class Draft:
             runs=self._runs,
             scheduled_until_ms=self._scheduled_until_ms,
             expired=self._expired,
-            policies_revision=self.state.policies_revision if placed or self._preemptions else 0,
+            policies_revision=self.state.epoch(Policy) if placed or self._preemptions else 0,
         )

@@ -1,4 +1,4 @@
-"""Coordinators: admission, what they say of themselves, removal; and events of theirs that no command tells."""
+"""Applies coordinator commands (enrollment, announcement, removal), and records events from outside the log."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from cloudless.coordinator.core import versions
+from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import AnnounceCoordinator, EnrollCoordinator, RecordEvent, RemoveCoordinator
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
@@ -191,3 +192,11 @@ def _check_addresses(*lists: Sequence[str]) -> None:
                 f"a coordinator has at most {ADDRESSES_MAX} addresses of {_ADDRESS_MAX} characters",
                 reason="BadAddress",
             )
+
+
+COMMANDS: Final = (
+    CommandType(EnrollCoordinator, enroll_coordinator, since=2),
+    CommandType(AnnounceCoordinator, announce_coordinator, since=2),
+    CommandType(RemoveCoordinator, remove_coordinator, since=2),
+    CommandType(RecordEvent, record_event, since=2),
+)

@@ -1,7 +1,11 @@
-"""The nodes' places in the overlay network: subnets that never overlap, and where each node listens."""
+"""Applies a node's network report: allocates its overlay subnet and stores its endpoints."""
 
 from __future__ import annotations
 
+from typing import Final
+
+from cloudless.coordinator.core import schemas
+from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import ReportNetwork
 from cloudless.coordinator.core.network.subnets import ENDPOINTS_MAX, SUBNETS_MAX, placed
 from cloudless.coordinator.core.outcome import ApplyResult
@@ -37,3 +41,6 @@ def _check(command: ReportNetwork) -> None:
         raise InvalidArgument(f"a node's endpoint: {error}", reason="BadEndpoint") from None
     if len(command.endpoints) > ENDPOINTS_MAX or len(command.held) > SUBNETS_MAX:
         raise InvalidArgument("a node has fewer endpoints and subnets than that", reason="BadEndpoint")
+
+
+COMMANDS: Final = (CommandType(ReportNetwork, report_network, since=7, needs=schemas.of_network_report),)

@@ -1,11 +1,12 @@
-"""Nodes: admission, certificates, settings, transitions, removal."""
+"""Applies node commands: enrollment, certificate renewal, settings, state transitions and removal."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from cloudless.coordinator.core import lifecycle, versions
+from cloudless.coordinator.core import lifecycle, schemas, versions
+from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import EnrollNode, RemoveNode, RenewCertificate, ReportNode, UpdateNode
 from cloudless.coordinator.core.health import online_hours
 from cloudless.coordinator.core.outcome import ApplyResult
@@ -307,3 +308,12 @@ def _node(t: Transition, node_id: str) -> Node:
 
 def _tell_certificate(t: Transition, resource: str, serial: str) -> None:
     t.emit("security.cert_issued", resource, f"certificate {serial}", metadata={"serial": serial})
+
+
+COMMANDS: Final = (
+    CommandType(EnrollNode, enroll_node, since=1),
+    CommandType(RenewCertificate, renew_certificate, since=1),
+    CommandType(UpdateNode, update_node, since=1),
+    CommandType(RemoveNode, remove_node, since=1),
+    CommandType(ReportNode, report_node, since=1, needs=schemas.of_node_report),
+)

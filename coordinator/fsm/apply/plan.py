@@ -1,12 +1,15 @@
-"""A plan of the reconcile loop becomes fact, as far as it still fits.
+"""Applies the parts of a reconciler's plan that still fit.
 
-The plan was made on a snapshot. Every reservation is checked here again, against the state as it is, so that
-two plans that were made at once can never promise the same resources.
+The plan was made on a snapshot. Every reservation is checked again against the current state, so two concurrent plans
+can never reserve the same resources.
 """
 
 from __future__ import annotations
 
-from cloudless.coordinator.core import versions
+from typing import Final
+
+from cloudless.coordinator.core import schemas, versions
+from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import ApplyPlan, PlannedReplica
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.rebalance import may_replace
@@ -30,6 +33,7 @@ from cloudless.core.model import (
     Severity,
     WorkloadRecord,
 )
+from cloudless.core.policy import Policy
 from cloudless.core.replacing import replace
 from cloudless.core.spec import ResourceAmounts, WorkloadSpec
 from cloudless.errors import NotFound
@@ -72,7 +76,7 @@ def _carry_out(t: Transition, record: WorkloadRecord, command: ApplyPlan) -> Non
     _stop(t, record, command, anew)
     if record.deleting or anew:
         return  # what the plan places counts on all of its stops
-    if command.policies_revision != t.state.policies_revision:
+    if command.policies_revision != t.state.epoch(Policy):
         return  # decided on other policies, whose change has called for a new plan
     preempt(t, record, command)
     runs_keep_version = versions.keep_runs(t.state)
@@ -375,3 +379,6 @@ def _give_up(t: Transition, record: WorkloadRecord, replica_id: str) -> None:
             phase_since_ms=t.now_ms,
         )
     )
+
+
+COMMANDS: Final = (CommandType(ApplyPlan, apply_plan, since=1, needs=schemas.of_plan),)

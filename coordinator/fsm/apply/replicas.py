@@ -1,8 +1,11 @@
-"""What nodes report of their replicas."""
+"""Applies the replica status reports of nodes."""
 
 from __future__ import annotations
 
+from typing import Final
+
 from cloudless.coordinator.core import lifecycle
+from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import ReportedReplica, ReportReplicas
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
@@ -107,3 +110,6 @@ def _tell(t: Transition, replica: Replica, status: ReplicaStatus) -> None:
             severity=Severity.ERROR if failed else Severity.INFO,
             metadata={"node": node, "reason": now.reason},
         )
+
+
+COMMANDS: Final = (CommandType(ReportReplicas, report_replicas, since=1),)

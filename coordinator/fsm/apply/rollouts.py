@@ -1,16 +1,20 @@
-"""Rollouts become fact: what the reconciler notes of them, and what people say to them.
+"""Applies rollout progress from the reconciler, and the user commands pause, resume, promote and undo.
 
-The reconciler decides (`reconcile.rollout`), and its plan carries the decision; here it is stored, told of, and,
-where the stable generation is to come back, carried out. People pause, resume, promote and undo.
+The reconciler decides (`reconcile.rollout`) and its plan carries the decision. This module stores the decision, emits
+its events and performs rollbacks.
 """
 
 from __future__ import annotations
 
+from typing import Final
+
+from cloudless.coordinator.core import schemas
+from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import ControlRollout
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.core.workloads import rollouts
-from cloudless.coordinator.fsm.apply.policies import check_admission
+from cloudless.coordinator.fsm.apply.admission import check_admission
 from cloudless.coordinator.fsm.apply.workloads import revert_workload
 from cloudless.core.model import (
     RolloutAction,
@@ -230,3 +234,6 @@ def _tell(
         severity=severity,
         metadata={"generation": str(progress.generation)},
     )
+
+
+COMMANDS: Final = (CommandType(ControlRollout, control_rollout, since=3, needs=schemas.of_admission),)

@@ -1,16 +1,17 @@
-"""Runs of workloads of type job and cron.
+"""Applies the runs of job and cron workloads.
 
-The reconciler decides when a run begins and how it ended, and an entry carries it. What is checked here is what must
-hold whatever a proposer believed, at whatever time its clock stood: a due time is decided once, a number is given
-once, and a run that ended stays as it is. A plan that says otherwise was made on an older state and is refused as a
-whole; the next one is made on the present state.
+The reconciler decides when a run starts and how it ended. This module enforces the invariants that must hold whatever
+the proposer's state and clock were: a due time is decided once, a run number is assigned once, and a finished run never
+changes. A plan that violates them is stale and is rejected as a whole; the next plan uses the current state.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import Final
 
 from cloudless.coordinator.core import versions
+from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import ApplyPlan, DeleteWorkload, PlannedReplica, StartRun
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
@@ -214,3 +215,6 @@ def _tell(t: Transition, record: WorkloadRecord, before: JobRun | None, run: Job
         metadata = {"run": str(run.number)} | ({"reason": run.reason} if run.reason else {})
         resource = f"workload/{namespace}/{name}"
         t.emit(f"run.{word}", resource, text, namespace=namespace, severity=severity, metadata=metadata)
+
+
+COMMANDS: Final = (CommandType(StartRun, start_run, since=3),)

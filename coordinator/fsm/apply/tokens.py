@@ -1,10 +1,12 @@
-"""Join tokens: who may become a node, or a coordinator."""
+"""Applies join token commands. A join token admits nodes or a coordinator."""
 
 from __future__ import annotations
 
 import re
 from typing import Final
 
+from cloudless.coordinator.core import schemas
+from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import CreateToken, RevokeToken
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
@@ -152,3 +154,9 @@ def pattern_admits(pattern: str, name: str) -> bool:
         else:
             return False
     return pattern[p:].strip("*") == ""
+
+
+COMMANDS: Final = (
+    CommandType(CreateToken, create_token, since=1, needs=schemas.of_token),
+    CommandType(RevokeToken, revoke_token, since=1),
+)

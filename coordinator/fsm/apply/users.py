@@ -1,8 +1,11 @@
-"""People and programs, and what they may do."""
+"""Applies commands for users and their role bindings."""
 
 from __future__ import annotations
 
+from typing import Final
+
 from cloudless.coordinator.core import rbac as roles
+from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import PutUser, RevokeUser
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
@@ -65,3 +68,9 @@ def _keep_an_admin(t: Transition, before: User, after: User) -> None:
 def _tell(t: Transition, event_type: str, user: User) -> None:
     roles = ", ".join(f"{binding.role} in {binding.namespace}" for binding in user.bindings) or "no roles"
     t.emit(event_type, f"user/{user.name}", roles)
+
+
+COMMANDS: Final = (
+    CommandType(PutUser, put_user, since=1),
+    CommandType(RevokeUser, revoke_user, since=1),
+)

@@ -1,22 +1,25 @@
-"""Workloads: what people ask for.
+"""Applies workload commands.
 
-A workload's generation counts what its replicas run: it grows when the template (`amounts.template_of`) changes
-and with each restart. Changes of anything else (replicas, priority, rollout, disruption, labels, annotations)
-take effect without replacing a replica.
+A workload's generation identifies what its replicas run. It increases when the template (`resources.template_of`)
+changes and on each restart. Other changes (replicas, priority, rollout, disruption, labels, annotations) take effect
+without replacing replicas.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
+from cloudless.coordinator.core import schemas
+from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import EXISTS, DeleteWorkload, PutWorkload, RestartWorkload, ScaleWorkload
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.core.workloads import resources, rollouts, runs
-from cloudless.coordinator.fsm.apply.policies import check_admission
+from cloudless.coordinator.fsm.apply.admission import check_admission
 from cloudless.core.labels import is_dns_label
 from cloudless.core.model import ReplicaPhase, WorkloadRecord, WorkloadRevision
 from cloudless.core.quick import replace
+from cloudless.core.service import Service
 from cloudless.core.spec import Metadata, WorkloadSpec, WorkloadType
 from cloudless.errors import Conflict, FailedPrecondition, InvalidArgument, NotFound
 
@@ -67,7 +70,7 @@ def put_workload(t: Transition, command: PutWorkload) -> ApplyResult:
 def _check_host_ports(t: Transition, spec: WorkloadSpec) -> None:
     """Services may have ports of the nodes as well."""
     wanted = resources.host_ports_of(spec)
-    for (namespace, name), service in sorted(t.state.services.items()) if wanted else ():
+    for (namespace, name), service in sorted(t.state.table(Service).items()) if wanted else ():
         for port, protocol in sorted(wanted & resources.node_ports_of(service.spec)):
             raise Conflict(
                 f"port {port}/{protocol} of the nodes belongs to service {namespace}/{name}",
@@ -235,3 +238,11 @@ def _tell_rollout(t: Transition, metadata: Metadata, generation: int) -> None:
         namespace=metadata.namespace,
         metadata={"generation": str(generation)},
     )
+
+
+COMMANDS: Final = (
+    CommandType(PutWorkload, put_workload, since=1, needs=schemas.of_workload),
+    CommandType(ScaleWorkload, scale_workload, since=1, needs=schemas.of_admission),
+    CommandType(DeleteWorkload, delete_workload, since=1),
+    CommandType(RestartWorkload, restart_workload, since=1, needs=schemas.of_admission),
+)

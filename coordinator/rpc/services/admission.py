@@ -16,11 +16,11 @@ import structlog
 
 from cloudless.coordinator.core.commands import RecordEvent
 from cloudless.coordinator.core.policy.admission import Denied, admitted
+from cloudless.coordinator.core.preconditions import DECIDED_BEFORE
 from cloudless.coordinator.core.rbac import EVERYWHERE, highest
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.fsm.apply.policies import DECIDED_BEFORE
+from cloudless.coordinator.rpc.backend import Backend, write_id
 from cloudless.coordinator.rpc.call import Principal, current
-from cloudless.coordinator.rpc.services.backend import Backend, write_id
 from cloudless.core.model import Severity
 from cloudless.core.policy import PolicyFinding
 from cloudless.errors import CloudlessError, Conflict

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import structlog
 
-from cloudless.api.v1 import control_pb2, control_pb2_grpc, types_pb2
+from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.api.v1.convert import to_proto
 from cloudless.build import version
 from cloudless.coordinator.backup.create import Backups
@@ -23,12 +23,15 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.views import workload_status
 from cloudless.coordinator.engine.interface import EngineStatus, MemberStatus
 from cloudless.coordinator.fsm.snapshot import state_hash
+from cloudless.coordinator.rpc.access import CLUSTER_ADMIN, Rule
+from cloudless.coordinator.rpc.backend import Backend, derived_id, refuse_violations, required
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.services.backend import Backend, derived_id, refuse_violations, required
+from cloudless.coordinator.rpc.method import LOCAL, WRITE, Method, Servicer
 from cloudless.coordinator.rpc.validation import coordinator_violations
 from cloudless.core.model import Coordinator, JoinToken, NodeState, Severity
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
 from cloudless.identity.channel import CONSISTENCY_METADATA, STALE
+from cloudless.identity.spiffe import COORDINATOR, NODE, USER
 
 # Of a coordinator that is no member: it was never taken in, or the engine has no members of its own.
 _NO_MEMBER: Final = frozenset({"UnknownMember", "NotReplicated"})
@@ -62,7 +65,7 @@ def _disk(directory: Path) -> tuple[int, int]:
     return usage.free, usage.total
 
 
-class Cluster(control_pb2_grpc.ClusterServiceServicer):
+class Cluster:
     """Changes of the coordinators are refused with FailedPrecondition: NotReplicated, LastVoter,
     MajoritySilent, ChangeUnderWay, UnknownMember, NotCaughtUp; with Conflict (CoordinatorIdUsed) and NotFound
     (CoordinatorUnknown)."""
@@ -283,3 +286,20 @@ def _role(member: MemberStatus | None) -> str:
     if member.leader:
         return "leader"
     return "voter" if member.voter else "learner"
+
+
+SERVICER: Final = Servicer(
+    control_pb2.DESCRIPTOR.services_by_name["ClusterService"],
+    Cluster,
+    (
+        # A coordinator calls it to compare its log with what the leader has recorded for it.
+        Method("GetStatus", Rule(frozenset({USER, COORDINATOR})), LOCAL, "GET /v1/status"),
+        # Returns only addresses: agents and users discover the other coordinators with it.
+        Method("ListCoordinators", Rule(frozenset({NODE, USER})), LOCAL, "GET /v1/coordinators"),
+        Method("AddCoordinator", CLUSTER_ADMIN, WRITE, "POST /v1/coordinators"),
+        Method("RemoveCoordinator", CLUSTER_ADMIN, WRITE, "DELETE /v1/coordinators/{id}"),
+        Method("PromoteCoordinator", CLUSTER_ADMIN, WRITE, "POST /v1/coordinators/{id}:promote"),
+        Method("TransferLeadership", CLUSTER_ADMIN, WRITE, "POST /v1/coordinators:transfer-leadership"),
+        Method("Backup", CLUSTER_ADMIN, WRITE, "GET /v1/backup", http_content_type="application/octet-stream"),
+    ),
+)

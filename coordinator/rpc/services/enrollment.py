@@ -7,19 +7,21 @@ from __future__ import annotations
 import dataclasses
 import hashlib
 import secrets
-from typing import Any
+from typing import Any, Final
 
 import structlog
 from opentelemetry import trace
 from prometheus_client import Counter
 
-from cloudless.api.v1 import control_pb2, control_pb2_grpc
+from cloudless.api.v1 import control_pb2
 from cloudless.coordinator.core.commands import EnrollCoordinator, EnrollNode, RecordEvent, RenewCertificate
 from cloudless.coordinator.fsm.apply.coordinators import admitting_coordinator_token, enrolled
 from cloudless.coordinator.fsm.apply.nodes import admitting_token
 from cloudless.coordinator.fsm.apply.tokens import approving_token
+from cloudless.coordinator.rpc.access import OPEN
 from cloudless.coordinator.rpc.authentication import REFUSED
-from cloudless.coordinator.rpc.services.backend import Backend
+from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.rpc.method import WRITE, Method, Servicer
 from cloudless.coordinator.rpc.services.users import ISSUED
 from cloudless.core.model import JoinToken, Node, NodeState, Severity
 from cloudless.errors import CloudlessError, FailedPrecondition, PermissionDenied, TokenRefused, Unauthenticated
@@ -36,7 +38,7 @@ log = structlog.get_logger(__name__)
 tracer = trace.get_tracer("cloudless.enrollment")
 
 
-class Enrollment(control_pb2_grpc.EnrollmentServiceServicer):
+class Enrollment:
     """Refuses with TokenRefused (its reason says why), InvalidArgument (BadSpiffeId, CsrInvalid, CsrIdMismatch) or
     FailedPrecondition; a return also with Unauthenticated (NodeUnknown) and PermissionDenied (ApprovalNeeded). A repeat
     of an enrolment, by token, name and key, counts no second use."""
@@ -264,3 +266,14 @@ def _request_id(token_id: str, name: str, public_key_sha256: str) -> str:
 
 def _once(kind: str = "enroll") -> str:
     return f"{kind}/{secrets.token_hex(16)}"
+
+
+SERVICER: Final = Servicer(
+    control_pb2.DESCRIPTOR.services_by_name["EnrollmentService"],
+    Enrollment,
+    (
+        Method("Enroll", OPEN, WRITE, None),
+        Method("Readmit", OPEN, WRITE, None),
+        Method("JoinCoordinator", OPEN, WRITE, None),
+    ),
+)

@@ -8,14 +8,15 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import closing
 from typing import Any, Final
 
-from cloudless.api.v1 import control_pb2, control_pb2_grpc, types_pb2
+from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.core.rbac import EVERYWHERE
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.rpc.access import namespace_or_default
+from cloudless.coordinator.rpc.access import in_filter, namespace_or_default, view_visible
+from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import Call, current
 from cloudless.coordinator.rpc.listing import PAGE_BYTES_MAX
-from cloudless.coordinator.rpc.services.backend import Backend
+from cloudless.coordinator.rpc.method import READ, Method, Servicer
 from cloudless.core.model import Event, Role
 from cloudless.errors import Compacted, InvalidArgument
 
@@ -26,7 +27,7 @@ _ALL_OF_ENTRY: Final = 2**31
 Matches = Callable[[Event], bool]
 
 
-class Events(control_pb2_grpc.EventServiceServicer):
+class Events:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
 
@@ -110,3 +111,13 @@ def _filter(call: Call, request: Any) -> Matches:
         return not resource or event.resource == resource
 
     return matches
+
+
+SERVICER: Final = Servicer(
+    control_pb2.DESCRIPTOR.services_by_name["EventService"],
+    Events,
+    (
+        Method("ListEvents", view_visible(in_filter), READ, "GET /v1/events"),
+        Method("WatchEvents", view_visible(in_filter), READ, "GET /v1/events:watch"),
+    ),
+)

@@ -9,11 +9,13 @@ from typing import Any, Final
 
 import structlog
 
-from cloudless.api.v1 import control_pb2, control_pb2_grpc, session_pb2
+from cloudless.api.v1 import control_pb2, session_pb2
 from cloudless.coordinator.rpc import listing
+from cloudless.coordinator.rpc.access import CLUSTER_OPERATOR, CLUSTER_VIEWER
+from cloudless.coordinator.rpc.backend import Backend, required
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.kinds import NODES
-from cloudless.coordinator.rpc.services.backend import Backend, required
+from cloudless.coordinator.rpc.collection import NODES
+from cloudless.coordinator.rpc.method import READ, Method, Servicer
 from cloudless.coordinator.rpc.services.logs_exec import beside, raise_failure, received
 from cloudless.coordinator.rpc.streams import GrpcMessageStream
 from cloudless.coordinator.sessions.channels import Channel
@@ -27,7 +29,7 @@ ImportStream = GrpcMessageStream[control_pb2.ImportImageResponse, control_pb2.Im
 log = structlog.get_logger(__name__)
 
 
-class Images(control_pb2_grpc.ImageServiceServicer):
+class Images:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
 
@@ -139,3 +141,15 @@ async def _images(channel: Channel) -> list[session_pb2.ImageInfo]:
         elif kind == "end":
             raise_failure(frame.end)
             return images
+
+
+SERVICER: Final = Servicer(
+    control_pb2.DESCRIPTOR.services_by_name["ImageService"],
+    Images,
+    (
+        Method("ImportImage", CLUSTER_OPERATOR, READ, None),
+        Method("ListImages", CLUSTER_VIEWER, READ, "GET /v1/nodes/{node_id}/images"),
+        Method("PullImage", CLUSTER_OPERATOR, READ, "POST /v1/nodes/{node_id}/images:pull"),
+        Method("PruneImages", CLUSTER_OPERATOR, READ, "POST /v1/nodes/{node_id}/images:prune"),
+    ),
+)

@@ -17,8 +17,8 @@ import structlog
 
 from cloudless.api.v1 import control_pb2, session_pb2
 from cloudless.coordinator.rpc.access import namespace_or_default
+from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.services.backend import Backend
 from cloudless.coordinator.rpc.services.replicas import Replicas
 from cloudless.coordinator.rpc.streams import GrpcMessageStream
 from cloudless.coordinator.sessions.channels import Channel

@@ -5,16 +5,18 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Any
+from typing import Any, Final
 
 import structlog
 
-from cloudless.api.v1 import member_pb2, member_pb2_grpc
+from cloudless.api.v1 import member_pb2
 from cloudless.coordinator.cluster.join import read_identity
 from cloudless.coordinator.core.commands import RecordEvent
+from cloudless.coordinator.rpc.access import MEMBER
 from cloudless.coordinator.rpc.addresses import split
+from cloudless.coordinator.rpc.backend import Backend, required
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.services.backend import Backend, required
+from cloudless.coordinator.rpc.method import LOCAL, WRITE, Method, Servicer
 from cloudless.coordinator.rpc.services.peers import PeerCalls
 from cloudless.core.model import Severity
 from cloudless.errors import PermissionDenied
@@ -22,7 +24,7 @@ from cloudless.errors import PermissionDenied
 log = structlog.get_logger(__name__)
 
 
-class Members(PeerCalls, member_pb2_grpc.MemberServiceServicer):
+class Members(PeerCalls):
     """Refuses with PermissionDenied who is no coordinator of this fabric: CoordinatorUnknown, CoordinatorRemoved."""
 
     def __init__(self, backend: Backend) -> None:
@@ -73,3 +75,15 @@ class Members(PeerCalls, member_pb2_grpc.MemberServiceServicer):
                 remedy="empty its data folder and add it under a new id with `cloudlessctl cluster add`",
             )
         return name
+
+
+SERVICER: Final = Servicer(
+    member_pb2.DESCRIPTOR.services_by_name["MemberService"],
+    Members,
+    (
+        Method("FetchIdentity", MEMBER, LOCAL, None),
+        Method("AddLearner", MEMBER, WRITE, None),
+        Method("Observe", MEMBER, LOCAL, None),
+        Method("RelayChannel", MEMBER, LOCAL, None),
+    ),
+)

@@ -15,11 +15,12 @@ from cloudless.coordinator.core.network.ping_targets import Destination
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import namespace_or_default
-from cloudless.coordinator.rpc.kinds import NODES, REPLICAS, SERVICES
-from cloudless.coordinator.rpc.services.backend import Backend, required
+from cloudless.coordinator.rpc.backend import Backend, required
+from cloudless.coordinator.rpc.collection import NODES, REPLICAS
 from cloudless.coordinator.rpc.services.logs_exec import raise_failure, received
 from cloudless.core.model import Node, NodeState
 from cloudless.core.overlay import diagnosis
+from cloudless.core.service import Service
 from cloudless.errors import CloudlessError, DeadlineExceeded, InvalidArgument, NotFound
 
 PORT_MAX: Final = 65_535
@@ -121,7 +122,7 @@ class BetweenNodes:
             raise InvalidArgument(f"a port is 1 to {PORT_MAX}, not {request.port}", reason="BadPort")
         if request.size_bytes:
             raise InvalidArgument("a connection has no size: that is for messages to nodes", reason="BadPing")
-        service = SERVICES.table(state).get((namespace, name)) if kind != "replica" else None
+        service = state.table(Service).get((namespace, name)) if kind != "replica" else None
         if service is not None:
             return ping_targets.of_service(service, request.port)
         try:

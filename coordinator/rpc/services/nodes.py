@@ -5,17 +5,19 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from typing import Any
+from typing import Any, Final
 
-from cloudless.api.v1 import control_pb2, control_pb2_grpc
+from cloudless.api.v1 import control_pb2
 from cloudless.api.v1.convert import fill, from_proto
 from cloudless.coordinator.core.commands import RemoveNode, UpdateNode
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.views import node_reserved
 from cloudless.coordinator.rpc import listing, watching
+from cloudless.coordinator.rpc.access import CLUSTER_ADMIN, CLUSTER_VIEWER
+from cloudless.coordinator.rpc.backend import Backend, refuse_violations, required
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.kinds import NODES
-from cloudless.coordinator.rpc.services.backend import Backend, refuse_violations, required
+from cloudless.coordinator.rpc.collection import NODES
+from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.coordinator.rpc.services.network import BetweenNodes, find_node
 from cloudless.coordinator.rpc.validation import node_violations
 from cloudless.core.model import Node, Taint
@@ -23,7 +25,7 @@ from cloudless.core.model import Node, Taint
 NOT_CONNECTED_MS = -1
 
 
-class Nodes(BetweenNodes, control_pb2_grpc.NodeServiceServicer):
+class Nodes(BetweenNodes):
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
 
@@ -102,3 +104,19 @@ class Nodes(BetweenNodes, control_pb2_grpc.NodeServiceServicer):
             view.heartbeat_age_ms = live.heartbeat_age_ms
             view.clock_skew_ms = live.clock_skew_ms
         return view
+
+
+SERVICER: Final = Servicer(
+    control_pb2.DESCRIPTOR.services_by_name["NodeService"],
+    Nodes,
+    (
+        Method("GetNode", CLUSTER_VIEWER, READ, "GET /v1/nodes/{id}"),
+        Method("ListNodes", CLUSTER_VIEWER, READ, "GET /v1/nodes"),
+        Method("WatchNodes", CLUSTER_VIEWER, READ, "GET /v1/nodes:watch"),
+        Method("UpdateNode", CLUSTER_ADMIN, WRITE, "PATCH /v1/nodes/{id}"),
+        Method("RemoveNode", CLUSTER_ADMIN, WRITE, "DELETE /v1/nodes/{id}"),
+        Method("GetPath", CLUSTER_VIEWER, READ, "GET /v1/nodes/{source}/path"),
+        Method("Ping", CLUSTER_VIEWER, READ, "GET /v1/nodes/{source}/ping"),
+        Method("DiagnoseNetwork", CLUSTER_VIEWER, READ, "GET /v1/nodes:diagnose"),
+    ),
+)

@@ -14,9 +14,9 @@ from typing import Any
 import structlog
 
 from cloudless.api.v1 import member_pb2
+from cloudless.coordinator.rpc.backend import Backend, required
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.peers import ACTOR_METADATA
-from cloudless.coordinator.rpc.services.backend import Backend, required
 from cloudless.coordinator.rpc.streams import GrpcMessageStream
 from cloudless.coordinator.sessions.channels import relay
 from cloudless.errors import InvalidArgument

@@ -20,10 +20,18 @@ from cloudless.coordinator.core.scheduler.weights import weights_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm.dry_run import Forecast, WhatIf
 from cloudless.coordinator.rpc import listing
-from cloudless.coordinator.rpc.access import namespace_or_default
-from cloudless.coordinator.rpc.kinds import REPLICAS
+from cloudless.coordinator.rpc.access import (
+    CLUSTER_VIEWER,
+    in_namespace,
+    in_workloads,
+    namespace_or_default,
+    operate,
+    view,
+)
+from cloudless.coordinator.rpc.backend import Backend, required
+from cloudless.coordinator.rpc.collection import REPLICAS
+from cloudless.coordinator.rpc.method import READ, Method, Servicer
 from cloudless.coordinator.rpc.services.admission import Admissions
-from cloudless.coordinator.rpc.services.backend import Backend, required
 from cloudless.coordinator.rpc.services.workloads import puts_of
 from cloudless.core.model import Node, NodeState, NodeUsage, Replica, WorkloadRecord
 from cloudless.errors import InvalidArgument, NotFound
@@ -182,3 +190,15 @@ def _outlooks(forecast: Forecast) -> list[Any]:
         )
         for row in forecast.outlooks
     ]
+
+
+SERVICER: Final = Servicer(
+    control_pb2.DESCRIPTOR.services_by_name["PlanningService"],
+    Planning,
+    (
+        Method("ExplainPlacement", view(in_namespace), READ, "GET /v1/workloads/{name}/placement"),
+        # A plan shows which other workloads would move, so it needs the role that applying it needs.
+        Method("PlanWorkloads", operate(in_workloads), READ, "POST /v1/workloads:plan"),
+        Method("Simulate", CLUSTER_VIEWER, READ, "POST /v1/nodes:simulate"),
+    ),
+)

@@ -19,7 +19,7 @@ import structlog
 from cloudless.api.v1 import control_pb2, session_pb2
 from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.kinds import REPLICAS
+from cloudless.coordinator.rpc.collection import REPLICAS
 from cloudless.coordinator.rpc.services.logs_exec import Interactive, beside, raise_failure, received
 from cloudless.coordinator.rpc.streams import GrpcMessageStream
 from cloudless.coordinator.sessions.channels import Channel

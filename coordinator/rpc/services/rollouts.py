@@ -11,8 +11,8 @@ from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.core.commands import ControlRollout, StartRun
 from cloudless.coordinator.rpc.access import namespace_or_default
+from cloudless.coordinator.rpc.backend import Backend, required
 from cloudless.coordinator.rpc.services.admission import Admissions
-from cloudless.coordinator.rpc.services.backend import Backend, required
 from cloudless.coordinator.rpc.services.workloads import changed
 from cloudless.core.labels import NAME_LENGTH_MAX, is_dns_label
 from cloudless.core.model import JobRun, RolloutAction, RunPhase, WorkloadRecord

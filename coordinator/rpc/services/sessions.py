@@ -11,35 +11,28 @@ from collections.abc import Awaitable
 from typing import Any, Final, TypeVar
 
 import structlog
-from prometheus_client import Counter
 
-from cloudless.api.v1 import session_pb2, session_pb2_grpc
-from cloudless.coordinator.core.assignments import may_have_data, may_have_secrets
+from cloudless.api.v1 import session_pb2
 from cloudless.coordinator.core.commands import RenewCertificate
 from cloudless.coordinator.core.network import tunnel_access
+from cloudless.coordinator.rpc.access import AGENT
 from cloudless.coordinator.rpc.authentication import is_superseded
+from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.services.backend import Backend
+from cloudless.coordinator.rpc.method import LOCAL, WRITE, Method, Servicer
 from cloudless.coordinator.rpc.services.logs_exec import beside, raise_failure, received
 from cloudless.coordinator.rpc.services.port_forward_cp import carry_port, started
 from cloudless.coordinator.rpc.services.users import ISSUED
 from cloudless.coordinator.rpc.streams import GrpcMessageStream
 from cloudless.coordinator.sessions.channels import Channel
 from cloudless.coordinator.sessions.image_peers import Neighbours
-from cloudless.core import registry_credentials
-from cloudless.core.secret import REGISTRY
 from cloudless.errors import (
     CloudlessError,
-    FailedPrecondition,
     InvalidArgument,
-    NotFound,
-    PermissionDenied,
     ResourceExhausted,
     Unavailable,
 )
 from cloudless.identity.spiffe import NODE, SpiffeId
-
-GIVEN = Counter("cloudless_secrets_given_total", "Requests of nodes for secrets of their workloads.", ["result"])
 
 log = structlog.get_logger(__name__)
 
@@ -53,7 +46,7 @@ _TELL_TIMEOUT_S: Final = 2.0
 REACHED_MAX: Final = 64  # connections of one node to replicas on others
 
 
-class Sessions(session_pb2_grpc.SessionServiceServicer):
+class Sessions:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self._reaching: Count[str] = Count()  # connections to replicas on other nodes, by node
@@ -153,68 +146,6 @@ class Sessions(session_pb2_grpc.SessionServiceServicer):
             enroll_addresses=backend.directory.enroll_addresses(),
         )
 
-    async def GetPullCredentials(self, request: Any, context: Any) -> Any:
-        """Of secrets that something assigned to the caller names, and of no others. Refuses with PermissionDenied
-        (SecretNotAssigned), NotFound (SecretMissing), Corrupt (SecretUnreadable)."""
-        backend, node = self._backend, current().caller.name
-        state, namespace, names = backend.state, request.namespace, tuple(request.secrets)
-        if not may_have_secrets(state, node, namespace=namespace, names=names):
-            GIVEN.labels("denied").inc()
-            raise PermissionDenied(
-                f"nothing that is assigned to node {node} names these secrets", reason="SecretNotAssigned"
-            )
-        answer = session_pb2.GetPullCredentialsResponse()
-        for name in names:
-            record = state.secrets.get((namespace, name))
-            if record is None:
-                GIVEN.labels("missing").inc()
-                raise NotFound(
-                    f"the registry wants credentials, and secret {namespace}/{name} of imagePullSecrets does not exist",
-                    reason="SecretMissing",
-                    remedy=f"cloudlessctl secret create registry {name} -n {namespace}",
-                )
-            if record.secret.type != REGISTRY:
-                GIVEN.labels("missing").inc()
-                raise FailedPrecondition(
-                    f"the registry wants credentials, and secret {namespace}/{name} has none: its type is "
-                    f"{record.secret.type}",
-                    reason="BadCredentials",
-                    remedy=f"cloudlessctl secret create registry {name} -n {namespace}",
-                )
-            for registry, found in (registry_credentials.of_secret(backend.envelope.open(record)) or {}).items():
-                answer.credentials.add(
-                    registry=registry,
-                    username=found.username,
-                    password=found.password,
-                    identity_token=found.identity_token,
-                )
-        GIVEN.labels("given").inc()
-        log.info("security.secrets_given", node=node, namespace=namespace, secrets=names)
-        return answer
-
-    async def GetSecretData(self, request: Any, context: Any) -> Any:
-        """Of a secret that something assigned to the caller has as a volume, and of no other. Refuses as
-        `GetPullCredentials` does."""
-        backend, node = self._backend, current().caller.name
-        state, namespace, name = backend.state, request.namespace, request.name
-        if not may_have_data(state, node, namespace=namespace, name=name):
-            GIVEN.labels("denied").inc()
-            raise PermissionDenied(
-                f"nothing that is assigned to node {node} has this secret", reason="SecretNotAssigned"
-            )
-        record = state.secrets.get((namespace, name))
-        if record is None:
-            GIVEN.labels("missing").inc()
-            raise NotFound(
-                f"secret {namespace}/{name}, which is a volume, does not exist",
-                reason="SecretMissing",
-                remedy=f"cloudlessctl secret create generic {name} -n {namespace}",
-            )
-        answer = session_pb2.GetSecretDataResponse(data=backend.envelope.open(record), version=record.secret.version)
-        GIVEN.labels("given").inc()
-        log.info("security.secrets_given", node=node, namespace=namespace, secrets=(name,))
-        return answer
-
 
 async def _moving(work: Awaitable[T]) -> T:
     try:
@@ -234,3 +165,16 @@ async def _acknowledge(stream: BlobStream, channel: Channel, ended: asyncio.Even
     finally:
         ended.set()
         await channel.close()
+
+
+SERVICER: Final = Servicer(
+    session_pb2.DESCRIPTOR.services_by_name["SessionService"],
+    Sessions,
+    (
+        Method("Connect", AGENT, LOCAL, None),
+        Method("Channel", AGENT, LOCAL, None),
+        Method("RenewCertificate", AGENT, WRITE, None),
+        Method("FetchBlob", AGENT, LOCAL, None),
+        Method("ReachReplica", AGENT, LOCAL, None),
+    ),
+)

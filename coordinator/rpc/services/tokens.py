@@ -5,20 +5,22 @@
 from __future__ import annotations
 
 import dataclasses
-from typing import Any
+from typing import Any, Final
 
-from cloudless.api.v1 import control_pb2, control_pb2_grpc, types_pb2
+from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.core.commands import CreateToken, RevokeToken
 from cloudless.coordinator.rpc import listing
+from cloudless.coordinator.rpc.access import CLUSTER_ADMIN
+from cloudless.coordinator.rpc.backend import Backend, derived_id, refuse_violations, required
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.kinds import TOKENS
-from cloudless.coordinator.rpc.services.backend import Backend, derived_id, refuse_violations, required
+from cloudless.coordinator.rpc.collection import TOKENS
+from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.coordinator.rpc.validation import token_violations
 from cloudless.core.model import JoinToken
 
 
-class Tokens(control_pb2_grpc.TokenServiceServicer):
+class Tokens:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
 
@@ -70,3 +72,14 @@ class Tokens(control_pb2_grpc.TokenServiceServicer):
         token = listing.exact(TOKENS, self._backend.state, required(request.id, "id"))
         await self._backend.write(RevokeToken(token_id=token.id))
         return control_pb2.RevokeTokenResponse()
+
+
+SERVICER: Final = Servicer(
+    control_pb2.DESCRIPTOR.services_by_name["TokenService"],
+    Tokens,
+    (
+        Method("CreateToken", CLUSTER_ADMIN, WRITE, "POST /v1/tokens"),
+        Method("ListTokens", CLUSTER_ADMIN, READ, "GET /v1/tokens"),
+        Method("RevokeToken", CLUSTER_ADMIN, WRITE, "DELETE /v1/tokens/{id}"),
+    ),
+)

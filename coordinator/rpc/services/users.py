@@ -4,16 +4,18 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
 import structlog
 from prometheus_client import Counter
 
-from cloudless.api.v1 import control_pb2, control_pb2_grpc, types_pb2
+from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.core.commands import PutUser, RevokeUser
+from cloudless.coordinator.rpc.access import ANY_USER, CLUSTER_ADMIN
+from cloudless.coordinator.rpc.backend import Backend, refuse_violations, required
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.services.backend import Backend, refuse_violations, required
+from cloudless.coordinator.rpc.method import LOCAL, READ, WRITE, Method, Servicer
 from cloudless.coordinator.rpc.validation import user_violations
 from cloudless.core.model import RoleBinding, User
 from cloudless.core.validation import validate_name
@@ -28,7 +30,7 @@ ISSUED = from_zero(
 log = structlog.get_logger(__name__)
 
 
-class Users(control_pb2_grpc.UserServiceServicer):
+class Users:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
 
@@ -87,3 +89,16 @@ class Users(control_pb2_grpc.UserServiceServicer):
 def _log_issued(issued: IssuedCertificate, name: str) -> None:
     ISSUED.labels(USER).inc()
     log.info("security.cert_issued", user=name, serial=issued.serial, expires_at_ms=issued.expires_at_ms)
+
+
+SERVICER: Final = Servicer(
+    control_pb2.DESCRIPTOR.services_by_name["UserService"],
+    Users,
+    (
+        Method("PutUser", CLUSTER_ADMIN, WRITE, "PUT /v1/users/{name}"),
+        Method("ListUsers", CLUSTER_ADMIN, READ, "GET /v1/users"),
+        Method("RevokeUser", CLUSTER_ADMIN, WRITE, "DELETE /v1/users/{name}"),
+        Method("WhoAmI", ANY_USER, READ, "GET /v1/whoami"),
+        Method("RenewUserCertificate", ANY_USER, LOCAL, "POST /v1/whoami:renew"),
+    ),
+)

@@ -5,39 +5,76 @@ from __future__ import annotations
 from functools import partial
 from typing import Any, Final
 
-import grpc
-
-from cloudless.api.v1 import control_pb2, control_pb2_grpc
+from cloudless.api.v1 import control_pb2
 from cloudless.api.v1.convert import decode, encode
+from cloudless.coordinator.rpc.access import (
+    in_metadata,
+    in_namespace,
+    in_options,
+    in_start,
+    in_workloads,
+    operate,
+    view,
+    view_visible,
+)
+from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.coordinator.rpc.services.admission import Admissions
-from cloudless.coordinator.rpc.services.backend import Backend
 from cloudless.coordinator.rpc.services.port_forward_cp import Inside
 from cloudless.coordinator.rpc.services.rollouts import Rollouts
 from cloudless.coordinator.rpc.services.workloads import Update, Workloads
 
-_SERVICE: Final = "cloudless.api.v1.WorkloadService"
 
-
-class WorkloadService(Workloads, Rollouts, Inside, control_pb2_grpc.WorkloadServiceServicer):
+class WorkloadService(Workloads, Rollouts, Inside):
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self._admissions = Admissions(backend)
 
 
-def add_to_server(service: WorkloadService, server: Any) -> None:
-    """As generated code does it, but for updates, of which there are the most: gRPC reads and writes them without
-    messages in between, which would cost as much as all that the handler does."""
-    update = grpc.unary_unary_rpc_method_handler(
-        service.UpdateWorkload,
-        request_deserializer=_update,
-        response_serializer=partial(encode, message_type=control_pb2.UpdateWorkloadResponse),
-    )
-    # The first that knows a method serves it.
-    server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler(_SERVICE, {"UpdateWorkload": update}),))
-    generated: Any = control_pb2_grpc
-    generated.add_WorkloadServiceServicer_to_server(service, server)
-
-
-def _update(data: bytes) -> Any:
-    """Without data, the message that the HTTP API fills."""
+def _decode_update(data: bytes) -> Any:
+    """Updates are the most frequent write, and building a protobuf message for one costs as much as its handler.
+    Without data, returns the empty message that the HTTP gateway fills."""
     return decode(data, Update, control_pb2.UpdateWorkloadRequest) if data else control_pb2.UpdateWorkloadRequest()
+
+
+SERVICER: Final = Servicer(
+    control_pb2.DESCRIPTOR.services_by_name["WorkloadService"],
+    WorkloadService,
+    (
+        Method("CreateWorkload", operate(in_metadata), WRITE, "POST /v1/workloads"),
+        Method(
+            "UpdateWorkload",
+            operate(in_metadata),
+            WRITE,
+            "PUT /v1/workloads/{name}",
+            decode=_decode_update,
+            encode=partial(encode, message_type=control_pb2.UpdateWorkloadResponse),
+        ),
+        Method("ApplyWorkloads", operate(in_workloads), WRITE, "POST /v1/workloads:apply"),
+        Method("DeleteWorkload", operate(in_namespace), WRITE, "DELETE /v1/workloads/{name}"),
+        Method("ScaleWorkload", operate(in_namespace), WRITE, "POST /v1/workloads/{name}:scale"),
+        Method("RestartWorkload", operate(in_namespace), WRITE, "POST /v1/workloads/{name}:restart"),
+        Method("ControlRollout", operate(in_namespace), WRITE, "POST /v1/workloads/{name}:rollout"),
+        Method("StartRun", operate(in_namespace), WRITE, "POST /v1/workloads/{name}:run"),
+        Method("ListRevisions", view(in_namespace), READ, "GET /v1/workloads/{name}/revisions"),
+        Method("GetWorkload", view(in_namespace), READ, "GET /v1/workloads/{name}"),
+        Method("ListWorkloads", view_visible(in_options), READ, "GET /v1/workloads"),
+        Method("WatchWorkloads", view_visible(in_options), READ, "GET /v1/workloads:watch"),
+        Method("GetReplica", view(in_namespace), READ, "GET /v1/replicas/{id}"),
+        Method("ListReplicas", view_visible(in_options), READ, "GET /v1/replicas"),
+        Method("WatchReplicas", view_visible(in_options), READ, "GET /v1/replicas:watch"),
+        # Output and processes of a replica may reveal secrets, so viewers have no access.
+        Method(
+            "Logs",
+            operate(in_namespace),
+            READ,
+            "GET /v1/replicas/{replica_id}/logs",
+            http_content_type="text/plain; charset=utf-8",
+            http_defaults={"tailLines": "-1"},
+        ),
+        Method("Exec", operate(in_start), READ, None),
+        Method("PortForward", operate(in_start), READ, None),
+        Method("Copy", operate(in_start), READ, None),
+        Method("GetUsage", view_visible(in_options), READ, "GET /v1/usage"),
+    ),
+)

@@ -19,10 +19,10 @@ from cloudless.coordinator.core.views import workload_view
 from cloudless.coordinator.fsm import log_entry, machine
 from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.access import namespace_or_default
+from cloudless.coordinator.rpc.backend import Backend, refuse_violations, required
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.kinds import WORKLOADS
+from cloudless.coordinator.rpc.collection import WORKLOADS
 from cloudless.coordinator.rpc.services.admission import Admissions
-from cloudless.coordinator.rpc.services.backend import Backend, refuse_violations, required
 from cloudless.core import defaults, stored_defaults, validation
 from cloudless.core.labels import NAME_LENGTH_MAX, is_dns_label
 from cloudless.core.model import Workload, WorkloadRecord

@@ -18,7 +18,8 @@ from cloudless.agent.logs.watcher import LogWatcher
 from cloudless.agent.runtime_api import ContainerStats, Sandbox
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.clock import SystemClock
-from cloudless.coordinator.rpc.access import API, TABLE, Scope
+from cloudless.coordinator.rpc.access import API, Scope
+from cloudless.coordinator.rpc.registry import METHODS
 from cloudless.core.model import Assignment, ReplicaPhase, Role
 from cloudless.core.spec import Container, WorkloadSpec
 from cloudless.errors import FailedPrecondition, Unavailable
@@ -347,8 +348,8 @@ async def test_usage_is_measured_between_two_looks(node: Node, monkeypatch: pyte
 
 
 def test_reaching_in_needs_the_right_to_exec() -> None:
-    exec_ = TABLE[API + "WorkloadService/Exec"]
+    exec_ = METHODS[API + "WorkloadService/Exec"].access
     for method in ("PortForward", "Copy"):
-        rule = TABLE[API + f"WorkloadService/{method}"]
+        rule = METHODS[API + f"WorkloadService/{method}"].access
         assert (rule.kinds, rule.role, rule.scope) == (exec_.kinds, exec_.role, exec_.scope)
         assert (rule.role, rule.scope) == (Role.OPERATOR, Scope.NAMED)

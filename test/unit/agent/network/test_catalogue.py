@@ -10,9 +10,9 @@ import pytest
 from cloudless.agent.network import catalogue as copied
 from cloudless.agent.network.catalogue import CatalogueCopy
 from cloudless.api.v1 import session_pb2
-from cloudless.coordinator.core.commands import DeleteService, PutService
+from cloudless.coordinator.resources.service.state import DeleteService, PutService
 from cloudless.coordinator.sessions import service_catalog as told
-from cloudless.core.service import ServicePort, ServiceSpec
+from cloudless.core.service import Service, ServicePort, ServiceSpec
 from cloudless.core.service_rules import with_defaults
 from cloudless.core.spec import Metadata
 from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric
@@ -86,7 +86,7 @@ async def test_a_node_that_hears_of_changes_knows_what_one_does_that_hears_all(r
             newcomer.take(parts)
             assert [part.more for part in parts] == [True] * (len(parts) - 1) + [False]
             assert follower.services == newcomer.services
-            assert set(follower.services) == set(rig.fabric.state.services)
+            assert set(follower.services) == set(rig.fabric.state.table(Service))
     assert follower.network == NETWORK
 
 

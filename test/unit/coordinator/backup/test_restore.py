@@ -26,14 +26,14 @@ from cloudless.coordinator.cluster.join import read_identity
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.encryption import Envelope
 from cloudless.coordinator.fsm.snapshot import state_hash
-from cloudless.coordinator.rpc.services import secret_proposals
+from cloudless.coordinator.resources.secret import proposals
+from cloudless.coordinator.resources.secret.encryption import Envelope
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.inspect import fabric_inspector
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.model import JoinToken, Role, RoleBinding, User
-from cloudless.core.secret import REGISTRY
+from cloudless.core.secret import REGISTRY, SecretRecord
 from cloudless.core.spec import Metadata
 from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition, InvalidArgument, ResourceExhausted
 from cloudless.identity.ca import CertificateAuthority
@@ -152,7 +152,7 @@ async def test_secrets_can_be_read_after_a_restore(lost: Path, tmp_path: Path) -
         return Envelope(TokenSigner.load(folder).derive)
 
     async with opened(lost) as store:
-        command = secret_proposals.put_secret(
+        command = proposals.put_secret(
             store.snapshot.state, envelope(lost), Metadata("regcred", "default"), REGISTRY, data
         )
         await store.propose(command, actor="user/alice")
@@ -160,7 +160,7 @@ async def test_secrets_can_be_read_after_a_restore(lost: Path, tmp_path: Path) -
     assert data["password"] not in path.read_bytes()
     assert restore.restore_if_asked(asked(path, data_dir)) is not None
     async with opened(data_dir) as store:
-        assert envelope(data_dir).open(store.snapshot.state.secrets["default", "regcred"]) == data
+        assert envelope(data_dir).open(store.snapshot.state.table(SecretRecord)["default", "regcred"]) == data
 
 
 async def test_the_restored_fabric_forgets_the_lost_coordinators(lost: Path, tmp_path: Path) -> None:

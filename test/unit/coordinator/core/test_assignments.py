@@ -5,9 +5,10 @@ import dataclasses
 import pytest
 
 from cloudless.coordinator.core.assignments import assignments_for, nodes_to_tell
-from cloudless.coordinator.core.commands import PutPolicy, ReportedReplica
+from cloudless.coordinator.core.commands import ReportedReplica
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.policy.signing import refusals
+from cloudless.coordinator.resources.policy.state import PutPolicy
 from cloudless.core.model import ContainerStatus, ReplicaPhase, ReplicaStatus, SignatureDemand
 from cloudless.core.policy import (
     PolicyEffect,

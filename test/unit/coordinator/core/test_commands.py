@@ -1,19 +1,21 @@
 import pytest
 
 from cloudless.api.v1 import log_pb2
-from cloudless.coordinator.core import commands, schemas
+from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.commands import NoOp, PutWorkload, ScaleWorkload
-from cloudless.coordinator.fsm import machine
 from cloudless.coordinator.fsm.log_entry import Entry, decode, encode
+from cloudless.coordinator.fsm.registry import COMMANDS, schema_of
 from cloudless.core.spec import Metadata, SecurityContext, WorkloadSpec
 
 
 def test_each_field_of_the_oneof_has_exactly_one_command_and_one_apply_function():
-    fields = {field.name for field in log_pb2.RaftEntry.DESCRIPTOR.oneofs_by_name["command"].fields}
-    assert set(commands.BY_FIELD) == fields
-    assert len(set(commands.BY_FIELD.values())) == len(fields)
-    assert set(machine.APPLY) == set(commands.BY_FIELD.values())
-    assert len(set(machine.APPLY.values())) == len(fields)
+    messages = [field.message_type.name for field in log_pb2.RaftEntry.DESCRIPTOR.oneofs_by_name["command"].fields]
+    assert sorted(cls.__name__ for cls in COMMANDS) == sorted(messages)
+    assert len({declared.apply for declared in COMMANDS.values()}) == len(messages)
+
+
+def test_no_command_is_newer_than_the_schema_that_this_version_announces():
+    assert [cls for cls, declared in COMMANDS.items() if not 1 <= declared.since <= schemas.SCHEMA] == []
 
 
 def test_tags_are_permanent():
@@ -57,4 +59,4 @@ def test_a_number_that_does_not_fit_its_field_is_refused_before_it_is_proposed()
 
 def test_users_of_a_replicas_own_are_kept_from_members_that_would_lose_them():
     own = WorkloadSpec(security_context=SecurityContext(host_users=False))
-    assert [schemas.schema_of(PutWorkload(Metadata("a"), spec)) for spec in (WorkloadSpec(), own)] == [1, 5]
+    assert [schema_of(PutWorkload(Metadata("a"), spec)) for spec in (WorkloadSpec(), own)] == [1, 5]

@@ -6,6 +6,7 @@ import pytest
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, machine
+from cloudless.coordinator.fsm.registry import COMMANDS
 from cloudless.coordinator.fsm.snapshot import state_hash
 from cloudless.testing import golden_log
 
@@ -35,7 +36,7 @@ def test_every_command_is_in_a_golden_log():
             seen.add(type(log_entry.decode(data).command))
         except ValueError:
             continue
-    assert seen == set(machine.APPLY)
+    assert seen == set(COMMANDS)
 
 
 @every_log

@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 import gc
+import importlib
+import pkgutil
 import weakref
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -13,14 +17,16 @@ from grpc._cython import cygrpc
 from grpc_health.v1 import health_pb2
 from grpc_reflection.v1alpha import reflection_pb2
 
-from cloudless.api.v1 import control_pb2, discovery_pb2, member_pb2, policy_pb2, secret_pb2, session_pb2
+from cloudless.api import v1
+from cloudless.api.v1 import control_pb2
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc import authentication, server
-from cloudless.coordinator.rpc.access import OPEN, TABLE, Scope
+from cloudless.coordinator.rpc.access import Scope
 from cloudless.coordinator.rpc.authentication import Authentication, issued_at_ms
 from cloudless.coordinator.rpc.authorization import Authorization
-from cloudless.coordinator.rpc.call import Call, Method, Principal
+from cloudless.coordinator.rpc.call import Call, Principal, Signature
 from cloudless.coordinator.rpc.pipeline import Proceed
+from cloudless.coordinator.rpc.registry import METHODS, OPEN_METHODS, SERVICERS
 from cloudless.core.model import Coordinator, Node, Role, RoleBinding, User
 from cloudless.errors import CloudlessError, InvalidArgument, PermissionDenied, Unauthenticated
 from cloudless.identity.channel import SERVER_OPTIONS
@@ -32,7 +38,8 @@ DAY_MS = 24 * 3_600_000
 
 
 def every_rpc() -> list[Any]:
-    files = (control_pb2, discovery_pb2, member_pb2, policy_pb2, secret_pb2, session_pb2, health_pb2, reflection_pb2)
+    generated = [module.name for module in pkgutil.iter_modules(v1.__path__) if module.name.endswith("_pb2")]
+    files = (*(importlib.import_module(f"{v1.__name__}.{name}") for name in generated), health_pb2, reflection_pb2)
     return [
         method for file in files for service in file.DESCRIPTOR.services_by_name.values() for method in service.methods
     ]
@@ -43,20 +50,33 @@ def path(method: Any) -> str:
 
 
 def test_every_rpc_of_every_service_has_a_row() -> None:
-    rows = set(TABLE) | OPEN
+    rows = {*METHODS, *OPEN_METHODS}
     missing = [path(method) for method in every_rpc() if path(method) not in rows]
     assert missing == []
     assert rows == {path(method) for method in every_rpc()}, "and no row is for nothing"
 
 
+def test_no_rpc_is_declared_twice() -> None:
+    assert sum(len(servicer.methods) for servicer in SERVICERS) == len(METHODS)
+
+
+def test_an_rpc_without_a_declaration_gets_no_handler() -> None:
+    tokens = next(servicer for servicer in SERVICERS if servicer.service.name == "TokenService")
+    declared, *undeclared = tokens.by_path
+    bound = dataclasses.replace(tokens, methods=tokens.methods[:1]).bind(tokens.create(None))
+    assert bound.service(SimpleNamespace(method=declared)) is not None
+    assert [bound.service(SimpleNamespace(method=name)) for name in undeclared] == [None, None]
+
+
 def test_nothing_but_enrolment_and_health_is_open() -> None:
-    services = {name.rpartition("/")[0] for name in OPEN}
+    services = {name.rpartition("/")[0] for name in OPEN_METHODS}
     assert services == {"/cloudless.api.v1.EnrollmentService", "/grpc.health.v1.Health"}
 
 
 def test_each_row_that_reads_a_namespace_can_read_its_request() -> None:
     by_path = {path(method): method for method in every_rpc()}
-    for name, rule in TABLE.items():
+    for name, declared in METHODS.items():
+        rule = declared.access
         if rule.scope in (Scope.NAMED, Scope.VISIBLE):
             message = by_path[name].input_type._concrete_class()
             namespaces = rule.namespaces(message)
@@ -83,7 +103,7 @@ class World:
         self.state = State.empty("fabric.example")
         self.clock = Clock(10 * DAY_MS)
         self.authentication = Authentication(trust_domain="fabric.example", state=lambda: self.state, clock=self.clock)
-        self.authorization = Authorization(self.authentication, state=lambda: self.state, clock=self.clock)
+        self.authorization = Authorization(METHODS, self.authentication, state=lambda: self.state, clock=self.clock)
 
     def user(self, *bindings: RoleBinding, name: str = "alice", revoked: bool = False) -> Principal:
         self.state = self.state.with_user(User(name=name, bindings=bindings, revoked=revoked))
@@ -103,7 +123,7 @@ class World:
         return str(await self.authorized(call, request, handler))
 
     async def authorized(self, call: Call, request: Any, handler: Proceed) -> Any:
-        method = Method(call.method, call.request_streaming, call.response_streaming)
+        method = Signature(call.method, call.request_streaming, call.response_streaming)
         return await self.authorization(method, handler)(call, request)
 
     async def refusal(self, principal: Principal, method: str, request: Any = None) -> PermissionDenied:
@@ -158,7 +178,7 @@ async def test_who_was_let_through_is_looked_at_again_once_anything_differs() ->
         call = Call(method.name, None, False, False, {}, principal=principal)
         return await authorize(call, control_pb2.GetWorkloadRequest(namespace=namespace))
 
-    world, method = World(), Method(API + "WorkloadService/GetWorkload")
+    world, method = World(), Signature(API + "WorkloadService/GetWorkload")
     authorize = world.authorization(method, handler)
     alice = world.user(RoleBinding(VIEWER, "a"))
     for principal, namespace in ((alice, "b"), (world.user(name="bob"), "a"), (world.user(), "a")):
@@ -195,7 +215,7 @@ async def test_each_kind_of_caller_has_its_services_and_no_others() -> None:
         "coordinator": world.authentication.principal(world.certificate("coordinator", "c2")),
         "user": world.user(RoleBinding(ADMIN, "*")),
     }
-    for method in TABLE:
+    for method in METHODS:
         if "/cloudless." not in method:
             continue
         allowed = {"SessionService": {"node"}, "MemberService": {"coordinator"}}.get(

@@ -8,10 +8,12 @@ from typing import Any
 
 import pytest
 
-from cloudless.coordinator.rpc.access import API, TABLE
-from cloudless.coordinator.rpc.call import Call, Method, Principal
-from cloudless.coordinator.rpc.consistency import READS, Consistency
+from cloudless.coordinator.rpc.access import API
+from cloudless.coordinator.rpc.call import Call, Principal, Signature
+from cloudless.coordinator.rpc.consistency import Consistency
 from cloudless.coordinator.rpc.member_hints import Learning
+from cloudless.coordinator.rpc.method import READ
+from cloudless.coordinator.rpc.registry import METHODS
 from cloudless.errors import (
     CloudlessError,
     Conflict,
@@ -23,6 +25,7 @@ from cloudless.errors import (
 )
 from cloudless.identity.channel import COORDINATORS_NOW_TRAILER, addresses_digest
 
+READS = {name for name, method in METHODS.items() if method.consistency is READ}
 GET = "/cloudless.api.v1.NodeService/GetNode"
 UPDATE = "/cloudless.api.v1.NodeService/UpdateNode"
 CONNECT = "/cloudless.api.v1.SessionService/Connect"
@@ -74,7 +77,7 @@ async def ask(
             raise waiting.pop(0)
         return "answer"
 
-    return await Consistency(store, known)(Method(made.method), proceed)(made, None), asked
+    return await Consistency(METHODS, store, known)(Signature(made.method), proceed)(made, None), asked
 
 
 async def test_reads_wait_and_writes_do_not() -> None:
@@ -102,7 +105,7 @@ async def test_a_node_that_asks_for_what_people_read_causes_no_barrier() -> None
     with pytest.raises(PermissionDenied):
         await ask(store, call(GET), denied, known=lambda call: Principal("node", "n1", "", 0))
     assert store.barriers == 0
-    assert {kind for method in READS for kind in TABLE[method].kinds} == {"user"}
+    assert {kind for method in READS for kind in METHODS[method].access.kinds} == {"user"}
 
 
 async def test_without_a_leader_nobody_is_called_unknown() -> None:
@@ -176,9 +179,8 @@ async def test_a_stream_is_looked_at_again_only_before_it_began() -> None:
         await ask(FakeStore(), call(CONNECT, streaming=True), NotFound("gone"))
 
 
-def test_every_read_is_a_call_that_there_is() -> None:
-    assert set(TABLE) >= READS
-    ours = {method for method in TABLE if method.startswith(API)}
+def test_every_get_list_and_watch_is_declared_as_a_read() -> None:
+    ours = {method for method in METHODS if method.startswith(API)}
     silent = {method for method in ours if method.rpartition("/")[2].startswith(("Get", "List", "Watch"))} - READS
     # Answered without a leader: they say how it stands with the coordinators, or let a node go on with its work.
     assert silent == {
@@ -209,7 +211,7 @@ async def test_who_knows_other_coordinators_is_told_those_that_are() -> None:
         async def proceed(passed: Call, request: Any) -> str:
             return "answer"
 
-        assert await learning(Method(GET), proceed)(made, None) == "answer"
+        assert await learning(Signature(GET), proceed)(made, None) == "answer"
         return context.trailers
 
     assert await told(None) is None

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from cloudless.coordinator.rpc.call import Call, Method
+from cloudless.coordinator.rpc.call import Call, Signature
 from cloudless.coordinator.rpc.enrollment_limits import Fairness, source_of
 from cloudless.errors import Unavailable
 
@@ -42,7 +42,7 @@ class Callers:
             await asyncio.Event().wait()
 
         made = Call("/a/b", SimpleNamespace(peer=lambda: f"ipv4:{address}:1"), False, False, {})
-        task = asyncio.ensure_future(self.fairness(Method("/a/b"), serve)(made, None))
+        task = asyncio.ensure_future(self.fairness(Signature("/a/b"), serve)(made, None))
         waiting = asyncio.ensure_future(begun.wait())
         await asyncio.wait((task, waiting), return_when=asyncio.FIRST_COMPLETED)
         waiting.cancel()

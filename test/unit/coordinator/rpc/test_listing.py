@@ -27,7 +27,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, machine
 from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.call import Call, Principal
-from cloudless.coordinator.rpc.kinds import REPLICAS, TOKENS, WORKLOADS
+from cloudless.coordinator.rpc.collection import REPLICAS, TOKENS, WORKLOADS
 from cloudless.coordinator.rpc.listing import unfiltered
 from cloudless.coordinator.store.watch import Batch
 from cloudless.core import defaults

@@ -19,7 +19,7 @@ from prometheus_client import REGISTRY
 
 from cloudless.api.v1 import control_pb2
 from cloudless.coordinator.rpc import observation
-from cloudless.coordinator.rpc.call import Call, Method, current
+from cloudless.coordinator.rpc.call import Call, Signature, current
 from cloudless.coordinator.rpc.deadlines import Deadlines
 from cloudless.coordinator.rpc.observation import Observation, valid_request_id
 from cloudless.coordinator.rpc.pipeline import UNKNOWN_METHOD, Pipeline
@@ -290,7 +290,7 @@ async def test_a_call_that_its_caller_gave_up_leaves_nothing_behind() -> None:
         await asyncio.Event().wait()
 
     began = asyncio.Event()
-    limited = Deadlines()(Method("/test.T/Slow"), handler)
+    limited = Deadlines()(Signature("/test.T/Slow"), handler)
     context = SimpleNamespace(time_remaining=lambda: None)
 
     async def serve() -> None:

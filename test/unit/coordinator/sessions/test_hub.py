@@ -16,6 +16,8 @@ from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.etcd.layout import APPEND_BYTES_MAX
 from cloudless.coordinator.fsm import log_entry
+from cloudless.coordinator.resources.policy.state import DeletePolicy, PutPolicy
+from cloudless.coordinator.resources.service.state import PutService
 from cloudless.coordinator.sessions.egress_events import EVERY_MS
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.store.store import Store
@@ -34,7 +36,7 @@ from cloudless.core.model import (
     ReplicaStatus,
     Severity,
 )
-from cloudless.core.policy import Admission, PolicySpec
+from cloudless.core.policy import Admission, Policy, PolicySpec
 from cloudless.core.service import ServiceSpec
 from cloudless.core.spec import Container, Metadata, ResourceAmounts, WorkloadSpec
 from cloudless.errors import (
@@ -886,15 +888,15 @@ async def test_other_labels_of_a_workload_are_looked_at_where_services_or_polici
         noted.clear()
         record = rig.state.workloads["default", name]
         metadata = dataclasses.replace(record.metadata, labels={"round": value})
-        await rig.propose(c.PutWorkload(metadata, record.spec, admission=Admission(rig.state.policies_revision)))
+        await rig.propose(c.PutWorkload(metadata, record.spec, admission=Admission(rig.state.epoch(Policy))))
         await asyncio.sleep(1)
         return [change.key for change in noted]
 
     assert await relabelled("1") == []
-    await rig.propose(c.PutPolicy(Metadata("any"), PolicySpec()))
+    await rig.propose(PutPolicy(Metadata("any"), PolicySpec()))
     assert await relabelled("2") == ["web"]
     assert await relabelled("2", "idle") == []
-    await rig.propose(c.DeletePolicy("", "any"))
+    await rig.propose(DeletePolicy("", "any"))
     assert await relabelled("3") == []
-    await rig.propose(c.PutService(Metadata("web", "default"), ServiceSpec(selector={"round": "4"}, headless=True)))
+    await rig.propose(PutService(Metadata("web", "default"), ServiceSpec(selector={"round": "4"}, headless=True)))
     assert await relabelled("4") == ["web"]

@@ -14,10 +14,12 @@ from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.assignments import may_have_data, may_have_secrets
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.encryption import Envelope
 from cloudless.coordinator.fsm import log_entry, machine
+from cloudless.coordinator.fsm.registry import schema_of
 from cloudless.coordinator.fsm.snapshot import decode, encode
-from cloudless.coordinator.rpc.services import secret_proposals
+from cloudless.coordinator.resources.secret import proposals
+from cloudless.coordinator.resources.secret.encryption import Envelope
+from cloudless.coordinator.resources.secret.state import DeleteSecret, PutSecret
 from cloudless.core.model import Node, NodeState, PlacementDecision, Replica, ReplicaPhase, ReplicaStatus
 from cloudless.core.secret import REGISTRY, SealedData, Secret, SecretRecord
 from cloudless.core.secret_rules import DATA_BYTES_MAX, validate_secret
@@ -65,12 +67,12 @@ class Log:
         return applied.result
 
     def put(self, data: dict[str, bytes] = DATA, metadata: Metadata = METADATA) -> str:
-        result = self.propose(secret_proposals.put_secret(self.state, ENVELOPE, metadata, REGISTRY, data))
+        result = self.propose(proposals.put_secret(self.state, ENVELOPE, metadata, REGISTRY, data))
         assert result.accepted, result
         return str(result.changed)
 
     def record(self, name: str = "regcred") -> SecretRecord:
-        return self.state.secrets["team", name]
+        return self.state.table(SecretRecord)["team", name]
 
 
 def changed(record: SecretRecord, **fields: Any) -> SecretRecord:
@@ -144,17 +146,17 @@ def test_the_same_again_is_unchanged_and_other_data_is_a_new_version() -> None:
 def test_who_sealed_for_a_state_that_has_moved_on_seals_again() -> None:
     log = Log()
     log.put()
-    late = secret_proposals.put_secret(log.state, ENVELOPE, METADATA, REGISTRY, DATA | {"password": b"late"})
+    late = proposals.put_secret(log.state, ENVELOPE, METADATA, REGISTRY, DATA | {"password": b"late"})
     log.put(DATA | {"password": b"faster"})
     assert log.propose(late).reason == "DecidedBefore"
 
-    early = secret_proposals.put_secret(log.state, ENVELOPE, METADATA, REGISTRY, DATA)
-    rotation = secret_proposals.rotate_master_key(log.state, ENVELOPE)
+    early = proposals.put_secret(log.state, ENVELOPE, METADATA, REGISTRY, DATA)
+    rotation = proposals.rotate_master_key(log.state, ENVELOPE)
     assert log.propose(rotation).accepted
     assert log.propose(early).reason == "DecidedBefore", "it is under the former master key"
 
-    rotation = secret_proposals.rotate_master_key(log.state, ENVELOPE)
-    log.propose(c.DeleteSecret("team", "regcred"))
+    rotation = proposals.rotate_master_key(log.state, ENVELOPE)
+    log.propose(DeleteSecret("team", "regcred"))
     log.put()
     assert log.propose(rotation).reason == "DecidedBefore", "it has the key of a secret of that name that is gone"
     assert ENVELOPE.open(log.record()) == DATA
@@ -164,9 +166,9 @@ def test_a_new_master_key_wraps_every_data_key_and_leaves_the_data() -> None:
     log = Log()
     log.put()
     log.put({**DATA, "password": b"x"}, Metadata("second", "team"))
-    before = log.state.secrets
-    assert log.propose(secret_proposals.rotate_master_key(log.state, ENVELOPE)).accepted
-    for key, record in log.state.secrets.items():
+    before = log.state.table(SecretRecord)
+    assert log.propose(proposals.rotate_master_key(log.state, ENVELOPE)).accepted
+    for key, record in log.state.table(SecretRecord).items():
         assert record.sealed.data == before[key].sealed.data
         assert record.sealed.data_key != before[key].sealed.data_key
         assert ENVELOPE.open(record) == ENVELOPE.open(before[key])
@@ -179,9 +181,9 @@ def test_a_new_master_key_wraps_every_data_key_and_leaves_the_data() -> None:
 def test_a_secret_that_cannot_be_read_any_more_is_written_anew() -> None:
     log = Log()
     log.put()
-    stranger = secret_proposals.put_secret(log.state, envelope("two"), METADATA, REGISTRY, DATA)
+    stranger = proposals.put_secret(log.state, envelope("two"), METADATA, REGISTRY, DATA)
     assert stranger.secret.version == 2
-    assert secret_proposals.change(log.state, stranger) == "updated"
+    assert proposals.change(log.state, stranger) == "updated"
 
 
 def test_a_node_has_a_right_to_the_secrets_of_what_is_assigned_to_it() -> None:
@@ -280,9 +282,9 @@ def test_the_copy_that_kubectl_keeps_of_a_secret_is_refused() -> None:
 
 def test_software_of_an_earlier_schema_is_not_given_what_it_would_lose() -> None:
     spec = dataclasses.replace(service(), image_pull_secrets=(SecretReference("a"),))
-    assert schemas.schema_of(c.PutWorkload(METADATA, spec)) == 5
-    assert schemas.schema_of(c.PutWorkload(METADATA, service())) < 5
+    assert schema_of(c.PutWorkload(METADATA, spec)) == 5
+    assert schema_of(c.PutWorkload(METADATA, service())) < 5
     for volume in (Volume("x", secret=SecretVolume("a")), Volume("x", config=ConfigVolume({"a": ""}))):
-        assert schemas.schema_of(c.PutWorkload(METADATA, dataclasses.replace(service(), volumes=(volume,)))) == 9
-    assert schemas.schema_of(c.PutSecret(SECOND, SealedData(b"x", b"y"))) == 5
-    assert schemas.schema_of(c.PutWorkload(METADATA, KNOWING)) == 10
+        assert schema_of(c.PutWorkload(METADATA, dataclasses.replace(service(), volumes=(volume,)))) == 9
+    assert schema_of(PutSecret(SECOND, SealedData(b"x", b"y"))) == 5
+    assert schema_of(c.PutWorkload(METADATA, KNOWING)) == 10

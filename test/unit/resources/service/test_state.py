@@ -10,8 +10,6 @@ from hypothesis import strategies as st
 
 from cloudless.coordinator.core.commands import (
     Command,
-    DeleteService,
-    PutService,
     PutWorkload,
     ReportedReplica,
     ReportNetwork,
@@ -21,8 +19,9 @@ from cloudless.coordinator.core.commands import (
 from cloudless.coordinator.core.network.address_owners import nodes_touched, residents_of
 from cloudless.coordinator.core.network.endpoints import Selection, endpoints_of, entry_of, services_touched
 from cloudless.coordinator.fsm.machine import Applied
+from cloudless.coordinator.resources.service.state import DeleteService, PutService
 from cloudless.core.model import NodeState, ReplicaPhase, ReplicaStatus
-from cloudless.core.service import ServiceBackend, ServiceEndpoint, ServicePort, ServiceSpec
+from cloudless.core.service import Service, ServiceBackend, ServiceEndpoint, ServicePort, ServiceSpec
 from cloudless.core.service_rules import with_defaults
 from cloudless.core.spec import ContainerPort, Metadata, Protocol
 from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric, service
@@ -52,7 +51,7 @@ def put(fabric: Fabric, name: str, **spec: object) -> None:
 
 
 def served(fabric: Fabric, name: str) -> list[tuple[str, tuple[int, ...]]]:
-    found = endpoints_of(fabric.state, fabric.state.services[NAMESPACE, name])
+    found = endpoints_of(fabric.state, fabric.state.table(Service)[NAMESPACE, name])
     return [(endpoint.node_id, endpoint.ports) for endpoint in found]
 
 
@@ -117,16 +116,16 @@ def test_a_port_of_the_nodes_belongs_to_one_service_or_to_workloads(fabric: Fabr
     assert hosted(3081) == ""
     assert asked("two", 3081) == f"port 3081/TCP of the nodes belongs to workload {NAMESPACE}/host"
     assert asked("one", 3080, node_selector={"node": "n2"}) == ""
-    entry = entry_of(fabric.state, fabric.state.services[NAMESPACE, "one"])
+    entry = entry_of(fabric.state, fabric.state.table(Service)[NAMESPACE, "one"])
     assert (entry.entrances, entry.ports[0].node_port) == (("n2",), 3080)
     assert asked("one", 3080, node_selector={"node": "n9"}) == ""
-    entry = entry_of(fabric.state, fabric.state.services[NAMESPACE, "one"])
+    entry = entry_of(fabric.state, fabric.state.table(Service)[NAMESPACE, "one"])
     assert (entry.entrances, entry.ports[0].node_port) == ((), 0), "not on all nodes, because it is on none"
 
 
 def test_each_replica_belongs_to_the_first_backend_that_selects_it(fabric: Fabric) -> None:
     put(fabric, "split", backends=(ServiceBackend("web", weight=9), ServiceBackend(selector={"app": "web"})))
-    entry = entry_of(fabric.state, fabric.state.services[NAMESPACE, "split"])
+    entry = entry_of(fabric.state, fabric.state.table(Service)[NAMESPACE, "split"])
     assert entry.weights == (9, 1)
     assert {(each.ports, each.backend) for each in entry.endpoints} == {((8080,), 0), ((9090,), 1)}
 
@@ -134,7 +133,7 @@ def test_each_replica_belongs_to_the_first_backend_that_selects_it(fabric: Fabri
 def test_addresses_outside_of_the_fabric_serve_beside_replicas(fabric: Fabric) -> None:
     backends = (ServiceBackend("web", weight=9), ServiceBackend(addresses=("192.0.2.7",)))
     put(fabric, "moving", ports=(ServicePort("http", 80, "8080"),), backends=backends)
-    outside, *replicas = entry_of(fabric.state, fabric.state.services[NAMESPACE, "moving"]).endpoints
+    outside, *replicas = entry_of(fabric.state, fabric.state.table(Service)[NAMESPACE, "moving"]).endpoints
     assert outside == ServiceEndpoint(address="192.0.2.7", ports=(8080,), backend=1)
     assert {(each.node_id, each.backend) for each in replicas} == {("n1", 0), ("n2", 0)}
 
@@ -162,7 +161,7 @@ def test_no_service_leads_to_an_address_that_is_not_of_the_replicas_own_node(fab
         ("192.168.1.1", set()),  # of nobody in the fabric, as a process reports it
     ):
         say(fabric, mine, address=address)
-        found = endpoints_of(fabric.state, fabric.state.services[NAMESPACE, "web"])
+        found = endpoints_of(fabric.state, fabric.state.table(Service)[NAMESPACE, "web"])
         assert {each.node_id for each in found if each.replica_id == mine} == served_by, address
 
 
@@ -183,7 +182,7 @@ def test_whatever_happens_the_touched_services_and_nodes_are_those_that_changed(
     workload(fabric, "w0", app="a0")
     workload(fabric, "w1", app="a1")
     fabric.settle()
-    known = {key: entry_of(fabric.state, each) for key, each in fabric.state.services.items()}
+    known = {key: entry_of(fabric.state, each) for key, each in fabric.state.table(Service).items()}
     before = fabric.state
     residents = {node_id: residents_of(before, node_id) for node_id in before.nodes}
     selection = Selection(before)
@@ -192,7 +191,7 @@ def test_whatever_happens_the_touched_services_and_nodes_are_those_that_changed(
         nonlocal before
         selection.follow(applied.state)
         for key in services_touched(before, applied.state, applied.changes):
-            service_now = applied.state.services.get(key)
+            service_now = applied.state.table(Service).get(key)
             if service_now is None:
                 known.pop(key, None)
             else:
@@ -201,7 +200,7 @@ def test_whatever_happens_the_touched_services_and_nodes_are_those_that_changed(
             residents[node_id] = residents_of(applied.state, node_id)
         before = applied.state
         assert residents == {node_id: residents_of(before, node_id) for node_id in before.nodes}
-        assert known == {key: entry_of(before, each) for key, each in before.services.items()}
+        assert known == {key: entry_of(before, each) for key, each in before.table(Service).items()}
 
     fabric.observers.append(follow)
     for what, number in steps:

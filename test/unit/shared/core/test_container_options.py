@@ -3,8 +3,8 @@
 import pytest
 import yaml
 
-from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.commands import PutWorkload
+from cloudless.coordinator.fsm.registry import schema_of
 from cloudless.core import defaults
 from cloudless.core.model import Feature
 from cloudless.core.replacing import replace
@@ -61,7 +61,7 @@ def test_an_option_needs_schema_13_and_a_node_that_has_its_feature(changes, feat
         return replace(device(), features=(*others, Feature(feature, available, "not here")))
 
     spec = replace(PLAIN, **changes)
-    assert schemas.schema_of(PutWorkload(Metadata("web", "default"), spec)) == 13
+    assert schema_of(PutWorkload(Metadata("web", "default"), spec)) == 13
     fabric = Fabric()
     fabric.join("without", info=node(False))
     fabric.put("plain", PLAIN)

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from cloudless.coordinator.core.commands import PutWorkload
-from cloudless.coordinator.core.schemas import schema_of
+from cloudless.coordinator.fsm.registry import schema_of
 from cloudless.core import defaults
 from cloudless.core.model import ReplicaPhase
 from cloudless.core.spec import (

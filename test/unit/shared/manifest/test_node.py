@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from cloudless.api.v1 import spec_pb2, types_pb2
-from cloudless.coordinator.rpc.access import TABLE, Scope
+from cloudless.coordinator.rpc.access import Scope
+from cloudless.coordinator.rpc.registry import METHODS
 from cloudless.core.model import Role
 from cloudless.errors import PermissionDenied
 from cloudless.manifest import Source, parse
@@ -175,7 +176,7 @@ def test_a_server_dry_run_refuses_whom_the_apply_would_refuse(
 
 
 def test_who_may_change_nodes_is_what_the_coordinator_says() -> None:
-    rule = TABLE["/cloudless.api.v1.NodeService/UpdateNode"]
+    rule = METHODS["/cloudless.api.v1.NodeService/UpdateNode"].access
     assert (rule.role, rule.scope) == (Role.ADMIN, Scope.CLUSTER)
 
 

@@ -10,9 +10,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.health import online_hours, reliability
 from cloudless.coordinator.core.health import records as node_health
+from cloudless.coordinator.fsm.registry import schema_of
 from cloudless.coordinator.sessions.reliability import HealthKeeper
 from cloudless.core.model import (
     Node,
@@ -224,7 +224,7 @@ def test_a_report_carries_what_happened(fabric):
     assert (steady.losses_milli, steady.updated_at_ms) == (0, now_ms)
     silent = c.ReportNode("n1", UNREACHABLE, "no heartbeat for 2400 ms")
     report = node_health.with_health(silent, fabric.state, now_ms=now_ms + 1)
-    assert schemas.schema_of(report) == 3
+    assert schema_of(report) == 3
     assert fabric.apply(report).result.accepted
     assert fabric.state.nodes["n1"].reliability.losses_milli == 1000
     lost = node_health.with_health(c.ReportNode("n1", LOST, "gone"), fabric.state, now_ms=now_ms + 2)

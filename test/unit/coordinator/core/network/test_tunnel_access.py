@@ -7,13 +7,13 @@ import dataclasses
 import pytest
 
 from cloudless.coordinator.core.commands import (
-    PutService,
     PutWorkload,
     ReportedReplica,
     ReportNetwork,
     ReportReplicas,
 )
 from cloudless.coordinator.core.network.tunnel_access import admit
+from cloudless.coordinator.resources.service.state import PutService
 from cloudless.core.model import ReplicaPhase, ReplicaStatus
 from cloudless.core.service import ServicePort, ServiceSpec
 from cloudless.core.service_rules import with_defaults

@@ -15,6 +15,8 @@ from cloudless.coordinator.core.reconcile import dirty_keys, reconcile
 from cloudless.coordinator.core.scheduler import Weights
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, machine, snapshot
+from cloudless.coordinator.fsm.registry import schema_of
+from cloudless.coordinator.resources.policy.state import DeletePolicy, PutPolicy
 from cloudless.core.model import NodeState, RolloutAction
 from cloudless.core.policy import ImageCondition, Policy, PolicyEffect, PolicyMatch, PolicyRule, PolicySpec
 from cloudless.core.spec import Metadata
@@ -34,7 +36,7 @@ def applied(state, command, *, index=1000):
 
 
 def with_policy(state, spec, name="p", index=1000):
-    done = applied(state, c.PutPolicy(Metadata(name), spec), index=index)
+    done = applied(state, PutPolicy(Metadata(name), spec), index=index)
     assert done.result.accepted
     return done.state
 
@@ -55,14 +57,14 @@ METADATA = Metadata("new", "default")
 def test_without_a_policy_entries_are_as_they_were():
     put = c.PutWorkload(METADATA, service())
     assert ask(fabric(), put) is put
-    assert schemas.schema_of(put) == 1
+    assert schema_of(put) == 1
 
 
 def test_what_is_let_through_says_on_what():
     state = with_policy(fabric(), FEW)
     put = ask(state, c.PutWorkload(METADATA, service(replicas=3)))
     assert put.admission.policies_revision == 1000
-    assert schemas.schema_of(put) == 4
+    assert schema_of(put) == 4
     assert applied(state, put, index=1001).result.accepted
     scale = ask(state, c.ScaleWorkload("default", "web", 3))
     assert scale.admission.workload_revision == state.workloads["default", "web"].revision
@@ -78,9 +80,9 @@ def test_what_changed_between_calls_for_a_new_decision(between):
     decided = ask(state, c.ScaleWorkload("default", "web", 3))
     assert applied(state, decided, index=1002).result.accepted
     change = {
-        "another policy": c.PutPolicy(Metadata("q"), DENY_ALL),
-        "a changed policy": c.PutPolicy(Metadata("p"), DENY_ALL),
-        "a deleted policy": c.DeletePolicy("", "p"),
+        "another policy": PutPolicy(Metadata("q"), DENY_ALL),
+        "a changed policy": PutPolicy(Metadata("p"), DENY_ALL),
+        "a deleted policy": DeletePolicy("", "p"),
         "the workload": ask(state, c.PutWorkload(Metadata("web", "default", {"a": "b"}), service(replicas=2))),
     }[between]
     later = applied(state, change, index=1001)
@@ -120,7 +122,7 @@ def test_a_denied_workload_keeps_its_replicas_and_gets_none_in_place_of_those_th
     made.settle()
     places = made.places("web")
     assert len(places) == 2
-    made.apply(c.PutPolicy(Metadata("p"), DENY_ALL))
+    made.apply(PutPolicy(Metadata("p"), DENY_ALL))
     made.settle()
     assert made.places("web") == places
     made.apply(c.ReportNode(places[0], NodeState.LOST))
@@ -128,7 +130,7 @@ def test_a_denied_workload_keeps_its_replicas_and_gets_none_in_place_of_those_th
     assert made.places("web") == places[1:]
     (pending,) = [r for r in made.replicas("web") if not r.node_id]
     assert pending.placement.summary.startswith("denied by policy p, rule all: spec.containers[0].image: image ")
-    made.apply(c.DeletePolicy("", "p"))
+    made.apply(DeletePolicy("", "p"))
     made.settle()
     assert len(made.places("web")) == 2, "and a change of policies is enough to look again"
 
@@ -166,8 +168,8 @@ def test_policies_are_in_snapshots_and_a_deleted_one_is_not_forgotten_as_a_chang
     assert policies_of(again).evaluate(METADATA, service(replicas=9), actor=None) == policies_of(state).evaluate(
         METADATA, service(replicas=9), actor=None
     )
-    gone = applied(state, c.DeletePolicy("", "p"), index=1001).state
-    assert snapshot.decode(snapshot.encode(gone, index=1001, term=1))[0].policies_revision == 1001
+    gone = applied(state, DeletePolicy("", "p"), index=1001).state
+    assert snapshot.decode(snapshot.encode(gone, index=1001, term=1))[0].epoch(Policy) == 1001
     assert not policies_of(gone).evaluate(METADATA, service(replicas=9), actor=None).denials
 
 
@@ -180,10 +182,10 @@ def test_older_software_refuses_a_snapshot_with_policies():
 def test_there_is_an_end_to_how_many_a_namespace_may_have():
     state = State.empty("t")
     for number in range(50):
-        done = applied(state, c.PutPolicy(Metadata(f"p{number}", "shop"), DENY_ALL), index=number + 1)
+        done = applied(state, PutPolicy(Metadata(f"p{number}", "shop"), DENY_ALL), index=number + 1)
         state = done.state
     assert done.result.accepted
-    refused = applied(state, c.PutPolicy(Metadata("more", "shop"), DENY_ALL), index=60).result
+    refused = applied(state, PutPolicy(Metadata("more", "shop"), DENY_ALL), index=60).result
     assert (refused.reason, refused.code) == ("TooManyPolicies", "resource_exhausted")
-    assert applied(state, c.PutPolicy(Metadata("more"), DENY_ALL), index=60).result.accepted
-    assert applied(state, c.PutPolicy(Metadata("p1", "shop"), FEW), index=60).result.accepted
+    assert applied(state, PutPolicy(Metadata("more"), DENY_ALL), index=60).result.accepted
+    assert applied(state, PutPolicy(Metadata("p1", "shop"), FEW), index=60).result.accepted

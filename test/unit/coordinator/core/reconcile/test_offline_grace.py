@@ -3,8 +3,8 @@
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.health.records import with_health
+from cloudless.coordinator.fsm.registry import schema_of
 from cloudless.core import defaults
 from cloudless.core.model import NodeState
 from cloudless.core.spec import AUTO, Disruption, WorkloadType
@@ -147,4 +147,4 @@ def test_absences_are_recorded_once_every_coordinator_understands_them(schema, r
     fabric.advance(SECOND)
     command = with_health(c.ReportNode("a", READY), fabric.state, now_ms=fabric.now_ms)
     assert bool(command.reliability.short_absences_milli) is recorded
-    assert schemas.schema_of(command) == (13 if recorded else 3)
+    assert schema_of(command) == (13 if recorded else 3)

@@ -13,6 +13,7 @@ from cloudless.coordinator.core.scheduler import Weights
 from cloudless.coordinator.core.scheduler.rebalance import MARGIN, better_place
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm.dry_run import WhatIf
+from cloudless.coordinator.fsm.registry import schema_of
 from cloudless.core.annotation_rules import REBALANCE
 from cloudless.core.model import (
     Coordinator,
@@ -566,7 +567,7 @@ def test_an_entry_that_does_not_fit_moves_nothing(crowded):
     def propose(replaces, node_id="b", *, generation=1, replica_id="web-new01"):
         planned = c.PlannedReplica(replica_id, generation, decision(node_id), replaces=replaces)
         plan = c.ApplyPlan(*KEY, replicas=(planned,))
-        assert schemas.schema_of(plan) == 3
+        assert schema_of(plan) == 3
         return fabric.apply(plan).result.changed
 
     assert propose("nobody") == "unchanged"

@@ -8,6 +8,7 @@ from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.fabric_time import Steadiness
 from cloudless.coordinator.core.reconcile.cron import SURE_MS
 from cloudless.coordinator.fsm import log_entry
+from cloudless.coordinator.fsm.registry import schema_of
 from cloudless.core.model import Coordinator, NodeState, ReplicaPhase, ReplicaStatus, RolloutPhase, RunPhase
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Canary, CanaryStep, Disruption, MissedRuns, Rollout, RolloutStrategy, Schedule
@@ -263,7 +264,7 @@ def test_nothing_is_set_back_while_a_member_would_not_understand_it():
 
 def test_only_software_that_knows_of_it_reads_what_sets_a_cron_back():
     command = c.ApplyPlan(*WORK, scheduled_until_ms=-5)
-    assert schemas.schema_of(command) == schemas.SET_BACK_SCHEMA
+    assert schema_of(command) == schemas.SET_BACK_SCHEMA
     data = log_entry.encode(log_entry.Entry(schemas.SCHEMA, "", 1, "a", command))
     assert log_entry.decode(data).command == command
     with pytest.raises(ValueError, match="schema"):

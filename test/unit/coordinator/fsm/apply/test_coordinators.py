@@ -15,6 +15,7 @@ from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, snapshot
 from cloudless.coordinator.fsm.machine import Applied
+from cloudless.coordinator.fsm.registry import schema_of
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.model import Coordinator, JoinToken, Severity
@@ -286,17 +287,21 @@ def removed(state: State, name: str) -> State:
 def test_what_all_understand(state: State, known: int, level: int, schema: int) -> None:
     assert versions.level(state) == level
     assert versions.schema_of_all(state, known=known) == schema
-    assert (versions.refusal(EVENT, state, known=known) is None) is (schema >= 2)
-    assert versions.refusal(c.NoOp(), state, known=known) is None
+    assert (held_back(EVENT, state, known=known) is None) is (schema >= 2)
+    assert held_back(c.NoOp(), state, known=known) is None
+
+
+def held_back(command: c.Command, state: State, **known: int) -> FailedPrecondition | None:
+    return versions.refusal(command, state, needed=schema_of(command), **known)
 
 
 def test_the_refusal_names_who_is_behind() -> None:
-    refused = versions.refusal(EVENT, fabric_of(c1=2, c2=1, c3=1))
+    refused = held_back(EVENT, fabric_of(c1=2, c2=1, c3=1))
     assert refused is not None
     assert refused.reason == "UpgradeNotFinished"
     assert "coordinator c2 still runs version 1.1" in refused.message
     assert "upgrade coordinator c2" in refused.remedy
-    own = versions.refusal(EVENT, fabric_of(c1=2), known=1)
+    own = held_back(EVENT, fabric_of(c1=2), known=1)
     assert own is not None
     assert "this coordinator" in own.message
 
@@ -305,7 +310,7 @@ def test_what_the_gate_stands_on_is_never_held_back() -> None:
     state = fabric_of(c1=1, c2=1)
     made = c.CreateToken(JoinToken("j", coordinator_id="c3", max_uses=1))
     for command in (announce("c1"), enroll("c3"), c.RemoveCoordinator("c2"), made):
-        assert versions.refusal(command, state, known=1) is None
+        assert held_back(command, state, known=1) is None
 
 
 class Member:

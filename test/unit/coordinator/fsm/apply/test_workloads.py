@@ -7,10 +7,12 @@ import pytest
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.bounded_log import BoundedLog
+from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.dedup_cache import Answers
 from cloudless.coordinator.core.state import State, spec_of_generation
 from cloudless.coordinator.fsm import log_entry, machine
 from cloudless.coordinator.fsm.apply.workloads import HISTORY_KEPT, REPLICAS_MAX
+from cloudless.coordinator.fsm.registry import COMMANDS
 from cloudless.coordinator.fsm.snapshot import state_hash
 from cloudless.core.model import Role, RoleBinding, User
 from cloudless.core.spec import Container, Metadata, ResourceAmounts, Resources, Rollout, WorkloadSpec, WorkloadType
@@ -176,7 +178,7 @@ def test_a_long_remedy_is_cut(fabric, monkeypatch):
     def refuse(*_):
         raise Conflict("taken", reason="Taken", remedy="y" * 100_000)
 
-    monkeypatch.setitem(machine.APPLY, c.NoOp, refuse)
+    monkeypatch.setitem(COMMANDS, c.NoOp, CommandType(c.NoOp, refuse, since=1))
     applied = fabric.apply(c.NoOp(), request_id="r")
     assert (applied.result.code, applied.result.message, applied.result.reason) == ("conflict", "taken", "Taken")
     assert applied.result.remedy == fabric.state.results["r"].result.remedy == "y" * 512
@@ -254,7 +256,7 @@ def test_a_bug_is_an_answer_in_production_and_an_exception_in_tests(fabric, monk
         t.remove_tokens(["x"])  # KeyError after a write would be lost as well
         raise AssertionError
 
-    monkeypatch.setattr(machine, "APPLY", {**machine.APPLY, c.NoOp: broken})
+    monkeypatch.setitem(COMMANDS, c.NoOp, CommandType(c.NoOp, broken, since=1))
     data = log_entry.encode(log_entry.Entry(schemas.SCHEMA, "r1", 0, "a", c.NoOp()))
     before = state_hash(fabric.state)
     applied = machine.apply(fabric.state, data, index=1, term=1)

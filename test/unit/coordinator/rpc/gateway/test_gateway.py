@@ -10,8 +10,9 @@ import pytest
 from cloudless.api.v1 import control_pb2, discovery_pb2, secret_pb2, types_pb2
 from cloudless.coordinator.rpc import access
 from cloudless.coordinator.rpc.gateway.manifests import fill_workloads
-from cloudless.coordinator.rpc.gateway.routes import ROUTES, TABLE, find
+from cloudless.coordinator.rpc.gateway.routes import ROUTES, find
 from cloudless.coordinator.rpc.gateway.transcoding import fill, to_json
+from cloudless.coordinator.rpc.registry import METHODS
 from cloudless.errors import InvalidArgument
 from cloudless.identity.spiffe import USER
 
@@ -21,10 +22,10 @@ BOTH_WAYS = {"WorkloadService/Exec", "WorkloadService/PortForward", "WorkloadSer
 def test_every_call_for_people_has_a_route_unless_the_caller_streams():
     wanted = {
         name.removeprefix(access.API)
-        for name, rule in access.TABLE.items()
-        if name.startswith(access.API) and USER in rule.kinds
+        for name, method in METHODS.items()
+        if name.startswith(access.API) and USER in method.access.kinds
     }
-    assert set(TABLE) == wanted - BOTH_WAYS
+    assert {route.method.removeprefix(access.API) for route in ROUTES} == wanted - BOTH_WAYS
 
 
 def test_each_route_is_found_and_no_other_one():

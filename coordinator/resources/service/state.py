@@ -1,15 +1,20 @@
-"""Services become fact. Their virtual IPs are given here, so that every member gives the same one."""
+"""Stores services. Virtual IPs are allocated during apply, so that every member allocates the same one."""
 
 from __future__ import annotations
 
 from ipaddress import IPv4Network
 from typing import Final
 
-from cloudless.coordinator.core.commands import DeleteService, PutService
+from cloudless.coordinator.core.command_type import CommandType
+from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
+from cloudless.coordinator.core.persistent import Map
+from cloudless.coordinator.core.preconditions import expect_revision
+from cloudless.coordinator.core.table import Key, Table
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.core.workloads import resources
 from cloudless.core.labels import is_dns_label
+from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.core.service import Service, ServiceSpec
 from cloudless.core.spec import Metadata
@@ -18,16 +23,44 @@ from cloudless.errors import Conflict, InvalidArgument, NotFound, ResourceExhaus
 SERVICES_MAX: Final = 10_000  # every node knows them all
 
 
+@quick_frozen
+class PutService(Command):
+    """Creates or replaces a service. `expected_revision` of 0: it must not exist. `network` (CIDR) is what a virtual IP
+    is taken from, where the service needs one and has none."""
+
+    metadata: Metadata = Metadata()
+    spec: ServiceSpec = ServiceSpec()
+    expected_revision: int | None = None
+    network: str = ""
+
+
+@quick_frozen
+class DeleteService(Command):
+    namespace: str = ""
+    name: str = ""
+    expected_revision: int | None = None
+
+
+def _invariants(services: Map[Key, Service], epoch: int) -> None:
+    given = [service.virtual_ip for service in services.values() if service.virtual_ip]
+    assert len(given) == len(set(given)), "two services have one virtual IP"
+    for key, service in services.items():
+        assert service.spec.headless is not bool(service.virtual_ip), f"{key}: {service}"
+
+
+TABLE: Final = Table(kind="service", record=Service, field="services", since=6, invariants=_invariants)
+
+
 def put_service(t: Transition, command: PutService) -> ApplyResult:
     metadata, spec = command.metadata, command.spec
     if not is_dns_label(metadata.name) or not is_dns_label(metadata.namespace):
         raise InvalidArgument(f"{metadata.namespace!r}/{metadata.name!r} is no service name", reason="BadName")
-    before = t.state.services.get((metadata.namespace, metadata.name))
-    _expect(before, metadata.namespace, metadata.name, command.expected_revision)
+    before = t.state.table(Service).get((metadata.namespace, metadata.name))
+    expect_revision(before, command.expected_revision, resource=f"service {metadata.namespace}/{metadata.name}")
     if before is not None and before.metadata == metadata and before.spec == spec:
         return t.accepted("unchanged", revision=before.revision)
     _check_node_ports(t, metadata, spec)
-    if before is None and len(t.state.services) >= SERVICES_MAX:
+    if before is None and len(t.state.table(Service)) >= SERVICES_MAX:
         raise ResourceExhausted(
             f"there are {SERVICES_MAX} services, and no more are kept",
             reason="TooManyServices",
@@ -39,7 +72,7 @@ def put_service(t: Transition, command: PutService) -> ApplyResult:
     made = Service(metadata, spec, virtual_ip, created_at_ms=t.now_ms, updated_at_ms=t.now_ms)
     if before is not None:
         made = replace(made, created_at_ms=before.created_at_ms)
-    t.put_service(made)
+    t.put(TABLE, made)
     changed = "created" if before is None else "updated"
     _tell(
         t, metadata.namespace, metadata.name, changed, f"{changed}, {f'at {virtual_ip}' if virtual_ip else 'headless'}"
@@ -48,11 +81,11 @@ def put_service(t: Transition, command: PutService) -> ApplyResult:
 
 
 def delete_service(t: Transition, command: DeleteService) -> ApplyResult:
-    before = t.state.services.get((command.namespace, command.name))
+    before = t.state.table(Service).get((command.namespace, command.name))
     if before is None:
         raise NotFound(f"service {command.namespace}/{command.name} does not exist", reason="ServiceUnknown")
-    _expect(before, command.namespace, command.name, command.expected_revision)
-    t.remove_service(command.namespace, command.name)
+    expect_revision(before, command.expected_revision, resource=f"service {command.namespace}/{command.name}")
+    t.remove(TABLE, (command.namespace, command.name))
     _tell(t, command.namespace, command.name, "deleted", "deleted")
     return t.accepted("deleted")
 
@@ -63,7 +96,7 @@ def _lowest_free(t: Transition, text: str) -> str:
         network = IPv4Network(text)
     except ValueError:
         raise InvalidArgument(f"{text[:40]!r} is no network of virtual IPs", reason="BadNetwork") from None
-    taken = {service.virtual_ip for service in t.state.services.values()}
+    taken = {service.virtual_ip for service in t.state.table(Service).values()}
     # Among one more than are taken, one is free.
     for offset in range(1, min(len(taken) + 2, network.num_addresses - 1)):
         address = str(network[offset])
@@ -81,7 +114,7 @@ def _check_node_ports(t: Transition, metadata: Metadata, spec: ServiceSpec) -> N
     wanted = resources.node_ports_of(spec)
     if not wanted:
         return
-    for key, service in sorted(t.state.services.items()):
+    for key, service in sorted(t.state.table(Service).items()):
         if key != (metadata.namespace, metadata.name):
             _refuse_shared(wanted & resources.node_ports_of(service.spec), f"service {key[0]}/{key[1]}")
     for key, workload in sorted(t.state.workloads.items()):
@@ -97,18 +130,20 @@ def _refuse_shared(taken: frozenset[tuple[int, str]], holder: str) -> None:
         )
 
 
-def _expect(before: Service | None, namespace: str, name: str, expected: int | None) -> None:
-    actual = 0 if before is None else before.revision
-    if expected is None or expected == actual:
-        return
-    story = "does not exist" if before is None else f"exists at revision {actual}"
-    wanted = "that it does not exist" if expected == 0 else f"revision {expected}"
-    raise Conflict(
-        f"service {namespace}/{name} {story}, expected {wanted}",
-        reason="RevisionMismatch",
-        remedy="read it again and repeat the change",
-    )
+def _schema(command: PutService) -> int:
+    spec = command.spec
+    if spec.ip_families:
+        return 9
+    if spec.allow_from or spec.backends or spec.prefer_close or any(port.node_port for port in spec.ports):
+        return 8
+    return 1
 
 
 def _tell(t: Transition, namespace: str, name: str, word: str, description: str) -> None:
     t.emit(f"network.service_{word}", f"service/{namespace}/{name}", description, namespace=namespace)
+
+
+COMMANDS: Final = (
+    CommandType(PutService, put_service, since=6, needs=_schema),
+    CommandType(DeleteService, delete_service, since=6),
+)

@@ -1,29 +1,38 @@
-"""PolicyService: policies, and what they would say of workloads."""
+"""PolicyService: writes and reads policies, and tests workloads against them."""
 
 # ruff: noqa: N802 (gRPC names the handlers)
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterable
 from typing import Any, Final
 
 from google.protobuf.unknown_fields import UnknownFieldSet
 
-from cloudless.api.v1 import policy_pb2, policy_pb2_grpc, types_pb2
+from cloudless.api.v1 import policy_pb2, types_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
-from cloudless.coordinator.core.commands import DeletePolicy, PutPolicy
 from cloudless.coordinator.core.policy.evaluation import PolicySet
 from cloudless.coordinator.core.policy.placement import policies_of
 from cloudless.coordinator.core.policy.rules import policy_violations
 from cloudless.coordinator.core.policy.signing import signatures_of
 from cloudless.coordinator.core.rbac import EVERYWHERE, highest
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.resources.policy.state import TABLE, DeletePolicy, PutPolicy
 from cloudless.coordinator.rpc import listing
-from cloudless.coordinator.rpc.access import namespace_or_default
+from cloudless.coordinator.rpc.access import (
+    administer,
+    in_filter,
+    in_workloads,
+    namespace_or_default,
+    view,
+    view_visible,
+)
+from cloudless.coordinator.rpc.backend import Backend, refuse_violations, required
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.kinds import POLICIES
+from cloudless.coordinator.rpc.collection import Collection
+from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.coordinator.rpc.services.admission import role_in
-from cloudless.coordinator.rpc.services.backend import Backend, refuse_violations, required
 from cloudless.core import defaults, selectors
 from cloudless.core.labels import NAME_LENGTH_MAX, is_dns_label
 from cloudless.core.model import Role
@@ -35,9 +44,10 @@ from cloudless.errors import InvalidArgument, NotFound, PermissionDenied
 
 POLICY_BYTES_MAX: Final = 64 * 2**10
 TESTED_MAX: Final = 100  # workloads, and policies, of one test
+_POLICIES: Final = Collection.of(TABLE)
 
 
-class Policies(policy_pb2_grpc.PolicyServiceServicer):
+class Policies:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self._turns = asyncio.Semaphore(1)
@@ -47,13 +57,13 @@ class Policies(policy_pb2_grpc.PolicyServiceServicer):
         key = (metadata.namespace, metadata.name)
         expected = request.expected_revision if request.HasField("expected_revision") else None
         if request.dry_run:
-            before = self._backend.state.policies.get(key)
+            before = self._backend.state.table(Policy).get(key)
             same = before is not None and (before.metadata, before.spec) == (metadata, spec)
             changed = "created" if before is None else "unchanged" if same else "updated"
             shown = before if before is not None and same else Policy(metadata, spec)
             return policy_pb2.PutPolicyResponse(policy=_to_proto(shown), changed=changed)
         result = await self._backend.write(PutPolicy(metadata, spec, expected))
-        stored = self._backend.state.policies.get(key) or Policy(metadata, spec, revision=result.revision)
+        stored = self._backend.state.table(Policy).get(key) or Policy(metadata, spec, revision=result.revision)
         return policy_pb2.PutPolicyResponse(policy=_to_proto(stored), changed=result.changed)
 
     async def GetPolicy(self, request: Any, context: Any) -> Any:
@@ -74,7 +84,7 @@ class Policies(policy_pb2_grpc.PolicyServiceServicer):
             digest=f"{every or namespace}/{request.label_selector}"[:200],
         )
         page = listing.page(
-            POLICIES,
+            _POLICIES,
             snapshot.state,
             index=snapshot.index,
             query=query,
@@ -106,7 +116,7 @@ class Policies(policy_pb2_grpc.PolicyServiceServicer):
             given[metadata.namespace, metadata.name] = Policy(metadata, spec)
         asked = policies_of(state)
         if given or request.only_given:
-            stored = {} if request.only_given else dict(state.policies)
+            stored = {} if request.only_given else dict(state.table(Policy))
             asked = PolicySet((stored | given).values())
         workloads = [_workload(message, f"workloads[{n}].") for n, message in enumerate(request.workloads)]
         asking = [(metadata, spec, *self._actor(request.actor, metadata)) for metadata, spec in workloads]
@@ -189,7 +199,7 @@ def _workload(message: Any, path: str) -> tuple[Metadata, WorkloadSpec]:
 def _find(state: State, namespace: str, name: str) -> Policy:
     found = None
     if is_dns_label(name) and (not namespace or is_dns_label(namespace)):
-        found = state.policies.get((namespace, name))
+        found = state.table(Policy).get((namespace, name))
     if found is None:
         where = f"in namespace {namespace[:NAME_LENGTH_MAX]}" if namespace else "among those of the whole fabric"
         raise NotFound(f"policy {name[:NAME_LENGTH_MAX]!r} was not found {where}", reason="PolicyNotFound")
@@ -207,3 +217,32 @@ def _not_an_admin(actor: str, metadata: Metadata) -> PermissionDenied:
 
 def _to_proto(policy: Policy) -> Any:
     return to_proto(policy, policy_pb2.Policy)
+
+
+def _written(request: Any) -> Iterable[str]:
+    """A policy without a namespace is fabric-wide, so writing it needs the role in every namespace."""
+    return (request.metadata.namespace or EVERYWHERE,)
+
+
+def _deleted(request: Any) -> Iterable[str]:
+    return (request.namespace or EVERYWHERE,)
+
+
+def _read(request: Any) -> Iterable[str]:
+    """Every user may read a fabric-wide policy, because it may deny their workloads."""
+    return (request.namespace,) if request.namespace else ()
+
+
+SERVICERS: Final = (
+    Servicer(
+        policy_pb2.DESCRIPTOR.services_by_name["PolicyService"],
+        Policies,
+        (
+            Method("PutPolicy", administer(_written), WRITE, "PUT /v1/policies/{name}"),
+            Method("DeletePolicy", administer(_deleted), WRITE, "DELETE /v1/policies/{name}"),
+            Method("GetPolicy", view(_read), READ, "GET /v1/policies/{name}"),
+            Method("ListPolicies", view_visible(in_filter), READ, "GET /v1/policies"),
+            Method("TestPolicies", view(in_workloads), READ, "POST /v1/policies:test"),
+        ),
+    ),
+)

@@ -1,4 +1,4 @@
-"""The kinds of the replicated state that are listed and watched, each described once."""
+"""Describes a set of records to `listing` and `watching`: the built-in ones, and any `Table`."""
 
 from __future__ import annotations
 
@@ -6,17 +6,19 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
-from cloudless.coordinator.core.network.endpoints import services_touched
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.scheduler.topology import labels_of
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Table
 from cloudless.core.model import JoinToken, Node, Replica, WorkloadRecord
-from cloudless.core.policy import Policy
-from cloudless.core.secret import SecretRecord
-from cloudless.core.service import Service
 
 T = TypeVar("T")
 Key = str | tuple[str, str]
+Derived = Callable[[State, State, Iterable[Change]], Iterable[Key]]
+
+
+def _no_keys(before: State, after: State, changes: Iterable[Change]) -> Iterable[Key]:
+    return ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +34,21 @@ class Collection(Generic[T]):
     labels: Callable[[State, T], Mapping[str, str]]
     touched: Callable[[Change], Iterable[Key]]
     # As `touched`, for what depends on more than the change itself: the state before, after, and all changes between.
-    derived: Callable[[State, State, Iterable[Change]], Iterable[Key]] = lambda before, after, changes: ()
+    derived: Derived = _no_keys
+
+    @staticmethod
+    def of(table: Table[T], *, derived: Derived = _no_keys) -> Collection[T]:
+        """The collection of a registered kind."""
+        return Collection(
+            name=table.kind,
+            table=lambda state: state.table(table.record),
+            key=table.key,
+            key_parts=2,
+            namespace=lambda record: table.metadata(record).namespace,
+            labels=lambda state, record: table.metadata(record).labels,
+            touched=lambda change: ((change.namespace, change.key),) if change.kind == table.kind else (),
+            derived=derived,
+        )
 
 
 def _nothing(_state: State, _item: Any) -> Mapping[str, str]:
@@ -90,32 +106,4 @@ TOKENS: Collection[JoinToken] = Collection(
     namespace=lambda token: "",
     labels=_nothing,
     touched=_own_key("token"),
-)
-POLICIES: Collection[Policy] = Collection(
-    name="policy",
-    table=lambda state: state.policies,
-    key=lambda policy: (policy.metadata.namespace, policy.metadata.name),
-    key_parts=2,
-    namespace=lambda policy: policy.metadata.namespace,
-    labels=lambda state, policy: policy.metadata.labels,
-    touched=lambda change: ((change.namespace, change.key),) if change.kind == "policy" else (),
-)
-SECRETS: Collection[SecretRecord] = Collection(
-    name="secret",
-    table=lambda state: state.secrets,
-    key=lambda record: (record.secret.metadata.namespace, record.secret.metadata.name),
-    key_parts=2,
-    namespace=lambda record: record.secret.metadata.namespace,
-    labels=lambda state, record: record.secret.metadata.labels,
-    touched=lambda change: ((change.namespace, change.key),) if change.kind == "secret" else (),
-)
-SERVICES: Collection[Service] = Collection(
-    name="service",
-    table=lambda state: state.services,
-    key=lambda service: (service.metadata.namespace, service.metadata.name),
-    key_parts=2,
-    namespace=lambda service: service.metadata.namespace,
-    labels=lambda state, service: service.metadata.labels,
-    touched=lambda change: ((change.namespace, change.key),) if change.kind == "service" else (),
-    derived=services_touched,
 )

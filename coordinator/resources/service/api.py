@@ -1,4 +1,4 @@
-"""DiscoveryService: services, each shown with the replicas that serve it now."""
+"""DiscoveryService: writes, reads and watches services. Responses include each service's current endpoints."""
 
 # ruff: noqa: N802 (gRPC names the handlers)
 
@@ -7,19 +7,26 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from typing import Any, Final
 
-from cloudless.api.v1 import discovery_pb2, discovery_pb2_grpc, service_pb2
+from cloudless.api.v1 import discovery_pb2, service_pb2
 from cloudless.api.v1.convert import fill, from_proto, to_proto
-from cloudless.coordinator.core import commands, schemas
-from cloudless.coordinator.core.commands import DeleteService, PutService
-from cloudless.coordinator.core.network.endpoints import Selection, endpoints_of
+from cloudless.coordinator.core.network.endpoints import Selection, endpoints_of, services_touched
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.workloads import resources
-from cloudless.coordinator.fsm import log_entry, machine
+from cloudless.coordinator.resources.service.state import TABLE, DeleteService, PutService
 from cloudless.coordinator.rpc import listing, watching
-from cloudless.coordinator.rpc.access import namespace_or_default
+from cloudless.coordinator.rpc.access import (
+    in_metadata,
+    in_namespace,
+    in_options,
+    namespace_or_default,
+    operate,
+    view,
+    view_visible,
+)
+from cloudless.coordinator.rpc.backend import Backend, refuse_violations, required
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.kinds import SERVICES
-from cloudless.coordinator.rpc.services.backend import Backend, refuse_violations, required
+from cloudless.coordinator.rpc.collection import Collection
+from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.core import defaults
 from cloudless.core.labels import NAME_LENGTH_MAX, is_dns_label
 from cloudless.core.model import Role
@@ -27,12 +34,13 @@ from cloudless.core.service import Service, ServiceSpec
 from cloudless.core.service_rules import validate_service, with_defaults
 from cloudless.core.spec import Metadata
 from cloudless.core.violations import Violation
-from cloudless.errors import NotFound, PermissionDenied, from_code
+from cloudless.errors import NotFound, PermissionDenied
 
 SERVICE_BYTES_MAX: Final = 64 * 2**10
+_SERVICES: Final = Collection.of(TABLE, derived=services_touched)
 
 
-class Discovery(discovery_pb2_grpc.DiscoveryServiceServicer):
+class Discovery:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
 
@@ -41,10 +49,12 @@ class Discovery(discovery_pb2_grpc.DiscoveryServiceServicer):
         put = PutService(*_read(request), expected, network=self._backend.config.network.services)
         _check_node_ports(self._backend.state, put.metadata, put.spec)
         if request.dry_run:
-            result, state = self._tried(put)
+            result, state = self._backend.dry_run(put)
         else:
             result, state = await self._backend.write(put), self._backend.state
-        stored = state.services.get((put.metadata.namespace, put.metadata.name)) or Service(put.metadata, put.spec)
+        stored = state.table(Service).get((put.metadata.namespace, put.metadata.name)) or Service(
+            put.metadata, put.spec
+        )
         return discovery_pb2.PutServiceResponse(service=_to_proto(state, stored), changed=result.changed)
 
     async def GetService(self, request: Any, context: Any) -> Any:
@@ -55,7 +65,7 @@ class Discovery(discovery_pb2_grpc.DiscoveryServiceServicer):
         snapshot = self._backend.store.snapshot
         selection = Selection(snapshot.state)
         page = listing.page(
-            SERVICES,
+            _SERVICES,
             snapshot.state,
             index=snapshot.index,
             query=listing.query(current(), request.options),
@@ -69,7 +79,7 @@ class Discovery(discovery_pb2_grpc.DiscoveryServiceServicer):
 
     async def WatchServices(self, request: Any, context: Any) -> AsyncIterator[Any]:
         query = listing.query(current(), request.options)
-        async for message in watching.watch(self._backend.store, SERVICES, query, from_revision=request.from_revision):
+        async for message in watching.watch(self._backend.store, _SERVICES, query, from_revision=request.from_revision):
             answer = discovery_pb2.WatchServicesResponse(revision=message.revision)
             if isinstance(message, watching.Present):
                 answer.service.CopyFrom(_to_proto(message.state, message.item))
@@ -86,20 +96,10 @@ class Discovery(discovery_pb2_grpc.DiscoveryServiceServicer):
         await self._backend.write(DeleteService(namespace_or_default(request.namespace), request.name, expected))
         return discovery_pb2.DeleteServiceResponse()
 
-    def _tried(self, put: commands.PutService) -> tuple[Any, State]:
-        """What the log would answer, and the state that it would lead to: the same apply, kept by nobody."""
-        snapshot = self._backend.store.snapshot
-        entry = log_entry.Entry(schemas.SCHEMA, "", self._backend.clock.now_ms(), current().caller.actor, put)
-        applied = machine.apply(snapshot.state, log_entry.encode(entry), index=snapshot.index + 1, term=snapshot.term)
-        result = applied.result
-        if not result.accepted:
-            raise from_code(result.code, result.message, reason=result.reason, remedy=result.remedy)
-        return result, applied.state
-
 
 def _check_node_ports(state: State, metadata: Metadata, spec: ServiceSpec) -> None:
     """Ports of the nodes are opened by administrators of the namespace. Others may change the rest of the service."""
-    stored = state.services.get((metadata.namespace, metadata.name))
+    stored = state.table(Service).get((metadata.namespace, metadata.name))
     same_nodes = stored is not None and stored.spec.node_selector == spec.node_selector
     before = resources.node_ports_of(stored.spec) if stored is not None and same_nodes else frozenset()
     if resources.node_ports_of(spec) <= before or current().caller.may(Role.ADMIN, metadata.namespace):
@@ -126,7 +126,7 @@ def _read(message: Any) -> tuple[Metadata, ServiceSpec]:
 
 def _find(state: State, request: Any) -> Service:
     namespace, name = namespace_or_default(request.namespace), required(request.name, "name")
-    found = state.services.get((namespace, name)) if is_dns_label(name) and is_dns_label(namespace) else None
+    found = state.table(Service).get((namespace, name)) if is_dns_label(name) and is_dns_label(namespace) else None
     if found is None:
         raise NotFound(
             f"service {name[:NAME_LENGTH_MAX]!r} was not found in namespace {namespace[:NAME_LENGTH_MAX]}",
@@ -140,3 +140,18 @@ def _to_proto(state: State, service: Service, selection: Selection | None = None
     for endpoint in endpoints_of(state, service, selection):
         fill(endpoint, message.endpoints.add())
     return message
+
+
+SERVICERS: Final = (
+    Servicer(
+        discovery_pb2.DESCRIPTOR.services_by_name["DiscoveryService"],
+        Discovery,
+        (
+            Method("PutService", operate(in_metadata), WRITE, "PUT /v1/services/{name}"),
+            Method("DeleteService", operate(in_namespace), WRITE, "DELETE /v1/services/{name}"),
+            Method("GetService", view(in_namespace), READ, "GET /v1/services/{name}"),
+            Method("ListServices", view_visible(in_options), READ, "GET /v1/services"),
+            Method("WatchServices", view_visible(in_options), READ, "GET /v1/services:watch"),
+        ),
+    ),
+)

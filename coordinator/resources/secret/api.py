@@ -1,4 +1,4 @@
-"""SecretService: secrets go in, and what is shown of them has no values."""
+"""SecretService. Its requests carry secret values; its responses never do."""
 
 # ruff: noqa: N802 (gRPC names the handlers)
 
@@ -9,18 +9,27 @@ from typing import Any, Final
 
 import structlog
 
-from cloudless.api.v1 import secret_pb2, secret_pb2_grpc
+from cloudless.api.v1 import secret_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
-from cloudless.coordinator.core.commands import DeleteSecret
+from cloudless.coordinator.core.preconditions import DECIDED_BEFORE
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.encryption import Envelope
-from cloudless.coordinator.fsm.apply.policies import DECIDED_BEFORE
+from cloudless.coordinator.resources.secret import delivery, proposals
+from cloudless.coordinator.resources.secret.encryption import Envelope
+from cloudless.coordinator.resources.secret.state import TABLE, DeleteSecret, master_key_of
 from cloudless.coordinator.rpc import listing
-from cloudless.coordinator.rpc.access import namespace_or_default
+from cloudless.coordinator.rpc.access import (
+    CLUSTER_ADMIN,
+    in_filter,
+    in_metadata,
+    in_namespace,
+    namespace_or_default,
+    operate,
+    operate_visible,
+)
+from cloudless.coordinator.rpc.backend import Backend, refuse_violations, required
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.kinds import SECRETS
-from cloudless.coordinator.rpc.services import secret_proposals
-from cloudless.coordinator.rpc.services.backend import Backend, refuse_violations, required
+from cloudless.coordinator.rpc.collection import Collection
+from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.core import selectors
 from cloudless.core.labels import NAME_LENGTH_MAX, is_dns_label
 from cloudless.core.model import Role
@@ -33,11 +42,13 @@ from cloudless.errors import Conflict, NotFound
 log = structlog.get_logger(__name__)
 
 _ATTEMPTS: Final = 5
+_SECRETS: Final = Collection.of(TABLE)
 
 
-class Secrets(secret_pb2_grpc.SecretServiceServicer):
+class Secrets:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
+        self._envelope = Envelope(backend.signer.derive)
 
     async def PutSecret(self, request: Any, context: Any) -> Any:
         metadata = from_proto(request.metadata, Metadata)
@@ -46,14 +57,14 @@ class Secrets(secret_pb2_grpc.SecretServiceServicer):
         refuse_violations(validate_secret(metadata, request.type, data))
         if request.dry_run:
             state = self._backend.state
-            command = secret_proposals.put_secret(state, self._backend.envelope, metadata, request.type, data)
+            command = proposals.put_secret(state, self._envelope, metadata, request.type, data)
             return secret_pb2.PutSecretResponse(
-                secret=_to_proto(command.secret), changed=secret_proposals.change(state, command)
+                secret=_to_proto(command.secret), changed=proposals.change(state, command)
             )
         result = await self._write(
-            lambda state, envelope: secret_proposals.put_secret(state, envelope, metadata, request.type, data)
+            lambda state, envelope: proposals.put_secret(state, envelope, metadata, request.type, data)
         )
-        stored = self._backend.state.secrets.get((metadata.namespace, metadata.name))
+        stored = self._backend.state.table(SecretRecord).get((metadata.namespace, metadata.name))
         shown = stored.secret if stored is not None else Secret(metadata, request.type, revision=result.revision)
         return secret_pb2.PutSecretResponse(secret=_to_proto(shown), changed=result.changed)
 
@@ -71,7 +82,7 @@ class Secrets(secret_pb2_grpc.SecretServiceServicer):
             digest=f"{every or namespace}/{request.label_selector}"[:200],
         )
         page = listing.page(
-            SECRETS,
+            _SECRETS,
             snapshot.state,
             index=snapshot.index,
             query=query,
@@ -92,17 +103,18 @@ class Secrets(secret_pb2_grpc.SecretServiceServicer):
         return secret_pb2.DeleteSecretResponse()
 
     async def RotateMasterKey(self, request: Any, context: Any) -> Any:
-        await self._write(secret_proposals.rotate_master_key)
+        await self._write(proposals.rotate_master_key)
         state = self._backend.state
-        log.warning("security.master_key_rotated", master_key=state.master_key, secrets=len(state.secrets))
-        return secret_pb2.RotateMasterKeyResponse(master_key=state.master_key, secrets=len(state.secrets))
+        master_key, secrets = master_key_of(state), len(state.table(SecretRecord))
+        log.warning("security.master_key_rotated", master_key=master_key, secrets=secrets)
+        return secret_pb2.RotateMasterKeyResponse(master_key=master_key, secrets=secrets)
 
     async def _write(self, seal: Callable[[State, Envelope], Any]) -> Any:
         """Proposes the command that `seal` makes of the present state; where that has changed meanwhile, again."""
         for attempt in range(_ATTEMPTS):
             try:
                 return await self._backend.write(
-                    seal(self._backend.state, self._backend.envelope), suffix=f"#{attempt}" if attempt else ""
+                    seal(self._backend.state, self._envelope), suffix=f"#{attempt}" if attempt else ""
                 )
             except Conflict as error:
                 if error.reason != DECIDED_BEFORE or attempt == _ATTEMPTS - 1:
@@ -111,7 +123,7 @@ class Secrets(secret_pb2_grpc.SecretServiceServicer):
 
     def _find(self, namespace: str, name: str) -> SecretRecord:
         namespace = namespace_or_default(namespace)
-        found = self._backend.state.secrets.get((namespace, name))
+        found = self._backend.state.table(SecretRecord).get((namespace, name))
         if found is None:
             raise _missing(namespace, name)
         return found
@@ -126,3 +138,20 @@ def _missing(namespace: str, name: str) -> NotFound:
         f"secret {name[:NAME_LENGTH_MAX]!r} was not found in namespace {namespace[:NAME_LENGTH_MAX]}",
         reason="SecretMissing",
     )
+
+
+SERVICERS: Final = (
+    Servicer(
+        secret_pb2.DESCRIPTOR.services_by_name["SecretService"],
+        Secrets,
+        (
+            # Key names and sizes reveal something about the values, so reading needs the role that writing needs.
+            Method("PutSecret", operate(in_metadata), WRITE, "PUT /v1/secrets/{name}"),
+            Method("GetSecret", operate(in_namespace), READ, "GET /v1/secrets/{name}"),
+            Method("ListSecrets", operate_visible(in_filter), READ, "GET /v1/secrets"),
+            Method("DeleteSecret", operate(in_namespace), WRITE, "DELETE /v1/secrets/{name}"),
+            Method("RotateMasterKey", CLUSTER_ADMIN, WRITE, "POST /v1/secrets:rotate-master-key"),
+        ),
+    ),
+    delivery.SERVICER,
+)

@@ -1,8 +1,8 @@
-"""Envelope encryption of secrets: AES-256-GCM, a data key for each version, and master keys around the data keys.
+"""Envelope encryption of secrets: AES-256-GCM with one data key per version, wrapped by a master key.
 
-The master keys are derived (HKDF, RFC 5869) from what all coordinators of a fabric hold and its log does not: the key
-of join tokens. So whoever joins, or is restored from a backup, has them, and no coordinator ever waits for another's.
-The state says which number is in use. What is encrypted belongs to one version of one secret: it opens as nothing else.
+Master keys are derived (HKDF, RFC 5869) from the join token signing key, which every coordinator has and the log does
+not contain. A coordinator that joins or is restored from a backup can therefore derive them without asking another.
+The replicated state holds the number of the current master key. Each ciphertext is bound to one version of one secret.
 """
 
 from __future__ import annotations

@@ -1,24 +1,26 @@
-"""What the services stand on, and the two or three steps that all of them take."""
+"""`Backend`, the handlers' access to the store and the rest of the coordinator, and their shared request checks."""
 
 from __future__ import annotations
 
 import hashlib
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
-from functools import cached_property
 from typing import Any
 
 from cloudless.clock import Clock
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.backup.schedule import BackupStatus
 from cloudless.coordinator.cluster.addresses import Directory
+from cloudless.coordinator.core import schemas
+from cloudless.coordinator.core.commands import Command
+from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.encryption import Envelope
+from cloudless.coordinator.fsm import log_entry, machine
 from cloudless.coordinator.rpc.call import Call, current
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.store.store import Store
 from cloudless.core.validation import Violation
-from cloudless.errors import InvalidArgument
+from cloudless.errors import InvalidArgument, from_code
 from cloudless.identity.ca import CertificateAuthority
 from cloudless.identity.tokens import TokenSigner
 
@@ -56,17 +58,23 @@ class Backend:
     def state(self) -> State:
         return self.store.snapshot.state
 
-    @cached_property
-    def envelope(self) -> Envelope:
-        """What secrets are sealed in."""
-        return Envelope(self.signer.derive)
-
     def write(self, command: Any, *, suffix: str = "") -> Awaitable[Any]:
         """Proposes for the present caller under the call's request id. Returns once it is durable and applied; a
         refused command raises its error, and so does a repeat whose first answer may be forgotten."""
         call = current()
         actor, request_id = call.caller.actor, write_id(call, suffix)
         return self.store.propose(command, actor=actor, request_id=request_id, sent_s=call.sent_s)
+
+    def dry_run(self, command: Command) -> tuple[ApplyResult, State]:
+        """Applies the command to the current state without storing anything. Returns the result and the state that it
+        would produce; a rejected command raises its error."""
+        snapshot = self.store.snapshot
+        entry = log_entry.Entry(schemas.SCHEMA, "", self.clock.now_ms(), current().caller.actor, command)
+        applied = machine.apply(snapshot.state, log_entry.encode(entry), index=snapshot.index + 1, term=snapshot.term)
+        result = applied.result
+        if not result.accepted:
+            raise from_code(result.code, result.message, reason=result.reason, remedy=result.remedy)
+        return result, applied.state
 
     def remembers(self) -> bool:
         """Whether the write of the present call was answered before."""

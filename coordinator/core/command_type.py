@@ -1,0 +1,24 @@
+"""How a command is declared to the state machine. `fsm.registry` collects the declarations."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import KW_ONLY, dataclass
+from typing import Generic, TypeVar
+
+from cloudless.coordinator.core.commands import Command
+from cloudless.coordinator.core.outcome import ApplyResult
+from cloudless.coordinator.core.transition import Transition
+
+C = TypeVar("C", bound=Command)
+
+
+@dataclass(frozen=True, slots=True)
+class CommandType(Generic[C]):
+    """One field of `RaftEntry.command` in log.proto: the field whose message has the same name as `cls`."""
+
+    cls: type[C]
+    apply: Callable[[Transition, C], ApplyResult]  # deterministic; rejects a command by raising a CloudlessError
+    _: KW_ONLY
+    since: int  # the log schema that introduced the command
+    needs: Callable[[C], int] | None = None  # the schema that its content requires, if later schemas added fields

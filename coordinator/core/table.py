@@ -1,0 +1,67 @@
+"""How a resource kind is stored. `fsm.registry` collects the declarations, and snapshots follow from them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any, Generic, TypeAlias, TypeVar
+
+from cloudless.coordinator.core.persistent import Map
+from cloudless.core.replacing import replace
+from cloudless.core.spec import Metadata
+
+R = TypeVar("R")
+
+Key: TypeAlias = tuple[str, str]  # (namespace, name); the namespace of a fabric-wide resource is empty
+
+
+def _own_metadata(record: Any) -> Metadata:
+    metadata: Metadata = record.metadata
+    return metadata
+
+
+def _with_own_revision(record: R, revision: int) -> R:
+    return replace(record, revision=revision)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True, eq=False)
+class Table(Generic[R]):
+    """The records of one kind, by namespace and name. Read them with `State.table(record type)`; write them with
+    `Transition.put` and `Transition.remove`.
+
+    A table may also store one integer, its epoch, such as the number of the key that encrypts all its records. Read it
+    with `State.epoch(record type)`; write it with `Transition.set_epoch`.
+    """
+
+    kind: str  # `Kind.singular`, which is also the `Change.kind` of its records
+    record: type[R]
+    field: str  # the repeated field of `StateSnapshot` in log.proto
+    since: int  # the snapshot schema that introduced the field
+    epoch_field: str = ""  # the int64 field of `StateSnapshot`; empty: the table has no epoch
+    # Gets all records and the epoch, and raises AssertionError if an invariant is broken. For `State.validate`.
+    invariants: Callable[[Map[Key, R], int], None] | None = None
+    # Only for records that have no `metadata` and `revision` fields of their own.
+    metadata: Callable[[R], Metadata] = _own_metadata
+    with_revision: Callable[[R, int], R] = _with_own_revision
+
+    def key(self, record: R) -> Key:
+        metadata = self.metadata(record)
+        return metadata.namespace, metadata.name
+
+
+@dataclass(frozen=True, slots=True)
+class TableContents(Generic[R]):
+    """A table's records and epoch in one state."""
+
+    table: Table[R]
+    records: Map[Key, R]
+    epoch: int
+
+    def validate(self) -> None:
+        """Raises AssertionError if a record is stored under the wrong key or an invariant is broken."""
+        table = self.table
+        for key, record in self.records.items():
+            assert key == table.key(record), f"{key} holds {table.metadata(record)}"
+        assert table.epoch_field or not self.epoch, f"snapshots would lose the epoch of {table.field}"
+        if table.invariants is not None:
+            table.invariants(self.records, self.epoch)

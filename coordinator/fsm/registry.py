@@ -1,0 +1,42 @@
+"""Collects every command and table: those in `fsm.apply`, and those in the `state` module of each registered kind."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from cloudless.coordinator.core.command_type import CommandType
+from cloudless.coordinator.core.commands import Command, NoOp
+from cloudless.coordinator.core.table import Table
+from cloudless.coordinator.fsm.apply import (
+    coordinators,
+    network,
+    nodes,
+    plan,
+    replicas,
+    rollouts,
+    runs,
+    tokens,
+    users,
+    workloads,
+)
+from cloudless.resources import KINDS
+
+_BUILT_IN: Final = (coordinators, network, nodes, plan, replicas, rollouts, runs, tokens, users, workloads)
+_OF_KINDS: Final = tuple(kind.load("cloudless.coordinator.resources", "state") for kind in KINDS)
+_NO_OP: Final = CommandType(NoOp, lambda t, command: t.accepted("unchanged"), since=1)
+
+COMMANDS: Final[Mapping[type[Command], CommandType[Any]]] = {NoOp: _NO_OP} | {
+    declared.cls: declared for module in (*_BUILT_IN, *_OF_KINDS) for declared in module.COMMANDS
+}
+TABLES: Final[tuple[Table[Any], ...]] = tuple(module.TABLE for module in _OF_KINDS)
+
+
+def schema_of(command: Command) -> int:
+    """The oldest log schema that can represent the whole command."""
+    declared = COMMANDS[type(command)]
+    since, needs = declared.since, declared.needs
+    if needs is None:
+        return since
+    schema = needs(command)
+    return schema if schema > since else since

@@ -1,0 +1,76 @@
+"""How an RPC is declared. `registry` collects the declarations; an RPC without one is not served."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Callable, Mapping
+from dataclasses import KW_ONLY, dataclass, field
+from typing import TYPE_CHECKING, Any, Final
+
+import grpc
+from google.protobuf.descriptor import ServiceDescriptor
+from google.protobuf.message_factory import GetMessageClass
+
+from cloudless.coordinator.rpc.access import Rule
+from cloudless.coordinator.rpc.pipeline import HANDLER_OF
+
+if TYPE_CHECKING:
+    from cloudless.coordinator.rpc.backend import Backend
+
+
+class Mode(enum.Enum):
+    """How a call uses the replicated state. The `consistency` interceptor acts on it."""
+
+    READ = "read"  # waits until this coordinator has caught up with the leader, unless the caller accepts stale reads
+    WRITE = "write"  # proposes a command, which the log orders
+    LOCAL = "local"  # starts without waiting for a leader: health, cluster status, agent sessions
+
+
+READ: Final = Mode.READ
+WRITE: Final = Mode.WRITE
+LOCAL: Final = Mode.LOCAL
+
+
+@dataclass(frozen=True, slots=True)
+class Method:
+    """One RPC: who may call it, its consistency, and its HTTP route. None of these has a default."""
+
+    name: str  # as in the .proto file
+    access: Rule
+    consistency: Mode
+    http: str | None  # "GET /v1/nodes/{id}", with request fields in braces; None: gRPC only
+    _: KW_ONLY
+    # If set, HTTP sends the `data` of each streamed message with this content type, instead of JSON.
+    http_content_type: str = ""
+    # Query parameters that HTTP assumes where the request has none.
+    http_defaults: Mapping[str, str] = field(default_factory=dict)
+    # Replace the protobuf messages' own parser and serializer, for a handler on a hot path.
+    decode: Callable[[bytes], Any] | None = None
+    encode: Callable[[Any], bytes] | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Servicer:
+    """RPCs of one gRPC service, and the class that has a handler of the same name for each. Several servicers may
+    share a service."""
+
+    service: ServiceDescriptor
+    create: Callable[[Backend], object]
+    methods: tuple[Method, ...]
+
+    @property
+    def by_path(self) -> dict[str, Method]:
+        """The methods by their gRPC path, `/package.Service/Method`."""
+        return {f"/{self.service.full_name}/{method.name}": method for method in self.methods}
+
+    def bind(self, instance: object) -> grpc.GenericRpcHandler:
+        """A gRPC handler that serves the declared methods, and no others, from an object that `create` returned."""
+        handlers = {}
+        for method in self.methods:
+            rpc = self.service.methods_by_name[method.name]
+            handlers[method.name] = HANDLER_OF[rpc.client_streaming, rpc.server_streaming](
+                getattr(instance, method.name),
+                method.decode or GetMessageClass(rpc.input_type).FromString,
+                method.encode or GetMessageClass(rpc.output_type).SerializeToString,
+            )
+        return grpc.method_handlers_generic_handler(self.service.full_name, handlers)

@@ -1,0 +1,58 @@
+"""Collects every RPC: those in `services`, and those in the `api` module of each registered kind."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from grpc_health.v1 import health_pb2
+from grpc_health.v1.health import aio as health
+from grpc_reflection.v1alpha import reflection, reflection_pb2
+
+from cloudless.coordinator.rpc import access
+from cloudless.coordinator.rpc.method import LOCAL, Method, Servicer
+from cloudless.coordinator.rpc.services import (
+    cluster,
+    enrollment,
+    events,
+    images,
+    members,
+    nodes,
+    planning,
+    sessions,
+    tokens,
+    users,
+    workload_service,
+)
+from cloudless.resources import KINDS
+
+_BUILT_IN: Final = (sessions, tokens, nodes, workload_service, planning, images, users, events, cluster, members)
+_OF_KINDS: Final = tuple(kind.load("cloudless.coordinator.resources", "api") for kind in KINDS)
+
+HEALTH: Final = Servicer(
+    health_pb2.DESCRIPTOR.services_by_name["Health"],
+    lambda backend: health.HealthServicer(),
+    (Method("Check", access.ANY_CALLER, LOCAL, None), Method("Watch", access.ANY_CALLER, LOCAL, None)),
+)
+_REFLECTION: Final[Servicer] = Servicer(
+    reflection_pb2.DESCRIPTOR.services_by_name["ServerReflection"],
+    lambda backend: reflection.aio.ReflectionServicer({servicer.service.full_name for servicer in SERVICERS}),
+    (Method("ServerReflectionInfo", access.ANY_USER, LOCAL, None),),
+)
+
+# On the API listener, which requires a client certificate.
+SERVICERS: Final[tuple[Servicer, ...]] = (
+    *(module.SERVICER for module in _BUILT_IN),
+    *(servicer for module in _OF_KINDS for servicer in module.SERVICERS),
+    HEALTH,
+    _REFLECTION,
+)
+METHODS: Final[Mapping[str, Method]] = {
+    path: method for servicer in SERVICERS for path, method in servicer.by_path.items()
+}
+
+# On the enrollment listener, which requires none. Health has no Watch there: it would let unauthenticated clients hold
+# calls open indefinitely.
+ENROLLMENT: Final = enrollment.SERVICER
+OPEN_HEALTH: Final = Servicer(HEALTH.service, HEALTH.create, (Method("Check", access.OPEN, LOCAL, None),))
+OPEN_METHODS: Final[Mapping[str, Method]] = ENROLLMENT.by_path | OPEN_HEALTH.by_path
