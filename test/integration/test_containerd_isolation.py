@@ -433,7 +433,8 @@ async def printed(runtime, replica, last="ready"):
 
 
 async def execute(runtime, replica, script):
-    session = await runtime.exec(ExecRequest(replica, "main", ("/bin/sh", "-c", script)))
+    # One stream for both outputs: two pipes do not keep the order of their lines.
+    session = await runtime.exec(ExecRequest(replica, "main", ("/bin/sh", "-c", f"exec 2>&1; {script}")))
     try:
         output = b"".join([data async for _, data in session.output()])
         return await session.wait(), output.decode()
