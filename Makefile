@@ -48,12 +48,13 @@ sim: setup-dev ## Deterministic simulation: the replicated log, then the fabric 
 	@$(PY) -m cloudless.testing.sim --jobs 2 --seeds $(SEEDS) $(if $(SEED),--seed $(SEED))
 
 fuzz: setup-dev ## Parsers on arbitrary and damaged input, each for some seconds of CPU [FUZZ_SECONDS=n] [ONLY=name]
-	@FUZZ_SECONDS=$(FUZZ_SECONDS) $(PY) -m pytest -q -n 2 --dist worksteal --hypothesis-profile=ci \
+	@SOAK=1 FUZZ_SECONDS=$(FUZZ_SECONDS) $(PY) -m pytest -q -n 2 --dist worksteal --hypothesis-profile=ci \
 		$(patsubst %,test/fuzz/test_fuzz_%.py,$(or $(ONLY),$(PARSERS)))
 
-soak: setup-dev ## The long runs, for hours: timed fuzzing, also under sanitizers; simulation seeds; chaos rounds (root)
+soak: setup-dev ## The long runs, for hours: all examples and seeds of the tests; timed fuzzing, also under sanitizers; simulation seeds; chaos rounds (root)
+	@SOAK=1 ALL=1 scripts/test
 	@$(MAKE) --no-print-directory fuzz FUZZ_SECONDS=$(SOAK_FUZZ_SECONDS)
-	@FUZZ_SECONDS=$(FUZZ_SECONDS) $(PY) -m pytest -q $$(find test/unit -name 'test*_memory.py') -k test_no_access_goes_astray
+	@SOAK=1 FUZZ_SECONDS=$(FUZZ_SECONDS) $(PY) -m pytest -q $$(find test/unit -name 'test*_memory.py') -k test_no_access_goes_astray
 	@$(PY) -m cloudless.testing.sim_raft --jobs 2 --seeds $(SOAK_RAFT_SEEDS)
 	@$(PY) -m cloudless.testing.sim --jobs 2 --seeds $(SOAK_SEEDS) --keep-going
 	@CHAOS_ROUNDS=$(SOAK_ROUNDS) $(PY) -m pytest -q test/chaos --ignore test/chaos/test_store_kill.py --timeout 1200

@@ -6,8 +6,12 @@ import gc
 import signal
 from collections.abc import Generator
 from pathlib import Path
+from typing import Any
 
+import hypothesis
 import pytest
+
+from cloudless.testing.soak import repetitions
 
 SLOW = {
     "chaos/*.py",
@@ -84,3 +88,13 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if item.path in slow:
             item.add_marker(pytest.mark.slow)
+    functions = {item.function for item in items if isinstance(item, pytest.Function)}
+    for test in filter(hypothesis.is_hypothesis_test, functions):
+        _scale_examples(test)
+
+
+def _scale_examples(test: Any) -> None:
+    """A Hypothesis profile cannot do this, because a test's own `max_examples` overrides the profile."""
+    full = test._hypothesis_internal_use_settings
+    count = repetitions(full.max_examples, at_least=10)
+    test._hypothesis_internal_use_settings = hypothesis.settings(full, max_examples=count)

@@ -7,6 +7,7 @@ workloads, as a user could write them.
 from __future__ import annotations
 
 import dataclasses
+import functools
 import types
 import typing
 from collections.abc import Mapping
@@ -73,6 +74,7 @@ _UNSIGNED = frozenset({"log_schema", "schema"})  # fields that the wire has as u
 TEXT = st.text(st.characters(codec="utf-8"), max_size=20)
 
 
+@functools.cache
 def instances(cls: type) -> st.SearchStrategy[Any]:
     """Any instance of a domain dataclass: every field independently of every other."""
     hints = typing.get_type_hints(cls)

@@ -18,6 +18,7 @@ from cloudless.coordinator.rpc.http2.connection import Limits
 from cloudless.testing import http2_client as client
 from cloudless.testing.grpc_servers import KINDS, bound
 from cloudless.testing.http2_raw_client import RawClient
+from cloudless.testing.soak import repetitions
 
 MIB = 2**20
 PATIENCE_S = 60
@@ -219,7 +220,7 @@ async def test_calls_given_up_before_they_begin_leave_nothing_behind(fabric: Fab
         return b""
 
     fabric.methods["Long"] = grpc.unary_unary_rpc_method_handler(handler)
-    for _ in range(30):
+    for _ in range(repetitions(30)):
         calls = [fabric.channel.unary_unary("/test.T/Long")(b"") for _ in range(100)]
         await fabric.round_trip()
         for call in calls:

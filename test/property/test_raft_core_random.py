@@ -14,11 +14,12 @@ from cloudless.coordinator.raft.core.step import step
 from cloudless.coordinator.wal.record import LogEntry
 from cloudless.testing.raft.core import Cluster, run_seed
 from cloudless.testing.raft.member import configuration
+from cloudless.testing.soak import repetitions
 
 SEEDS_PER_TEST = 10
 
 
-@pytest.mark.parametrize("first", range(0, 120, SEEDS_PER_TEST))
+@pytest.mark.parametrize("first", range(0, repetitions(120), SEEDS_PER_TEST))
 def test_a_cluster_stays_safe_and_recovers(first: int) -> None:
     for seed in range(first, first + SEEDS_PER_TEST):
         run_seed(seed, members=(3, 3, 5, 2, 1)[seed % 5], duration_ms=1500.0)

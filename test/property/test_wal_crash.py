@@ -22,6 +22,7 @@ from cloudless.coordinator.wal.record import HardState, LogEntry
 from cloudless.coordinator.wal.snapshots import StoredSnapshot
 from cloudless.errors import DiskFull
 from cloudless.testing.fakes.disk import PowerCut, SimDisk
+from cloudless.testing.soak import repetitions
 
 DIR = Path("/wal")
 
@@ -188,7 +189,7 @@ def test_power_cut_at_every_single_operation(make_disk, room_bytes, monkeypatch)
         ("reset", 5, 0),
         ("append", 2, 100),
     ]
-    for seed in range(5):
+    for seed in range(repetitions(5)):
         for at in itertools.count(1):
             disk = make_disk(seed * 1000 + at)
             disk.cut_power_at = at
@@ -210,7 +211,7 @@ def test_power_cut_at_every_single_operation(make_disk, room_bytes, monkeypatch)
 
 def test_a_reset_may_lose_its_files_in_any_order():
     """A file system that does not keep the order of what was removed must not leave what reads as damage."""
-    for seed in range(20):
+    for seed in range(repetitions(20)):
         for at in range(1, 30):
             disk = AnyOrder(seed * 100 + at)
             log = open_log(disk)
@@ -281,7 +282,7 @@ def a_turn(storage: Storage, host: Counting, rng: random.Random, acknowledged: l
 @pytest.mark.parametrize("make_disk", [SimDisk, AnyOrder])
 def test_files_that_cannot_be_removed_never_stop_a_start(make_disk, monkeypatch):
     """Log and snapshots together, on a disk that refuses to remove one file in three, and with power cuts."""
-    for seed in range(80):
+    for seed in range(repetitions(80)):
         rng, disk = random.Random(seed), make_disk(seed)
         unlink = disk.unlink
 

@@ -8,6 +8,7 @@ import pytest
 from cloudless.coordinator.core.health.accrual_detector import Arrivals, Backlog, Weather
 from cloudless.coordinator.core.health.liveness import Contact, Terms, judge
 from cloudless.core.model import NodeState
+from cloudless.testing.soak import repetitions
 
 INTERVAL_MS = 1000
 HALF_AN_HOUR = 1800
@@ -71,6 +72,7 @@ def false_alarms(arrivals, times_ms):
     [(dropped, 0.3, 120), (dropped, 0.5, 40), (dropped, 0.1, 40), (retransmitted, 0.3, 60), (dropped, 0.0, 10)],
 )
 def test_no_false_alarm_in_half_an_hour_from_the_first_heartbeat_on(link, loss, seeds):
+    seeds = repetitions(seeds)
     alarms = [false_alarms(Arrivals(), link(random.Random(seed), loss, HALF_AN_HOUR)) for seed in range(seeds)]
     print(f"{link.__name__} {loss:.0%}: {sum(alarms)} false alarms in {seeds} times 30 min")
     assert sum(alarms) == 0
