@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import io
 import json
 import shlex
@@ -12,6 +13,9 @@ from contextlib import redirect_stderr, redirect_stdout
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Protocol
+from unittest import mock
+
+from structlog.testing import capture_logs
 
 from cloudless.clock import SystemClock
 from cloudless.contexts import Context, Contexts
@@ -106,6 +110,16 @@ def here(fabric: _Fabric, *arguments: str, check: bool = True) -> subprocess.Com
     if check and code:
         raise FailedPrecondition(f"cloudlessctl {' '.join(arguments)}: {err.text().strip() or out.text().strip()}")
     return subprocess.CompletedProcess(arguments, code, out.text(), err.text())
+
+
+async def in_thread(context_file: Path, *arguments: str, stdin: str = "") -> Outcome:
+    """Runs a command line against a coordinator in the caller's event loop. One at a time: the standard streams are
+    the process's, and the coordinator's log is dropped meanwhile so that it does not end up in them."""
+    environment = {"CLOUDLESS_CONFIG": str(context_file), "NO_COLOR": "1", "COLUMNS": "200"}
+    out, err, given = _Text(), _Text(), io.TextIOWrapper(io.BytesIO(stdin.encode()))
+    with capture_logs(), redirect_stdout(out), redirect_stderr(err), mock.patch.object(sys, "stdin", given):
+        code = await asyncio.to_thread(run, list(arguments), App(environment=environment))
+    return Outcome(code, out.text(), err.text())
 
 
 def items(fabric: _Fabric, kind: str) -> list[dict[str, Any]]:

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
-import os
-import subprocess
-import sys
 from pathlib import Path
 
 from cloudless.testing.coordinator import running_coordinator
+from cloudless.testing.ctl import in_thread
 
 SPACE = "apiVersion: v1\nkind: Namespace\nmetadata: {name: team}\n"
 WEB = """---
@@ -38,16 +35,9 @@ spec: {rules: [{name: few, effect: deny, message: ask us, resources: {maxReplica
 async def test_deleting_a_namespace_deletes_nothing_that_is_not_named(tmp_path: Path) -> None:
     async with running_coordinator(tmp_path) as running:
 
-        async def ctl(*arguments: str) -> tuple[int | None, str, str]:
-            process = await asyncio.create_subprocess_exec(
-                str(Path(sys.executable).parent / "cloudlessctl"),
-                *arguments,
-                stdout=subprocess.PIPE,
-                stderr=subprocess.PIPE,
-                env={**os.environ, "CLOUDLESS_CONFIG": str(running.admin_context), "NO_COLOR": "1"},
-            )
-            out, errors = await process.communicate()
-            return process.returncode, out.decode(), errors.decode()
+        async def ctl(*arguments: str) -> tuple[int, str, str]:
+            done = await in_thread(running.admin_context, *arguments)
+            return done.code, done.out, done.err
 
         space, web, every = (tmp_path / name for name in ("space.yaml", "web.yaml", "every.yaml"))
         space.write_text(SPACE)

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
-import os
-import subprocess
-import sys
 from pathlib import Path
 
 from cloudless.testing.coordinator import running_coordinator
+from cloudless.testing.ctl import in_thread
 
 EXAMPLE = Path(__file__).parents[2] / "config" / "examples" / "nodes" / "pi-1.yaml"
 
@@ -17,16 +14,9 @@ async def test_a_manifest_gives_a_node_labels_and_taints(tmp_path: Path) -> None
     async with running_coordinator(tmp_path) as running:
 
         async def ctl(*arguments: str, code: int = 0) -> str:
-            process = await asyncio.create_subprocess_exec(
-                str(Path(sys.executable).parent / "cloudlessctl"),
-                *arguments,
-                stdout=subprocess.PIPE,
-                stderr=subprocess.PIPE,
-                env={**os.environ, "CLOUDLESS_CONFIG": str(running.admin_context), "NO_COLOR": "1"},
-            )
-            out, errors = await process.communicate()
-            assert process.returncode == code, (process.returncode, out.decode(), errors.decode())
-            return (out or errors).decode()
+            done = await in_thread(running.admin_context, *arguments)
+            assert done.code == code, done
+            return done.out or done.err
 
         assert "there is no node pi-1" in await ctl("apply", "-f", str(EXAMPLE), code=3)
         await running.node("pi-1")

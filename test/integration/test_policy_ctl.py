@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
-import os
-import subprocess
-import sys
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 
 import pytest
 
 from cloudless.testing.coordinator import running_coordinator
+from cloudless.testing.ctl import in_thread
 
 EXAMPLES = Path(__file__).parents[2] / "config" / "examples"
 BAD = """
@@ -59,17 +56,9 @@ async def ctl(tmp_path: Path) -> AsyncIterator[Run]:
     async with running_coordinator(tmp_path) as running:
 
         async def run(*arguments: str, stdin: str = "", code: int = 0) -> tuple[str, str]:
-            process = await asyncio.create_subprocess_exec(
-                str(Path(sys.executable).parent / "cloudlessctl"),
-                *arguments,
-                stdin=subprocess.PIPE,
-                stdout=subprocess.PIPE,
-                stderr=subprocess.PIPE,
-                env={**os.environ, "CLOUDLESS_CONFIG": str(running.admin_context), "COLUMNS": "200", "NO_COLOR": "1"},
-            )
-            out, errors = await process.communicate(stdin.encode())
-            assert process.returncode == code, (process.returncode, out.decode(), errors.decode())
-            return out.decode(), errors.decode()
+            done = await in_thread(running.admin_context, *arguments, stdin=stdin)
+            assert done.code == code, done
+            return done.out, done.err
 
         yield run
 

@@ -15,6 +15,7 @@ from cloudless.api.v1 import control_pb2, control_pb2_grpc
 from cloudless.coordinator.cluster import join
 from cloudless.coordinator.fsm.snapshot import state_hash
 from cloudless.coordinator.main import EXIT_REMOVED, exit_code
+from cloudless.coordinator.raft import membership_changes
 from cloudless.coordinator.raft.transport import TlsTransport
 from cloudless.errors import CloudlessError, InvalidArgument
 from cloudless.identity.credentials import Credentials
@@ -141,8 +142,9 @@ async def test_a_removed_coordinator_ends_and_stays_out(cluster: Cluster) -> Non
 
 @pytest.mark.parametrize("leads", [True, False])
 async def test_who_is_needed_for_a_majority_is_not_removed_though_it_is_asked_itself(
-    cluster: Cluster, *, leads: bool
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, *, leads: bool
 ) -> None:
+    monkeypatch.setattr(membership_changes, "BUSY_S", 0.3)  # how long a refused removal is retried
     await _agree(cluster)
     leader = await cluster.leader()
     followers = [m for m in cluster.members.values() if m is not leader]

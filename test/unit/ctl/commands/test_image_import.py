@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import hashlib
 import os
 import random
@@ -23,6 +24,7 @@ CONTENT = random.Random(1).randbytes(600_000) + bytes(1_000_000)
 FORMATS = ("gzip", "xz", "zstd")
 
 
+@functools.cache
 def compressed(command: str, content: bytes = CONTENT) -> bytes:
     if not shutil.which(command.split()[0]):
         missing(command)
