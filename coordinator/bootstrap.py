@@ -1,15 +1,15 @@
-"""The first start: data folder, authority, token key, coordinator's certificate, first admin.
+"""Bootstraps a fabric on first start: data directory, CA, token key, coordinator certificate and first admin.
 
     DATA_DIR/            mode 0700
-      lock               held by the one process that uses the folder
+      lock               held by the one process that uses the directory
       ca/                root and issuing intermediate
       tokens.key         signs join tokens
       log/               write-ahead log and snapshots
-      admin.yaml         the first admin's context (unless admin_context says where)
-      member/            whose folder it is, and how it joins (`joining`)
+      admin.yaml         the first admin's context (unless admin_context sets another path)
+      member/            the coordinator's id and join state (`cluster.join`)
       bootstrap.done     written last
 
-Each step finds out whether it was done, so that a start that crashed at any point is completed by the next one.
+Each step is idempotent, so the next start completes a bootstrap that crashed at any point.
 """
 
 from __future__ import annotations
@@ -84,9 +84,9 @@ def take_directory(config: CoordinatorConfig) -> DirectoryLock:
         return OsFilesystem().lock(directory / "lock")
     except OSError as error:
         raise FailedPrecondition(
-            f"cannot use the data folder {directory}: {error.strerror}",
+            f"cannot use the data directory {directory}: {error.strerror}",
             reason="DataDirUnusable",
-            remedy="set data_dir to a folder that this user may write",
+            remedy="set data_dir to a directory that this user can write to",
         ) from None
 
 
@@ -121,10 +121,10 @@ def check_log(config: CoordinatorConfig) -> None:
     files = log_directory(config) / "wal"
     if not any(files.glob("*.wal")):
         raise Corrupt(
-            f"the log in {files} is gone, and with it what this coordinator has acknowledged",
+            f"the log in {files} is missing, and with it the writes that this coordinator acknowledged",
             reason="LogMissing",
-            remedy="where there are other coordinators: remove this one, empty the data folder, and add it under a new "
-            "id with `cloudlessctl cluster add`; else restore a backup",
+            remedy="if there are other coordinators, remove this one, empty the data directory, and add it under a "
+            "new id with `cloudlessctl cluster add`; otherwise restore a backup",
         )
 
 
@@ -140,9 +140,9 @@ def open_identity(config: CoordinatorConfig, clock: Clock) -> Identity:
         authority = CertificateAuthority.load(authority_directory, clock)
     elif _done(config).exists():
         raise Corrupt(
-            f"{authority_directory} is gone, and with it the authority that all members trust",
+            f"{authority_directory} is missing; it holds the CA that all members trust",
             reason="CaMissing",
-            remedy="restore it from a backup; a new authority would need every node to enrol again",
+            remedy="restore it from a backup; with a new CA, every node would have to enrol again",
         )
     else:
         authority = CertificateAuthority.create(authority_directory, config.identity.trust_domain, clock)
@@ -151,20 +151,21 @@ def open_identity(config: CoordinatorConfig, clock: Clock) -> Identity:
             "bootstrap.new_fabric",
             trust_domain=authority.trust_domain,
             id=config.id,
-            detail="a NEW fabric was created, because the data folder was empty and no join token was given",
+            detail="a NEW fabric was created, because the data directory was empty and no join token was given",
         )
     if authority.trust_domain != config.identity.trust_domain:
         raise InvalidArgument(
-            f"this data folder is of the trust domain {authority.trust_domain}, but identity.trust_domain is "
+            f"this data directory belongs to trust domain {authority.trust_domain}, but identity.trust_domain is "
             f"{config.identity.trust_domain}",
             reason="WrongTrustDomain",
             remedy=f"set identity.trust_domain to {authority.trust_domain}, or use another data_dir",
         )
     if _done(config).exists() and not (directory / KEY_FILE).exists():
         raise Corrupt(
-            f"{directory / KEY_FILE} is gone, and with it what secrets and join tokens are made with",
+            f"{directory / KEY_FILE} is missing; secrets and join tokens depend on it",
             reason="TokenKeyMissing",
-            remedy="copy it from another coordinator, with its owner and mode; where there is none, restore a backup",
+            remedy="copy it from another coordinator, preserving its owner and mode; "
+            "if there is none, restore a backup",
         )
     signer = TokenSigner.create(directory)
     key = new_private_key()
@@ -244,7 +245,7 @@ async def first_admin(
         raise FailedPrecondition(
             f"cannot write the admin context {path}: {error.strerror}",
             reason="ContextNotWritten",
-            remedy="set admin_context to a file that this user may write, and start again",
+            remedy="set admin_context to a file that this user can write to, and restart",
         ) from None
     log.info("bootstrap.admin_created", user=who, context_file=str(path), expires_at_ms=context.expires_at_ms)
     return path

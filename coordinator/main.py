@@ -44,7 +44,7 @@ with extras.required("coordinator"):
     from cloudless.observe import log as logs
 
 PROGRAM = "cloudless-coordinator"
-ABOUT = "The coordinator of a Cloudless fabric: keeps its state, admits devices, and decides what runs where."
+ABOUT = "The coordinator of a Cloudless fabric: stores its state, enrols nodes and schedules workloads."
 EXIT_FAILED = 1
 EXIT_SETTINGS = 2
 EXIT_ADDRESS_IN_USE = 3
@@ -159,7 +159,7 @@ def _result_of(starting: asyncio.Task[Coordinator]) -> Coordinator:
         return starting.result()
     except OSError as error:
         raise explained(error) or Internal(
-            f"the start failed: {error}", remedy="the lines of the log before this one say what it was doing"
+            f"startup failed: {error}", remedy="see the preceding log lines for the step that failed"
         ) from error
 
 

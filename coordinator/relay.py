@@ -29,9 +29,7 @@ log = structlog.get_logger(__name__)
 _AT_ONCE: Final = 64  # datagrams, then a pause: at most 6,400 a second, about a tenth of a core
 _PAUSE_S: Final = 0.01
 
-RELAYED_BYTES = Counter(
-    "cloudless_relay_bytes_total", "Bytes carried between nodes that reach each other no other way."
-)
+RELAYED_BYTES = Counter("cloudless_relay_bytes_total", "Bytes relayed between nodes that have no direct path.")
 RELAY_NODES = Gauge("cloudless_relay_nodes", "Nodes that can be reached through this coordinator's relay.")
 
 

@@ -70,9 +70,9 @@ class Backups:
         """A backup of the newest state here, while the block runs. Raises ResourceExhausted (BackupUnderWay)."""
         if self._taking:
             raise ResourceExhausted(
-                "another backup is being taken here",
+                "another backup is in progress on this coordinator",
                 reason="BackupUnderWay",
-                remedy="wait for it, or ask another coordinator",
+                remedy="wait for it to finish, or use another coordinator",
             )
         self._taking = True
         try:

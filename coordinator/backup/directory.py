@@ -65,7 +65,7 @@ class BackupFolder:
         with BackupWriter(path) as writer:
             for piece in pieces:
                 if stopped():
-                    raise InterruptedError("the coordinator stops")
+                    raise InterruptedError("the coordinator is stopping")
                 writer.write(piece)
                 writer.sync()  # piece by piece: the log's own syncs wait for what the disk still has to do
             writer.finish()
@@ -92,7 +92,7 @@ class BackupFolder:
         usage = shutil.disk_usage(self.directory)
         if disk_room.nearly_full(free_bytes=usage.free - size_bytes, total_bytes=usage.total):
             raise DiskFull(
-                f"the disk of {self.directory} is nearly full, and what is left is for the log",
+                f"the disk of {self.directory} is nearly full; the remaining space is reserved for the log",
                 remedy="free space, or set backup.directory to another disk",
             )
 

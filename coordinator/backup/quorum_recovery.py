@@ -67,11 +67,11 @@ def begin_if_asked(config: CoordinatorConfig) -> None:
 
 def _save(config: CoordinatorConfig, path: Path) -> BackupInfo:
     data_dir = config.data_dir
-    as_before = f"to start it as it was, remove {data_dir / recovery.REQUEST_FILE}"
+    as_before = f"to cancel the recovery, remove {data_dir / recovery.REQUEST_FILE}"
     identity = join.read_identity(data_dir)
     if lacking := set(join.IDENTITY_FILES) - join.IDENTITY_OPTIONAL - set(identity):
         raise Corrupt(
-            f"{data_dir} lacks {', '.join(sorted(lacking))}, without which no fabric can go on",
+            f"{data_dir} lacks {', '.join(sorted(lacking))}, which recovery requires",
             reason="IdentityMissing",
             remedy=f"restore a backup; {as_before}",
         )
@@ -82,14 +82,14 @@ def _save(config: CoordinatorConfig, path: Path) -> BackupInfo:
         encoded = states.encode(state, index=0, term=0)
     if not state.users:
         raise FailedPrecondition(
-            f"the log in {data_dir / _FOLDER} holds no fabric yet",
+            f"the log in {data_dir / _FOLDER} contains no fabric yet",
             reason="NothingToRecover",
             remedy=f"recover another survivor, or restore a backup; {as_before}",
         )
     own = state.coordinators.get(config.id)
     if own is not None and own.removed:
         raise FailedPrecondition(
-            f"coordinator {config.id} was removed from the fabric, which has gone on without it",
+            f"coordinator {config.id} was removed from the fabric, which has continued without it",
             reason="MemberRemoved",
             remedy=f"recover another survivor, or restore a backup; {as_before}",
         )

@@ -77,7 +77,7 @@ def restore_if_asked(config: CoordinatorConfig) -> BackupInfo | None:
         info = backup.verify(data_dir / REQUEST_FILE)
         if config.identity.trust_domain not in ("", info.trust_domain):
             raise InvalidArgument(
-                f"the backup is of the trust domain {info.trust_domain}, but identity.trust_domain is "
+                f"the backup belongs to trust domain {info.trust_domain}, but identity.trust_domain is "
                 f"{config.identity.trust_domain}",
                 reason="WrongTrustDomain",
                 remedy=f"set identity.trust_domain to {info.trust_domain}",
@@ -118,28 +118,27 @@ def _extract(path: Path, draft: Path, coordinator_id: str) -> BackupInfo:
     info = backup.extract(path, draft)
     if info.schema > SCHEMA:
         raise FailedPrecondition(
-            f"the backup needs a coordinator that understands log entries up to schema {info.schema}, this one knows "
-            f"{SCHEMA}",
+            f"the backup requires log schema {info.schema}, but this coordinator supports up to schema {SCHEMA}",
             reason="BackupTooNew",
-            remedy=f"restore it with version {info.version} or a later one",
+            remedy=f"restore it with version {info.version} or later",
         )
     found = {str(file.relative_to(draft)) for file in draft.rglob("*") if file.is_file()} - {STATE}
     strange = found - set(IDENTITY_FILES) or set(IDENTITY_FILES) - IDENTITY_OPTIONAL - found
     if strange:
-        raise _unusable(path, f"its identity is not that of a coordinator: {', '.join(sorted(strange))}")
+        raise _unusable(path, f"its identity files are not those of a coordinator: {', '.join(sorted(strange))}")
     with gc_tuning.paused():
         state, _, _ = states.decode((draft / STATE).read_bytes())
         if state.trust_domain != info.trust_domain:
-            raise _unusable(path, f"its state is of the trust domain {state.trust_domain}")
+            raise _unusable(path, f"its state belongs to trust domain {state.trust_domain}")
         # Read and written once more: what is restored is what this version understands of it.
         if states.state_hash(state) != info.state_hash:
             raise _unusable(path, "this version does not understand all of its state")
         known = state.coordinators.get(coordinator_id)
         if known is not None and known.removed:
             raise InvalidArgument(
-                f"a coordinator {coordinator_id} was removed from this fabric; its id is never used again",
+                f"coordinator {coordinator_id} was removed from this fabric; its id cannot be reused",
                 reason="CoordinatorIdUsed",
-                remedy="set id to one that this fabric has never had",
+                remedy="set id to one that this fabric has never used",
             )
         index = info.index + REVISION_GAP
         body = states.encode(state, index=index, term=info.term)
@@ -178,7 +177,7 @@ async def after_restore(store: Store[State], info: BackupInfo, own_id: str, *, d
             type="cluster.restored",
             severity=Severity.WARNING,
             resource=actor,
-            description=f"restored from a backup of index {info.index}; what came after it is lost",
+            description=f"restored from a backup of index {info.index}; later changes are lost",
             metadata={
                 "index": str(info.index),
                 "term": str(info.term),
@@ -204,5 +203,5 @@ async def _announced(store: Store[State], own_id: str) -> None:
 
 def _unusable(path: Path, cause: str) -> Corrupt:
     return Corrupt(
-        f"{path} cannot be restored: {cause}", reason="BackupDamaged", remedy="take another backup; nothing was changed"
+        f"{path} cannot be restored: {cause}", reason="BackupDamaged", remedy="use another backup; nothing was changed"
     )

@@ -26,11 +26,12 @@ from cloudless.errors import CloudlessError
 from cloudless.observe.counters import from_zero
 
 SCHEDULED: Final = from_zero(
-    Counter("cloudless_backup_scheduled_total", "Attempts at scheduled backups by result.", ["result"]),
+    Counter("cloudless_backup_scheduled_total", "Scheduled backup attempts by result.", ["result"]),
     "written", "unchanged", "failed",
 )  # fmt: skip
 CURRENT: Final = Gauge(
-    "cloudless_backup_current_timestamp_seconds", "When the newest scheduled backup was last known to be current."
+    "cloudless_backup_current_timestamp_seconds",
+    "Time at which the newest scheduled backup was last known to be current.",
 )
 
 FOLDER: Final = "backups"

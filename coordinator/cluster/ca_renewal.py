@@ -20,7 +20,7 @@ from cloudless.identity.enrollment import fetch_chain
 
 EXPIRES = Gauge(
     "cloudless_issuing_certificate_expiry_timestamp_seconds",
-    "When the authority's issuing certificate ends, and nothing can be signed any more.",
+    "Expiry time of the CA's issuing certificate, after which no certificate can be signed.",
 )
 
 LOOK_INTERVAL_S: Final = 60.0
@@ -69,7 +69,7 @@ class IssuingKeeper:
         EXPIRES.set(expires_at_ms / 1000)
         left_ms = expires_at_ms - self._clock.now_ms()
         if cause or left_ms < WARN_AHEAD_MS:
-            self._warn(cause or "ca/root.key is not here", left_ms=left_ms)
+            self._warn(cause or "ca/root.key is missing", left_ms=left_ms)
 
     async def _adopt(self) -> bool:
         for address in self._others():
@@ -91,6 +91,6 @@ class IssuingKeeper:
             cause=cause,
             days_left=max(left_ms, 0) // WARN_INTERVAL_MS,
             expires_at_ms=self._authority.issuing_expires_at_ms,
-            remedy="put root.key back into ca/ of one coordinator's data folder until the log says "
-            "authority.issuing_renewed; without it, nobody gets a certificate after that",
+            remedy="put root.key back into ca/ in one coordinator's data directory until the log shows "
+            "authority.issuing_renewed; otherwise no certificates can be issued after the expiry",
         )

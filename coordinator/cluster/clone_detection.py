@@ -58,10 +58,11 @@ def _look_for_second(config: CoordinatorConfig) -> None:
     for address in addresses:
         if who_listens(root, trust_domain, address) == config.id:
             raise FailedPrecondition(
-                f"coordinator {config.id} runs already, at {address}: {config.data_dir} is a copy of its data folder",
+                f"coordinator {config.id} is already running at {address}: "
+                f"{config.data_dir} is a copy of its data directory",
                 reason="CoordinatorIdInUse",
-                remedy="to move it here, stop it there for good first; for one more coordinator, empty this folder and "
-                "use a token of `cloudlessctl cluster add`",
+                remedy="to move it here, first stop it there permanently; to add a coordinator, empty this "
+                "directory and use a token from `cloudlessctl cluster add`",
             )
 
 
@@ -80,10 +81,10 @@ async def refuse_older(others: Iterable[str], credentials: Credentials, own_id: 
         # Only within one term: a new leader may have taken back what was never committed.
         if answer.role == "leader" and answer.term == own.term and promised > own.last_index:
             raise Corrupt(
-                f"the log of coordinator {own_id} ends at entry {own.last_index}, but it had all up to {promised}: the "
-                "data folder is an older copy",
+                f"the log of coordinator {own_id} ends at entry {own.last_index}, but it had acknowledged entries up "
+                f"to {promised}: the data directory is an older copy",
                 reason="LogOutdated",
-                remedy=f"remove it with `cloudlessctl cluster remove {own_id}`, empty the data folder, and add it "
+                remedy=f"remove it with `cloudlessctl cluster remove {own_id}`, empty the data directory, and add it "
                 "under a new id with `cloudlessctl cluster add`",
             )
 

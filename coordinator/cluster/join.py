@@ -94,9 +94,9 @@ def check_id(config: CoordinatorConfig) -> None:
         return
     if owner != config.id:
         raise InvalidArgument(
-            f"this data folder is of the coordinator {owner}, but id is {config.id}",
+            f"this data directory belongs to coordinator {owner}, but id is {config.id}",
             reason="WrongCoordinatorId",
-            remedy=f"set id to {owner}, or use another data_dir: a coordinator keeps its id for life",
+            remedy=f"set id to {owner}, or use another data_dir: a coordinator's id cannot change",
         )
 
 
@@ -143,7 +143,7 @@ def under_way(config: CoordinatorConfig) -> Joining | None:
         raise Corrupt(
             f"{path} cannot be read: {error}",
             reason="JoiningDamaged",
-            remedy="empty the data folder and add this coordinator under a new id with `cloudlessctl cluster add`",
+            remedy="empty the data directory and add this coordinator under a new id with `cloudlessctl cluster add`",
         ) from None
 
 
@@ -179,17 +179,18 @@ async def join_if_asked(config: CoordinatorConfig, clock: Clock, *, jitter: Call
     if config.join_token_file == Path():
         if began and under_way(config) is None:
             raise FailedPrecondition(
-                f"{config.data_dir} was made for joining a fabric, and has not joined it yet",
+                f"{config.data_dir} was prepared to join a fabric, but has not joined it yet",
                 reason="JoinNotCompleted",
-                remedy="start again with join_token_file; for a new fabric, use an empty data_dir",
+                remedy="restart with join_token_file; for a new fabric, use an empty data_dir",
             )
         if not began:
             return False
     if not began and any((config.data_dir / AUTHORITY).glob("*")):
         raise FailedPrecondition(
-            f"{config.data_dir} holds the beginning of a fabric of its own",
+            f"{config.data_dir} already contains a partly created fabric",
             reason="DataDirNotEmpty",
-            remedy="to go on with that fabric, leave join_token_file out; to join another, move the folder away first",
+            remedy="to continue with that fabric, unset join_token_file; "
+            "to join another, first move the directory away",
         )
     await _join(config, clock, _Retries(jitter))
     return True
@@ -232,7 +233,7 @@ def _token(config: CoordinatorConfig) -> tuple[str, TokenClaims]:
     claims = peek(token)
     if config.identity.trust_domain not in ("", claims.trust_domain):
         raise InvalidArgument(
-            f"the token is of the trust domain {claims.trust_domain}, but identity.trust_domain is "
+            f"the token belongs to trust domain {claims.trust_domain}, but identity.trust_domain is "
             f"{config.identity.trust_domain}",
             reason="WrongTrustDomain",
             remedy=f"set identity.trust_domain to {claims.trust_domain}",
@@ -242,12 +243,12 @@ def _token(config: CoordinatorConfig) -> tuple[str, TokenClaims]:
 
 def _unreadable(config: CoordinatorConfig, error: OSError | ValueError) -> InvalidArgument:
     path = config.join_token_file
-    cause = error.strerror if isinstance(error, OSError) else "it is no text"
-    remedy = "write the token of `cloudlessctl cluster add` into it"
+    cause = error.strerror if isinstance(error, OSError) else "it is not a text file"
+    remedy = "write the token from `cloudlessctl cluster add` into it"
     if isinstance(error, FileNotFoundError):  # a token that was used is deleted, so that a lost disk looks like this
-        remedy += "; if this was a member that lost its disk, `cloudlessctl cluster remove` it first, and take a new id"
+        remedy += "; if this was a member that lost its disk, `cloudlessctl cluster remove` it first, and use a new id"
     elif isinstance(error, PermissionError):
-        remedy = f"give it the owner of the data folder: chown --reference={config.data_dir} {path}"
+        remedy = f"give it the owner of the data directory: chown --reference={config.data_dir} {path}"
     return InvalidArgument(f"cannot read join_token_file {path}: {cause}", reason="BadSetting", remedy=remedy)
 
 
@@ -266,7 +267,7 @@ async def _ask_to_join(config: CoordinatorConfig, token: str, claims: TokenClaim
         raise InvalidArgument(
             f"the fabric's engine is {answer.store_engine}, but store.engine is {config.store.engine}",
             reason="WrongEngine",
-            remedy=f"set store.engine to {answer.store_engine} and start again with the same data_dir",
+            remedy=f"set store.engine to {answer.store_engine} and restart with the same data_dir",
         )
     credentials = accept_certificate(
         key,
@@ -302,7 +303,9 @@ async def first_answer(
     """Makes one call of MemberService (or of another `stub`) at the first coordinator that answers, in order. Raises
     its refusal, or Unavailable when none answers: repeat."""
     failure: CloudlessError = Unavailable(
-        "no other coordinator is known", reason="NoCoordinators", remedy="start one of those that the fabric has"
+        "no other coordinator is known",
+        reason="NoCoordinators",
+        remedy="start one of the fabric's existing coordinators",
     )
     for address in addresses:
         async with open_channel(address, credentials) as channel:
@@ -336,12 +339,12 @@ def _store_identity(config: CoordinatorConfig, plan: Joining, files: dict[str, b
             write_private(draft / Path(name).name, files[name])
     authority = CertificateAuthority.load(draft, clock)
     if authority.root_sha256 != plan.root_sha256:
-        raise Corrupt("the authority that was fetched is not the one that the join token names", reason="CaDamaged")
+        raise Corrupt("the fetched CA does not match the join token", reason="CaDamaged")
     shutil.rmtree(data / AUTHORITY, ignore_errors=True)  # of a try that was cut off
     draft.rename(data / AUTHORITY)
     sync_directory(data)
     if TOKEN_KEY_FILE not in files:
-        raise Corrupt("the other coordinator has no key of join tokens", reason="TokenKeyMissing")
+        raise Corrupt("the other coordinator has no join token key", reason="TokenKeyMissing")
     write_private(data / TOKEN_KEY_FILE, files[TOKEN_KEY_FILE])
     TokenSigner.load(data)
     write_private(data / DONE_FILE, f"{_JOINED}\n".encode())
@@ -406,8 +409,8 @@ def _removed(error: CloudlessError) -> FailedPrecondition:
     return FailedPrecondition(
         f"this coordinator was removed from the fabric: {error.message}",
         reason="MemberRemoved",
-        remedy="empty the data folder; to use this machine again, add it under a new id with "
-        "`cloudlessctl cluster add`",
+        remedy="empty the data directory; "
+        "to use this machine again, add it under a new id with `cloudlessctl cluster add`",
     )
 
 

@@ -97,9 +97,9 @@ class Presence:
         found = self._store.snapshot.state.trust_domain
         if found != self._trust_domain:
             raise FailedPrecondition(
-                f"the log is of the trust domain {found}, the authority of {self._trust_domain}",
+                f"the log belongs to trust domain {found}, but the CA belongs to {self._trust_domain}",
                 reason="WrongTrustDomain",
-                remedy="the data folder was put together from two; restore it from one backup",
+                remedy="the data directory mixes files from two fabrics; restore it from one backup",
             )
 
     def _check_not_removed(self) -> None:
@@ -109,8 +109,8 @@ class Presence:
             raise FailedPrecondition(
                 f"coordinator {own.id} was removed from this fabric",
                 reason="CoordinatorRemoved",
-                remedy="empty the data folder; to use this machine again, add it under a new id with "
-                "`cloudlessctl cluster add`",
+                remedy="empty the data directory; "
+                "to use this machine again, add it under a new id with `cloudlessctl cluster add`",
             )
 
     async def _set(self, ready: bool) -> None:

@@ -44,10 +44,10 @@ def refuse_running(state: State, data_dir: Path, *, root: Path, instead: str = "
         log.warning("restore.old_coordinators_run", coordinators=running)
         return
     raise FailedPrecondition(
-        f"old coordinators of this fabric still run: {', '.join(running)}",
+        f"old coordinators of this fabric are still running: {', '.join(running)}",
         reason="OldCoordinatorsRun",
-        remedy="stop them for good (sudo systemctl disable --now cloudless-coordinator), then start again; "
-        f"where that is impossible, make the file {force}" + (f"; {instead}" if instead else ""),
+        remedy="stop them permanently (sudo systemctl disable --now cloudless-coordinator), then restart; if that "
+        f"is impossible, create the file {force}" + (f"; {instead}" if instead else ""),
     )
 
 

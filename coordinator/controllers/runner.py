@@ -28,14 +28,14 @@ from cloudless.observe import tracing
 log = structlog.get_logger(__name__)
 tracer = trace.get_tracer("cloudless.reconcile")
 
-QUEUE_DEPTH = Gauge("cloudless_reconcile_queue_depth", "Keys that wait to be reconciled.", ["loop"])
+QUEUE_DEPTH = Gauge("cloudless_reconcile_queue_depth", "Keys waiting to be reconciled.", ["loop"])
 SECONDS = Histogram(
     "cloudless_reconcile_duration_seconds",
-    "Time of one pure reconcile, without its proposals.",
+    "Duration of one reconcile, excluding its proposals.",
     ["loop"],
     buckets=(0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.02, 0.05, 0.1, 0.25, 1),
 )
-RUNS = Counter("cloudless_reconcile_total", "Reconciles, by what they led to.", ["loop", "result"])
+RUNS = Counter("cloudless_reconcile_total", "Reconciles by result.", ["loop", "result"])
 
 LEADERSHIP_LOST = "LeadershipLost"
 BACKOFF_MS_MIN = 100

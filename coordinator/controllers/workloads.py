@@ -21,14 +21,10 @@ from cloudless.core.model import NodeUsage, PlacementDecision
 
 _NODES_DESCRIBED: Final = 10
 
-DECISIONS = Counter(
-    "cloudless_scheduling_decisions_total", "Replicas that a node was looked for, by result.", ["result"]
-)
+DECISIONS = Counter("cloudless_scheduling_decisions_total", "Scheduling decisions by result.", ["result"])
 _PLACED, _PENDING = DECISIONS.labels("placed"), DECISIONS.labels("pending")
-PREEMPTIONS = Counter("cloudless_scheduling_preemptions_total", "Replicas that were to make room for others.")
-SCORE = Summary(
-    "cloudless_scheduling_score", "Score of the nodes that were chosen, by term, before its weight.", ["term"]
-)
+PREEMPTIONS = Counter("cloudless_scheduling_preemptions_total", "Replicas selected for preemption.")
+SCORE = Summary("cloudless_scheduling_score", "Unweighted score of the selected nodes, by term.", ["term"])
 
 
 def workload_loop(

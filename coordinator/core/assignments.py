@@ -1,4 +1,4 @@
-"""What one node shall run, as it is told."""
+"""Builds a node's assignments: the replicas that it must run."""
 
 from __future__ import annotations
 

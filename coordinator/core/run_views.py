@@ -116,4 +116,4 @@ def _run_in_words(run: JobRun, completions: int) -> str:
     how_far = f"{run.succeeded} of {completions} completed{failures}"
     if run.phase is RunPhase.FAILED:
         return f"run {run.number} failed ({run.reason}): {how_far}"
-    return f"run {run.number}: {how_far}" if run.started_at_ms else f"run {run.number} waits for the one before"
+    return f"run {run.number}: {how_far}" if run.started_at_ms else f"run {run.number} is waiting for the previous run"

@@ -135,12 +135,12 @@ def _message(state: State, replicas: Sequence[Replica]) -> str:
     pending = [r for r in replicas if not r.node_id]
     if pending:
         leaving = sorted({r.node_id for r in replicas if r.node_id and _drains(state, r)})
-        whose = f" in place of what is on {', '.join(leaving[:5])}, to be drained" if leaving else ""
+        whose = f" to replace replicas on draining {', '.join(leaving[:5])}" if leaving else ""
         return f"{len(pending)} pending{whose}: {pending[0].placement.summary or 'not placed yet'}"
     away = [r for r in replicas if not _reachable(state, r)]
     if away:
         nodes = sorted({r.node_id for r in away})
-        return f"{len(away)} out of reach on {', '.join(nodes[:5])}{' ...' if len(nodes) > 5 else ''}"
+        return f"{len(away)} unreachable on {', '.join(nodes[:5])}{' ...' if len(nodes) > 5 else ''}"
     waiting = [r for r in replicas if r.status.reason and r.status.phase is not ReplicaPhase.READY]
     if waiting:
         return f"{waiting[0].id}: {waiting[0].status.message or waiting[0].status.reason}"

@@ -206,9 +206,9 @@ class NotReplicated:
         raise self._refusal()
 
     def _refusal(self) -> FailedPrecondition:
-        remedy = "only a fabric whose coordinators have store.engine raft can have several"
+        remedy = "multiple coordinators require store.engine raft"
         if self._engine == "etcd":
-            remedy = "each coordinator needs store.engine etcd; another one leads when the leader restarts"
+            remedy = "set store.engine to etcd on each coordinator; to change the leader, restart it"
         return FailedPrecondition(
             f"the store's engine is {self._engine}, which has no members to change",
             reason="NotReplicated",

@@ -30,7 +30,7 @@ def other_members(own_id: str, start: StoredSnapshot | None, internal: Sequence[
     try:
         members = [str(member_id) for member_id, *_ in json.loads(newest.removeprefix(CONFIGURATION))["members"]]
     except (ValueError, KeyError, TypeError) as error:
-        raise Corrupt(f"the log holds a configuration that cannot be read: {error}", remedy=REMEDY) from None
+        raise Corrupt(f"the log contains an unreadable member configuration: {error}", remedy=REMEDY) from None
     return tuple(member for member in members if member != own_id)
 
 

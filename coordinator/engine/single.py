@@ -38,8 +38,8 @@ COMMIT_SECONDS = LoopHistogram(
 )
 COMMIT_INDEX = LoopGauge("cloudless_raft_commit_index", "Index of the last committed entry.")
 TERM = Gauge("cloudless_raft_term", "Current term.")
-STATE = Gauge("cloudless_raft_state", "1 for the role that this member has.", ["state"])
-LEADER_CHANGES = Counter("cloudless_raft_leader_changes_total", "Times that this member learned of another leader.")
+STATE = Gauge("cloudless_raft_state", "1 for this member's current role.", ["state"])
+LEADER_CHANGES = Counter("cloudless_raft_leader_changes_total", "Leader changes seen by this member.")
 
 # Bounds of what waits for the disk; behind them a caller is told to come back.
 QUEUE_ENTRIES_MAX = 16_384
@@ -159,14 +159,16 @@ class SingleEngine:
     async def propose(self, data: bytes, *, term: int | None = None) -> Committed:
         self._check_usable()
         if term is not None and term != self._term:
-            raise FailedPrecondition(f"term {term} is over, this is term {self._term}", reason="LeadershipLost")
+            raise FailedPrecondition(
+                f"term {term} has ended; the current term is {self._term}", reason="LeadershipLost"
+            )
         if len(data) > ENTRY_BYTES_MAX:
-            raise InvalidArgument(f"an entry has {len(data)} bytes, {ENTRY_BYTES_MAX} are allowed", reason="TooLarge")
+            raise InvalidArgument(f"an entry has {len(data)} bytes; the limit is {ENTRY_BYTES_MAX}", reason="TooLarge")
         if self._held_entries >= QUEUE_ENTRIES_MAX or self._held_bytes + len(data) > QUEUE_BYTES_MAX:
             raise ResourceExhausted(
-                f"{self._held_entries} writes wait for the disk",
+                f"{self._held_entries} writes are waiting for the disk",
                 reason="ProposalQueueFull",
-                remedy="try again in a moment, with fewer writes at once",
+                remedy="retry shortly, with fewer concurrent writes",
             )
         future: asyncio.Future[Committed] = self._loop.create_future()
         self._queue.append(_Pending(data, future, self._seconds()))

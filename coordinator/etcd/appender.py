@@ -58,9 +58,9 @@ class Appender:
         """As `Engine.propose`."""
         if self._held_entries >= QUEUE_ENTRIES_MAX or self._held_bytes + len(data) > QUEUE_BYTES_MAX:
             raise ResourceExhausted(
-                f"{self._held_entries} writes wait for etcd",
+                f"{self._held_entries} writes are waiting for etcd",
                 reason="ProposalQueueFull",
-                remedy="try again in a moment, with fewer writes at once",
+                remedy="retry shortly, with fewer concurrent writes",
             )
         pending = _Pending(data, term, self._loop.create_future())
         self._held_entries += 1
@@ -177,7 +177,7 @@ class Appender:
             return 0
         answer = await self._client.range(key)
         if not answer.kvs:
-            raise Unavailable(f"a snapshot took the place of entry {head.index + 1}", reason="OutcomeUnknown")
+            raise Unavailable(f"a snapshot replaced entry {head.index + 1}", reason="OutcomeUnknown")
         return int(answer.kvs[0].mod_revision) if answer.kvs[0].value == value else 0
 
     async def _after_silence(self, group: list[_Pending], error: CloudlessError) -> None:
@@ -221,9 +221,9 @@ def _outcome_unknown(why: str, *, remedy: str = "") -> Unavailable:
     return Unavailable(
         f"{why}; the outcome of this write is unknown",
         reason="OutcomeUnknown",
-        remedy="; ".join(filter(None, ("repeat it with the same request id", remedy))),
+        remedy="; ".join(filter(None, ("retry with the same request id", remedy))),
     )
 
 
 def no_longer_leads(term: int) -> FailedPrecondition:
-    return FailedPrecondition(f"this coordinator no longer leads in term {term}", reason="LeadershipLost")
+    return FailedPrecondition(f"this coordinator is no longer the leader of term {term}", reason="LeadershipLost")

@@ -30,9 +30,9 @@ class SignIn:
         """Raises InvalidArgument (BadSetting) where one of the two is missing, or the file cannot be read."""
         if bool(username) != (password_file != Path()):
             raise InvalidArgument(
-                "of store.etcd.username and password_file, one is missing",
+                "store.etcd.username and password_file must be set together",
                 reason="BadSetting",
-                remedy="set both; none where etcd knows this coordinator by its certificate",
+                remedy="set both, or neither if etcd authenticates this coordinator by its certificate",
             )
         self._username = username
         self._password_file = password_file
@@ -92,7 +92,8 @@ class SignIn:
 
     def _wrong(self) -> Unavailable:
         return Unavailable(
-            f"etcd refuses the password of its user {self._username}",
+            f"etcd rejected the password of user {self._username}",
             reason="EtcdRefused",
-            remedy="correct store.etcd.username, or what is in store.etcd.password_file: it is read again",
+            remedy="correct store.etcd.username or the contents of store.etcd.password_file, "
+            "which is reread automatically",
         )

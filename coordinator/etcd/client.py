@@ -98,9 +98,10 @@ class EtcdClient:
         authority, certificate, key = (path != Path() for path in (config.ca_file, config.cert_file, config.key_file))
         if certificate != key or (certificate and not authority):
             raise InvalidArgument(
-                "of store.etcd.ca_file, cert_file and key_file, one is missing",
+                "one of store.etcd.ca_file, cert_file and key_file is missing",
                 reason="BadSetting",
-                remedy="set all three; ca_file alone where etcd wants no certificate; none where it has no TLS",
+                remedy="set all three; only ca_file if etcd requires no client certificate; "
+                "none if it does not use TLS",
             )
         self._endpoints = config.endpoints
         self._tls = (config.ca_file, config.key_file, config.cert_file) if authority else ()
@@ -191,12 +192,12 @@ class EtcdClient:
                 answer = await call.read()
                 if answer is grpc.aio.EOF:
                     self._avoid(endpoint)
-                    raise Unavailable(f"etcd at {endpoint} ended the watch", reason="EtcdUnavailable")
+                    raise Unavailable(f"etcd at {endpoint} closed the watch", reason="EtcdUnavailable")
                 if answer.compact_revision:
-                    raise Compacted(f"etcd forgot everything before revision {answer.compact_revision}")
+                    raise Compacted(f"etcd compacted the revisions before {answer.compact_revision}")
                 if answer.canceled:
                     self._sign_in.forget(metadata)  # 3.4 does not tell whether that was why
-                    raise Unavailable(f"etcd ended the watch: {answer.cancel_reason}", reason="EtcdUnavailable")
+                    raise Unavailable(f"etcd cancelled the watch: {answer.cancel_reason}", reason="EtcdUnavailable")
                 yield answer
         except grpc.RpcError as error:
             raise self._failed(error, endpoint, metadata) from None
@@ -278,13 +279,13 @@ class EtcdClient:
         """The error in the fabric's words; after one that another endpoint may not have, the next call goes there."""
         status, details = error.code(), str(error.details() or "")
         if self._sign_in.outdated(details, metadata):
-            return Unavailable(f"etcd at {endpoint} wants a new token: {details}", reason="EtcdUnavailable")
+            return Unavailable(f"etcd at {endpoint} requires a new token: {details}", reason="EtcdUnavailable")
         if status is grpc.StatusCode.OUT_OF_RANGE and "compacted" in details:
             return Compacted(f"etcd: {details}")
         if status is grpc.StatusCode.RESOURCE_EXHAUSTED and "space" in details:
             NO_SPACE.inc()
             return DiskFull(
-                f"etcd has no room: {details}",
+                f"etcd is out of space: {details}",
                 remedy="free space in etcd (compact and defrag it or raise its quota), then run `etcdctl alarm disarm`",
             )
         if status is grpc.StatusCode.NOT_FOUND:
@@ -298,14 +299,14 @@ class EtcdClient:
         self._avoid(endpoint)
         if status in _NO_RIGHTS or _NO_CERTIFICATE in details:
             return Unavailable(
-                f"etcd at {endpoint} refuses this coordinator: {details or status.name}",
+                f"etcd at {endpoint} denied access to this coordinator: {details or status.name}",
                 reason="EtcdRefused",
-                remedy="in etcd, the user (store.etcd.username, else the common name of the certificate in "
-                "store.etcd.cert_file) must have the right to read and write what begins with store.etcd.prefix",
+                remedy="grant the etcd user (store.etcd.username, or else the common name of the certificate in "
+                "store.etcd.cert_file) read and write access to the keys under store.etcd.prefix",
             )
         remedy = "check that etcd runs and has a quorum (`etcdctl endpoint status --cluster`)"
         if "failed to connect" in details:
-            remedy += ", and the files that store.etcd names: does etcd want TLS, has a certificate expired?"
+            remedy += ", and check the TLS files in store.etcd: etcd may require TLS, or a certificate may have expired"
         return Unavailable(
             f"etcd at {endpoint} does not answer: {details or status.name}", reason="EtcdUnavailable", remedy=remedy
         )

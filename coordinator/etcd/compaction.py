@@ -54,8 +54,8 @@ class Compactor:
             log.warning(
                 "etcd.may_not_compact",
                 cause=error.message,
-                remedy="this etcd lets only its root do that, and grows until it is full: start it with "
-                "--auto-compaction-retention=1, and set store.etcd.compact to false",
+                remedy="this etcd allows only its root user to compact, and will grow until it is full: start it "
+                "with --auto-compaction-retention=1, and set store.etcd.compact to false",
             )
         except CloudlessError as error:
             log.info("etcd.not_compacted", revision=revision, cause=error.message)

@@ -92,16 +92,16 @@ async def settle(client: EtcdClient, keys: Keys, parts: EngineParts, fabric: Fab
         head = Head.decode(heads[0].value, heads[0].mod_revision) if heads else Head()
         if owners and owners[0].value != fabric.name.encode():
             raise InvalidArgument(
-                f"the keys below {keys.prefix.decode()} in etcd are those of another fabric",
+                f"the keys under {keys.prefix.decode()} in etcd belong to another fabric",
                 reason="WrongFabric",
-                remedy="give each fabric a store.etcd.prefix of its own; a coordinator that lost its data folder comes "
-                "back with a token of `cloudlessctl cluster add`",
+                remedy="give each fabric its own store.etcd.prefix; a coordinator that lost its data directory "
+                "rejoins with a token from `cloudlessctl cluster add`",
             )
         if not heads and (note.index or (fabric.begun and not owners)):
             raise _missing(keys, parts)
         if restored is not None and heads:
             raise InvalidArgument(
-                f"a backup was to be restored, but there is a log below {keys.prefix.decode()} in etcd",
+                f"cannot restore the backup: etcd already has a log under {keys.prefix.decode()}",
                 reason="PrefixNotEmpty",
                 remedy="set store.etcd.prefix to one that is not in use; or stop all coordinators and delete those "
                 f"keys (`etcdctl del --prefix {keys.prefix.decode()}`)",
@@ -118,7 +118,7 @@ async def settle(client: EtcdClient, keys: Keys, parts: EngineParts, fabric: Fab
         else:
             return
     raise Unavailable(
-        "other coordinators go on writing to a log that is older than what this one has seen",
+        "other coordinators are still writing to a log that is older than the one this coordinator has seen",
         reason="EtcdPutBack",
         remedy="stop them until this one has started",
     )
@@ -129,11 +129,11 @@ def _missing(keys: Keys, parts: EngineParts) -> Corrupt | InvalidArgument:
         return InvalidArgument(
             f"store.engine is etcd, but the log of this coordinator is on its disk ({parts.directory})",
             reason="WrongEngine",
-            remedy="set store.engine back to what it was; to move to etcd, make a backup (`cloudlessctl cluster "
-            "backup`) and restore it into an empty data folder",
+            remedy="set store.engine to its previous value; to move to etcd, take a backup "
+            "(`cloudlessctl cluster backup`) and restore it into an empty data directory",
         )
     return Corrupt(
-        f"etcd holds no log below {keys.prefix.decode()}, and this fabric had one",
+        f"etcd has no log under {keys.prefix.decode()}, but this fabric had one",
         reason="LogMissing",
         remedy="check store.etcd.endpoints and store.etcd.prefix; if etcd lost its data, restore it from its backup",
     )

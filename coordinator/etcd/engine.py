@@ -165,7 +165,7 @@ class EtcdEngine:
             raise store_closed()
         if len(data) > APPEND_BYTES_MAX:
             raise InvalidArgument(
-                f"an entry has {len(data)} bytes, {APPEND_BYTES_MAX} are allowed with etcd", reason="TooLarge"
+                f"an entry has {len(data)} bytes; the limit with etcd is {APPEND_BYTES_MAX}", reason="TooLarge"
             )
         if term is not None and (not self.leading or self._leadership.term != term):
             raise no_longer_leads(term)

@@ -43,7 +43,7 @@ class Head:
             index, term = value.decode().split()
             return cls(int(index), int(term), revision)
         except ValueError:
-            raise _damaged("the head") from None
+            raise _damaged("the log head") from None
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +63,7 @@ class SnapshotPointer:
         try:
             return cls(**json.loads(value))
         except (TypeError, ValueError, RecursionError):
-            raise _damaged("the snapshot's description") from None
+            raise _damaged("the snapshot pointer") from None
 
 
 class Keys:
@@ -72,7 +72,7 @@ class Keys:
     def __init__(self, prefix: str) -> None:
         if not prefix:
             raise InvalidArgument(
-                "store.etcd.prefix is empty", reason="BadSetting", remedy="set it to one like /cloudless/"
+                "store.etcd.prefix is empty", reason="BadSetting", remedy="set it to a prefix such as /cloudless/"
             )
         self.prefix = prefix.encode()
         self.fabric = self.prefix + b"fabric"
@@ -125,5 +125,5 @@ def decode_entries(value: bytes, *, first_index: int) -> list[LogEntry]:
 def _damaged(what: str) -> Corrupt:
     return Corrupt(
         f"{what} in etcd cannot be read",
-        remedy="something else writes below store.etcd.prefix; restore etcd from its backup",
+        remedy="another client writes under store.etcd.prefix; restore etcd from its backup",
     )

@@ -155,7 +155,7 @@ class Leadership:
         try:
             while not self._lost.is_set():
                 if not caught_up.done() and self._loop.time() > give_up_at:
-                    raise Unavailable(f"elected, and not up to date with the log after {_CATCH_UP_S:.0f} s")
+                    raise Unavailable(f"elected leader, but not caught up with the log after {_CATCH_UP_S:.0f} s")
                 left_s = self._deadline_s - self._loop.time()
                 if left_s <= 0:
                     log.warning("etcd.lease_not_renewed", member=self._member)

@@ -4,4 +4,4 @@ from __future__ import annotations
 
 from prometheus_client import Counter
 
-NO_SPACE = Counter("cloudless_etcd_no_space_total", "Requests that etcd refused because it has no room.")
+NO_SPACE = Counter("cloudless_etcd_no_space_total", "Requests that etcd refused because it is out of space.")

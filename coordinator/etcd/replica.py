@@ -113,9 +113,9 @@ class Replica:
         head = Head.decode(answer.kvs[0].value, answer.kvs[0].mod_revision) if answer.kvs else Head()
         if head.index < applied or answer.header.revision < revision:
             raise Corrupt(
-                f"etcd holds {head.index} entries, this coordinator has applied {applied}: "
-                "it was put back to an older state",
-                remedy="start every coordinator again: they go on from what etcd has; what came after that is lost",
+                f"etcd has {head.index} entries, but this coordinator has applied {applied}: "
+                "etcd was rolled back to an older state",
+                remedy="restart every coordinator: they continue from the state in etcd, and later changes are lost",
             )
 
     async def _load(self, install: Callable[[bytes], Awaitable[object]]) -> None:
@@ -125,7 +125,7 @@ class Replica:
                 return
             except Compacted as error:  # the snapshot was replaced while it was read
                 log.info("etcd.reading_anew", cause=error.message)
-        raise Unavailable("etcd forgets its revisions faster than they can be read", reason="EtcdUnavailable")
+        raise Unavailable("etcd compacts its revisions faster than they can be read", reason="EtcdUnavailable")
 
     async def _load_once(self, install: Callable[[bytes], Awaitable[object]]) -> None:
         keys, host = self._keys, self._host
@@ -136,9 +136,9 @@ class Replica:
         head = Head.decode(heads[0].value, heads[0].mod_revision) if heads else Head()
         if applied > head.index:
             raise FailedPrecondition(
-                f"the state is of entry {applied}, etcd has {head.index}",
+                f"the state is at entry {applied}, but etcd is at entry {head.index}",
                 reason="StateAheadOfEtcd",
-                remedy="restart this coordinator: it then goes on from what etcd has",
+                remedy="restart this coordinator: it then continues from the state in etcd",
             )
         if pointers:
             pointer = SnapshotPointer.decode(pointers[0].value)
@@ -168,7 +168,8 @@ class Replica:
         if len(body) != pointer.length or zlib.crc32(body) != pointer.crc32:
             raise Corrupt(
                 f"the snapshot of entry {pointer.index} in etcd is damaged",
-                remedy="restore etcd from its backup, or start a new cluster from one of `cloudlessctl cluster backup`",
+                remedy="restore etcd from its backup, "
+                "or start a new cluster from a backup made by `cloudlessctl cluster backup`",
             )
         return body
 
@@ -199,8 +200,8 @@ class Replica:
             start = answer.kvs[-1].key + b"\0"
         if reached != head.index:
             raise Corrupt(
-                f"entries are missing in etcd: those behind {reached}, up to {head.index}",
-                remedy="something deleted keys below store.etcd.prefix; restore etcd from its backup",
+                f"entries are missing in etcd: after {reached}, up to {head.index}",
+                remedy="keys under store.etcd.prefix were deleted; restore etcd from its backup",
             )
 
     def _on_event(self, event: Any) -> None:
@@ -218,7 +219,7 @@ class Replica:
         elif pair.key == keys.snapshot and not deleted:
             pointer = SnapshotPointer.decode(pair.value)
             if pointer.index > self._seen_index:  # the log begins anew, above this (`consistency_check`)
-                raise Compacted(f"a snapshot stands for the entries up to {pointer.index}")
+                raise Compacted(f"a snapshot replaced the entries up to {pointer.index}")
             self.first_index = max(self.first_index, pointer.index + 1)
         elif pair.key.startswith(keys.log) and not deleted:
             first = keys.first_index(pair.key)
@@ -329,7 +330,7 @@ class Replica:
 
 def _outcome_unknown(index: int) -> Unavailable:
     return Unavailable(
-        f"what entry {index} led to is not known",
+        f"the result of entry {index} is unknown",
         reason="OutcomeUnknown",
-        remedy="repeat the write with the same request id",
+        remedy="retry the write with the same request id",
     )

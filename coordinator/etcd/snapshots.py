@@ -81,4 +81,4 @@ async def _store_parts(
 
 
 def _superseded() -> Unavailable:
-    return Unavailable("another coordinator leads by now", reason="LeadershipLost")
+    return Unavailable("another coordinator is now the leader", reason="LeadershipLost")

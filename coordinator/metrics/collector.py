@@ -1,7 +1,7 @@
-"""The fabric in figures: its nodes, what they have and use, how many replicas are wanted and how many are ready.
+"""Collects fabric-wide metrics: nodes, their capacity and usage, and desired and ready replicas.
 
-Counted when somebody asks for the metrics, on a snapshot and in turns: it costs nothing in between and holds nobody up.
-Only the leader tells them, so that sums over all coordinators are right.
+They are computed at scrape time from a snapshot, yielding to the event loop, so they cost nothing between scrapes and
+block no requests. Only the leader exports them, so sums over all coordinators are correct.
 """
 
 from __future__ import annotations
@@ -36,23 +36,38 @@ _PER_TURN: Final = 100
 _GAUGES: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
     "cloudless_nodes": ("Nodes by state.", ("state",)),
     "cloudless_nodes_cordoned": ("Nodes that are cordoned or draining.", ()),
-    "cloudless_cpu_cores": ("CPU of all ready nodes: offered, reserved by replicas, used by anything.", ("amount",)),
-    "cloudless_memory_bytes": ("Memory of all ready nodes, as for CPU.", ("amount",)),
+    "cloudless_cpu_cores": (
+        "CPU of all ready nodes: offered, reserved by replicas, and used by all processes.",
+        ("amount",),
+    ),
+    "cloudless_memory_bytes": (
+        "Memory of all ready nodes: offered, reserved by replicas, and used by all processes.",
+        ("amount",),
+    ),
     "cloudless_storage_bytes": ("Storage of all ready nodes: offered, reserved by replicas.", ("amount",)),
     "cloudless_workloads": ("Workloads by phase.", ("phase",)),
     "cloudless_replicas": ("Replicas by phase.", ("phase",)),
     "cloudless_policies": ("Policies in force.", ()),
     # of single nodes and workloads
-    "cloudless_node_info": ("1; what the node is.", ("node", "region", "zone", "device_class", "arch", "version")),
+    "cloudless_node_info": (
+        "Always 1; the labels describe the node.",
+        ("node", "region", "zone", "device_class", "arch", "version"),
+    ),
     "cloudless_node_ready": ("1 while the node is ready.", ("node",)),
-    "cloudless_node_heartbeat_age_seconds": ("Time since the connected node was heard.", ("node",)),
-    "cloudless_node_rtt_seconds": ("Round trip between the connected node and its coordinator.", ("node",)),
-    "cloudless_node_available_ratio": ("Share of time that the node is there, the newest weighing most.", ("node",)),
-    "cloudless_node_battery_ratio": ("Charge of the device's battery, where it has one.", ("node",)),
-    "cloudless_node_cpu_cores": ("CPU: offered, reserved by replicas, used by anything.", ("node", "amount")),
-    "cloudless_node_memory_bytes": ("Memory, as for CPU.", ("node", "amount")),
-    "cloudless_workload_replicas_desired": ("Replicas that the service should have.", ("namespace", "workload")),
-    "cloudless_workload_replicas_ready": ("Replicas of the service that are ready.", ("namespace", "workload")),
+    "cloudless_node_heartbeat_age_seconds": ("Time since the last heartbeat of the connected node.", ("node",)),
+    "cloudless_node_rtt_seconds": ("Round-trip time between the connected node and its coordinator.", ("node",)),
+    "cloudless_node_available_ratio": (
+        "Fraction of time that the node is available, weighted towards recent history.",
+        ("node",),
+    ),
+    "cloudless_node_battery_ratio": ("Battery charge of the device, if it has a battery.", ("node",)),
+    "cloudless_node_cpu_cores": ("CPU: offered, reserved by replicas, and used by all processes.", ("node", "amount")),
+    "cloudless_node_memory_bytes": (
+        "Memory: offered, reserved by replicas, and used by all processes.",
+        ("node", "amount"),
+    ),
+    "cloudless_workload_replicas_desired": ("Desired replicas of the service.", ("namespace", "workload")),
+    "cloudless_workload_replicas_ready": ("Ready replicas of the service.", ("namespace", "workload")),
 }
 
 

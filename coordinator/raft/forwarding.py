@@ -137,7 +137,7 @@ class Forwarding:
         received = _Received(count, lambda results: self._answer(sender, message.id, results))
         error: CloudlessError | None = None
         if not leading:
-            error = Unavailable("this coordinator does not lead", reason="NotLeader")
+            error = Unavailable("this coordinator is not the leader", reason="NotLeader")
         elif any(len(data) > ENTRY_BYTES_MAX for data in message.entries) or not self._proposals.has_room(
             entries=count, size_bytes=sum(len(data) for data in message.entries)
         ):

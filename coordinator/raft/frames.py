@@ -147,7 +147,7 @@ class FrameConnection(asyncio.Protocol):
             self._received += data
             self._parse()
             if self.on_frame is None and len(self._received) > _LENGTH_BYTES + self.frame_bytes_max:
-                self.abort(FrameError("more than one frame before it was asked for"))
+                self.abort(FrameError("the peer sent more than one frame before the handshake finished"))
             return
         used = self._frames(data)
         if used < len(data):

@@ -92,7 +92,7 @@ class Greeter:
         """Raises Refused for everybody else; to be asked before anything is read or said."""
         who = info.spiffe_id
         if who.trust_domain != self._trust_domain or who.kind != COORDINATOR:
-            raise Refused("NotACoordinator", f"{who} is no coordinator of {self._trust_domain}")
+            raise Refused("NotACoordinator", f"{who} is not a coordinator of {self._trust_domain}")
 
     def hello(self, to: str) -> bytes:
         hello = pb.MemberHello(
@@ -115,12 +115,13 @@ class Greeter:
         if hello.protocol < PROTOCOL_OLDEST or hello.protocol_oldest > PROTOCOL:
             raise Refused(
                 "UnknownProtocol",
-                f"it speaks {hello.protocol_oldest} to {hello.protocol}, this member {PROTOCOL_OLDEST} to {PROTOCOL}",
+                f"the peer supports protocols {hello.protocol_oldest} to {hello.protocol}, this member "
+                f"{PROTOCOL_OLDEST} to {PROTOCOL}",
             )
         if claimed == self.member_id:
             raise Refused("OwnId", f"another process has the id of this member, {claimed}")
         if hello.to != self.member_id:
-            raise Refused("WrongAddress", f"it wants {hello.to[:_TEXT_MAX]}, this is {self.member_id}")
+            raise Refused("WrongAddress", f"the peer dialled {hello.to[:_TEXT_MAX]}, but this is {self.member_id}")
         self._check_membership(claimed, hello.cluster_id)
         welcome = pb.MemberWelcome(
             protocol=min(PROTOCOL, hello.protocol), member_id=self.member_id, cluster_id=self._cluster_id()
@@ -131,7 +132,7 @@ class Greeter:
         """Of the one that was dialled, before anything is said to it. Raises Refused."""
         self.check_coordinator(info)
         if info.spiffe_id.name != member:
-            raise Refused("WrongMember", f"{member} was dialled, the certificate is of {info.spiffe_id}")
+            raise Refused("WrongMember", f"{member} was dialled, but the certificate belongs to {info.spiffe_id}")
 
     def check_welcome(self, member: str, frame: bytes) -> None:
         """Raises Refused; ConnectionRefusedError where the other side refused this one."""
@@ -139,7 +140,10 @@ class Greeter:
         if welcome.refused:
             raise ConnectionRefusedError(f"{welcome.refused[:_TEXT_MAX]}: {welcome.message[:_TEXT_MAX]}")
         if welcome.member_id != member or not PROTOCOL_OLDEST <= welcome.protocol <= PROTOCOL:
-            raise Refused("BadHello", f"a welcome of {welcome.member_id[:_TEXT_MAX]!r} in protocol {welcome.protocol}")
+            raise Refused(
+                "BadHello",
+                f"unexpected welcome from {welcome.member_id[:_TEXT_MAX]!r} with protocol {welcome.protocol}",
+            )
         self._check_membership(member, welcome.cluster_id)
 
     def refusal(self, refused: Refused) -> bytes:
@@ -154,7 +158,7 @@ class Greeter:
             raise Refused("Removed", f"{member} was removed from the cluster")
         ours = self._cluster_id()
         if ours and cluster_id and ours != cluster_id:
-            raise Refused("WrongCluster", f"{member} is of the cluster {cluster_id[:_TEXT_MAX]}, not of {ours}")
+            raise Refused("WrongCluster", f"{member} belongs to cluster {cluster_id[:_TEXT_MAX]}, not {ours}")
 
 
 def claimed_id(frame: bytes) -> str:
@@ -171,10 +175,10 @@ def failure(error: BaseException, *, secured: bool) -> tuple[str, str]:
     if isinstance(error, FrameError):
         return "BadHello", str(error)
     if isinstance(error, TimeoutError) and secured:
-        return "HelloTimeout", "it did not say hello in time"
+        return "HelloTimeout", "the peer did not send a hello in time"
     reason = failure_reason(error)
     if reason == "HandshakeTimeout":
-        return reason, "it did not finish the TLS handshake in time"
+        return reason, "the peer did not finish the TLS handshake in time"
     return reason, str(error)[:_TEXT_MAX]
 
 
@@ -226,7 +230,7 @@ def bind(listen: str) -> socket.socket:
         raise FailedPrecondition(
             f"cannot listen on {listen} (listen.member): the port is in use, or the address is not this host's",
             reason="PortInUse",
-            remedy="end what uses it, or set listen.member to another address",
+            remedy="stop the process that uses the port, or set listen.member to another address",
         ) from error
     return bound
 
@@ -235,4 +239,4 @@ def _parsed(kind: type[Any], frame: bytes) -> Any:
     try:
         return kind.FromString(frame)
     except DecodeError:
-        raise Refused("BadHello", "what it said first is no hello") from None
+        raise Refused("BadHello", "the peer's first message is not a hello") from None

@@ -22,8 +22,8 @@ CHECK_REMOVAL: Final = "check-removal"  # a leader of an earlier version says Un
 
 _REFUSALS: Final = {
     "ChangeUnderWay": (
-        "another change of the coordinators is not complete yet",
-        "try again in a moment; a change completes once a majority has it",
+        "another membership change is in progress",
+        "retry shortly; a change completes once a majority has it",
     ),
     "UnknownMember": (
         "there is no coordinator {member!r}",
@@ -31,19 +31,19 @@ _REFUSALS: Final = {
     ),
     "NotCaughtUp": (
         "coordinator {member!r} has not caught up with the leader yet",
-        "it becomes a voter by itself as soon as it has",
+        "it becomes a voter automatically once it has caught up",
     ),
     "LastVoter": (
-        "{member!r} is the last coordinator that votes",
+        "{member!r} is the last voting coordinator",
         "add another coordinator first",
     ),
     "MajoritySilent": (
-        "without {member!r}, most of the coordinators that are left would be silent, and nothing could be written",
-        "remove the dead ones first, or bring them back: `cloudlessctl cluster status` shows who is heard",
+        "without {member!r}, most of the remaining coordinators would be unreachable, and the fabric would lose quorum",
+        "first remove or restart the unreachable coordinators; `cloudlessctl cluster status` lists them",
     ),
     "MemberIdUsed": (
-        "the id {member!r} is used, or was used by a coordinator that was removed",
-        "join under a new id: ids of removed coordinators never come back",
+        "the id {member!r} is in use, or belonged to a coordinator that was removed",
+        "join under a new id: ids of removed coordinators cannot be reused",
     ),
 }
 
@@ -97,7 +97,7 @@ class Changes:
                 raise Unavailable(
                     f"leadership was not taken over{f' by {member!r}' if member else ''}",
                     reason=reason,
-                    remedy="see `cloudlessctl cluster status` whether it is connected and caught up, then try again",
+                    remedy="check with `cloudlessctl cluster status` that it is connected and caught up, then retry",
                 )
             if reason in _REFUSALS and not (reason in _PASSING and self._loop.time() < busy_until_s):
                 message, remedy = _REFUSALS[reason]
@@ -146,7 +146,7 @@ class Changes:
         elif kind == "transfer":
             event = Transfer(number, member)
         else:
-            raise InvalidArgument(f"{kind!r} is no change of the coordinators", reason="BadChange")
+            raise InvalidArgument(f"{kind!r} is not a membership change", reason="BadChange")
         try:
             self._feed(event)
             async with asyncio.timeout(PATIENCE_S):

@@ -33,5 +33,5 @@ async def _ask(host: str, port: int) -> list[str]:
     try:
         found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
     except UnicodeError as error:  # `c2..lan`, or a part of over 63 characters
-        raise OSError(f"{host!r} is no name of a host") from error
+        raise OSError(f"{host!r} is not a valid host name") from error
     return list(dict.fromkeys(str(address[0]) for *_, address in found))

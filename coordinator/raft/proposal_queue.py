@@ -121,5 +121,5 @@ class Intake:
             return None
         return DiskFull(
             f"the log cannot be written: {free} bytes are free at {directory}; nothing was accepted",
-            remedy="free space on the coordinator's disk; writes are accepted again as soon as there is room",
+            remedy="free space on the coordinator's disk; writes resume as soon as space is available",
         )

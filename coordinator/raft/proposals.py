@@ -69,10 +69,10 @@ class Proposal:
 
 def no_leader() -> Unavailable:
     return Unavailable(
-        "no coordinator leads: a majority of them is not reachable",
+        "there is no leader: a majority of the coordinators is not reachable",
         reason="NoLeader",
-        remedy="see `cloudlessctl cluster doctor`; writes go on as soon as a majority runs and is connected; if it is "
-        "lost for good, a survivor can go on alone: see `cloudlessctl cluster recover --help`",
+        remedy="see `cloudlessctl cluster doctor`; writes resume as soon as a majority is running and connected; if "
+        "quorum is permanently lost, see `cloudlessctl cluster recover --help`",
     )
 
 
@@ -80,23 +80,23 @@ def outcome_unknown(why: str) -> Unavailable:
     return Unavailable(
         f"{why}; the outcome of this write is unknown",
         reason="OutcomeUnknown",
-        remedy="repeat it with the same request id",
+        remedy="retry with the same request id",
     )
 
 
 def leadership_lost(fence: int) -> FailedPrecondition:
     return FailedPrecondition(
-        f"this coordinator no longer leads in term {fence}",
+        f"this coordinator is no longer the leader of term {fence}",
         reason="LeadershipLost",
-        remedy="nothing was written; the new leader plans anew",
+        remedy="nothing was written; the new leader will plan again",
     )
 
 
 def queue_full(entries: int) -> ResourceExhausted:
     return ResourceExhausted(
-        f"{entries} writes wait to be replicated",
+        f"{entries} writes are waiting to be replicated",
         reason="ProposalQueueFull",
-        remedy="try again in a moment, with fewer writes at once",
+        remedy="retry shortly, with fewer concurrent writes",
     )
 
 
@@ -146,7 +146,7 @@ class Proposals:
         """Raises InvalidArgument, ResourceExhausted."""
         size = len(data)
         if size > ENTRY_BYTES_MAX:
-            raise InvalidArgument(f"an entry has {size} bytes, {ENTRY_BYTES_MAX} are allowed", reason="TooLarge")
+            raise InvalidArgument(f"an entry has {size} bytes; the limit is {ENTRY_BYTES_MAX}", reason="TooLarge")
         if self._held_entries >= QUEUE_ENTRIES_MAX or self._held_bytes + size > QUEUE_BYTES_MAX:
             raise queue_full(self._held_entries)
 
@@ -333,7 +333,7 @@ class Proposals:
 
     def _bounce(self, proposal: Proposal, reason: str) -> None:
         """Back to the member that it came from, which knows then that it was not accepted here."""
-        self.refuse(proposal, Unavailable("this coordinator does not lead", reason=reason))
+        self.refuse(proposal, Unavailable("this coordinator is not the leader", reason=reason))
 
     def _drop_waiting(self, which: Callable[[Proposal], bool]) -> list[Proposal]:
         dropped = [proposal for proposal in self._waiting if which(proposal)]

@@ -64,7 +64,7 @@ def removed(member: str) -> FailedPrecondition:
     return FailedPrecondition(
         f"coordinator {member} was removed from the cluster",
         reason="MemberRemoved",
-        remedy="a removed coordinator comes back under a new id with `cloudlessctl cluster add`",
+        remedy="add it again under a new id with `cloudlessctl cluster add`",
     )
 
 
@@ -94,7 +94,7 @@ def _first(parts: EngineParts, storage: Storage, options: RaftOptions) -> list[C
         received = wal.hard_state.term > wal.last_term and wal.hard_state.vote != parts.member
         if wal.last_index and not received:
             raise FailedPrecondition(
-                f"coordinator {parts.member} cannot join: its data directory holds a log of its own",
+                f"coordinator {parts.member} cannot join: its data directory already contains a log",
                 reason="NotEmpty",
                 remedy="join with an empty data directory, or start this coordinator without a join token",
             )

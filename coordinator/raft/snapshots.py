@@ -207,7 +207,7 @@ class Receiving:
         if chunk.offset != incoming.offset:
             return incoming.offset  # a repeated one
         if not chunk.data:
-            raise Corrupt(f"an empty piece of snapshot {chunk.index}")
+            raise Corrupt(f"received an empty chunk of snapshot {chunk.index}")
         await self._run_blocking(lambda: incoming.append(chunk.data))
         if incoming.offset < incoming.total_bytes:
             return incoming.offset
@@ -215,7 +215,7 @@ class Receiving:
         try:
             snapshot = await self._run_blocking(incoming.finish)
             if snapshot.term != chunk.last_term:
-                raise Corrupt(f"snapshot {chunk.index} is of term {snapshot.term}, not {chunk.last_term}")
+                raise Corrupt(f"snapshot {chunk.index} has term {snapshot.term}, not {chunk.last_term}")
             await self._install(snapshot, chunk, effect.leader)
         except (Corrupt, ValueError):
             self._storage.snapshots.reject(chunk.index)

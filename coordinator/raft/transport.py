@@ -279,7 +279,7 @@ class _Caller:
         except asyncio.CancelledError:
             self.connection.abort()
             if self.evicted:
-                self.report("TooManyHandshakes", "too many are at the door, and it took longest")
+                self.report("TooManyHandshakes", "too many handshakes are pending, and this was the oldest")
             raise
 
     def report(self, reason: str, detail: str) -> None:
@@ -474,7 +474,7 @@ class _Peer:
 
 
 def _heard_nothing(frame: bytes) -> None:
-    raise ValueError("the side that was dialled has nothing to say")
+    raise ValueError("unexpected message on an outbound connection")
 
 
 def _joined(host: str, port: int) -> str:

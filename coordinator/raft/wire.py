@@ -50,7 +50,7 @@ def encode(message: AnyMessage) -> bytes:
     try:
         encoder = _ENCODERS[type(message)]
     except KeyError:
-        raise ValueError(f"{type(message).__name__} is no message between members") from None
+        raise ValueError(f"{type(message).__name__} is not a Raft message") from None
     data = encoder(message)
     if len(data) > MESSAGE_BYTES_MAX:
         raise ValueError(f"a {type(message).__name__} of {len(data)} bytes is more than {MESSAGE_BYTES_MAX}")
@@ -71,10 +71,10 @@ def decode_any(data: bytes | memoryview) -> AnyMessage:
     try:
         outer = pb.RaftMessage.FromString(data)
     except DecodeError:
-        raise ValueError("no message between members") from None
+        raise ValueError("not a Raft message") from None
     kind = outer.WhichOneof("message")
     if kind is None:
-        raise ValueError("a message of no kind that this version knows")
+        raise ValueError("unknown message type")
     return _DECODERS[kind](getattr(outer, kind))
 
 
@@ -112,7 +112,7 @@ def _encode_any_append(message: m.AppendEntries) -> bytes:
     if first.index != message.previous_index + 1:
         raise ValueError(f"entry {first.index} does not follow {message.previous_index}")
     if first.term < message.previous_term or last.term > message.term:
-        raise ValueError("the terms of entries ascend up to the sender's")
+        raise ValueError("entry terms must not decrease or exceed the sender's term")
     _check_count(len(entries))
     if last.index != first.index + len(entries) - 1:
         raise ValueError(f"entries {first.index} to {last.index} are not contiguous")
@@ -129,7 +129,7 @@ def _add_runs(inner: pb.RaftAppendEntries, entries: tuple[LogEntry, ...]) -> Non
     run = inner.runs.add(term=entries[0].term)
     for entry in entries:
         if entry.term < run.term:
-            raise ValueError("the terms of entries ascend")
+            raise ValueError("entry terms must not decrease")
         if entry.term > run.term:
             run = inner.runs.add(term=entry.term)
         run.count += 1
@@ -142,7 +142,7 @@ def _decode_append(inner: pb.RaftAppendEntries) -> m.AppendEntries:
         count, index = len(data), inner.previous_index + 1
         _check_count(count)
         if index + count - 1 > _INDEX_MAX:
-            raise ValueError("entries behind the last possible index")
+            raise ValueError("entries exceed the maximum index")
         runs = inner.runs
         if len(runs) == 1 and runs[0].count == count:
             _check_terms((inner.previous_term, runs[0].term, inner.term))
@@ -150,7 +150,7 @@ def _decode_append(inner: pb.RaftAppendEntries) -> m.AppendEntries:
         else:
             entries = tuple(map(LogEntry, range(index, index + count), _terms(inner, count), data))
     elif inner.runs:
-        raise ValueError("terms of no entries")
+        raise ValueError("terms were given without entries")
     return m.AppendEntries(
         inner.term, inner.previous_index, inner.previous_term, inner.commit_index, inner.round, entries
     )
@@ -161,7 +161,7 @@ def _terms(inner: pb.RaftAppendEntries, count: int) -> list[int]:
         raise ValueError("more runs of terms than entries")
     _check_terms((inner.previous_term, *[run.term for run in inner.runs], inner.term))
     if sum(run.count for run in inner.runs) != count or any(run.count == 0 for run in inner.runs):
-        raise ValueError(f"the terms of {count} entries do not add up to so many")
+        raise ValueError(f"the term runs do not add up to {count} entries")
     terms: list[int] = []
     for run in inner.runs:
         terms += [run.term] * run.count
@@ -170,7 +170,7 @@ def _terms(inner: pb.RaftAppendEntries, count: int) -> list[int]:
 
 def _check_terms(terms: tuple[int, ...]) -> None:
     if any(after < before for before, after in pairwise(terms)):
-        raise ValueError("the terms of entries ascend up to the sender's")
+        raise ValueError("entry terms must not decrease or exceed the sender's term")
 
 
 def _check_count(count: int) -> None:
@@ -221,7 +221,7 @@ def _decode_chunk(inner: pb.RaftSnapshotChunk) -> m.SnapshotChunk:
 
 def _check_chunk(offset: int, length: int, total: int) -> None:
     if offset + length > total:
-        raise ValueError(f"a piece up to {offset + length} of a snapshot of {total} bytes")
+        raise ValueError(f"a chunk ends at offset {offset + length} of a snapshot of {total} bytes")
 
 
 def _encode_forward(message: Forward) -> bytes:

@@ -23,7 +23,7 @@ from cloudless.identity.signing import ASSIGNMENT_LEASE, Signer
 
 _PHASE_MIN: Final = 0.75  # of the interval of renewals
 
-RENEWALS = Counter("cloudless_assignment_leases_renewed_total", "Leases of assignments renewed for connected nodes.")
+RENEWALS = Counter("cloudless_assignment_leases_renewed_total", "Assignment leases renewed for connected nodes.")
 
 
 class Granting:

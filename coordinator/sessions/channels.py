@@ -30,10 +30,8 @@ CHANNELS_PER_NODE_MAX = 256
 _BUFFERED_FRAMES_MAX = 16
 _RELAY_GRACE_MS = 2_000  # for the way there: its own refusal says more than our giving up
 
-OPEN_CHANNELS = Gauge("cloudless_channels_open", "Channels to nodes that are open now.")
-CHANNEL_REQUESTS = Counter(
-    "cloudless_channel_requests_total", "Channels that were asked for, by outcome.", ["kind", "result"]
-)
+OPEN_CHANNELS = Gauge("cloudless_channels_open", "Open channels to nodes.")
+CHANNEL_REQUESTS = Counter("cloudless_channel_requests_total", "Channel requests by outcome.", ["kind", "result"])
 
 ChannelStream = MessageStream[session_pb2.ChannelResponse, session_pb2.ChannelRequest]
 RelayClientStream = MessageStream[member_pb2.RelayChannelRequest, member_pb2.RelayChannelResponse]
@@ -314,7 +312,7 @@ class ChannelTable:
             raise ResourceExhausted(
                 f"node {node_id} has {CHANNELS_PER_NODE_MAX} open channels",
                 reason="TooManyChannels",
-                remedy="end some log or exec sessions",
+                remedy="close some log or exec sessions",
             )
         kind = request.WhichOneof("open") or "unknown"
         channel_id = self._new_id()
@@ -333,7 +331,7 @@ class ChannelTable:
             raise Unavailable(
                 f"node {node_id} did not open the channel within {self._open_timeout_ms // 1000} s",
                 reason="ChannelNotOpened",
-                remedy="try again; see whether the node is overloaded",
+                remedy="try again, and check whether the node is overloaded",
             ) from None
         except asyncio.CancelledError:
             if wanted.dialled.done() and not wanted.dialled.cancelled() and wanted.dialled.exception() is None:
@@ -355,7 +353,7 @@ class ChannelTable:
         wanted = self._wanted.get(channel_id)
         if wanted is None or wanted.node_id != node_id or wanted.dialled.done():
             log.warning("channel.refused", node=node_id)
-            raise PermissionDenied("no such channel is wanted from this node", reason="ChannelUnknown")
+            raise PermissionDenied("no such channel was requested from this node", reason="ChannelUnknown")
         channel = NodeChannel(node_id, stream, wanted.request)
         of_node = self._open.setdefault(node_id, set())
         of_node.add(channel)

@@ -1,6 +1,6 @@
-"""What the log says, told to whom it concerns: the sessions of the nodes that are connected here, and who judges them.
+"""Dispatches committed changes to the affected local sessions and to the failure detector.
 
-Thousands of sessions may have to hear of one entry: they are told a few at a time.
+One entry can affect thousands of sessions, so they are notified in small batches.
 """
 
 from __future__ import annotations

@@ -157,7 +157,8 @@ class Contests:
             f"another agent with the identity of node {node_id} is connected, "
             f"from {incumbent.address or 'an unknown address'}",
             reason="IdentityInUse",
-            remedy="if two devices share one data folder, empty one of them and enrol it anew under its own name",
+            remedy="if two devices have the same data directory, "
+            "empty it on one of them and enrol that device again under its own name",
         )
 
     def _record(self, event: RecordEvent) -> None:
@@ -190,7 +191,7 @@ def replaced(node_id: str) -> FailedPrecondition:
     return FailedPrecondition(
         f"another agent with the identity of node {node_id} connected",
         reason="SessionReplaced",
-        remedy="if two devices share one data folder, enrol one of them anew under its own name",
+        remedy="if two devices have the same data directory, enrol one of them again under its own name",
     )
 
 

@@ -40,8 +40,8 @@ class EgressDenials:
             severity=Severity.WARNING,
             resource=f"replica/{replica.id}",
             namespace=replica.namespace,
-            description=f"it may not connect to {places}{more}; spec.egress of workload {replica.workload} would have "
-            "to allow it",
+            description=f"egress to {places}{more} was denied; "
+            f"to allow it, change spec.egress of workload {replica.workload}",
             metadata={"node": self._node_id, "workload": replica.workload},
         )
         return True

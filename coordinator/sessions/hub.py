@@ -210,7 +210,7 @@ class SessionHub:
         if hello is None:
             return
         if hello.only_with_leader and self._leaderless():
-            raise Unavailable("this coordinator knows no leader either", reason="NoLeader")
+            raise Unavailable("this coordinator has no leader either", reason="NoLeader")
         address = address[:_ADDRESS_LENGTH_MAX]
         await self._contests.settle(
             node_id,
@@ -348,13 +348,13 @@ class SessionHub:
             async with asyncio.timeout(HELLO_TIMEOUT_MS / 1000):
                 first = await stream.receive()
         except TimeoutError:
-            raise DeadlineExceeded("no hello came", reason="HelloExpected") from None
+            raise DeadlineExceeded("no hello was received", reason="HelloExpected") from None
         except Unavailable:
             return None
         if first is None:
             return None
         if first.WhichOneof("message") != "hello":
-            raise InvalidArgument("a session begins with a hello", reason="HelloExpected")
+            raise InvalidArgument("a session must start with a hello", reason="HelloExpected")
         return first.hello
 
     def _replace(self, node_id: str, session: AgentSession) -> None:

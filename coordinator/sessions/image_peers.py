@@ -35,7 +35,7 @@ from cloudless.errors import (
 )
 
 log = structlog.get_logger(__name__)
-FETCHES = Counter("cloudless_image_fetches_total", "Blobs that nodes wanted from each other, by outcome.", ["result"])
+FETCHES = Counter("cloudless_image_fetches_total", "Blob requests between nodes, by outcome.", ["result"])
 
 BUSY: Final = "NeighboursBusy"
 _NODE_BUSY: Final = "NeighbourBusy"  # of one node
@@ -93,9 +93,9 @@ class Neighbours:
             self._check(node_id, wanted)
             if self._transfers.total() >= self._at_once or self._transfers[node_id] >= PER_NODE_MAX:
                 raise ResourceExhausted(
-                    "this coordinator hands on as many parts of images as it may",
+                    "this coordinator has reached its limit of concurrent image transfers",
                     reason=BUSY,
-                    remedy="it is asked again soon; session.image_transfers_at_once raises the limit",
+                    remedy="the node retries soon; session.image_transfers_at_once raises the limit",
                 )
             self._transfers[node_id] += 1
         try:
@@ -119,21 +119,22 @@ class Neighbours:
             type="security.image_altered",
             severity=Severity.WARNING,
             resource=f"node/{by}",
-            description=f"node {node_id} got other bytes from {by} than {digest} of {wanted.image}; they were not used",
+            description=f"node {node_id} received data from {by} that does not match {digest} of {wanted.image}; "
+            "it was discarded",
             metadata={"node": by, "to": node_id, "digest": digest, "image": wanted.image[:_METADATA_MAX]},
         )
 
     def _check(self, node_id: str, wanted: session_pb2.FetchBlobStart) -> None:
         if not _DIGEST.fullmatch(wanted.digest) or wanted.offset < 0 or len(wanted.image) > _IMAGE_LENGTH_MAX:
-            raise InvalidArgument("a blob is named by its image and sha256 digest", reason="BadDigest")
+            raise InvalidArgument("a blob request needs an image and a sha256 digest", reason="BadDigest")
         if len(wanted.not_from) > _EXCLUDED_MAX:
-            raise InvalidArgument(f"more than {_EXCLUDED_MAX} nodes are ruled out", reason="TooManyNodes")
+            raise InvalidArgument(f"more than {_EXCLUDED_MAX} nodes are excluded", reason="TooManyNodes")
         repository = image_access.repository(wanted.image)
         by_hand = any(image_access.repository(image) == repository for image in self._hub.pulled_by_hand(node_id))
         if not by_hand and not image_access.is_assigned(self._state(), node_id, wanted.image):
             log.warning("image.fetch_refused", node=node_id, image=wanted.image, blob=wanted.digest)
             raise PermissionDenied(
-                f"node {node_id} was not told to run or to pull {wanted.image}", reason="ImageNotAssigned"
+                f"node {node_id} was not assigned to run or pull {wanted.image}", reason="ImageNotAssigned"
             )
 
     async def _find(self, node_id: str, wanted: session_pb2.FetchBlobStart) -> Source:
@@ -158,11 +159,12 @@ class Neighbours:
             self._lacking.add(blob, each, until_ms=now_ms + _LACKING_MS)
         if source is None and search.busy:
             raise ResourceExhausted(
-                f"{', '.join(sorted(search.busy)[:3])} may have {wanted.digest}, and serves others", reason=BUSY
+                f"{', '.join(sorted(search.busy)[:3])} may have {wanted.digest}, but is busy serving other nodes",
+                reason=BUSY,
             )
         if source is None:
             raise NotFound(
-                f"none of {len(asked)} other nodes gives {wanted.digest} of {wanted.image}", reason=NO_NEIGHBOUR
+                f"none of {len(asked)} other nodes can serve {wanted.digest} of {wanted.image}", reason=NO_NEIGHBOUR
             )
         self._having.add(repository, source.node_id, until_ms=now_ms + _HAVING_MS)
         self._given.add(f"{node_id} {wanted.digest}", source.node_id, until_ms=now_ms + _HAVING_MS)

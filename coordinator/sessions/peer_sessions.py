@@ -39,8 +39,10 @@ SILENT_INTERVALS: Final = 2
 # Who connects within this time is told together: a thousand agents that return make no thousand answers.
 _GATHER_MS: Final = 25
 
-OBSERVED = Gauge("cloudless_coordinators_observed", "Other coordinators whose agents are known here.")
-OBSERVATIONS_LOST = Counter("cloudless_coordinator_observations_lost_total", "Times another coordinator fell silent.")
+OBSERVED = Gauge("cloudless_coordinators_observed", "Other coordinators whose agent sessions this one tracks.")
+OBSERVATIONS_LOST = Counter(
+    "cloudless_coordinator_observations_lost_total", "Times that the session stream from another coordinator was lost."
+)
 
 RelayStream = MessageStream[member_pb2.RelayChannelRequest, member_pb2.RelayChannelResponse]
 
@@ -262,7 +264,7 @@ class Observer:
     async def _follow(self, name: str) -> None:
         failures = 0
         while True:
-            answered, cause = False, "it ended the stream"
+            answered, cause = False, "it closed the stream"
             try:
                 async with aclosing(self._peers.observe(name)) as answers:
                     async for answer in _patiently(answers, CONNECT_TIMEOUT_MS / 1000, self._silence_s):
@@ -274,7 +276,7 @@ class Observer:
             except CloudlessError as error:
                 cause = error.message
             except TimeoutError:
-                cause = "it says nothing"
+                cause = "it stopped responding"
             except Exception as error:
                 # A bug must not end the subscription; the hub's other work depends on it.
                 log.error("coordinator.observation_failed", coordinator=name, exc_info=error)

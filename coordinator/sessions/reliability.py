@@ -24,7 +24,7 @@ log = structlog.get_logger(__name__)
 
 START_SECONDS = Histogram(
     "cloudless_replica_start_seconds",
-    "Time from the placement of a replica until it ran, its images included.",
+    "Time from the placement of a replica until it runs, including image pulls.",
     buckets=(0.5, 1, 2, 3, 5, 10, 20, 30, 60, 120, 300, 600),
 )
 

@@ -1,8 +1,7 @@
-"""The catalogue that nodes are given: where each service leads now, whose each address is, and what changed since any
-of them was told.
+"""Maintains the service catalog for nodes: service endpoints, address owners, and incremental updates to both.
 
-One per coordinator, from its own state. What changes in a moment is told together, so that a rollout of a thousand
-replicas is not a thousand messages to each node.
+Each coordinator builds one from its own state. Changes are batched briefly, so that a rollout of a thousand replicas
+does not send a thousand messages to each node.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key as ServiceKey
 from cloudless.core.service import Service
 
-SERVICES = Gauge("cloudless_services", "Services that this coordinator tells nodes of.")
+SERVICES = Gauge("cloudless_services", "Services in the catalog that this coordinator sends to nodes.")
 
 GATHER_S: Final = 0.05
 PART_BYTES: Final = 2**20  # of one message; the transport takes four times as much

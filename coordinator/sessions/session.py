@@ -164,7 +164,8 @@ class AgentSession:
         """Queues a request to dial. Raises ResourceExhausted with reason `TooManyChannels`."""
         if len(self._channels) >= CHANNELS_WAITING_MAX:
             raise ResourceExhausted(
-                f"{CHANNELS_WAITING_MAX} channels to node {self.node_id} wait to be opened", reason="TooManyChannels"
+                f"{CHANNELS_WAITING_MAX} channels to node {self.node_id} are waiting to be opened",
+                reason="TooManyChannels",
             )
         self._channels.append(message)
         self._write_due.set()
@@ -242,7 +243,7 @@ class AgentSession:
                 self.left = f"{LEFT}: {message.goodbye.reason[:200]}" if message.goodbye.reason else LEFT
                 return
             elif kind == "hello":
-                raise InvalidArgument("a session has one hello", reason="UnexpectedHello")
+                raise InvalidArgument("a session allows only one hello", reason="UnexpectedHello")
             # A message of a later version has no kind here: it is ignored.
 
     def _measure_skew(self, wall_clock_ms: int, now_ms: int) -> None:

@@ -43,7 +43,7 @@ RETRY_DELAY_MS_MIN = 100
 RETRY_DELAY_MS_MAX = 5_000
 LEADERLESS_DELAY_MS_MAX = 1_000  # there is a new leader soon, or there is nothing else to do
 
-REPORTS = Counter("cloudless_replica_reports_total", "Reports of replicas received, by what they led to.", ["result"])
+REPORTS = Counter("cloudless_replica_reports_total", "Replica status reports received, by result.", ["result"])
 
 
 class Snapshot(Protocol):
@@ -275,7 +275,7 @@ class Recorder:
             type="security.journal_refused",
             severity=Severity.WARNING,
             resource=f"node/{self._node_id}",
-            description=f"the node's stored assignments were not a coordinator's word ({self._journal_refused}); "
+            description=f"the node's stored assignments failed verification ({self._journal_refused}); "
             "nothing was started from them",
             metadata={"node": self._node_id, "reason": self._journal_refused},
         )
@@ -293,8 +293,9 @@ class Recorder:
                 type="cluster.set_back",
                 severity=Severity.ERROR,
                 resource=f"node/{self._node_id}",
-                description=f"has work of entry {known}, the log ends at {index}: the coordinators' disk was set back, "
-                "and the node takes no changes from them until `cloudlessctl cluster recover`",
+                description=f"has assignments from entry {known}, but the log ends at {index}: the coordinators' "
+                "disk was rolled back, and the node ignores their changes until "
+                "`cloudlessctl cluster recover`",
                 metadata={"known": str(known), "index": str(index)},
             )
             said_once = f"set-back/{self._node_id}/{self._instance_id}/{known}"
@@ -360,7 +361,7 @@ class Recorder:
             async with asyncio.timeout(max(self._silence_ms, RETRY_DELAY_MS_MAX) / 1000):
                 await self._store.propose(command, actor=f"node/{self._node_id}")
         except TimeoutError:
-            raise Unavailable("the log did not take the report in time", reason="NotRecordedInTime") from None
+            raise Unavailable("the report was not committed in time", reason="NotRecordedInTime") from None
 
 
 def _nothing(sequence: int) -> None:
@@ -391,5 +392,5 @@ def removed(node_id: str) -> PermissionDenied:
     return PermissionDenied(
         f"node {node_id} is not a member of this fabric",
         reason="NodeRemoved",
-        remedy="to enrol it again, remove identity/ from its data folder and start it with a new join token",
+        remedy="to enrol it again, remove identity/ from its data directory and start it with a new join token",
     )

@@ -14,7 +14,7 @@ from prometheus_client import Counter
 from cloudless.coordinator.engine.interface import Committed, Engine
 from cloudless.errors import CloudlessError, DiskFull, ResourceExhausted, Unavailable
 
-PROPOSALS_REPEATED = Counter("cloudless_store_proposals_repeated_total", "Proposals repeated by the store itself.")
+PROPOSALS_REPEATED = Counter("cloudless_store_proposals_repeated_total", "Proposals retried by the store.")
 
 PROPOSE_TIMEOUT_S: Final = 10.0
 # Pauses before a proposal of unknown outcome is repeated: the first, and the longest. An election takes longer.
@@ -62,7 +62,7 @@ class Proposer:
 
 def _repetition_refused(error: CloudlessError) -> Unavailable:
     return Unavailable(
-        f"the outcome of this write is unknown; its repetition was refused: {error.message}",
+        f"the outcome of this write is unknown; its retry was refused: {error.message}",
         reason="OutcomeUnknown",
-        remedy="repeat it with the same request id",
+        remedy="retry with the same request id",
     )

@@ -102,7 +102,7 @@ class Feed(Generic[S]):
     def watch(self, from_index: int) -> Watch[S]:
         if from_index < self._known_from:
             raise Compacted(
-                f"changes are kept from index {self._known_from} on, index {from_index} is too old",
+                f"changes are kept from index {self._known_from}; index {from_index} is too old",
                 remedy="list again and watch from the index of that list",
             )
         if from_index > self._newest_index:
@@ -138,12 +138,13 @@ class Feed(Generic[S]):
         """The batch of this number, or None when it is yet to come. Raises WatchLagged, Compacted, Unavailable."""
         if number < self._replaced_at:
             raise Compacted(
-                f"this coordinator got a snapshot of index {self._known_from} in place of the changes before it",
+                f"this coordinator installed a snapshot of index {self._known_from}, "
+                "so earlier changes are unavailable",
                 remedy="list again and watch from the index of that list",
             )
         if number < self._oldest:
             raise WatchLagged(
-                f"the watcher is {self._next - number} changes behind, {WATCH_BATCHES} are kept",
+                f"the watcher is {self._next - number} changes behind; only {WATCH_BATCHES} are kept",
                 remedy="list again and watch from the index of that list",
             )
         if number == self._next and self._closed:

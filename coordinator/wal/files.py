@@ -91,7 +91,7 @@ def in_use(path: Path, holder: str) -> FailedPrecondition:
     return FailedPrecondition(
         f"the data directory {path.parent} is in use by another coordinator{holder}",
         reason="DataDirectoryInUse",
-        remedy="stop that coordinator, or give this one a data directory of its own",
+        remedy="stop that coordinator, or give this one its own data directory",
     )
 
 

@@ -56,7 +56,7 @@ class Incoming:
         try:
             found, _ = read_file(snapshots.filesystem, self._temporary, index=self.index)
             if self._offset != self.total_bytes:
-                raise Corrupt(f"{self._offset} bytes of {self.total_bytes} of snapshot {self.index} arrived")
+                raise Corrupt(f"received only {self._offset} of {self.total_bytes} bytes of snapshot {self.index}")
             file.sync()
             snapshots.publish(self._temporary, self.index, self.total_bytes)
             file.close()

@@ -85,7 +85,7 @@ class Index:
         if index < self.base_index:
             raise self.compacted(index)
         if index > self.last_index:
-            raise IndexError(f"entry {index} is behind the end of the log, {self.last_index}")
+            raise IndexError(f"entry {index} is past the end of the log, {self.last_index}")
         return _value_at(self._terms, index)
 
     def places(self, from_index: int, to_index: int) -> list[Place]:

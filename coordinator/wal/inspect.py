@@ -293,20 +293,22 @@ def _text(report: Report) -> str:
     )
     lines.append(f"state    {report.state_hash}")
     lines.append(f"replay   {report.replay_hash or 'the beginning of the log is compacted'}")
-    lines.append("good" if report.consistent else "DAMAGED  the snapshot is not what the log leads to")
+    lines.append("good" if report.consistent else "DAMAGED  the snapshot does not match a replay of the log")
     return "\n".join(lines)
 
 
 def main(argv: Sequence[str] | None = None) -> int:
     """0: good; 1: a coordinator would refuse to start, or snapshot and log disagree."""
     parser = argparse.ArgumentParser("cloudless.coordinator.wal.inspect", description=(__doc__ or "").split("\n")[0])
-    parser.add_argument("directory", type=Path, help="the folder with wal/ and snapshots/")
-    parser.add_argument("--entries", action="store_true", help="one line of JSON for each entry of the log")
-    parser.add_argument("--json", action="store_true", help="the report as JSON")
-    parser.add_argument("--trust-domain", default="cloudless.local", help="of the fabric, while it has no snapshot")
+    parser.add_argument("directory", type=Path, help="the directory that contains wal/ and snapshots/")
+    parser.add_argument("--entries", action="store_true", help="print one line of JSON for each log entry")
+    parser.add_argument("--json", action="store_true", help="print the report as JSON")
+    parser.add_argument(
+        "--trust-domain", default="cloudless.local", help="the fabric's trust domain, used if there is no snapshot yet"
+    )
     options = parser.parse_args(argv)
     if not (options.directory / "wal").is_dir():
-        sys.stderr.write(f"{options.directory} has no wal folder: it is not a coordinator's store\n")
+        sys.stderr.write(f"{options.directory} has no wal directory: it is not a coordinator's store\n")
         return 1
     inspector = fabric_inspector(options.directory, trust_domain=options.trust_domain)
     try:

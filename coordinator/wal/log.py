@@ -48,8 +48,10 @@ FSYNC_SECONDS = LoopHistogram(
 )
 LAST_LOG_INDEX = LoopGauge("cloudless_raft_last_log_index", "Index of the last entry in the log.")
 
-_DISK_FULL_REMEDY = "free space on the coordinator's disk; writes are accepted again as soon as there is room"
-_DISK_FAILED_REMEDY = "check the disk (dmesg), then start the coordinator again: it recovers what is really on it"
+_DISK_FULL_REMEDY = "free space on the coordinator's disk; writes resume as soon as space is available"
+_DISK_FAILED_REMEDY = (
+    "check the disk (dmesg), then restart the coordinator, which recovers the data that reached the disk"
+)
 
 
 class Log:
@@ -160,7 +162,7 @@ class Log:
             if file is not None:
                 file.close()
             if error.errno not in NO_SPACE:
-                raise self._fail("write anew the newest segment of", error) from error
+                raise self._fail("rewrite the newest segment of", error) from error
             self._remove(temporary)
             return None
         return file
@@ -448,7 +450,7 @@ class Log:
         except OSError as error:
             if error.errno in NO_SPACE:  # a full copy-on-write file system
                 raise self._full(error) from error
-            raise self._fail("cut the room of", error) from error
+            raise self._fail("truncate the unused tail of", error) from error
         self._room = self._size
 
     def _roll(self) -> None:

@@ -1,6 +1,6 @@
-"""The state machine as the log sees it, and the fabric's own one.
+"""The state machine interface that the log uses, and its implementation for the fabric's state.
 
-The log, recovery and the store are written against `Machine` and know nothing of nodes or workloads.
+The log, recovery and the store depend only on `Machine`, and know nothing about nodes or workloads.
 """
 
 from __future__ import annotations
@@ -143,5 +143,5 @@ class FabricMachine:
 
 def _give_way() -> None:
     """Lets the event loop have the interpreter where it waits for it. It would get it anyway, but each time only after
-    a millisecond (`wal.collector`), and it needs it several times for each write."""
+    a millisecond (`gc_tuning`), and it needs it several times for each write."""
     time.sleep(0)

@@ -55,7 +55,7 @@ def read_log(filesystem: Filesystem, directory: Path, *, covered_index: int = 0)
         content.newest = read_segment(filesystem, directory / file_name(sequence), newest=sequence == found[-1])
         _replay(content, content.newest)
     if missing is not None and content.index.base_index > covered_index:
-        raise Corrupt(f"the log has lost a file: {missing} is missing", remedy=REMEDY)
+        raise Corrupt(f"a log file was lost: {missing} is missing", remedy=REMEDY)
     return content
 
 
@@ -103,4 +103,4 @@ def _replay_record(content: LogContent, segment: Segment, found: Record) -> None
         content.index.drop_from(found.index, term_before=found.term)
         content.internal = [entry for entry in content.internal if entry.index < found.index]
     else:
-        raise corrupt(segment.path, BadRecord(found.offset, "a segment's marker inside it"))
+        raise corrupt(segment.path, BadRecord(found.offset, "unexpected segment marker"))

@@ -141,7 +141,7 @@ def decode(data: bytes, offset: int, *, salt: int, origin: int = 0) -> Record:
     """The record at `offset` of `data`, which begins at offset `origin` of its file. Raises BadRecord for anything
     else; never another error, whatever the bytes."""
     if len(data) - offset < HEADER_BYTES:
-        raise BadRecord(offset, f"{len(data) - offset} bytes are left, a header has {HEADER_BYTES}")
+        raise BadRecord(offset, f"{len(data) - offset} bytes are left, but a header needs {HEADER_BYTES}")
     magic, kind_number, length, payload_crc, synced, term, index = _HEADER.unpack_from(data, offset)
     (header_crc,) = _CRC.unpack_from(data, offset + _HEADER.size)
     if magic != MAGIC:
@@ -154,7 +154,7 @@ def decode(data: bytes, offset: int, *, salt: int, origin: int = 0) -> Record:
     start = offset + HEADER_BYTES
     end = start + length
     if end > len(data):
-        raise BadRecord(offset, f"the record ends {end - len(data)} bytes behind the file")
+        raise BadRecord(offset, f"the record extends {end - len(data)} bytes past the end of the file")
     payload = data[start:end]
     if zlib.crc32(payload, salt) != payload_crc:
         raise BadRecord(offset, "the payload fails its checksum")
@@ -170,7 +170,7 @@ def decode_segment_head(data: bytes) -> tuple[SegmentHead, int]:
     """The head of a segment file and the offset behind it. Raises BadRecord."""
     record = decode(data, 0, salt=0)
     if record.kind is not Kind.SEGMENT or len(record.payload) != _SEGMENT.size:
-        raise BadRecord(0, "a segment must open with its marker")
+        raise BadRecord(0, "a segment must start with its marker")
     sequence, flags, salt, version = _SEGMENT.unpack(record.payload)
     if version != FORMAT:
         raise BadRecord(0, f"the log has format {version}, this version reads format {FORMAT}")

@@ -46,8 +46,8 @@ def check_continuity(start: StoredSnapshot | None, index: Index, snapshots: Snap
         )
     if start and covered <= index.last_index and index.term_at(covered) != start.term:
         raise Corrupt(
-            f"the snapshot of entry {covered} is of term {start.term}, in the log that entry has term "
-            f"{index.term_at(covered)}: they are not of the same history",
+            f"the snapshot of entry {covered} has term {start.term}, but that entry has term "
+            f"{index.term_at(covered)} in the log: they come from different histories",
             remedy=REMEDY,
         )
 

@@ -33,7 +33,7 @@ SUFFIX = ".wal"
 TEMPORARY = ".tmp"
 
 REMEDY = (
-    "nothing was changed; restore the data directory from a backup: without one, every write from this place on is "
+    "nothing was changed; restore the data directory from a backup: without one, every write from this offset on is "
     "lost; `python -m cloudless.coordinator.wal.inspect DIR` shows what can still be read"
 )
 
@@ -127,7 +127,7 @@ def read_segment(filesystem: Filesystem, path: Path, *, newest: bool) -> Segment
             for later in record.good_records_after(data, offset, salt=head.salt):
                 if later.synced > offset:
                     raise corrupt(
-                        path, BadRecord(offset, f"{bad.why}, and the good record at {later.offset} came after it")
+                        path, BadRecord(offset, f"{bad.why}, and a valid record follows at {later.offset}")
                     ) from None
             torn = Torn(offset, length, bad.why)
             break

@@ -82,7 +82,7 @@ def decode_head(data: bytes) -> tuple[StoredSnapshot, int, int, int]:
         raise ValueError(f"it has only {len(data)} bytes")
     magic, version, checksum = _HEAD.unpack_from(data)
     if magic != MAGIC:
-        raise ValueError("it is no snapshot")
+        raise ValueError("it is not a snapshot")
     if not 1 <= version <= FORMAT:
         raise ValueError(f"it has format {version}, this version reads up to format {FORMAT}")
     index, term, length = _BODY_HEAD.unpack_from(data, _HEAD.size)
@@ -123,7 +123,7 @@ def read_file(filesystem: Filesystem, path: Path, *, index: int) -> tuple[Stored
         body = head[start:] if len(head) < _FIRST_READ_BYTES else filesystem.read(path, offset=start)
         found = _with_body(head[:start], body)
         if found.index != index:
-            raise ValueError(f"it is of index {found.index}")
+            raise ValueError(f"it has index {found.index}")
     except ValueError as error:
         raise Corrupt(f"the snapshot {path} is damaged: {error}") from None
     return found, start + len(body)

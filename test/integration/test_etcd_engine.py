@@ -142,7 +142,7 @@ async def test_who_wants_another_leader_is_told_how(stores):
     store = await stores("c1")
     with pytest.raises(FailedPrecondition) as refused:
         await store.membership.transfer()
-    assert "restarts" in refused.value.remedy
+    assert "to change the leader, restart it" in refused.value.remedy
     assert "raft" not in refused.value.remedy
 
 
@@ -403,5 +403,5 @@ async def test_a_coordinator_starts_while_the_first_members_of_etcd_are_away(tmp
 def test_no_certificate_is_silently_left_out(tmp_path, named):
     """Without an authority, the connection would have no TLS at all."""
     (tmp_path / "some.pem").write_text("")
-    with pytest.raises(InvalidArgument, match="one is missing"):
+    with pytest.raises(InvalidArgument, match="cert_file and key_file is missing"):
         EtcdClient(EtcdConfig(**dict.fromkeys(named, tmp_path / "some.pem")))

@@ -473,5 +473,5 @@ async def test_a_blob_goes_on_from_another_node_when_the_first_one_goes(c: Runni
                 assert await fetch("web:1") == layer
             with pytest.raises(FailedPrecondition) as refused:
                 await fetch("other:1")
-            assert "was not told to run or to pull" in refused.value.message
+            assert "was not assigned to run or pull" in refused.value.message
     assert 0 < offsets[-1] <= 6 * 2**20

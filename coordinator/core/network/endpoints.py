@@ -1,7 +1,7 @@
-"""Where services lead: the ready replicas of the workloads that they select.
+"""Computes service endpoints: the ready replicas of the workloads that a service selects.
 
-A function of the state. What is selected is found by one of the selector's labels, so that a thousand services among a
-thousand workloads are not a million comparisons.
+The result depends only on the state. Workloads are looked up by one of the selector's labels, so that a thousand
+services and a thousand workloads do not take a million comparisons.
 """
 
 from __future__ import annotations

@@ -25,7 +25,9 @@ def of_service(service: Service, port: int = 0) -> Destination:
     name = f"service {service.metadata.namespace}/{service.metadata.name}"
     if not service.virtual_ip:
         raise FailedPrecondition(
-            f"{name} is headless: it has no address of its own", reason="NoAddress", remedy="name one of its replicas"
+            f"{name} is headless: it has no address of its own",
+            reason="NoAddress",
+            remedy="specify one of its replicas",
         )
     ports = [each.port for each in service.spec.ports if (each.protocol or Protocol.TCP) is Protocol.TCP]
     return Destination(name, service.virtual_ip, _chosen(name, ports, port))
@@ -36,7 +38,7 @@ def of_replica(state: State, replica: Replica, port: int = 0) -> Destination:
     name = f"replica {replica.namespace}/{replica.id}"
     if not is_reachable(replica.status.address):
         raise FailedPrecondition(
-            f"{name} has no address of its own (now)", reason="NoAddress", remedy="name its node in its place"
+            f"{name} currently has no address of its own", reason="NoAddress", remedy="specify its node instead"
         )
     return Destination(name, replica.status.address, _chosen(name, tcp_ports(state.spec_of(replica)), port))
 
@@ -56,5 +58,5 @@ def _chosen(name: str, ports: list[int], port: int) -> int:
     if ports and port in (0, *ports):
         return port or ports[0]
     what = f"TCP port {port}" if port else "TCP port"
-    told = f"it has {', '.join(map(str, ports))}" if ports else "ask its node in its place"
-    raise FailedPrecondition(f"{name} names no {what}", reason="NoPort", remedy=told)
+    told = f"it declares {', '.join(map(str, ports))}" if ports else "specify its node instead"
+    raise FailedPrecondition(f"{name} declares no {what}", reason="NoPort", remedy=told)

@@ -1,7 +1,7 @@
-"""Which replicas a node may be connected to through the coordinators: those that its own may connect to.
+"""Authorizes tunnels through a coordinator: a node may reach the replicas that its own replicas may reach.
 
-Where a replica is on the network of its device, all that listens there would be reached with it, on the loopback too:
-only the ports that it declares are.
+For a replica on the host network, only its declared ports are allowed. Otherwise the tunnel would expose every listener
+on the device, including those on loopback.
 """
 
 from __future__ import annotations
@@ -19,18 +19,19 @@ def admit(state: State, node_id: str, *, namespace: str, replica_id: str, port: 
     """The replica, for one of `namespace` that runs on the node. Raises NotFound (`ReplicaNotFound`) and
     PermissionDenied (`NamespaceNotHere`, `NamespaceKeptOut`, `PortNotDeclared`)."""
     if not any(each.namespace == namespace and not each.stopping for each in state.replicas_on(node_id)):
-        raise PermissionDenied(f"nothing of namespace {namespace} runs on node {node_id}", reason="NamespaceNotHere")
+        raise PermissionDenied(f"no replica of namespace {namespace} runs on node {node_id}", reason="NamespaceNotHere")
     replica = state.replicas.get(replica_id)
     if replica is None or not replica.node_id:
-        raise NotFound(f"replica {replica_id} does not run", reason="ReplicaNotFound")
+        raise NotFound(f"replica {replica_id} is not running", reason="ReplicaNotFound")
     if replica.namespace != namespace and not _opened(state, replica, namespace, port):
         raise PermissionDenied(
-            f"no service of namespace {replica.namespace} lets {namespace} in to port {port} of replica {replica_id}",
+            f"no service of namespace {replica.namespace} allows {namespace} to reach port {port} of replica "
+            f"{replica_id}",
             reason="NamespaceKeptOut",
         )
     if not _has_own_network(state, replica) and port not in tcp_ports(state.spec_of(replica)):
         raise PermissionDenied(
-            f"replica {replica_id} is on the network of its device and does not declare TCP port {port}",
+            f"replica {replica_id} uses the host network and does not declare TCP port {port}",
             reason="PortNotDeclared",
             remedy=f"add containerPort: {port} to the workload {replica.workload}, if it listens there",
         )

@@ -12,5 +12,5 @@ The proposer makes the decision, and the entry carries the policy revision that 
 (`cloudless.core.policy.Admission`). Apply only compares revisions, so members with different library versions keep the
 same state.
 
-May import: `workloads`, `state`, `commands` and `persistent`; never `scheduler`.
+May import: `workloads` and the top-level modules of `core`; never `scheduler`.
 """

@@ -1,4 +1,4 @@
-"""Is a command one that the policies let through? Decided on a state, before the command is proposed."""
+"""Admission control: checks a command against the policies in a state, before the command is proposed."""
 
 from __future__ import annotations
 

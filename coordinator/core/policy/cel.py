@@ -136,10 +136,10 @@ class _Reader:
 
     def __init__(self, text: str) -> None:
         if len(text) > LENGTH_MAX:
-            raise Unfit(f"it has {len(text)} characters; at most {LENGTH_MAX}")
+            raise Unfit(f"it has {len(text)} characters; the limit is {LENGTH_MAX}")
         self._tokens = list(_tokens(text))
         if len(self._tokens) > TOKENS_MAX:
-            raise Unfit(f"it has {len(self._tokens)} words and signs; at most {TOKENS_MAX}")
+            raise Unfit(f"it has {len(self._tokens)} tokens; the limit is {TOKENS_MAX}")
         self._macros: list[str] = []  # the variables of those that are open
         self._open: list[tuple[str, bool]] = []  # (closing bracket, whether it closes a macro)
         self._literals = 0  # open lists and maps that are written out within a macro
@@ -174,9 +174,9 @@ class _Reader:
         elif sign == "+":
             self._additions += 1
             if self._macros:
-                raise Unfit("nothing can be added within a macro")
+                raise Unfit("the + operator is not allowed within a macro")
             if self._additions > ADDITIONS_MAX:
-                raise Unfit(f"it adds more than {ADDITIONS_MAX} times")
+                raise Unfit(f"it uses the + operator more than {ADDITIONS_MAX} times")
 
     def _opened(self, at: int, sign: str) -> None:
         before = self._tokens[at - 1] if at else ("", "")
@@ -184,15 +184,15 @@ class _Reader:
         macro = sign == "(" and before[1] in _MACROS and self._word(at - 2) == "."
         if macro:
             if len(self._macros) == NESTING_MAX:
-                raise Unfit(f"macros within macros: at most {NESTING_MAX} levels")
+                raise Unfit(f"macros can be nested at most {NESTING_MAX} levels deep")
             self._macros.append(self._after(at))
         if sign == "{" and follows:
-            raise Unfit("messages cannot be made here")
+            raise Unfit("message construction is not allowed")
         if sign == "{" or (sign == "[" and not follows):
             self._literals += bool(self._macros)
         self._open.append((_OPENS[sign], macro))
         if len(self._open) > DEPTH_MAX:
-            raise Unfit(f"brackets within brackets: at most {DEPTH_MAX} levels")
+            raise Unfit(f"brackets can be nested at most {DEPTH_MAX} levels deep")
 
     def _closed(self, sign: str) -> None:
         if not self._open or self._open[-1][0] != sign:
@@ -208,7 +208,7 @@ class _Reader:
             return  # a function
         self._references += 1
         if self._references > REFERENCES_MAX:
-            raise Unfit(f"it looks at variables more than {REFERENCES_MAX} times")
+            raise Unfit(f"it references variables more than {REFERENCES_MAX} times")
         if word in _ROOTS and word not in self._macros:
             self._names.add(word)
         if not self._macros:
@@ -216,20 +216,22 @@ class _Reader:
         if self._literals:
             raise Unfit("a list or map within a macro can hold constants only")
         if word in _LARGE and word not in self._macros:
-            raise Unfit(f"{word} cannot be looked at within a macro")
+            raise Unfit(f"{word} cannot be referenced within a macro")
         if word in self._macros[:-1] and word != self._macros[-1]:
-            raise Unfit(f"{word} cannot be looked at within a macro of another variable")
+            raise Unfit(f"{word} cannot be referenced within a macro of another variable")
 
     def _regex(self, at: int) -> None:
         # receiver.matches('...'); matches(text, '...') is refused with the rest.
         argument = self._tokens[at + 2] if at + 2 < len(self._tokens) else ("", "")
         if self._before(at) != "." or argument[0] != "text" or self._word(at + 3) != ")":
-            raise Unfit("matches takes a regular expression that is written out, as in x.matches('a.*')")
+            raise Unfit("matches requires a literal regular expression, as in x.matches('a.*')")
         most = REGEX_LENGTH_MAX_IN_MACRO if self._macros else REGEX_LENGTH_MAX
         if len(argument[1]) > most:
-            raise Unfit(f"a regular expression has at most {most} characters here")
+            raise Unfit(f"a regular expression can have at most {most} characters here")
         if not argument[1].isascii() or _LARGE_REGEX.search(argument[1]):
-            raise Unfit("a regular expression has no counted repetitions, classes of Unicode, flags or escaped letters")
+            raise Unfit(
+                "a regular expression cannot contain counted repetitions, Unicode classes, flags or escaped letters"
+            )
 
 
 def _tokens(text: str) -> Iterator[tuple[str, str]]:
@@ -237,7 +239,7 @@ def _tokens(text: str) -> Iterator[tuple[str, str]]:
     while at < len(text):
         found = _TOKEN.match(text, at)
         if found is None:
-            raise Unfit(f"{text[at : at + 10]!r} is nothing that an expression has")
+            raise Unfit(f"{text[at : at + 10]!r} is not a valid token")
         at = found.end()
         kind = str(found.lastgroup)
         if kind != "space":

@@ -36,11 +36,11 @@ def denied(namespace: str, name: str, denials: Sequence[PolicyFinding]) -> Denie
     else:
         lines = "".join(f"\n- {told(finding)}" for finding in denials[:_SHOWN])
         more = f"\n- and {len(denials) - _SHOWN} more" if len(denials) > _SHOWN else ""
-        text = f"{what} is denied by policy, {len(denials)} times:{lines}{more}"
+        text = f"{what} is denied by policy, with {len(denials)} violations:{lines}{more}"
     return Denied(
         text,
         what=f"workload/{namespace}/{name}",
         findings=denials,
         reason=DENIED,
-        remedy="change the workload; `cloudlessctl policy test -f FILE` shows what policies say of one",
+        remedy="change the workload; `cloudlessctl policy test -f FILE` checks it against the policies",
     )

@@ -1,7 +1,7 @@
-"""May more replicas of a workload be placed? Asked for each plan; what runs goes on, whatever the answer.
+"""Checks for each plan whether the policies allow new replicas of a workload. Running replicas are not affected.
 
-A workload is let in when it is written, and policies change afterwards: one that they would now deny keeps its
-replicas, and gets no new ones until it or the policies change.
+Admission happens when a workload is written, and policies can change later. A workload that they now deny keeps its
+replicas, but gets no new ones until it or the policies change.
 """
 
 from __future__ import annotations

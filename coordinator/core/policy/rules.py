@@ -20,23 +20,27 @@ def policy_violations(metadata: Metadata, spec: PolicySpec) -> tuple[Violation, 
             try:
                 cel.compiled(rule.cel)
             except cel.Unfit as error:
-                remedy = "see docs/policy.md for what an expression can say"
+                remedy = "see docs/policy.md for the supported expressions"
                 found.append(Violation(f"spec.rules[{index}].cel", f"the expression does not compile: {error}", remedy))
         if rule.signatures is not None:
             found += _signatures(rule, f"spec.rules[{index}]")
     if any(rule.signatures is not None for rule in spec.rules) and (spec.match.actors or spec.match.roles):
-        remedy = "put the rules about signatures into a policy without actors and roles"
-        found.append(Violation("spec.match", "signatures are verified at a start, which has no actor", remedy))
+        remedy = "put the signature rules into a policy without actors and roles"
+        found.append(
+            Violation("spec.match", "signatures are verified when a container starts, which has no actor", remedy)
+        )
     return tuple(found)
 
 
 def _signatures(rule: PolicyRule, path: str) -> Iterator[Violation]:
     assert rule.signatures is not None
     if rule.effect is PolicyEffect.AUDIT:
-        remedy = "write deny, and begin with one namespace (spec.match.namespaces)"
-        yield Violation(f"{path}.effect", "signatures cannot be audited: an image starts or it does not", remedy)
+        remedy = "use deny, and start with one namespace (spec.match.namespaces)"
+        yield Violation(
+            f"{path}.effect", "signature rules cannot be audited: an image either starts or is refused", remedy
+        )
     if not rule.signatures.keys:
-        yield Violation(f"{path}.signatures.keys", "a key is required", "add the public key that signs, in PEM")
+        yield Violation(f"{path}.signatures.keys", "a key is required", "add the signer's public key, in PEM format")
     for index, key in enumerate(rule.signatures.keys):
         try:
             public_key(key)

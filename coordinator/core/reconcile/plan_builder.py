@@ -1,4 +1,4 @@
-"""A plan being drawn up: bounded, and free of entries that would change nothing."""
+"""Builds a plan of bounded size, omitting entries that would change nothing."""
 
 from __future__ import annotations
 

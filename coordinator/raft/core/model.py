@@ -63,14 +63,14 @@ def encode_configuration(configuration: Configuration) -> bytes:
 def decode_configuration(data: bytes, *, index: int) -> Configuration:
     """Raises ValueError for what `encode_configuration` did not make."""
     if not data.startswith(CONFIGURATION):
-        raise ValueError("no configuration")
+        raise ValueError("no member configuration")
     try:
         document = json.loads(data[len(CONFIGURATION) :])
         members = tuple(Member(str(i), str(address), bool(voter)) for i, address, voter in document["members"])
         removed = tuple(str(i) for i in document["removed"])
         return Configuration(str(document["cluster"]), tuple(sorted(members, key=lambda m: m.id)), removed, index)
     except (KeyError, TypeError, ValueError, RecursionError) as error:
-        raise ValueError(f"a configuration that cannot be read: {error}") from None
+        raise ValueError(f"an unreadable member configuration: {error}") from None
 
 
 @quick_frozen

@@ -242,7 +242,7 @@ class ServerCall(msgspec.Struct, eq=False):
         except Exception as error:
             # The pipeline has said what its handlers raise: this is a request that is none, or an answer.
             log.info("rpc.unreadable", method=self._head.method, error=type(error).__name__)
-            self._code, self._details, self._trailers = grpc.StatusCode.INTERNAL, "the message cannot be read", ()
+            self._code, self._details, self._trailers = grpc.StatusCode.INTERNAL, "the message cannot be parsed", ()
             self._finish(None)
         finally:
             self._end()
@@ -256,7 +256,7 @@ class ServerCall(msgspec.Struct, eq=False):
             end = metadata.trailers(number, self._details, self._trailers)
         except ValueError as error:
             log.error("rpc.unsendable", method=self._head.method, error=str(error))
-            message, end = None, metadata.trailers(_INTERNAL, "the answer's metadata cannot be sent")
+            message, end = None, metadata.trailers(_INTERNAL, "the response metadata cannot be sent")
         self._link.answer(self._stream, message, end)
 
     def _end(self) -> None:
@@ -286,7 +286,7 @@ class ServerCall(msgspec.Struct, eq=False):
         data: bytes = serialize(message) if serialize else message
         if len(data) > self._link.answer_bytes_max:
             self._code, self._trailers = grpc.StatusCode.RESOURCE_EXHAUSTED, ()
-            self._details = f"the answer has {len(data)} bytes; at most {self._link.answer_bytes_max} can be sent"
+            self._details = f"the response has {len(data)} bytes; at most {self._link.answer_bytes_max} can be sent"
             self._finish(None)  # now: for the handler this may be just a stream that broke
             raise grpc.aio.AbortError(self._details)
         return data
@@ -295,20 +295,20 @@ class ServerCall(msgspec.Struct, eq=False):
         """None: the call was refused."""
         bits = _WINDOW_BITS.get(self._head.encoding)
         if bits is None:
-            self.refuse(grpc.StatusCode.UNIMPLEMENTED, f"compression {self._head.encoding[:50]!r} is not known here")
+            self.refuse(grpc.StatusCode.UNIMPLEMENTED, f"compression {self._head.encoding[:50]!r} is not supported")
             return None
         unpacking = zlib.decompressobj(bits)
         try:
             unpacked = unpacking.decompress(data, self._link.message_bytes_max + 1)
         except zlib.error:
-            self.refuse(grpc.StatusCode.INTERNAL, "the message cannot be unpacked")
+            self.refuse(grpc.StatusCode.INTERNAL, "the message cannot be decompressed")
             return None
         if len(unpacked) > self._link.message_bytes_max:
             self.refuse(
-                grpc.StatusCode.RESOURCE_EXHAUSTED, f"a message has at most {self._link.message_bytes_max} bytes"
+                grpc.StatusCode.RESOURCE_EXHAUSTED, f"a message can have at most {self._link.message_bytes_max} bytes"
             )
             return None
         if not unpacking.eof:
-            self.refuse(grpc.StatusCode.INTERNAL, "the message cannot be unpacked: its end is missing")
+            self.refuse(grpc.StatusCode.INTERNAL, "the message cannot be decompressed: it is truncated")
             return None
         return unpacked

@@ -164,7 +164,7 @@ class Connection(asyncio.Protocol):
                     f"Received message larger than max ({size} vs. {self.message_bytes_max})",  # as gRPC says it
                 )
             elif kind == session.MALFORMED:
-                call.refuse(grpc.StatusCode.INTERNAL, "the message is not framed as gRPC's")
+                call.refuse(grpc.StatusCode.INTERNAL, "the message has invalid gRPC framing")
             elif kind == session.END or what & session.LAST:
                 call.half_closed()
         if self._deaf and not records:

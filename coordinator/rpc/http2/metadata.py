@@ -48,7 +48,7 @@ def head(data: bytes) -> Head:
                 if _TIMEOUT.fullmatch(value):
                     timeout_s = int(value[:-1]) * _UNITS_S[value[-1]]
                 else:
-                    refusal = f"grpc-timeout {value[:20]!r} is no duration"
+                    refusal = f"grpc-timeout {value[:20]!r} is not a duration"
             elif name == "grpc-encoding":
                 encoding = value
         elif name.endswith("-bin"):
@@ -59,7 +59,7 @@ def head(data: bytes) -> Head:
         elif name not in _OF_THE_PROTOCOL:
             metadata.append((name, value))
     if verb != "POST" or not content_type.startswith("application/grpc"):
-        refusal = "this port speaks gRPC"
+        refusal = "this port serves only gRPC"
     return Head(method, tuple(metadata), timeout_s, encoding, refusal)
 
 

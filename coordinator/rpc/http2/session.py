@@ -74,7 +74,7 @@ def _library() -> Any:
     try:
         library = import_module(MODULE)
     except ImportError:
-        raise OSError("it was not built: a C compiler or Python's headers were missing at the installation") from None
+        raise OSError("it was not built: a C compiler or the Python headers were missing during installation") from None
     library.start(Broken)
     return library
 

@@ -234,7 +234,7 @@ def test_no_room_is_said_and_tried_again(data_dir: Path, monkeypatch: pytest.Mon
         async with c1.running():
             await asyncio.sleep(3600)
             assert c1.names() == []
-            assert "what is left is for the log" in c1.backups.status.failure
+            assert "the remaining space is reserved for the log" in c1.backups.status.failure
             assert (c1.backups.status.last_at_ms, counted("failed") - before) == (0, 6)
             free["bytes"] = 3 * 10**9
             await asyncio.sleep(3600)

@@ -72,7 +72,7 @@ def test_it_is_renewed_in_time_without_a_restart(tmp_path: Path) -> None:
 def test_without_the_root_key_it_warns_each_day_of_the_last_90(tmp_path: Path) -> None:
     async def story(rig: Rig) -> None:
         key = (rig.directory / "root.key").rename(tmp_path / "safe")
-        warning = "authority.issuing_not_renewed: ca/root.key is not here"
+        warning = "authority.issuing_not_renewed: ca/root.key is missing"
         assert await rig.at(ISSUING_TTL_MS - 91 * DAY_MS) == []
         assert await rig.at(ISSUING_TTL_MS - 89 * DAY_MS) == [warning]
         assert await rig.at(ISSUING_TTL_MS - 89 * DAY_MS) == [], "once a day"

@@ -139,5 +139,5 @@ def test_the_newest_configuration_says_who_the_others_are() -> None:
 
 @pytest.mark.parametrize("data", [b"", b"{}", b"[1]", b'{"members": [1]}', b'{"members": 3}', b"\xff"])
 def test_a_configuration_that_cannot_be_read_is_damage(data: bytes) -> None:
-    with pytest.raises(Corrupt, match="cannot be read"):
+    with pytest.raises(Corrupt, match="unreadable member configuration"):
         other_members("c1", None, [LogEntry(1, 1, b"\x00c" + data)])

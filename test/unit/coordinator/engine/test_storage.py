@@ -172,7 +172,7 @@ def test_a_log_with_another_leaders_entries_below_an_installed_snapshot(disk, te
     Snapshots(disk, DIR / "snapshots").save(snapshot(20, term))
     noticed = []
     if refused:
-        with pytest.raises(Corrupt, match="not of the same history"):
+        with pytest.raises(Corrupt, match="come from different histories"):
             open_storage(disk, installs=installs)
         return
     host = Host()
@@ -190,13 +190,13 @@ def test_another_entry_of_a_later_term_below_an_installed_snapshot_was_never_com
     storage.close()
     Snapshots(disk, DIR / "snapshots").save(snapshot(2, 2))
     before = {name: disk.read(DIR / "wal" / name) for name in disk.list_names(DIR / "wal")}
-    with pytest.raises(Corrupt, match="not of the same history"):  # it has not heard of a term after its own
+    with pytest.raises(Corrupt, match="come from different histories"):  # it has not heard of a term after its own
         open_storage(disk, installs=True)
     assert {name: disk.read(DIR / "wal" / name) for name in disk.list_names(DIR / "wal")} == before
     log = Log.open(disk, DIR / "wal", segment_bytes=400, salt=lambda: 7)
     log.set_hard_state(HardState(4, ""))
     log.close()
-    with pytest.raises(Corrupt, match="not of the same history"):
+    with pytest.raises(Corrupt, match="come from different histories"):
         open_storage(disk)
     noticed = []
     storage = open_storage(disk, installs=True, notice=noticed.append)

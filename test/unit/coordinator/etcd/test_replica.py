@@ -38,7 +38,7 @@ async def test_what_is_applied_while_etcd_is_asked_is_no_contradiction() -> None
 
 
 async def test_an_etcd_that_holds_less_than_was_applied_before_was_put_back() -> None:
-    with pytest.raises(Corrupt, match="put back to an older state"):
+    with pytest.raises(Corrupt, match="rolled back to an older state"):
         await replica(1)._check_head()
 
 

@@ -42,7 +42,7 @@ async def test_an_unfinished_question_is_not_put_again(asked):
 
 
 async def test_what_can_be_no_name_is_not_found():
-    with pytest.raises(OSError, match=r"'c2\.\.lan' is no name of a host"):
+    with pytest.raises(OSError, match=r"'c2\.\.lan' is not a valid host name"):
         await Lookup().find("c2..lan", 8444)
 
 

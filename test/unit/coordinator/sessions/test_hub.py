@@ -858,7 +858,7 @@ async def test_what_a_replica_was_refused_is_an_event_now_and_then(rig):
     await asyncio.sleep(EVERY_MS / 1000)
     (event,) = told(rig.state)
     assert (event.resource, event.severity) == ("replica/r1", Severity.WARNING)
-    assert event.description.startswith("it may not connect to 192.0.2.1:25/tcp, [2001:db8::1]:25/tcp and 3 more; ")
+    assert event.description.startswith("egress to 192.0.2.1:25/tcp, [2001:db8::1]:25/tcp and 3 more was denied; ")
     await says("r1", "192.0.2.2:25/tcp")
     await rig.until(lambda state: len(told(state)) == 2)
 

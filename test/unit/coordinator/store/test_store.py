@@ -159,7 +159,7 @@ async def test_the_queue_is_bounded(disk, monkeypatch):
     assert refused[0].reason == "ProposalQueueFull"
     await put(store, "x", 1)
     monkeypatch.setattr(single, "ENTRY_BYTES_MAX", 100)
-    with pytest.raises(InvalidArgument, match="100 are allowed"):
+    with pytest.raises(InvalidArgument, match="the limit is 100"):
         await put(store, "x" * 200)
 
 
@@ -576,7 +576,7 @@ async def test_a_snapshot_of_another_history_is_refused(disk):
     (ours,) = disk.list_names(DIR / "snapshots")
     assert ours == theirs
     disk.rename(Path("/other/snapshots") / theirs, DIR / "snapshots" / ours)
-    with pytest.raises(Corrupt, match="not of the same history"):
+    with pytest.raises(Corrupt, match="come from different histories"):
         await open_store(disk)
 
 

@@ -150,7 +150,7 @@ def test_zeros_before_a_record_that_came_later_are_damage(disk):
     file = disk.open_append(FIRST)
     file.truncate(0)
     file.append(bytes(holed))
-    with pytest.raises(Corrupt, match="came after it"):
+    with pytest.raises(Corrupt, match="a valid record follows"):
         opened(disk)
 
 

@@ -717,7 +717,7 @@ def test_a_drain_without_room_elsewhere_says_so():
     fabric.advance(60 * MINUTE)
     assert len(fabric.ready("web")) == 1
     message = workload_view(fabric.state, fabric.state.workloads[KEY]).status.message
-    assert message.startswith("1 pending in place of what is on a, to be drained: no node fits: ")
+    assert message.startswith("1 pending to replace replicas on draining a: no node fits: ")
     assert "scheduling.placement_failed" in told
 
 

@@ -231,7 +231,7 @@ def test_the_status_of_a_workload(mixed):
     assert (every.phase, every.desired, every.ready, every.updated) == (WorkloadPhase.AVAILABLE, 2, 2, 2)
     mixed.apply(c.ReportNode("a", NodeState.UNREACHABLE))
     web = status(mixed, "web")
-    assert (web.ready, web.running, web.message) == (0, 1, "1 out of reach on a")
+    assert (web.ready, web.running, web.message) == (0, 1, "1 unreachable on a")
     assert status(mixed, "each").phase is WorkloadPhase.DEGRADED
     mixed.apply(c.DeleteWorkload(NAMESPACE, "web"))
     assert status(mixed, "web").phase is WorkloadPhase.TERMINATING
