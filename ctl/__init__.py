@@ -1,8 +1,9 @@
-"""cloudlessctl: what people and CI use to talk to the fabric.
+"""cloudlessctl, the command-line client of the fabric.
 
-`main` is the program, `cli` the tree of commands and their common flags; each command lives in its own module
-under `commands/` and is imported only when it runs, so that the program starts quickly. A command gets an `App`:
-settings, streams, and the `Client` that does the calls. `resources` describes each kind of thing once (how it is
-named, listed, shown), `output` and `table` print, `watching` and `waiting` follow changes. Nothing here decides
-anything about the fabric: that is the coordinator's.
+`main` is the entry point and `cli` the command tree. Each module in `commands` is imported only when its command runs,
+which keeps startup fast. A command receives an `App`: settings, output streams and the API client from `client`.
+`resources` describes each resource kind, `output` formats results and `terminal` handles streams and signals.
+Scheduling and policy decisions belong to the coordinator.
+
+May import: the shared `cloudless` packages, but neither `agent` nor `coordinator`.
 """

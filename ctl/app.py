@@ -1,4 +1,4 @@
-"""What a command works with: settings, streams, the chosen context, and the client behind it."""
+"""The state of one invocation: settings, output streams, the selected context and its API client."""
 
 from __future__ import annotations
 
@@ -143,7 +143,7 @@ class App:
         context = self.context
         if not context.coordinators:
             raise InvalidArgument(
-                f"context {context.name!r} names no coordinator",
+                f"context {context.name!r} lists no coordinators",
                 reason="BadContext",
                 remedy="import a complete context with `cloudlessctl config import FILE`",
             )

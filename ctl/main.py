@@ -1,8 +1,8 @@
-"""The program: runs a command and turns whatever happens into an exit code and words that say what to do.
+"""The entry point: runs a command and maps every outcome to an exit code, an error message and a hint.
 
-Exit codes: 0 done; 1 failed; 2 usage; 3 not found; 4 refused by policy or placement; 5 unreachable; 6 timed out;
-130 interrupted; 143 told to end (SIGTERM). `exec` ends with the remote program's own code, or as a shell does: 127 not
-found, 126 not executable.
+Exit codes: 0 success; 1 failure; 2 usage error; 3 not found; 4 rejected by policy or placement; 5 unreachable; 6
+timeout; 130 SIGINT; 129 SIGHUP; 143 SIGTERM. `exec` exits with the remote program's status or, like a shell, with 127
+(not found) or 126 (not executable).
 """
 
 from __future__ import annotations
@@ -56,8 +56,10 @@ def run(arguments: Sequence[str] | None = None, app: App | None = None) -> int:
         streams.drop()
         code = 0
     except UnicodeEncodeError as error:  # what is written can be encoded (`streams`): it was given so
-        remedy = "names and values are UTF-8: see to the locale of the terminal, or of the file they come from"
-        code = report(InvalidArgument(f"{error.object[:_SHOWN]!a} is no UTF-8 text", reason="NotText", remedy=remedy))
+        remedy = (
+            "names and values must be UTF-8: check the terminal's locale, or the encoding of the file they come from"
+        )
+        code = report(InvalidArgument(f"{error.object[:_SHOWN]!a} is not valid UTF-8", reason="NotText", remedy=remedy))
     except OSError as error:
         known = explained(error)
         code = _crash(error, app) if known is None else report(known)
@@ -106,7 +108,7 @@ def _usage(error: typer.TyperException) -> int:
 
 
 def _crash(error: Exception, app: App) -> int:
-    print(f"error: this is a fault of cloudlessctl: {type(error).__name__}: {harmless(str(error))}", file=sys.stderr)
+    print(f"error: internal error in cloudlessctl: {type(error).__name__}: {harmless(str(error))}", file=sys.stderr)
     if not app.settings.debug:
         print("hint: run it again with --debug, which writes the details to a file, and report it", file=sys.stderr)
         return 1
@@ -116,7 +118,7 @@ def _crash(error: Exception, app: App) -> int:
     descriptor, path = tempfile.mkstemp(prefix="cloudlessctl-crash-", suffix=".txt")
     with os.fdopen(descriptor, "w") as file:
         traceback.print_exception(error, file=file)
-    print(f"hint: the details are in {path}; report it with them", file=sys.stderr)
+    print(f"hint: the details are in {path}; attach that file to a bug report", file=sys.stderr)
     return 1
 
 

@@ -1,4 +1,4 @@
-"""The reference of all commands as Markdown, from the commands themselves: `python -m cloudless.ctl.reference`."""
+"""Generates the command reference as Markdown: `python -m cloudless.ctl.reference`."""
 
 from __future__ import annotations
 
@@ -14,37 +14,37 @@ from cloudless.ctl.cli.typer_internals import Context, Parameter
 _INTRO = """\
 # cloudlessctl
 
-Made from the commands themselves (`make docs`); do not edit.
+Generated from the commands by `make docs`; do not edit.
 
-Things are named `TYPE NAME` or `TYPE/NAME`; types have plurals and short names: workload (`wl`), node (`no`), replica
-(`rep`), event (`ev`), token (`tok`), user. To look at nodes, replicas and tokens, a unique prefix of the name will do;
-what changes them takes the whole name.
+Name a resource as `TYPE NAME` or `TYPE/NAME`. Types have plurals and short names: workload (`wl`), node (`no`), replica
+(`rep`), event (`ev`), token (`tok`), user. Commands that read nodes, replicas or tokens accept a unique prefix of the
+name; commands that change them require the full name.
 
-| exit code | meaning |
+| Exit code | Meaning |
 |---|---|
-| 0 | done |
-| 1 | failed |
-| 2 | usage, or a bad manifest |
+| 0 | success |
+| 1 | failure |
+| 2 | usage error or invalid manifest |
 | 3 | not found |
-| 4 | refused by policy or placement |
+| 4 | rejected by policy or placement |
 | 5 | unreachable |
-| 6 | timed out |
-| 130 | interrupted |
-| 129, 143 | told to end by SIGHUP, by SIGTERM |
+| 6 | timeout |
+| 130 | interrupted (SIGINT) |
+| 129, 143 | terminated by SIGHUP, SIGTERM |
 
-`exec` ends with the remote program's own code, 127 where there is no such program, 126 where it cannot be executed.
-It hands on a first SIGINT or SIGTERM to that program. Else a signal ends a command in good order, in two seconds at
-most, and a second one ends it at once.
+`exec` exits with the remote program's status: 127 if the program is not found, 126 if it is not executable. It forwards
+the first SIGINT or SIGTERM to that program. Other commands shut down gracefully within two seconds of a signal, and
+exit immediately on a second signal.
 
-Errors go to stderr as `error: cause` and `hint: next step`. A name or value that is given and empty, such as that of a
-script's variable that is not set, is an error. What goes into files and pipes is UTF-8 in every locale.
+Errors go to stderr as `error: cause` and `hint: next step`. An empty name or value, such as an unset variable in a
+script, is an error. Output to files and pipes is UTF-8 in every locale.
 """
 
 
 def lines() -> Iterator[str]:
     """The whole reference, line by line."""
     yield _INTRO
-    yield "\n## Flags of every command\n"
+    yield "\n## Global flags\n"
     with Context(root, info_name="cloudlessctl", obj=App(environment={})) as context:
         yield from _options([p for p in root.params if p.name in COMMON], context)
         yield from _commands(root, context)
@@ -90,7 +90,7 @@ def _options(params: list[Parameter], context: Context) -> Iterator[str]:
             cells = (f"`{record[0]}`", " ".join(record[1].split()))
             rows.append("| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |")
     if rows:
-        yield "| flag | |\n|---|---|"
+        yield "| Flag | Description |\n|---|---|"
         yield "\n".join(rows)
 
 

@@ -1,8 +1,8 @@
-"""What a command keeps by the way, after it went well: a renewed certificate, and addresses of coordinators.
+"""Updates the contexts file after a successful command: renews the certificate and saves coordinator addresses.
 
-A person's certificate is renewed before it ends; it keeps its key. What fails here fails silently, unless -v asks: the
-command has done its work, and the next one tries again. The certificate itself is read once; then its times stand
-beside it in the contexts file.
+A user's certificate is renewed before it expires and keeps its key. Failures are reported only with -v, because the
+command has succeeded and the next one retries. The certificate is parsed once; its validity period is then cached in
+the contexts file.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Commands that are not there: what was probably meant, or what there is instead of those that other systems have."""
+"""Hints for unknown commands: the likely spelling, or the equivalent of a kubectl, Nomad or Swarm command."""
 
 from __future__ import annotations
 
@@ -13,17 +13,17 @@ _LATER: Final[Mapping[str, Mapping[str, str]]] = {
     "": {
         "annotate": "change the manifest's annotations and apply it",
         "autoscale": "`cloudlessctl scale NAME --replicas COUNT` sets the number",
-        "patch": "`cloudlessctl edit workload/NAME` changes it in your editor, `apply -f FILE` without one",
+        "patch": "`cloudlessctl edit workload/NAME` opens it in your editor; in scripts, use `apply -f FILE`",
     },
 }
 # By group and word: what other systems have and nobody needs here, with what there is instead.
 _INSTEAD: Final[Mapping[str, Mapping[str, str]]] = {
-    "": {"expose": "apply a manifest of a Service: `cloudlessctl explain service` shows what it has"},
+    "": {"expose": "apply a Service manifest: `cloudlessctl explain service` lists its fields"},
     "node": {
-        "demote": "coordinators are no nodes here: see `cloudlessctl cluster --help`",
-        "eligibility": "`cloudlessctl cordon NODE` lets it take no new work, `uncordon` new work again",
-        "promote": "coordinators are no nodes here: see `cloudlessctl cluster --help`",
-        "update": "`cloudlessctl drain NODE`, `cordon` and `uncordon` say what runs there, `node label` labels it",
+        "demote": "coordinators are not nodes: see `cloudlessctl cluster --help`",
+        "eligibility": "`cloudlessctl cordon NODE` marks it unschedulable, and `uncordon` reverts that",
+        "promote": "coordinators are not nodes: see `cloudlessctl cluster --help`",
+        "update": "`cloudlessctl drain NODE`, `cordon` and `uncordon` control scheduling; `node label` sets labels",
     },
 }
 # Words that are close in spelling to these may mean anything else, and hints are copied.
@@ -145,7 +145,9 @@ def unknown_command(path: str, name: str, known: Sequence[str], *, followed_by: 
     later = _LATER.get(group, {})
     if name in later:
         full = f"{group} {name}" if group else name
-        return InvalidArgument(f"`{full}` is not in this version", reason="NotInThisVersion", remedy=later[name])
+        return InvalidArgument(
+            f"`{full}` is not supported in this version", reason="NotInThisVersion", remedy=later[name]
+        )
     found = [meant for meant in _MEANT.get(name, ()) if meant in known or (" " in meant and not group)]
     if not found:
         close = difflib.get_close_matches(name, known, n=1, cutoff=_CLOSE)
@@ -157,6 +159,6 @@ def unknown_command(path: str, name: str, known: Sequence[str], *, followed_by: 
     elif found:
         remedy = f"did you mean `{path} {found[0]}`?"
     else:
-        remedy = f"see `{path} --help`" if not group else f"it has {', '.join(known)}"
+        remedy = f"see `{path} --help`" if not group else f"its commands are {', '.join(known)}"
     there = f"`{path}` has no command {name!r}" if group else f"there is no command {name!r}"
     return InvalidArgument(there, reason="Usage", remedy=remedy)

@@ -1,5 +1,7 @@
-"""One call, asked of several coordinators: the next one is asked when the one before failed, or says nothing for a
-while; the first answer counts, and the others are let go of. A write carries one request id, so that it is done once.
+"""Hedged requests: sends one call to several coordinators in turn.
+
+The next coordinator is tried when the previous one fails or is slow. The first response wins and the other calls are
+cancelled. All attempts of a write carry the same request ID, so it is applied once.
 """
 
 from __future__ import annotations

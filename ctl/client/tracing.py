@@ -1,5 +1,6 @@
-"""One run of the program as a span, where the environment names a collector of traces: all that it asks coordinators
-for is below it. Else nothing here imports anything.
+"""Records an invocation as an OpenTelemetry span, the parent of its API calls.
+
+OpenTelemetry is imported only if the environment names a trace collector.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Following changes: a watch that goes on when its stream breaks, from where it was."""
+"""A watch that resumes from its last revision when the stream breaks."""
 
 from __future__ import annotations
 

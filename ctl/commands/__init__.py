@@ -1,1 +1,1 @@
-"""One module per verb or noun; `cloudless.ctl.cli.tree` says which holds what."""
+"""One module or package per command. `cloudless.ctl.cli.tree` maps command names to modules."""

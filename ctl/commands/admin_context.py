@@ -1,4 +1,4 @@
-"""`cluster admin-context`: the way in for whose certificate has ended, made on a coordinator's machine."""
+"""`cluster admin-context`: issues a context on a coordinator's machine, for a user whose certificate has expired."""
 
 from __future__ import annotations
 
@@ -34,31 +34,31 @@ def admin_context(
         Path,
         typer.Option(
             "--data-dir",
-            metavar="FOLDER",
+            metavar="DIR",
             click_type=options.PathType(file_okay=False),
-            help="The coordinator's data folder.",
+            help="The coordinator's data directory.",
         ),
     ],
-    user: Annotated[str, typer.Option("--user", metavar="NAME", help="For whom; somebody the fabric knows.")] = "admin",
+    user: Annotated[str, typer.Option("--user", metavar="NAME", help="An existing user to issue it for.")] = "admin",
     output: Annotated[
-        str, typer.Option("--output", metavar="FILE", help="Where to write it; - is stdout.  [default: NAME.yaml]")
+        str, typer.Option("--output", metavar="FILE", help="Output file, or - for stdout.  [default: NAME.yaml]")
     ] = "",
-    force: Annotated[bool, typer.Option("--force", help="Replace the file.")] = False,
-    ttl: Annotated[
-        str, typer.Option("--ttl", metavar="DURATION", help="Life of the certificate.  [default: 30d]")
-    ] = "",
+    force: Annotated[bool, typer.Option("--force", help="Overwrite the file.")] = False,
+    ttl: Annotated[str, typer.Option("--ttl", metavar="DURATION", help="Certificate lifetime.  [default: 30d]")] = "",
     coordinators: Annotated[
         tuple[str, ...],
         typer.Option(
-            "--coordinator", metavar="HOST:PORT", help="Where its coordinators are, if not where they say; repeatable."
+            "--coordinator",
+            metavar="HOST:PORT",
+            help="Coordinator address, in place of the advertised ones; repeatable.",
         ),
     ] = (),
 ) -> None:
-    """Make a context for who is locked out, on a coordinator's machine.
+    """Issue a context for a locked-out user, on a coordinator's machine.
 
-    It is signed with the authority in the coordinator's data folder, and needs neither a context nor a leader, nor a
-    coordinator that runs. It gives no rights: the person has those that they had, and nobody who was revoked gets in.
-    The file holds a key: hand it over safely.
+    The certificate is signed by the CA in the coordinator's data directory, so this needs no context, no leader and no
+    running coordinator. It grants no roles: the user keeps their existing roles, and a revoked user stays locked out.
+    The file contains a private key: transfer it securely.
 
     \b
     sudo cloudlessctl cluster admin-context --data-dir /var/lib/cloudless/coordinator --output - |
@@ -80,9 +80,9 @@ def admin_context(
     known = coordinators or local.known_coordinators(directory)
     if not known:
         raise NotFound(
-            f"{directory} does not say where the coordinators are",
+            f"{directory} contains no coordinator addresses",
             reason="NoCoordinators",
-            remedy="name one with --coordinator HOST:PORT, its listener for people (listen.api)",
+            remedy="pass --coordinator HOST:PORT with the address of an API listener (listen.api)",
         )
     context = _checked(app, local.signed(authority, user, coordinators=known, ttl_ms=ttl_ms), keep=bool(coordinators))
     made = Contexts().merge(context, make_current=True)
@@ -98,12 +98,14 @@ def admin_context(
 def _check_free(path: Path, *, force: bool) -> None:
     if path.exists() and not force:
         raise FailedPrecondition(
-            f"{path} is there already",
+            f"{path} already exists",
             reason="FileExists",
-            remedy="choose another name with --output, or replace it with --force",
+            remedy="choose another name with --output, or overwrite it with --force",
         )
     if not path.parent.is_dir():
-        raise NotFound(f"there is no folder {path.parent}", reason="NoSuchFile", remedy="make it, or choose another")
+        raise NotFound(
+            f"directory {path.parent} does not exist", reason="NoSuchFile", remedy="create it, or choose another path"
+        )
 
 
 def _checked(app: App, context: Context, *, keep: bool) -> Context:
@@ -119,7 +121,7 @@ def _checked(app: App, context: Context, *, keep: bool) -> Context:
             raise type(error)(
                 error.message,
                 reason=error.reason,
-                remedy="nothing was written: make one for somebody who may still manage the fabric, with --user NAME",
+                remedy="nothing was written: pass --user NAME for a user who can still manage the fabric",
             ) from None
         app.note(f"# not tried, for no coordinator answers: {error.message}")
         return context

@@ -1,4 +1,4 @@
-"""`attach`: what a running container prints from now on."""
+"""`attach`: streams the new output of a running container."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ def attach(
     *,
     what: Annotated[str, typer.Argument(metavar="REPLICA | workload/NAME", autocompletion=options.names_of("replica"))],
     container: options.Container = "",
-    interactive: Annotated[bool, typer.Option("-i", "--stdin", hidden=True, help="Not possible.")] = False,
-    tty: Annotated[bool, typer.Option("-t", "--tty", hidden=True, help="Not possible.")] = False,
+    interactive: Annotated[bool, typer.Option("-i", "--stdin", hidden=True, help="Not supported.")] = False,
+    tty: Annotated[bool, typer.Option("-t", "--tty", hidden=True, help="Not supported.")] = False,
 ) -> int:
-    """Show what a running container prints from now on, until it ends or Ctrl-C.
+    """Stream a running container's output until it exits or you press Ctrl-C.
 
-    Of a workload, the first ready replica is taken. Containers run without an input and without a terminal, so that
-    there is nothing to type into: `exec -it` starts a program that has both. Leaving does not stop the container.
+    For a workload, the first ready replica is used. Containers run without stdin or a terminal; use `exec -it` to start
+    an interactive program. Detaching does not stop the container.
 
     \b
     cloudlessctl attach workload/web
@@ -34,8 +34,8 @@ def attach(
 
     if interactive or tty:
         raise usage(
-            "containers have no input and no terminal to attach to",
-            f"`cloudlessctl exec -it {what} -- sh` starts a shell inside; without -i and -t, output is shown",
+            "containers have no stdin or terminal to attach to",
+            f"`cloudlessctl exec -it {what} -- sh` starts a shell; omit -i and -t to stream the output",
         )
     replica = lookup.one(app, what, verb="attach")
     app.note(f"attached to the output of {replica.id}; its input is closed; Ctrl-C leaves it running")

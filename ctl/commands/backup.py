@@ -1,4 +1,4 @@
-"""`cluster backup`, `restore` and `recover`: the whole fabric as one file, or out of what a survivor has."""
+"""`cluster backup`, `restore` and `recover`: backup, restore and recovery from quorum loss."""
 
 from __future__ import annotations
 
@@ -29,15 +29,15 @@ def backup(
     app: App,
     *,
     path: Annotated[Path, typer.Argument(metavar="FILE", click_type=options.PathType(dir_okay=False))],
-    force: Annotated[bool, typer.Option("--force", help="Replace the file.")] = False,
+    force: Annotated[bool, typer.Option("--force", help="Overwrite the file.")] = False,
     format: options.DataOutput = "table",
 ) -> None:
-    """Save the whole fabric, its keys included, into one file.
+    """Back up the fabric's state and keys to one file.
 
-    It is consistent as of one entry of the log and checksummed throughout, and it appears under its name whole or not
-    at all. Whoever has it can be this fabric: keep it where private keys belong. Writes go on meanwhile.
+    The backup is checksummed, consistent as of one log entry, and written atomically. Writes continue meanwhile. Anyone
+    who has the file can impersonate the fabric: store it like a private key.
 
-    With --stale it needs no leader, and is what the coordinator has that knows most of those that answer.
+    With --stale, no leader is needed: the backup comes from the most up-to-date reachable coordinator.
 
     \b
     cloudlessctl cluster backup fabric.backup
@@ -46,10 +46,10 @@ def backup(
     formats.check_data(format)
     if path.exists() and not force:
         raise FailedPrecondition(
-            f"{path} is there already", reason="FileExists", remedy="choose another name, or replace it with --force"
+            f"{path} already exists", reason="FileExists", remedy="choose another name, or overwrite it with --force"
         )
     if not path.parent.is_dir():
-        raise NotFound(f"there is no folder {path.parent}", reason="NoSuchFile")
+        raise NotFound(f"directory {path.parent} does not exist", reason="NoSuchFile")
     client = _newest(app) if app.stale else app.client
     answers, cancel = client.stream("Cluster", "Backup", control_pb2.BackupRequest(), timeout_ms=_BACKUP_TIMEOUT_MS)
     try:
@@ -87,21 +87,21 @@ def restore(
         Path | None,
         typer.Option(
             "--data-dir",
-            metavar="FOLDER",
+            metavar="DIR",
             click_type=options.PathType(file_okay=False),
-            help="The new coordinator's data folder, empty or not there yet.",
+            help="The new coordinator's data directory; must be empty or absent.",
         ),
     ] = None,
-    check: Annotated[bool, typer.Option("--check", help="Only read the file and say what it is.")] = False,
+    check: Annotated[bool, typer.Option("--check", help="Only verify and describe the backup.")] = False,
     format: options.DataOutput = "table",
 ) -> None:
-    """Begin a new cluster from a backup, on the machine of its first coordinator.
+    """Restore a backup as a new cluster, on its first coordinator's machine.
 
-    Every byte of the file is checked, and it is put into the data folder; the coordinator that is then started with
-    that folder continues the fabric, alone, as of the backup. Add the other coordinators anew, under new ids. Stop the
-    old ones for good first: nodes go with whoever they reach.
+    The file is verified and placed in the data directory. A coordinator started with that directory continues the
+    fabric from the backup, as its only member. Add the other coordinators again with new IDs. Stop the old ones
+    permanently first: nodes follow whichever coordinator they reach.
 
-    For a service of systemd, `deployments/install --role coordinator --name ID --restore FILE` does all of this.
+    For a systemd service, `deployments/install --role coordinator --name ID --restore FILE` does all of this.
 
     \b
     cloudlessctl cluster restore fabric.backup --check
@@ -111,7 +111,7 @@ def restore(
 
     formats.check_data(format)
     if check == (directory is not None):
-        raise usage("either --data-dir or --check")
+        raise usage("specify exactly one of --data-dir and --check")
     info = file.verify(path) if directory is None else file.place(path, directory.absolute())
     if format != "table":
         placed = {} if directory is None else {"dataDir": str(directory.absolute())}
@@ -134,18 +134,18 @@ def recover(
         Path,
         typer.Option(
             "--data-dir",
-            metavar="FOLDER",
+            metavar="DIR",
             click_type=options.PathType(file_okay=False),
-            help="The surviving coordinator's data folder.",
+            help="The surviving coordinator's data directory.",
         ),
     ],
     format: options.DataOutput = "table",
 ) -> None:
-    """Go on with one coordinator when most of them are lost for good.
+    """Recover from permanent quorum loss with one surviving coordinator.
 
-    On the machine of a survivor, which must be stopped. Its next start makes a new cluster of it alone, with everything
-    that its log holds; nodes and contexts find it where it was. Only for coordinators that never come back: those that
-    are merely off are started instead, and nothing is lost.
+    Run this on the survivor's machine while the survivor is stopped. On its next start it forms a single-member cluster
+    with everything in its log, at the same address. Use this only if the other coordinators will never return: if they
+    are just stopped, start them instead, and nothing is lost.
 
     \b
     sudo systemctl stop cloudless-coordinator

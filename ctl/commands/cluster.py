@@ -1,4 +1,4 @@
-"""`cluster`: how the coordinators are, and who of them there is."""
+"""`cluster`: coordinator status, membership and leadership transfer."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from cloudless.errors import CloudlessError
 
 LEADER_TIMEOUT_MS: Final = 2_000
 
-cluster = group("cluster", "Look after the coordinators: members, backup, restore.")
+cluster = group("cluster", "Manage coordinators: membership, backup and restore.")
 _Id = Annotated[str, typer.Argument(metavar="COORDINATOR")]
 
 
@@ -30,10 +30,10 @@ _check_format, _structured = formats.check_data, formats.print_data
 
 @command("status")
 def status(app: App, *, format: options.DataOutput = "table") -> None:
-    """Show how the fabric and its coordinators are.
+    """Show the status of the fabric and its coordinators.
 
-    This is the leader's answer, for only it knows how far the others are. Without a leader, or with --stale, it is that
-    of any coordinator, which tells what it knows itself.
+    The leader answers, because only it knows the replication progress of the other members. Without a leader, or with
+    --stale, any coordinator answers with its own view.
 
     \b
     cloudlessctl cluster status
@@ -97,25 +97,23 @@ def add(
     app: App,
     *,
     id: _Id,
-    ttl: Annotated[
-        str, typer.Option("--ttl", metavar="DURATION", help="How long the token is good.  [default: 24h]")
-    ] = "",
+    ttl: Annotated[str, typer.Option("--ttl", metavar="DURATION", help="Token lifetime.  [default: 24h]")] = "",
     format: options.DataOutput = "table",
 ) -> None:
-    """Make a join token for one new coordinator.
+    """Create a join token for one new coordinator.
 
-    Its text goes to stdout and is not kept anywhere. On the new machine, from a source tree of Cloudless:
+    The token is printed to stdout and is not stored. On the new machine, run this from a Cloudless source tree:
 
     \b
         deployments/install --role coordinator --name COORDINATOR --join-token-file FILE
 
-    or, where it is not to be a service, with an empty data folder:
+    Or, to run it without a service, use an empty data directory:
 
     \b
-        cloudless-coordinator --id COORDINATOR --data-dir FOLDER --join-token-file FILE
+        cloudless-coordinator --id COORDINATOR --data-dir DIR --join-token-file FILE
 
-    It joins as a learner and votes once it has caught up. A coordinator that lost its disk comes back under a new id;
-    remove the old one.
+    The coordinator joins as a learner and becomes a voter once it has caught up. A coordinator that lost its disk must
+    rejoin with a new ID; remove the old one.
 
     \b
     cloudlessctl cluster add c2 > join.token
@@ -133,9 +131,9 @@ def add(
 
 @command("remove")
 def remove(app: App, *, id: _Id, format: options.DataOutput = "table") -> None:
-    """Take a coordinator out, for good: its id is never used again.
+    """Remove a coordinator permanently. Its ID cannot be reused.
 
-    The leader may be removed, too; another one takes over first. Remove one at a time, and the dead ones first.
+    If it is the leader, another coordinator takes over first. Remove one at a time, starting with failed coordinators.
 
     \b
     cloudlessctl cluster remove c2
@@ -147,7 +145,9 @@ def remove(app: App, *, id: _Id, format: options.DataOutput = "table") -> None:
 
 @command("promote")
 def promote(app: App, *, id: _Id, format: options.DataOutput = "table") -> None:
-    """Let a learner vote, once it has caught up. This happens by itself a moment after it has.
+    """Promote a learner to voter once it has caught up.
+
+    This normally happens automatically.
 
     \b
     cloudlessctl cluster promote c2
@@ -164,9 +164,10 @@ def transfer_leader(
     id: Annotated[str, typer.Argument(metavar="[COORDINATOR]")] = "",
     format: options.DataOutput = "table",
 ) -> None:
-    """Hand leadership to a coordinator, or to the one with the newest log.
+    """Transfer leadership to another coordinator.
 
-    Before maintenance of the leader's machine. Writes wait for a few hundredths of a second.
+    The default is the coordinator with the newest log. Use this before maintenance on the leader's machine. Writes
+    pause briefly.
 
     \b
     cloudlessctl cluster transfer-leader c2

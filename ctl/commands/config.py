@@ -1,4 +1,4 @@
-"""`config`: the contexts file: which fabrics, as whom."""
+"""`config`: manages the contexts file, which holds the addresses and credentials for each fabric."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from cloudless.ctl.output import formats, table
 from cloudless.ctl.output.times import instant
 from cloudless.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 
-config = group("config", "Choose which fabric to talk to, and as whom.")
+config = group("config", "Manage contexts: fabric addresses and credentials.")
 _Name = Annotated[str, typer.Argument(metavar="NAME", autocompletion=options.complete_contexts)]
 
 
@@ -36,7 +36,7 @@ def _change(app: App, change: Callable[[Any], Any]) -> None:
         contexts.update(path, change)
     except BlockingIOError:
         raise FailedPrecondition(
-            f"other commands are changing {path}", reason="FileBusy", remedy="try again in a moment"
+            f"{path} is locked by another command", reason="FileBusy", remedy="try again in a moment"
         ) from None
     except OSError as error:
         raise InvalidArgument(f"cannot write {app.config_path}: {error.strerror}") from None
@@ -75,7 +75,7 @@ def get_contexts(
 
 @command("current-context")
 def current_context(app: App) -> None:
-    """Show the context that commands use.
+    """Show the current context.
 
     \b
     cloudlessctl config current-context
@@ -85,7 +85,7 @@ def current_context(app: App) -> None:
 
 @command("use-context")
 def use_context(app: App, *, name: _Name) -> None:
-    """Make a context the one that commands use.
+    """Set the current context.
 
     \b
     cloudlessctl config use-context home
@@ -96,7 +96,7 @@ def use_context(app: App, *, name: _Name) -> None:
 
 @command("set-namespace")
 def set_namespace(app: App, *, name: Annotated[str, typer.Argument(metavar="NAMESPACE")]) -> None:
-    """Set the namespace that commands use in the present context.
+    """Set the default namespace of the current context.
 
     \b
     cloudlessctl config set-namespace shop
@@ -123,7 +123,7 @@ def delete_context(app: App, *, name: _Name) -> None:
 
 @command("rename-context")
 def rename_context(app: App, *, name: _Name, new_name: Annotated[str, typer.Argument(metavar="NEW_NAME")]) -> None:
-    """Give a context another name.
+    """Rename a context.
 
     \b
     cloudlessctl config rename-context cloudless.local home
@@ -136,7 +136,7 @@ def rename_context(app: App, *, name: _Name, new_name: Annotated[str, typer.Argu
 def view(
     app: App,
     *,
-    raw: Annotated[bool, typer.Option("--raw", help="With keys and certificates.")] = False,
+    raw: Annotated[bool, typer.Option("--raw", help="Include keys and certificates.")] = False,
 ) -> None:
     """Show the contexts file, without its keys.
 
@@ -169,22 +169,24 @@ def import_(
     app: App,
     *,
     file: Annotated[str, typer.Argument(metavar="FILE", click_type=options.PathType(dir_okay=False, allow_dash=True))],
-    name: Annotated[str, typer.Option("--name", metavar="NAME", help="Take its only context in under this name.")] = "",
-    use: Annotated[bool, typer.Option("--use", help="Make it the context that commands use.")] = False,
+    name: Annotated[
+        str, typer.Option("--name", metavar="NAME", help="Import the file's only context under this name.")
+    ] = "",
+    use: Annotated[bool, typer.Option("--use", help="Make it the current context.")] = False,
     coordinators: Annotated[
         tuple[str, ...],
         typer.Option(
             "--coordinator",
             metavar="HOST:PORT",
-            help="Where its coordinators are from here, through a tunnel or a forwarded port; repeatable.",
+            help="Coordinator address to use instead, such as a tunnel or forwarded port; repeatable.",
         ),
     ] = (),
 ) -> None:
-    """Take in the contexts of another file, or of stdin: -.
+    """Import contexts from a file, or from stdin with -.
 
-    Such as admin.yaml, which a coordinator writes into its data directory at its first start. The first context that
-    is ever taken in becomes the one that commands use. A context takes the place of one of its name only if that is of
-    the same person in the same fabric; else nothing is taken in.
+    A coordinator writes such a file, admin.yaml, to its data directory on its first start. The first context that you
+    import becomes the current context. An imported context replaces one with the same name only if both are for the
+    same user and fabric; otherwise nothing is imported.
 
     \b
     cloudlessctl config import admin.yaml --name home --use
@@ -204,11 +206,9 @@ def import_(
     else:
         raise NotFound(f"{path} does not exist", remedy="check the path")
     if not taken.contexts:
-        raise InvalidArgument(f"{path} holds no contexts")
+        raise InvalidArgument(f"{path} contains no contexts")
     if (name or coordinators) and len(taken.contexts) > 1:
-        raise InvalidArgument(
-            f"{path} holds {len(taken.contexts)} contexts", remedy="leave out --name and --coordinator"
-        )
+        raise InvalidArgument(f"{path} contains {len(taken.contexts)} contexts", remedy="omit --name and --coordinator")
 
     def added(known: Any) -> Any:
         for context in taken.contexts:
@@ -229,7 +229,7 @@ def _added(known: Any, context: Any, *, make_current: bool, alone: bool) -> Any:
     except AlreadyExists as error:
         if alone:
             error.remedy = (
-                "take this one in under another name, with --name NAME; if the old one leads nowhere any more, "
+                "import it under another name with --name NAME; if the existing context is obsolete, "
                 f"first run `cloudlessctl config delete-context {context.name}`"
             )
         raise

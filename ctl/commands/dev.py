@@ -1,4 +1,4 @@
-"""`dev`: a whole fabric on this machine, as `make demo` has it."""
+"""`dev`: runs a local fabric, the same one as `make demo`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.cli.tree import command, group
 from cloudless.errors import FailedPrecondition
 
-dev = group("dev", "Have a fabric on this machine, to try things.")
+dev = group("dev", "Run a local fabric for development.")
 # One package of each program that nothing else here needs.
 _NEEDED: Final = {"coordinator": "numpy", "agent": "psutil"}
 
@@ -22,12 +22,14 @@ _NEEDED: Final = {"coordinator": "numpy", "agent": "psutil"}
 def up(
     app: App,
     *,
-    coordinators: Annotated[Literal["1", "3", "5"], typer.Option("--coordinators", help="How many.")] = "1",
+    coordinators: Annotated[
+        Literal["1", "3", "5"], typer.Option("--coordinators", help="Number of coordinators.")
+    ] = "1",
 ) -> None:
-    """Start a fabric on this machine: coordinator, three agents, and a page on each.
+    """Start a local fabric: a coordinator and three agents, each serving a web page.
 
-    As root with containers, in a containerd of its own; else with sandboxed processes. What runs already stays as it
-    is, so that a second `up` starts what is missing. It ends by telling how to talk to the fabric.
+    As root, it runs containers in a dedicated containerd; otherwise it runs sandboxed processes. Running components are
+    left alone, so a second `up` starts only the missing ones. It then prints how to connect to the fabric.
 
     \b
     sudo cloudlessctl dev up
@@ -38,7 +40,7 @@ def up(
 
 @command("down")
 def down(app: App) -> None:
-    """End the fabric of `dev up`, and remove all of it.
+    """Stop the fabric that `dev up` started and delete its data.
 
     \b
     sudo cloudlessctl dev down

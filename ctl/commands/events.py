@@ -1,4 +1,4 @@
-"""`events`: what happened, and what happens."""
+"""`events`: lists and watches events."""
 
 from __future__ import annotations
 
@@ -32,9 +32,9 @@ _WIDTHS_MIN: Final = {"SEVERITY": 8, "TYPE": 27, "RESOURCE": 26}
 def events(
     app: App,
     *,
-    resource: Annotated[str, typer.Option("--for", metavar="TYPE/NAME", help="Only about this thing.")] = "",
+    resource: Annotated[str, typer.Option("--for", metavar="TYPE/NAME", help="Only events about this resource.")] = "",
     type_prefix: Annotated[
-        str, typer.Option("--type", metavar="PREFIX", help="Only types that begin so, as in node.")
+        str, typer.Option("--type", metavar="PREFIX", help="Only event types with this prefix, such as node.")
     ] = "",
     all_namespaces: options.AllNamespaces = False,
     limit: Annotated[
@@ -44,16 +44,16 @@ def events(
             metavar="COUNT",
             min=1,
             max=LIMIT_MAX,
-            help=f"At most as many, the newest.  [default: {LIMIT}; with -w {LIMIT_WATCHED}]",
+            help=f"Show only the newest COUNT events.  [default: {LIMIT}; with -w {LIMIT_WATCHED}]",
         ),
     ] = None,
     watch: options.Watch = False,
     format: options.Output = "table",
     no_headers: options.NoHeaders = False,
 ) -> None:
-    """Show what happened; -w goes on showing.
+    """List events, or watch them with -w.
 
-    Events about nodes and other things outside namespaces need -A, or --for.
+    Events about nodes and other resources without a namespace need -A or --for.
 
     \b
     cloudlessctl events --for workload/web

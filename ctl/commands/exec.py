@@ -1,4 +1,4 @@
-"""`exec`: a program inside a replica, with its input, output, terminal and exit code."""
+"""`exec`: runs a program in a replica and relays its input, output, terminal and exit code."""
 
 from __future__ import annotations
 
@@ -40,13 +40,13 @@ def exec_(
     what: Annotated[str, typer.Argument(metavar="REPLICA | workload/NAME", autocompletion=options.names_of("replica"))],
     program: Annotated[tuple[str, ...], typer.Argument(metavar="-- COMMAND...")],
     container: options.Container = "",
-    interactive: Annotated[bool, typer.Option("-i", "--stdin", help="Send what is typed or piped in.")] = False,
-    tty: Annotated[bool, typer.Option("-t", "--tty", help="Give it a terminal.")] = False,
+    interactive: Annotated[bool, typer.Option("-i", "--stdin", help="Pass stdin to the program.")] = False,
+    tty: Annotated[bool, typer.Option("-t", "--tty", help="Allocate a terminal.")] = False,
 ) -> int:
-    """Run a program inside a replica.
+    """Run a program in a replica.
 
-    Its exit code becomes this program's; 127 where there is no such program, 126 where it cannot be executed. Of a
-    workload, the first ready replica is taken. Ctrl-C interrupts the remote program; pressed again, it ends this one.
+    Exits with the program's status: 127 if it is not found, 126 if it is not executable. For a workload, the first
+    ready replica is used. Ctrl-C interrupts the remote program; a second Ctrl-C exits cloudlessctl.
 
     \b
     cloudlessctl exec workload/web -- ls -l /data
@@ -108,9 +108,9 @@ def _output(messages: Iterator[Any]) -> int:
         elif kind == "exit_code":
             return int(message.exit_code)
     raise FailedPrecondition(
-        "the program's exit code was not told",
+        "the stream ended without the program's exit code",
         reason="ExecInterrupted",
-        remedy="the replica or its node went away meanwhile; `cloudlessctl get replicas` shows them",
+        remedy="the replica stopped or its node disconnected; check `cloudlessctl get replicas`",
     )
 
 

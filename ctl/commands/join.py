@@ -1,4 +1,4 @@
-"""`join`: one line that makes a machine a node of this fabric."""
+"""`join`: prints a shell command that installs the agent and joins a machine to the fabric."""
 
 from __future__ import annotations
 
@@ -30,23 +30,27 @@ def join(
     region: Region = "",
     zone: Zone = "",
     labels: Labels = (),
-    ttl: Annotated[str, typer.Option("--ttl", metavar="DURATION", help="How long the line is good.")] = "15m",
+    ttl: Annotated[str, typer.Option("--ttl", metavar="DURATION", help="Lifetime of the join token.")] = "15m",
     archive: Annotated[
-        str, typer.Option("--archive", metavar="URL", help="Where the machine gets Cloudless: a .tar.gz of its source.")
+        str,
+        typer.Option(
+            "--archive", metavar="URL", help="Where the machine gets Cloudless: a .tar.gz of the source tree."
+        ),
     ] = "",
     format: options.DataOutput = "table",
 ) -> None:
-    """Print a line that makes a machine a node, to be run there.
+    """Print a shell command that joins a machine to the fabric as a node.
 
-    It is good for one machine, which is called NODE or else by its host name. Without --archive the source tree of
-    Cloudless has to be in the folder `cloudless` there. A terminal shows the line as a QR code as well.
+    Run the command on that machine. It admits one node, named NODE or, by default, after its host name. Without
+    --archive, the Cloudless source tree must be in the directory `cloudless` on that machine. On a terminal, the
+    command is also shown as a QR code.
 
     \b
     cloudlessctl join pi-1 --zone garage
     cloudlessctl join pi-1 | ssh pi-1 sh
 
-    The token goes to the installer through a pipe: it is in no list of processes. The line begins with a space, which
-    keeps it out of the history of most shells (HISTCONTROL=ignorespace, HIST_IGNORE_SPACE).
+    The token reaches the installer through a pipe, so it does not appear in process listings. The command starts with
+    a space, which keeps it out of most shell histories (HISTCONTROL=ignorespace, HIST_IGNORE_SPACE).
     """
     if format not in ("table", "json", "yaml"):
         raise usage(f"-o: unknown format {format!r}", "use table, json or yaml")

@@ -1,4 +1,7 @@
-"""`node`: list, describe, cordon, drain, label, taint and remove; the first verbs stand at the top level, too."""
+"""`node`: list, describe, approve, cordon, drain, label, taint and remove nodes.
+
+`cordon`, `uncordon` and `drain` are also top-level commands.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,7 @@ from cloudless.ctl.output.times import instant
 from cloudless.ctl.resources.node import wait as waiting
 from cloudless.ctl.resources.node.resource import NODE, exact_node
 
-node = group("node", "Look after nodes.")
+node = group("node", "Manage nodes.")
 _Names = Annotated[tuple[str, ...], typer.Argument(metavar="NODE...", autocompletion=options.names_of("node"))]
 _EFFECTS: Final = {
     "NoSchedule": spec_pb2.TAINT_EFFECT_NO_SCHEDULE,
@@ -39,7 +42,7 @@ def _bare(name: str) -> str:
     if not slash:
         return name
     if kind.lower() not in (NODE.singular, NODE.plural, *NODE.short):
-        raise usage(f"{name} is no node", "name it as NAME or node/NAME")
+        raise usage(f"{name} is not a node", "name it as NAME or node/NAME")
     return rest
 
 
@@ -62,7 +65,7 @@ def list_(
 
 @command("describe")
 def describe(app: App, *, names: _Names) -> None:
-    """Show everything about nodes.
+    """Show the details of nodes.
 
     \b
     cloudlessctl node describe pi-1
@@ -75,12 +78,12 @@ def approve(
     app: App,
     *,
     names: _Names,
-    ttl: Annotated[str, typer.Option("--ttl", metavar="DURATION", help="How long it may take to come back.")] = "24h",
+    ttl: Annotated[str, typer.Option("--ttl", metavar="DURATION", help="How long the approval is valid.")] = "24h",
 ) -> None:
-    """Let a device back in that was off for longer than its certificate lived.
+    """Readmit a node whose certificate expired while it was offline.
 
-    It asks by itself, once it is on and reaches a coordinator: see `cloudlessctl events`. Nothing has to be done on the
-    device.
+    The node requests a new certificate automatically once it reaches a coordinator: see `cloudlessctl events`. No
+    action is needed on the device.
 
     \b
     cloudlessctl node approve laptop
@@ -95,7 +98,7 @@ def approve(
 
 @command("cordon")
 def cordon(app: App, *, names: _Names) -> None:
-    """Let a node take no new work. What runs there stays.
+    """Mark nodes as unschedulable. Their replicas keep running.
 
     \b
     cloudlessctl cordon pi-1
@@ -107,7 +110,7 @@ def cordon(app: App, *, names: _Names) -> None:
 
 @command("uncordon")
 def uncordon(app: App, *, names: _Names) -> None:
-    """Let a node take new work again; ends draining.
+    """Mark nodes as schedulable and stop draining them.
 
     \b
     cloudlessctl uncordon pi-1
@@ -122,12 +125,12 @@ def drain(
     app: App,
     *,
     names: _Names,
-    wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Block until no replica runs there.")] = True,
+    wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait until the node runs no replicas.")] = True,
     timeout: options.Timeout = "10m",
 ) -> None:
-    """Move the work away from a node, keeping each workload's minAvailable.
+    """Move replicas off nodes, respecting each workload's minAvailable.
 
-    Replicas start elsewhere first. The node takes no new work until it is uncordoned.
+    Replacements start first. The node stays unschedulable until it is uncordoned.
 
     \b
     cloudlessctl drain pi-1 --timeout 30m
@@ -172,7 +175,9 @@ def taint(
     name: Annotated[str, typer.Argument(metavar="NODE", autocompletion=options.names_of("node"))],
     taints: Annotated[tuple[str, ...], typer.Argument(metavar="KEY[=VALUE]:EFFECT... KEY-...")],
 ) -> None:
-    """Set taints and remove them (KEY-). The effects are NoSchedule, PreferNoSchedule and NoExecute.
+    """Set taints (KEY=VALUE:EFFECT) and remove them (KEY-).
+
+    The effects are NoSchedule, PreferNoSchedule and NoExecute.
 
     \b
     cloudlessctl node taint pi-1 battery:NoSchedule
@@ -185,7 +190,9 @@ def taint(
             continue
         pair, colon, effect = text.rpartition(":")
         if not colon or effect not in _EFFECTS:
-            raise usage(f"{text!r} is no taint", f"write KEY=VALUE:EFFECT with the effect {', '.join(_EFFECTS)}")
+            raise usage(
+                f"{text!r} is not a valid taint", f"write KEY=VALUE:EFFECT with the effect {', '.join(_EFFECTS)}"
+            )
         key, _, value = pair.partition("=")
         changed.append(types_pb2.Taint(key=key, value=value, effect=_EFFECTS[effect]))
     view = update(app, name, set_taints=changed, remove_taints=removed)
@@ -197,10 +204,10 @@ def remove(
     app: App,
     *,
     names: _Names,
-    force: Annotated[bool, typer.Option("--force", help="Although replicas are assigned to it.")] = False,
+    force: Annotated[bool, typer.Option("--force", help="Remove a node even if replicas are assigned to it.")] = False,
     ignore_not_found: options.IgnoreNotFound = False,
 ) -> int:
-    """Take nodes out of the fabric. They need a new join token to come back.
+    """Remove nodes from the fabric. They need a new join token to rejoin.
 
     \b
     cloudlessctl node remove old-laptop

@@ -1,4 +1,4 @@
-"""`explain placement`: the scheduler's answer in full."""
+"""`explain placement`: prints the scheduler's decision for a workload, node by node."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def ask(app: App, namespace: str, name: str, replica: str = "") -> Any:
 
 def _named(words: tuple[str, ...]) -> tuple[str, str]:
     if len(words) != 1:
-        raise usage("name one workload", "as in: cloudlessctl explain placement web, or web/web-x7k2p")
+        raise usage("name one workload", "for example: cloudlessctl explain placement web, or web/web-x7k2p")
     first, slash, second = words[0].partition("/")
     if slash and not (first and second):
         raise usage(f"{words[0]!r} is not of the form WORKLOAD/REPLICA")

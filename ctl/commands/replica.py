@@ -1,4 +1,4 @@
-"""`replica`: the noun-first spelling of what `get`, `describe`, `logs` and `exec` do."""
+"""`replica`: noun-first forms of `get`, `describe`, `logs` and `exec`."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from cloudless.ctl.commands import get as get_
 from cloudless.ctl.commands.exec import exec_
 from cloudless.ctl.commands.logs.command import logs
 
-replica = group("replica", "Look at replicas.")
+replica = group("replica", "Inspect replicas.")
 
 
 @command("describe")
@@ -23,7 +23,7 @@ def describe(
     *,
     names: Annotated[tuple[str, ...], typer.Argument(metavar="ID...", autocompletion=options.names_of("replica"))],
 ) -> None:
-    """Show everything about replicas, and why they run where they run.
+    """Show the details of replicas and the reasons for their placement.
 
     \b
     cloudlessctl replica describe web-x7k2p

@@ -1,4 +1,4 @@
-"""`rollout`: follow how a workload's replicas are replaced, and steer it."""
+"""`rollout`: shows and controls the replacement of a workload's replicas."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from cloudless.ctl.resources.workload import wait as waiting
 from cloudless.ctl.resources.workload.resource import WORKLOAD, source
 from cloudless.errors import FailedPrecondition, NotFound
 
-rollout = group("rollout", "Follow rollouts, and pause, promote, undo or restart them.")
+rollout = group("rollout", "Show, pause, promote, undo or restart rollouts.")
 _Names = Annotated[tuple[str, ...], typer.Argument(metavar="NAME...", autocompletion=options.names_of("workload"))]
 _DONE: Final = {"Pause": "paused", "Resume": "resumed", "Promote": "promoted", "Undo": "goes back"}
 
@@ -38,7 +38,7 @@ def _keys(app: App, names: tuple[str, ...]) -> list[tuple[str, str]]:
 
 @command("restart")
 def restart(app: App, *, names: _Names) -> None:
-    """Replace every replica, as for a new version.
+    """Replace all replicas with a new rollout.
 
     \b
     cloudlessctl rollout restart web
@@ -54,12 +54,12 @@ def status(
     app: App,
     *,
     names: _Names,
-    wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Block until the rollout is complete.")] = True,
+    wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait until the rollout is complete.")] = True,
     timeout: options.Timeout = "5m",
 ) -> int:
-    """Show how far rollouts are; blocks until they are complete, or wait for somebody.
+    """Show rollout progress until it completes or needs manual action.
 
-    Fails as soon as one failed or was rolled back.
+    Fails as soon as a rollout fails or is rolled back.
 
     \b
     cloudlessctl rollout status web --timeout 10m
@@ -100,12 +100,12 @@ def history(
     *,
     name: Annotated[str, typer.Argument(metavar="NAME", autocompletion=options.names_of("workload"))],
     revision: Annotated[
-        int | None, typer.Option("--revision", metavar="GENERATION", min=1, help="Show this one's spec.")
+        int | None, typer.Option("--revision", metavar="GENERATION", min=1, help="Show the spec of this generation.")
     ] = None,
     format: options.DataOutput = "table",
     no_headers: options.NoHeaders = False,
 ) -> None:
-    """List the generations of a workload that are kept; the newest is what it is now.
+    """List the retained generations of a workload. The newest is the current one.
 
     \b
     cloudlessctl rollout history web
@@ -120,8 +120,8 @@ def history(
         revisions = [kept for kept in revisions if kept.generation == revision]
         if not revisions:
             raise NotFound(
-                f"generation {revision} of workload {name!r} is not kept",
-                remedy=f"`cloudlessctl rollout history {name}` lists those that are",
+                f"generation {revision} of workload {name!r} is not in its history",
+                remedy=f"`cloudlessctl rollout history {name}` lists the retained generations",
             )
     if format == "json":
         app.print(formats.to_json({"items": [formats.plain(kept) for kept in revisions]}))
@@ -188,13 +188,13 @@ def undo(
             metavar="GENERATION",
             min=0,
             show_default=False,
-            help="What to go back to; the last one that was complete by default.",
+            help="Generation to restore; the last complete one by default.",
         ),
     ] = 0,
-    wait: Annotated[bool, typer.Option("--wait", help="Block until every replica is ready.")] = False,
+    wait: Annotated[bool, typer.Option("--wait", help="Wait until every replica is ready.")] = False,
     timeout: options.Timeout = "5m",
 ) -> None:
-    """Go back to an earlier generation, as a rollout of its own.
+    """Roll back to an earlier generation, as a new rollout.
 
     \b
     cloudlessctl rollout undo web
@@ -211,8 +211,8 @@ rollout.add_command(restart)
 rollout.add_command(status)
 rollout.add_command(history)
 rollout.add_command(undo)
-rollout.add_command(_simple("pause", "Pause", "Stop replacing replicas; failures are still made good."))
-rollout.add_command(_simple("resume", "Resume", "Go on with a paused rollout."))
+rollout.add_command(_simple("pause", "Pause", "Pause a rollout. Failed replicas are still replaced."))
+rollout.add_command(_simple("resume", "Resume", "Resume a paused rollout."))
 rollout.add_command(
-    _simple("promote", "Promote", "Take a canary's next step, or let the new colour take over, without waiting.")
+    _simple("promote", "Promote", "Advance a canary to its next step, or switch a blue-green rollout now.")
 )

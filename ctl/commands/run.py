@@ -1,4 +1,4 @@
-"""`run`: a run of a job or cron by hand."""
+"""`run`: starts a job or cron workload manually."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def run(
     *,
     name: Annotated[str, typer.Argument(metavar="NAME", autocompletion=options.names_of("workload"))],
 ) -> None:
-    """Start a run of a workload of type job or cron now, beside its schedule.
+    """Run a job or cron workload now, in addition to its schedule.
 
     \b
     cloudlessctl run backup

@@ -1,4 +1,4 @@
-"""`scale`: a workload's number of replicas."""
+"""`scale`: sets a workload's replica count."""
 
 from __future__ import annotations
 
@@ -24,8 +24,10 @@ def scale(
     what: Annotated[
         tuple[str, ...], typer.Argument(metavar="[workload] NAME...", autocompletion=options.names_of("workload"))
     ],
-    replicas: Annotated[int, typer.Option("--replicas", metavar="COUNT", min=0, max=10_000, help="How many.")],
-    wait: Annotated[bool, typer.Option("--wait", help="Block until as many are ready.")] = False,
+    replicas: Annotated[
+        int, typer.Option("--replicas", metavar="COUNT", min=0, max=10_000, help="Number of replicas.")
+    ],
+    wait: Annotated[bool, typer.Option("--wait", help="Wait until that many replicas are ready.")] = False,
     timeout: options.Timeout = "5m",
 ) -> None:
     """Set a workload's number of replicas.
@@ -38,7 +40,7 @@ def scale(
     keys = []
     for kind, name in targets(words, default_type="workload"):
         if resources.find(kind) is not WORKLOAD:
-            raise usage(f"{kind}/{name} cannot be scaled", "scale a workload")
+            raise usage(f"{kind}/{name} cannot be scaled", "only workloads can be scaled")
         request = control_pb2.ScaleWorkloadRequest(namespace=app.namespace, name=name, replicas=replicas)
         app.client.call("Workload", "ScaleWorkload", request, write=True)
         app.print(f"workload/{name} scaled to {replicas}")

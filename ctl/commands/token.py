@@ -1,4 +1,4 @@
-"""`token`: join tokens. A token's text is shown once, when it is made."""
+"""`token`: creates, lists and revokes join tokens. A token is printed only once, at creation."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ from cloudless.ctl.commands import get as get_
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import instant
 
-token = group("token", "Make, list and revoke join tokens.")
+token = group("token", "Create, list and revoke join tokens.")
 
 
 # What a token assigns to the nodes that join with it.
-Region = Annotated[str, typer.Option("--region", metavar="REGION", help="Region of the nodes that join with it.")]
-Zone = Annotated[str, typer.Option("--zone", metavar="ZONE", help="Zone of the nodes that join with it.")]
+Region = Annotated[str, typer.Option("--region", metavar="REGION", help="Region of the joining nodes.")]
+Zone = Annotated[str, typer.Option("--zone", metavar="ZONE", help="Zone of the joining nodes.")]
 Labels = Annotated[
-    tuple[str, ...], typer.Option("--label", metavar="KEY=VALUE", help="Label of those nodes; repeatable.")
+    tuple[str, ...], typer.Option("--label", metavar="KEY=VALUE", help="Label of the joining nodes; repeatable.")
 ]
 
 
@@ -45,19 +45,19 @@ def make(app: App, pattern: str, *, region: str, zone: str, labels: Sequence[str
 def create(
     app: App,
     *,
-    pattern: Annotated[str, typer.Option("--node", metavar="PATTERN", help="Names of nodes it admits.")] = "*",
+    pattern: Annotated[str, typer.Option("--node", metavar="PATTERN", help="Node names that the token admits.")] = "*",
     region: Region = "",
     zone: Zone = "",
     labels: Labels = (),
-    ttl: Annotated[str, typer.Option("--ttl", metavar="DURATION", help="How long it is good.  [default: 24h]")] = "",
+    ttl: Annotated[str, typer.Option("--ttl", metavar="DURATION", help="Token lifetime.  [default: 24h]")] = "",
     uses: Annotated[
         int, typer.Option("--uses", metavar="COUNT", min=1, max=100_000, help="How many nodes may join.")
     ] = 1,
     format: options.DataOutput = "table",
 ) -> None:
-    """Make a join token.
+    """Create a join token for new nodes.
 
-    Its text goes to stdout and is not kept anywhere: give it to the new node as its join token.
+    The token is printed to stdout and is not stored.
 
     \b
     cloudlessctl token create --node 'pi-*' --uses 5 --ttl 1h > join.token
@@ -77,7 +77,7 @@ def create(
 
 @command("list")
 def list_(app: App, *, format: options.Output = "table", no_headers: options.NoHeaders = False) -> None:
-    """List join tokens, without their texts.
+    """List join tokens, without their secret values.
 
     \b
     cloudlessctl token list
@@ -91,7 +91,7 @@ def revoke(
     *,
     ids: Annotated[tuple[str, ...], typer.Argument(metavar="ID...", autocompletion=options.names_of("token"))],
 ) -> int:
-    """Make tokens good for nothing. Nodes that joined with them stay.
+    """Revoke join tokens. Nodes that already joined are not affected.
 
     \b
     cloudlessctl token revoke jt-43745d94b9

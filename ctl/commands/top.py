@@ -1,4 +1,4 @@
-"""`top`: what nodes and replicas use now."""
+"""`top`: current CPU and memory usage of nodes and replicas."""
 
 from __future__ import annotations
 
@@ -20,10 +20,12 @@ from cloudless.ctl.resources.node.resource import NODE
 from cloudless.ctl.resources.replica import lookup
 from cloudless.ctl.resources.replica.resource import REPLICA
 
-top = group("top", "Show what nodes and replicas use now.")
+top = group("top", "Show the CPU and memory usage of nodes and replicas.")
 
 _INCOMPLETE: Final = 1
-_SortBy = Annotated[Literal["cpu", "memory", "name"], typer.Option("--sort-by", help="Order; the largest first.")]
+_SortBy = Annotated[
+    Literal["cpu", "memory", "name"], typer.Option("--sort-by", help="Sort key; usage sorts largest first.")
+]
 _ORDERS: Final[dict[str, Callable[[dict[str, Any]], Any]]] = {
     "cpu": lambda row: (-row["cpuMillis"], row["name"]),
     "memory": lambda row: (-row["memoryBytes"], row["name"]),
@@ -43,10 +45,10 @@ def nodes(
     no_headers: options.NoHeaders = False,
     sort_by: _SortBy = "name",
 ) -> int:
-    """Show the CPU and memory that nodes use now.
+    """Show the CPU and memory usage of nodes.
 
-    It is what each last said with its heartbeat. Nodes that are not connected are named at the end, and the exit code
-    is 1 then.
+    The values come from each node's last heartbeat. If some nodes are disconnected, the command lists them at the end
+    and exits with status 1.
 
     \b
     cloudlessctl top nodes --sort-by memory
@@ -65,7 +67,7 @@ def nodes(
     _show(app, rows, ["NAME", "CPU", "CPU%", "MEMORY", "MEMORY%"], cells, format=format, no_headers=no_headers)
     silent = [view.node.id for view in views if not view.HasField("usage")]
     for name in silent:
-        app.note(f"error: node/{name} is not connected: what it uses is not known")
+        app.note(f"error: node/{name} is not connected: its usage is unknown")
     return _INCOMPLETE if silent else 0
 
 
@@ -81,12 +83,12 @@ def replicas_(
     all_namespaces: options.AllNamespaces = False,
     no_headers: options.NoHeaders = False,
     sort_by: _SortBy = "name",
-    containers: Annotated[bool, typer.Option("--containers", help="A line for each container.")] = False,
+    containers: Annotated[bool, typer.Option("--containers", help="Show one row per container.")] = False,
 ) -> int:
-    """Show the CPU and memory that replicas use now.
+    """Show the CPU and memory usage of replicas.
 
-    It is measured on their nodes, over half a second. What cannot be asked is named at the end, with its node, after
-    everything that is known; the exit code is 1 then.
+    Each node samples its replicas for half a second. If some cannot be measured, the command lists them with their
+    nodes at the end and exits with status 1.
 
     \b
     cloudlessctl top replicas workload/web --containers
@@ -165,7 +167,7 @@ def _missing(app: App, answer: Any) -> int:
         app.note(f"error: replica/{each.replica_id}, container {each.container}: {each.error}")
     for node in answer.unreached:
         count = len(node.replica_ids)
-        app.note(f"error: node/{node.node_id}: {node.message}: nothing is known of {count} of its replicas")
+        app.note(f"error: node/{node.node_id}: {node.message}: no metrics for {count} of its replicas")
     return _INCOMPLETE if failed or answer.unreached else 0
 
 

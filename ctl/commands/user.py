@@ -1,4 +1,4 @@
-"""`user`: people, their roles, and their contexts files."""
+"""`user`: manages users, their role bindings and their credentials."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from cloudless.ctl.output.times import instant
 from cloudless.ctl.resources.user.resource import roles
 from cloudless.errors import InvalidArgument
 
-user = group("user", "Look after people and what they may do.")
+user = group("user", "Manage users and role bindings.")
 _ROLES: Final = {
     "viewer": types_pb2.ROLE_VIEWER,
     "operator": types_pb2.ROLE_OPERATOR,
@@ -34,7 +34,10 @@ def _binding(text: str) -> Any:
     """`ROLE` (everywhere) or `ROLE@NAMESPACE`."""
     role, at, namespace = text.replace(":", "@", 1).partition("@")
     if role not in _ROLES or (at and not namespace):
-        raise usage(f"--role: {text!r} is no role", "write viewer, operator or admin, or as in operator@shop")
+        raise usage(
+            f"--role: {text!r} is not a valid role",
+            "use viewer, operator or admin, optionally with a namespace: operator@shop",
+        )
     return types_pb2.RoleBinding(role=_ROLES[role], namespace=namespace or "*")
 
 
@@ -48,29 +51,30 @@ def put(
         typer.Option(
             "--role",
             metavar="ROLE[@NAMESPACE]",
-            help="viewer, operator or admin; repeatable; without a namespace it holds everywhere.",
+            help="viewer, operator or admin; repeatable. Without a namespace, it applies to all.",
         ),
     ],
     out: Annotated[
-        str, typer.Option("--out", metavar="FILE", help="Make a key and certificate, and write a contexts file.")
+        str,
+        typer.Option("--out", metavar="FILE", help="Create a key and certificate, and write them to a contexts file."),
     ] = "",
     pem: Annotated[
         str,
         typer.Option(
             "--pem",
-            metavar="FOLDER",
-            help="The same for a program: ca.pem, certificate.pem and key.pem in a new folder.",
+            metavar="DIR",
+            help="Like --out, but write ca.pem, certificate.pem and key.pem to a new directory.",
         ),
     ] = "",
     ttl: Annotated[
-        str, typer.Option("--ttl", metavar="DURATION", help="Life of the certificate.  [default: the coordinator's]")
+        str, typer.Option("--ttl", metavar="DURATION", help="Certificate lifetime.  [default: the coordinator's]")
     ] = "",
 ) -> None:
-    """Add a person, or replace their roles.
+    """Create a user, or replace a user's roles.
 
-    With --out a new key and certificate are made, and a file is written that the person takes in with
-    `cloudlessctl config import FILE`. The file holds the key: hand it over safely. --pem is for programs that know
-    nothing of contexts, such as Prometheus.
+    --out creates a key and certificate and writes them to a file, which the user imports with `cloudlessctl config
+    import FILE`. The file contains a private key: transfer it securely. --pem writes PEM files for other clients, such
+    as Prometheus.
 
     \b
     cloudlessctl user put ann --role operator@shop --out ann.yaml
@@ -82,18 +86,18 @@ def put(
     namespace = app.explicit_namespace
     if namespace and any(binding.namespace == "*" for binding in request.bindings):
         raise usage(
-            f"-n {namespace} does not limit a role: one without a namespace holds everywhere",
-            f"write --role ROLE@{namespace}, or leave out -n",
+            f"-n {namespace} does not limit a role: a role without a namespace applies to all namespaces",
+            f"write --role ROLE@{namespace}, or omit -n",
         )
     if out and pem:
-        raise usage("--out and --pem are two ways to hand over one key", "leave one out")
+        raise usage("--out and --pem are mutually exclusive", "omit one of them")
     if not (out or pem):
         answer = app.client.call("User", "PutUser", request, write=True)
         app.print(f"user/{name} has {roles(answer.user.bindings)}")
         return
     path = Path(out or pem).expanduser()
     if path.exists():
-        raise InvalidArgument(f"{path} exists", remedy="name another one, or remove it first")
+        raise InvalidArgument(f"{path} exists", remedy="choose another path, or remove it first")
     _put_with_key(app, name, request, path, pem=bool(pem))
 
 
@@ -154,7 +158,7 @@ def _home(namespaces: Sequence[str], preferred: str) -> str:
 
 @command("list")
 def list_(app: App, *, format: options.Output = "table", no_headers: options.NoHeaders = False) -> None:
-    """List people and their roles.
+    """List users and their roles.
 
     \b
     cloudlessctl user list
@@ -168,7 +172,7 @@ def revoke(
     *,
     names: Annotated[tuple[str, ...], typer.Argument(metavar="NAME...", autocompletion=options.names_of("user"))],
 ) -> int:
-    """Take away everything that people may do, at once.
+    """Revoke all access of users, effective immediately.
 
     \b
     cloudlessctl user revoke ann
@@ -178,7 +182,7 @@ def revoke(
 
 @command("whoami")
 def whoami(app: App, *, format: options.DataOutput = "table") -> None:
-    """Show who you are to the fabric, and what you may do.
+    """Show your user name and roles.
 
     \b
     cloudlessctl user whoami

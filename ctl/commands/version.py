@@ -1,4 +1,4 @@
-"""`version`: of this program and of the coordinator, and whether the two go together."""
+"""`version`: prints the client and coordinator versions, and warns if they are incompatible."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ from cloudless.ctl.output import formats
 def version(
     app: App,
     *,
-    only_client: Annotated[bool, typer.Option("--client", help="Do not ask the coordinator.")] = False,
+    only_client: Annotated[bool, typer.Option("--client", help="Show only the client version.")] = False,
     format: options.DataOutput = "table",
 ) -> None:
-    """Show the versions of program and coordinator.
+    """Show the client and coordinator versions.
 
     \b
     cloudlessctl version

@@ -1,4 +1,4 @@
-"""`wait`: block until a condition holds."""
+"""`wait`: blocks until workloads or nodes meet a condition."""
 
 from __future__ import annotations
 
@@ -28,16 +28,14 @@ def wait(
     ],
     condition: Annotated[
         Literal["available", "complete", "deleted", "ready", "drained"],
-        typer.Option(
-            "--for", help="available, deleted: of workloads; complete: of jobs, crons; ready, drained: of nodes."
-        ),
+        typer.Option("--for", help="Workloads: available, deleted. Jobs and crons: complete. Nodes: ready, drained."),
     ],
     timeout: options.Timeout = "5m",
 ) -> None:
-    """Block until something is true of workloads or nodes.
+    """Wait until workloads or nodes meet a condition.
 
-    A node is drained when it takes no new work and runs no replica. One that has yet to join can be waited for to be
-    ready.
+    A node is drained when it is unschedulable and runs no replicas. --for ready also accepts a node that has not joined
+    yet.
 
     \b
     cloudlessctl wait workload/web --for available
@@ -54,7 +52,7 @@ def wait(
         elif resource is WORKLOAD and condition == "complete":
             found = resource.get(app, name)
             if not status.has_runs(found):
-                raise usage(f"workload/{name} is no job or cron: it has no end", "wait for it to be available")
+                raise usage(f"workload/{name} is not a job or cron, so it never completes", "use --for available")
             waiting.complete(app, (app.namespace, found.metadata.name), timeout_ms=timeout_ms)
         elif resource is WORKLOAD and condition == "deleted":
             waiting.gone(app, (app.namespace, name), timeout_ms=timeout_ms)
@@ -63,5 +61,5 @@ def wait(
         elif resource is NODE and condition == "drained":
             nodes.node_drained(app, name, timeout_ms=timeout_ms)
         else:
-            raise usage(f"one cannot wait for {resource.plural} to be {condition}")
+            raise usage(f"cannot wait for {resource.plural} to be {condition}")
         app.print(f"{resource.singular}/{name} is {condition}")

@@ -1,4 +1,4 @@
-"""`workload`: the noun-first spelling of what `get`, `describe`, `delete`, `scale` and `apply` do."""
+"""`workload`: noun-first forms of `get`, `describe`, `delete`, `scale` and `apply`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from cloudless.ctl.commands import get as get_
 from cloudless.ctl.commands.apply import apply
 from cloudless.ctl.commands.scale import scale
 
-workload = group("workload", "Look after workloads.")
+workload = group("workload", "Manage workloads.")
 _Names = Annotated[tuple[str, ...], typer.Argument(metavar="NAME...", autocompletion=options.names_of("workload"))]
 
 
@@ -31,7 +31,7 @@ def get(app: App, *, names: _Names, format: options.Output = "table") -> None:
 
 @command("describe")
 def describe(app: App, *, names: _Names) -> None:
-    """Show everything about workloads.
+    """Show the details of workloads.
 
     \b
     cloudlessctl workload describe web
@@ -45,7 +45,7 @@ def delete(
     *,
     names: _Names,
     ignore_not_found: options.IgnoreNotFound = False,
-    wait: Annotated[bool, typer.Option("--wait", help="Block until they and their replicas are gone.")] = False,
+    wait: Annotated[bool, typer.Option("--wait", help="Wait until the workloads and their replicas are gone.")] = False,
     timeout: options.Timeout = "2m",
 ) -> int:
     """Delete workloads.

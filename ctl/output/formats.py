@@ -1,4 +1,4 @@
-"""Things as data: proto messages to plain values, and the formats of `-o`."""
+"""Converts protobuf messages to plain values and renders the `-o` formats."""
 
 from __future__ import annotations
 

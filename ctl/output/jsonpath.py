@@ -1,8 +1,8 @@
-"""The part of kubectl's JSONPath templates that people use.
+"""The commonly used subset of kubectl's JSONPath templates.
 
 `{.items[*].metadata.name}`, `{.items[0]['status']}`, `{.a[1:3]}`, `{..name}`, `{.items[?(@.ready==true)].id}`,
-`{range .items[*]}{.id}{"\\t"}{.nodeId}{"\\n"}{end}`, with text between the braces printed as it is. A path that names
-nothing prints nothing. Several results of one path are joined by a space.
+`{range .items[*]}{.id}{"\\t"}{.nodeId}{"\\n"}{end}`, with text between the braces printed as it is. A path without a
+match prints nothing. Several results of one path are joined by a space.
 """
 
 from __future__ import annotations
@@ -98,7 +98,7 @@ def _text(value: Any) -> str:
 
 def _bad(template: str, position: int) -> Exception:
     return usage(
-        f"cannot read the jsonpath template from {template[position : position + 30]!r} on",
+        f"cannot parse the jsonpath template at {template[position : position + 30]!r}",
         "write paths such as {.items[*].metadata.name}",
     )
 

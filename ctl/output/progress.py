@@ -1,4 +1,4 @@
-"""Progress of long work: one line that changes on a terminal, nothing elsewhere; results are printed by the caller."""
+"""Progress output: one updating line on a terminal, nothing otherwise. The caller prints the results."""
 
 from __future__ import annotations
 

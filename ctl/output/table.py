@@ -1,4 +1,4 @@
-"""Tables: plain aligned columns everywhere, with colours on a terminal."""
+"""Tables with aligned columns, coloured on a terminal."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Times for people: ages as in `3m20s`, instants in UTC."""
+"""Formats ages, such as `3m20s`, and UTC timestamps."""
 
 from __future__ import annotations
 

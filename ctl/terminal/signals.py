@@ -1,7 +1,7 @@
-"""How a signal ends the program: the first one in good order, within a moment; the next one at once.
+"""Signal handling: the first signal shuts down gracefully within a deadline, and the second exits immediately.
 
-SIGINT, SIGTERM and SIGHUP alike are a KeyboardInterrupt, so that files, the terminal and calls are seen to whichever it
-is. Where that does not end the program (a library may wait for a thread, or for a coordinator), it is ended.
+SIGINT, SIGTERM and SIGHUP all raise KeyboardInterrupt, so files, the terminal and calls are cleaned up the same way. If
+cleanup hangs, for example in a library that waits for a thread or a coordinator, the process is terminated.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The program's own streams: readable by people and programs alike, and no reason to fail when nobody reads them."""
+"""Sets up stdout and stderr: their encoding, and tolerance of closed streams and broken pipes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""This end's terminal: what may be shown on it, and for interactive programs raw mode, its size and keys."""
+"""The local terminal: escaping of control characters, and raw mode, window size and input for interactive programs."""
 
 from __future__ import annotations
 

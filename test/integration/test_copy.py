@@ -110,7 +110,7 @@ def test_a_tar_stream_there_and_back(fabric: LocalFabric, work: Path, tree: Path
         (("box:/tmp/nosuch", "X"), 3, "there is no /tmp/nosuch"),
         (("/etc/passwd", "box:/tmp/no/such/folder"), 3, "there is no"),
         (("/etc/passwd", "box:/tmp/nosuch/"), 3, "there is no folder"),
-        (("/nosuch/x", "box:/tmp"), 3, "there is no /nosuch/x"),
+        (("/nosuch/x", "box:/tmp"), 3, "/nosuch/x does not exist"),
         (("/etc", "/tmp"), 2, "one of SRC and DST"),
         (("box:/tmp", "box:/tmp"), 2, "one of SRC and DST"),
         (("nosuch:/tmp", "X"), 3, "nosuch"),
@@ -149,7 +149,7 @@ def test_links_lead_nowhere_else(fabric: LocalFabric, work: Path, tmp_path: Path
     done = here(fabric, "cp", "box:/tmp/hostile", str(tmp_path / "tree"), check=False)
     assert done.returncode == 1
     assert "leads out of the folder" in done.stderr
-    assert "2 things were not" in done.stderr
+    assert "2 entries were not" in done.stderr
     assert sorted(os.listdir(tmp_path / "tree")) == ["absolute"]
 
 

@@ -229,7 +229,7 @@ def test_a_node_that_is_away_is_named_and_the_rest_is_shown(fabric: LocalFabric)
         logs = here(fabric, "logs", "-l", "app=count", "--tail", "3", check=False)
         assert logs.returncode != 0
         assert f"logs of {away['id']} on node n2" in logs.stderr
-        assert "is not complete" in logs.stderr
+        assert "is incomplete" in logs.stderr
         assert len([line for line in logs.stdout.splitlines() if line.startswith(f"[{there['id']}] ")]) == 3
         top = here(fabric, "top", "replicas", check=False)
         assert (top.returncode, "node/n2" in top.stderr) == (1, True), top.stderr

@@ -215,8 +215,8 @@ def test_nobody_listens_and_a_reset_are_told(fabric: LocalFabric) -> None:
 @pytest.mark.parametrize(
     ("arguments", "code", "said"),
     [
-        (("web", "x:80"), 2, "the local port is a number"),
-        (("web", "70000"), 2, "a port is 1 to 65535"),
+        (("web", "x:80"), 2, "the local port must be a number"),
+        (("web", "70000"), 2, "the port must be between 1 and 65535"),
         (("web", "nosuch"), 2, "has no port 'nosuch'"),
         (("web", "80", "--address", "203.0.113.9"), 1, "cannot listen on 203.0.113.9:80"),
         (("workload/none", "80"), 3, "none"),
@@ -239,7 +239,7 @@ def test_a_coordinator_fails_and_new_connections_work(fabric: LocalFabric, forwa
         fabric.kill_coordinator("c1")
         with contextlib.suppress(ConnectionResetError):
             assert connection.recv(1) == b""
-    line = forwarding.wait_said("was cut")
+    line = forwarding.wait_said("was interrupted")
     assert "port 18080" in line
     began = time.monotonic()
     with forwarding.connect() as connection:
@@ -289,7 +289,7 @@ def test_a_program_and_a_copy_that_are_cut_say_so(fabric: LocalFabric, work: Pat
     fabric.wait_for(lambda: any(work.glob(".cut*")) and (work / "ran").exists(), what="both", timeout_s=20)
     try:
         fabric.kill_coordinator("c1")
-        for process, said in ((copy, b"the copy was cut"), (execution, b"look before you start it again")):
+        for process, said in ((copy, b"the copy was interrupted"), (execution, b"look before you start it again")):
             assert process.wait(20) == 5
             assert process.stderr is not None
             assert said in process.stderr.read()

@@ -53,7 +53,7 @@ def replicas(fabric: LocalFabric, name: str):
 def test_one_manifest_runs_as_what_each_device_can(fabric: LocalFabric, tmp_path: Path) -> None:
     module = tmp_path / "hello.wasm"
     module.write_bytes(wasmtime.wat2wasm(MODULE))
-    assert "give one with --reference" in fabric.ctl("image", "import", str(module), check=False).stderr
+    assert "set one with --reference" in fabric.ctl("image", "import", str(module), check=False).stderr
     imported = fabric.ctl("image", "import", str(module), "--reference", "hello:1").stdout
     assert imported == "node/phone: imported hello:1\n"
     text = MANIFEST.format(name="hello", source=f"image: web:1\n      module: hello:1\n      {PROCESS}")

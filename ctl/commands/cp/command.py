@@ -1,4 +1,4 @@
-"""`cp`: files and folders into replicas and out of them."""
+"""`cp`: the command and its arguments."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ def cp(
     destination: Annotated[str, typer.Argument(metavar="DST")],
     container: options.Container = "",
 ) -> int:
-    """Copy files and folders into a replica, or out of it.
+    """Copy files and directories to or from a replica.
 
-    One of SRC and DST is on this machine, the other is REPLICA:PATH or workload/NAME:PATH. As with `cp -r`, what is
-    copied goes into DST where that is a folder, and else becomes DST; `SRC/.` means what is in a folder. With `-` as
-    SRC a tar stream is read from stdin and unpacked below DST; with `-` as DST one is written to stdout.
+    One of SRC and DST is a local path, the other is REPLICA:PATH or workload/NAME:PATH. As with `cp -r`, SRC is copied
+    into DST if DST is a directory, and otherwise becomes DST; `SRC/.` means the contents of a directory. With `-` as
+    SRC, a tar stream is read from stdin and unpacked under DST; with `-` as DST, a tar stream is written to stdout.
 
-    Permissions and times are kept, links are copied as links. The image needs no tar. What could not be copied is
-    named, and the exit code is 1.
+    Permissions and times are preserved, and links are copied as links. The image does not need tar. If some files
+    cannot be copied, the command lists them and exits with status 1.
 
     \b
     cloudlessctl cp web-x7k2p:/var/log/app.log .
@@ -38,8 +38,8 @@ def cp(
     there_from, there_to = transfer.remote(source), transfer.remote(destination)
     if bool(there_from) is bool(there_to):
         raise usage(
-            "one of SRC and DST is in a replica, the other is on this machine",
-            "name the replica's as REPLICA:PATH or workload/NAME:PATH; a local name with a colon as ./NAME",
+            "exactly one of SRC and DST must be a path in a replica",
+            "write it as REPLICA:PATH or workload/NAME:PATH; write a local name that contains a colon as ./NAME",
         )
     if there_to:
         return transfer.upload(app, source, there_to, container=container)

@@ -1,4 +1,4 @@
-"""The local end of `cp`: packing and unpacking here, the archive in pieces over one call."""
+"""The local side of `cp`: packs and unpacks the tar archive, and streams it in chunks over one call."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def remote(text: str) -> Place | None:
     if not colon or not word or word.startswith((".", "/", "~")) or word.count("/") > 1:
         return None
     if not path:
-        raise usage(f"{text!r} names no path", "write REPLICA:PATH, as in web-1:/etc/hosts")
+        raise usage(f"{text!r} has no path", "write REPLICA:PATH, as in web-1:/etc/hosts")
     return word, path
 
 
@@ -52,7 +52,7 @@ def upload(app: App, source: str, to: Place, *, container: str) -> int:
         packer = Packer()
         if source == STREAM:
             if sys.stdin.isatty():
-                raise usage("there is no tar stream on stdin, which is a terminal")
+                raise usage("cannot read a tar stream from a terminal")
             pieces, contents = _stdin(), True
         else:
             contents = source.rstrip("/").endswith("/.") or source in (".", "./")
@@ -75,7 +75,7 @@ def download(app: App, source: Place, to: str, *, container: str) -> int:
         meter = _Meter(stack.enter_context(Progress(app)), "received")
         if to == STREAM:
             if sys.stdout.isatty():
-                raise usage("a tar stream is not for a terminal", "redirect stdout, or pipe it into `tar t`")
+                raise usage("cannot write a tar stream to a terminal", "redirect stdout, or pipe it into `tar t`")
             sink: Callable[[bytes], Any] = sys.stdout.buffer.write
             finish: Callable[[], Report] = Report
         else:
@@ -91,9 +91,7 @@ def download(app: App, source: Place, to: str, *, container: str) -> int:
             report = call.receive(sink, meter.add)
             own = finish()
         except BadArchive as error:
-            raise FailedPrecondition(
-                f"what the node sent is not to be unpacked: {error}", reason="BadArchive"
-            ) from None
+            raise FailedPrecondition(f"cannot unpack the archive from the node: {error}", reason="BadArchive") from None
         except OSError as error:
             if isinstance(error, BrokenPipeError):
                 raise
@@ -193,16 +191,16 @@ class _Call:
 
     def _said(self, report: Any) -> Any:
         if report is None:
-            raise Unavailable("the copy ended without a word on how it went", reason="CopyInterrupted")
+            raise Unavailable("the copy ended without a result", reason="CopyInterrupted")
         return report
 
     def _cut(self, error: CloudlessError) -> CloudlessError:
         if not isinstance(error, Unavailable) or error.reason not in ("StreamBroken", "ShuttingDown", "ChannelBroken"):
             return error
         return Unavailable(
-            f"the copy was cut: {error.message}",
+            f"the copy was interrupted: {error.message}",
             reason="CopyInterrupted",
-            remedy="run it again: files that were copied are whole, the one that was under way was removed",
+            remedy="run it again: copied files are complete, and the partial file was removed",
         )
 
 
@@ -231,7 +229,7 @@ def _told(app: App, files: int, left_out: list[str], count: int) -> int:
         app.note(f"warning: not copied: {table.safe(line)}")  # names may hold ends of lines
     if count > len(left_out):
         app.note(f"warning: and {count - len(left_out)} more")
-    app.note(f"error: the copy is not complete: {files} files were copied, {count} things were not")
+    app.note(f"error: the copy is incomplete: {files} files were copied, {count} entries were not")
     return _EXIT_INCOMPLETE
 
 
@@ -256,7 +254,7 @@ def _open(source: str) -> int:
     try:
         return os.open(source, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK)
     except FileNotFoundError:
-        raise NotFound(f"there is no {source} on this machine", reason="PathNotFound") from None
+        raise NotFound(f"{source} does not exist on this machine", reason="PathNotFound") from None
     except OSError as error:
         raise InvalidArgument(f"cannot read {source}: {error.strerror}", reason="BadPath") from None
 
@@ -286,8 +284,8 @@ def _refuse_home(app: App, path: str, to: str) -> None:
     with contextlib.suppress(OSError):
         if home and os.path.samefile(home, to):
             raise usage(
-                f"{to} is your home folder, and what is in {path} may have the names of your shell's own files",
-                "name a folder below it, as in ~/copied",
+                f"{to} is your home directory, and files in {path} could overwrite your shell's startup files",
+                "name a subdirectory, such as ~/copied",
             )
 
 
@@ -297,5 +295,5 @@ def _folder(path: Path) -> int:
 
 def _unreadable(error: BaseException) -> CloudlessError:
     return FailedPrecondition(
-        f"the archive cannot be made: {getattr(error, 'strerror', '') or error}", reason="CannotRead"
+        f"cannot create the archive: {getattr(error, 'strerror', '') or error}", reason="CannotRead"
     )

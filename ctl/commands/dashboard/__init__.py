@@ -1,10 +1,7 @@
-"""`cloudlessctl dashboard`: the fabric on one screen, as it changes.
+"""`dashboard`: a live terminal UI for the fabric.
 
-    feeds     threads that follow the coordinators' watches    -> write
-    board     the newest state of everything, and no history   <- both, under one lock
-    screens   look at the board four times a second, and paint what reads differently
-
-However much changes, the screen is made anew at most once a tick: a burst of a thousand changes costs what one does.
-`views` says which columns a kind has, `columns` which of them fit; both are plain functions. Only the command that
-starts it imports this package, so that no other one waits for textual.
+The threads in `feeds` follow the coordinators' watches and write to the `board`, which holds the latest state under one
+lock. The screens read the board four times a second and repaint what changed, so a burst of changes costs one repaint.
+`views` defines the columns of each kind and `columns` selects those that fit. Textual is imported only when the
+dashboard starts.
 """

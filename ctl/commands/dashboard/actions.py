@@ -1,4 +1,4 @@
-"""What every screen has: the keys that act on the selected thing, and the banner of an outage."""
+"""Shared by all screens: the key bindings that act on the selected resource, and the outage banner."""
 
 from __future__ import annotations
 

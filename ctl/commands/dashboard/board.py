@@ -1,4 +1,4 @@
-"""What the dashboard knows: the newest state of each thing, and whether the coordinators still say so."""
+"""The dashboard's cache: the latest state of each resource, and whether the coordinators are reachable."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which columns fit a width, and how wide each is then."""
+"""Selects the columns that fit the terminal and computes their widths."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`dashboard`: the fabric on one screen, as it changes."""
+"""`dashboard`: the command that starts the terminal UI."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ def dashboard(
     kind: Annotated[str, typer.Argument(metavar="[TYPE]", autocompletion=lambda: TYPES)] = "workloads",
     all_namespaces: options.AllNamespaces = False,
 ) -> None:
-    """Watch the fabric on one screen, and act on it.
+    """Monitor and manage the fabric in a terminal UI.
 
-    TYPE is the list to begin with: nodes, workloads (the default), replicas or events. Enter shows all about
-    the selected thing: of a workload its replicas and where one more would go, of a node what runs there and why not
-    more. `/` filters, `l` shows logs, `?` all keys, `q` goes back and quits.
+    TYPE is the first list shown: nodes, workloads (the default), replicas or events. Enter shows details: for a
+    workload, its replicas and where another would be placed; for a node, its replicas and why no more fit. `/` filters,
+    `l` shows logs, `?` lists all keys, and `q` goes back or quits.
 
     \b
     cloudlessctl dashboard
@@ -36,11 +36,11 @@ def dashboard(
     """
     resource = resources.find(kind)
     if resource.plural not in TYPES:
-        raise usage(f"the dashboard has no list of {resource.plural}", f"it has {', '.join(TYPES)}")
+        raise usage(f"the dashboard has no list of {resource.plural}", f"choose one of {', '.join(TYPES)}")
     if not (sys.stdin.isatty() and sys.stdout.isatty()) or app.environment.get("TERM") == "dumb":
         raise usage(
             "the dashboard needs a terminal",
-            f"`cloudlessctl get {resource.plural} --watch` prints a line for each change, also into a pipe",
+            f"`cloudlessctl get {resource.plural} --watch` prints a line for each change and works in a pipe",
         )
     from cloudless.ctl.commands.dashboard.program import Dashboard
 

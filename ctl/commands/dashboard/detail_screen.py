@@ -1,4 +1,4 @@
-"""All about one thing: its replicas as a list, and why it is so as text."""
+"""The detail screen of one resource: a list of its replicas and a description of its state."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What Enter tells of a thing. Asks the coordinator: for threads, not for the screen."""
+"""Fetches the text of the detail screen. It calls the coordinator, so it runs on worker threads."""
 
 from __future__ import annotations
 

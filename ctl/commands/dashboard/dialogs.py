@@ -1,4 +1,4 @@
-"""Short questions and answers in front of a screen."""
+"""Modal dialogs: confirmations, prompts and help."""
 
 from __future__ import annotations
 

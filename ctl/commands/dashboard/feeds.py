@@ -1,8 +1,8 @@
-"""Threads that keep the board current: one follows each kind, one asks from time to time whether anybody is there.
+"""Threads that keep the board current: one watch per kind, and a periodic liveness check (the pulse).
 
-A watch that breaks is opened again from where it was, with another coordinator where there is one. On a quiet fabric a
-watch says nothing, whether all is well or not; so the outage is told by the pulse alone, a small read that the leader
-must confirm. While nodes are on the screen the pulse reads them whole, since what they use is in no watch.
+A broken watch resumes from its last revision, on another coordinator if there is one. A silent watch may mean an idle
+fabric or an outage, so only the pulse, a small read that the leader must confirm, detects outages. While nodes are
+shown, the pulse lists them in full, because watches do not report resource usage.
 """
 
 from __future__ import annotations

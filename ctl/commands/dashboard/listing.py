@@ -1,4 +1,4 @@
-"""A table that holds any number of rows and paints those that are on the screen, when they read differently."""
+"""A table widget for any number of rows. It repaints only the visible rows that changed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What replicas print, as it comes."""
+"""The screen that streams replica logs."""
 
 from __future__ import annotations
 

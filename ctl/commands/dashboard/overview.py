@@ -1,4 +1,4 @@
-"""The lists, one at a time: nodes, workloads, replicas, events."""
+"""The overview screen, which lists nodes, workloads, replicas or events."""
 
 from __future__ import annotations
 

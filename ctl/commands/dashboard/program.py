@@ -1,4 +1,4 @@
-"""The textual program: its screens, its clock, and what runs beside it."""
+"""The Textual application: its screens, refresh timer and background threads."""
 
 from __future__ import annotations
 

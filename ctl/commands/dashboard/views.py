@@ -1,4 +1,4 @@
-"""The lists of the dashboard: what each shows of a thing, in which order, and what counts as well."""
+"""Defines each dashboard list: its columns, sort order and health criteria."""
 
 from __future__ import annotations
 

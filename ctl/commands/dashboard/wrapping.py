@@ -1,4 +1,4 @@
-"""Text for a width: prose is folded, tables are left whole, to be scrolled sideways."""
+"""Fits text to a width: prose is wrapped, and tables scroll horizontally."""
 
 from __future__ import annotations
 

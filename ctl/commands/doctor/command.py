@@ -1,4 +1,4 @@
-"""`doctor`: examines the fabric and names what to do. `cluster doctor`: only the coordinators, each asked by itself."""
+"""`doctor` checks the whole fabric and suggests fixes. `cluster doctor` checks only the coordinators, one by one."""
 
 from __future__ import annotations
 
@@ -41,10 +41,10 @@ class Asked:
 
 @command("doctor")
 def doctor(app: App, *, format: options.DataOutput = "table") -> int:
-    """Examine the fabric, and say what is wrong and what to do about it.
+    """Diagnose problems in the fabric and suggest fixes.
 
-    Your certificate and clock, the coordinators, and what each node tells of itself. On a device, `cloudless-agent
-    doctor` knows more of it. Ends with 1 when there is a problem; warnings alone are no failure.
+    Checks your certificate and clock, the coordinators, and the status that each node reports. For more checks, run
+    `cloudless-agent doctor` on the device. Exits with status 1 if it finds a problem; warnings do not count.
 
     \b
     cloudlessctl doctor
@@ -61,9 +61,9 @@ def doctor(app: App, *, format: options.DataOutput = "table") -> int:
 
 @command("doctor")
 def of_coordinators(app: App, *, format: options.DataOutput = "table") -> int:
-    """Examine the coordinators, and say what is wrong and what to do about it.
+    """Diagnose problems in the coordinators and suggest fixes.
 
-    Ends with 1 when there is a problem; warnings alone are no failure.
+    Exits with status 1 if it finds a problem; warnings do not count.
 
     \b
     cloudlessctl cluster doctor

@@ -1,6 +1,6 @@
-"""What the doctor says of coordinators' disks, backups and authority, and of those that never became members.
+"""Doctor checks of coordinator disks, backups, the CA, and coordinators that never finished joining.
 
-From what each coordinator tells of itself. One that is too old to tell it causes no finding.
+The checks use each coordinator's own status report. A version that does not report a value causes no finding.
 """
 
 from __future__ import annotations

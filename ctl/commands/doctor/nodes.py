@@ -1,4 +1,4 @@
-"""What the doctor says of nodes, from what each tells of itself and what the coordinators saw of it."""
+"""Doctor checks of nodes, based on their status reports and on what the coordinators observed."""
 
 from __future__ import annotations
 

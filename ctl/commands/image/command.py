@@ -1,4 +1,4 @@
-"""`image`: archives to nodes, through the coordinator, so that no node needs an open port or a registry."""
+"""`image import` and `image list`. Archives pass through the coordinator, so nodes need no open port or registry."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from cloudless.errors import CloudlessError, FailedPrecondition
 NODES_AT_ONCE: Final = 4
 _MODULE: Final = b"\0asm"  # how a WebAssembly module begins
 
-image = group("image", "Bring images to nodes.")
+image = group("image", "Manage images on nodes.")
 
 
 @command("import")
@@ -44,11 +44,11 @@ def import_(
             "--node",
             metavar="NODE",
             autocompletion=options.names_of("node"),
-            help="Node to bring it to; repeatable.  [default: all ready ones]",
+            help="Target node; repeatable.  [default: all ready nodes]",
         ),
     ] = (),
     reference: Annotated[
-        str, typer.Option("--reference", metavar="NAME", help="Name for an archive that carries none.")
+        str, typer.Option("--reference", metavar="NAME", help="Image name for an archive that has none.")
     ] = "",
 ) -> int:
     """Import an image archive or a WebAssembly module on nodes.
@@ -69,7 +69,7 @@ def import_(
     with image_source.opened(archive) as source:
         module = source.starts_with(_MODULE)
         if module and not reference:
-            raise usage(f"{source.name} is a module, and a module carries no name: give one with --reference")
+            raise usage(f"{source.name} is a WebAssembly module, which has no name: set one with --reference")
         wanted = named or _ready_nodes(app, module=module)
         unreadable: list[CloudlessError] = []
         with Progress(app) as progress:
@@ -166,13 +166,13 @@ def list_(
     nodes: Annotated[
         tuple[str, ...],
         typer.Option(
-            "--node", metavar="NODE", autocompletion=options.names_of("node"), help="Only of this node; repeatable."
+            "--node", metavar="NODE", autocompletion=options.names_of("node"), help="Only this node; repeatable."
         ),
     ] = (),
     format: options.Output = "table",
     no_headers: options.NoHeaders = False,
 ) -> int:
-    """List the images that nodes have.
+    """List the images on nodes.
 
     \b
     cloudlessctl image list --node pi-1

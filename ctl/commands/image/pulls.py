@@ -1,4 +1,4 @@
-"""`image pull`, `image prefetch`, `image prune`: nodes fetch images from registries by themselves, and make room."""
+"""`image pull`, `image prefetch` and `image prune`: make nodes pull images from registries or remove unused ones."""
 
 from __future__ import annotations
 
@@ -29,9 +29,9 @@ _Node = Annotated[
     typer.Option("--node", metavar="NODE", autocompletion=options.names_of("node"), help="Node; repeatable."),
 ]
 _Selector = Annotated[
-    str, typer.Option("-l", "--selector", metavar="SELECTOR", help="Nodes by label, as in zone=home.")
+    str, typer.Option("-l", "--selector", metavar="SELECTOR", help="Node label selector, such as zone=home.")
 ]
-_All = Annotated[bool, typer.Option("--all", help="Every ready node.")]
+_All = Annotated[bool, typer.Option("--all", help="All ready nodes.")]
 
 
 @command("pull")
@@ -43,16 +43,16 @@ def pull(
     selector: _Selector = "",
     all_nodes: _All = False,
 ) -> int:
-    """Have nodes pull images from their registry.
+    """Pull images from their registry onto nodes.
 
-    Also where an older one of the name is there.
+    Nodes pull even if they have an older image with the same name.
 
     \b
     cloudlessctl image pull nginx:1.27 --node laptop
     cloudlessctl image pull ghcr.io/team/app:2 -l zone=home
     """
     if not (nodes or selector or all_nodes):
-        raise usage("say on which nodes", "use --node NODE, -l SELECTOR or --all")
+        raise usage("no nodes are selected", "use --node NODE, -l SELECTOR or --all")
     return _pull_on(app, images, _wanted(app, nodes, selector, all_nodes))
 
 
@@ -64,9 +64,9 @@ def prefetch(
     nodes: _Node = (),
     selector: _Selector = "",
 ) -> int:
-    """Pull images while the link is good.
+    """Pull images ahead of time, while the link is good.
 
-    A start later needs no registry then. Without --node every ready node pulls.
+    Replicas can then start without the registry. Without --node, every ready node pulls.
 
     \b
     cloudlessctl image prefetch nginx:1.27 -l zone=home
@@ -86,13 +86,13 @@ def prune(
         typer.Option(
             "--unused-for",
             metavar="DURATION",
-            help="Keep what was used more recently; 0s: remove all that nothing uses.",
+            help="Keep images used within this time; 0s removes all unused images.",
         ),
     ] = "24h",
 ) -> int:
-    """Remove images that nothing uses from nodes.
+    """Remove unused images from nodes.
 
-    Kept are those of containers and of assigned workloads; without --node every ready node is asked.
+    Images of containers and of assigned workloads are kept. Without --node, every ready node is pruned.
 
     \b
     cloudlessctl image prune --node pi-1 --unused-for 1h
@@ -189,7 +189,7 @@ def _puller(app: App, node: str, image: str, board: _Board) -> Callable[[], Any]
         finally:
             cancel()
         if found is None:
-            raise FailedPrecondition("the node ended the pull without an image", reason="PullIncomplete")
+            raise FailedPrecondition("the node finished the pull without reporting an image", reason="PullIncomplete")
         board.done()
         return found
 

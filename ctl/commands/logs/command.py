@@ -1,4 +1,4 @@
-"""`logs`: what replicas print, of one or of many at once."""
+"""`logs`: prints the logs of one or more replicas."""
 
 from __future__ import annotations
 
@@ -40,29 +40,31 @@ def logs(
     container: options.Container = "",
     all_containers: Annotated[bool, typer.Option("--all-containers", help="All containers of each replica.")] = False,
     all_replicas: Annotated[
-        bool, typer.Option("--all-replicas", help="Of a replica's whole workload; workload/NAME means that anyway.")
+        bool, typer.Option("--all-replicas", help="All replicas of the replica's workload; implied by workload/NAME.")
     ] = False,
-    follow: Annotated[bool, typer.Option("-f", "--follow", help="Go on as more is printed.")] = False,
+    follow: Annotated[bool, typer.Option("-f", "--follow", help="Stream new lines.")] = False,
     tail: Annotated[
-        int, typer.Option("--tail", metavar="LINES", min=-1, show_default=False, help="Only the last lines.")
+        int, typer.Option("--tail", metavar="LINES", min=-1, show_default=False, help="Only the last LINES lines.")
     ] = -1,
-    since: Annotated[str, typer.Option("--since", metavar="DURATION", help="Only what is younger, as in 5m.")] = "",
-    previous: Annotated[
-        bool, typer.Option("-p", "--previous", help="What the run before the present one printed.")
-    ] = False,
-    timestamps: Annotated[bool, typer.Option("--timestamps", help="Begin each line with its time.")] = False,
+    since: Annotated[
+        str, typer.Option("--since", metavar="DURATION", help="Only lines newer than this, such as 5m.")
+    ] = "",
+    previous: Annotated[bool, typer.Option("-p", "--previous", help="Logs of the container's previous run.")] = False,
+    timestamps: Annotated[bool, typer.Option("--timestamps", help="Prefix each line with its timestamp.")] = False,
     prefix: Annotated[
         bool | None,
-        typer.Option("--prefix/--no-prefix", help="Begin each line with its replica.  [default: for several]"),
+        typer.Option(
+            "--prefix/--no-prefix", help="Prefix each line with its replica.  [default: for several replicas]"
+        ),
     ] = None,
 ) -> int:
-    """Show what replicas print.
+    """Print the logs of replicas.
 
-    Of a workload, the lines of all its replicas are shown in the order of their times, each with its replica's name;
-    times are those of the nodes' clocks. What cannot be reached is named at the end, after everything that could be
-    shown, and the exit code says so. A log that is followed goes on through another coordinator when one fails.
+    For a workload, the lines of all replicas are merged by timestamp, according to each node's clock, and prefixed with
+    the replica's name. Unreachable replicas are listed at the end and cause a nonzero exit status. With -f, the stream
+    resumes through another coordinator if one fails.
 
-    The log of a replica that is gone is kept on its node for a while, and shown when it is asked for by its whole id.
+    A node keeps the log of a terminated replica for a limited time. Use the full replica ID to read it.
 
     \b
     cloudlessctl logs workload/web -f --since 10m
@@ -71,14 +73,14 @@ def logs(
     if bool(what) is bool(selector):
         raise usage("name a replica or workload/NAME, or select with -l")
     if previous and follow:
-        raise usage("what an earlier run printed does not go on: leave out -f or -p")
+        raise usage("cannot follow the logs of a previous run: omit -f or -p")
     if container and all_containers:
-        raise usage("-c names one container, --all-containers means all")
+        raise usage("-c and --all-containers are mutually exclusive")
     since_ms = duration_ms(since, "--since") if since else 0
     found, single = _replicas(app, what, selector, all_replicas=all_replicas)
     sources = [(replica, name) for replica in found for name in _containers(app, replica, container, all_containers)]
     if len(sources) > REPLICAS_MAX:
-        raise usage(f"{len(sources)} logs are more than {REPLICAS_MAX}", "name some of them")
+        raise usage(f"{len(sources)} logs exceed the limit of {REPLICAS_MAX}", "select fewer replicas")
     several = len(sources) > 1
     readers = []
     for replica, name in sources:
@@ -248,5 +250,5 @@ def _failures(app: App, readers: list[Reader], *, single: bool) -> int:
     for replica, error in failed:
         where = f" on node {replica.node_id}" if replica.node_id else ""
         app.note(f"error: logs of {replica.id}{where}: {error.message}")
-    app.note(f"hint: {len(readers) - len(failed)} of {len(readers)} replicas were read; what is shown is not complete")
+    app.note(f"hint: {len(readers) - len(failed)} of {len(readers)} replicas were read; the output is incomplete")
     return failed[0][1].exit_code

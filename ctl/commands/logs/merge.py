@@ -1,7 +1,7 @@
-"""Several logs at once, in the order of their lines' times.
+"""Merges several logs by timestamp.
 
-Logs that end are merged exactly: the oldest line of those that come next is the next one. Logs that are followed have
-no last line to wait for: what arrives within a moment is put in order. Either way a bounded number of lines is held.
+Finite logs are merged exactly. Followed logs have no end to wait for, so lines are sorted within a short window. In
+both cases the number of buffered lines is bounded.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""A log that is read on after a break: what came already is left out, what is new is not."""
+"""Resumes a log stream after an interruption, without repeating or losing lines."""
 
 from __future__ import annotations
 

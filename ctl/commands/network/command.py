@@ -1,4 +1,4 @@
-"""`network`: how nodes reach each other."""
+"""`network`: shows and tests connectivity between nodes."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from cloudless.findings import OK, Finding, exit_code, in_words
 
 PINGS_MAX: Final = 1000
 
-network = group("network", "Look at the network between nodes.")
+network = group("network", "Inspect the network between nodes.")
 
 
 def _checked(format: str) -> str:
@@ -38,7 +38,7 @@ def path(
     target: Annotated[str, typer.Argument(metavar="NODE", autocompletion=options.names_of("node"))],
     format: options.DataOutput = "table",
 ) -> None:
-    """Try the way from one node to another, and show it.
+    """Probe and show the path from one node to another.
 
     \b
     cloudlessctl network path pi-1 laptop
@@ -66,10 +66,12 @@ def ping(
     *,
     source: Annotated[str, typer.Argument(metavar="NODE", autocompletion=options.names_of("node"))],
     target: Annotated[str, typer.Argument(metavar="TARGET", autocompletion=options.names_of("node"))],
-    count: Annotated[int, typer.Option("-c", "--count", metavar="COUNT", min=1, max=PINGS_MAX, help="How many.")] = 4,
-    interval: Annotated[str, typer.Option("--interval", metavar="DURATION", help="From one to the next.")] = "1s",
+    count: Annotated[
+        int, typer.Option("-c", "--count", metavar="COUNT", min=1, max=PINGS_MAX, help="Number of probes.")
+    ] = 4,
+    interval: Annotated[str, typer.Option("--interval", metavar="DURATION", help="Time between probes.")] = "1s",
     size: Annotated[
-        int, typer.Option("--size", metavar="BYTES", min=0, show_default=False, help="Of a message to a node.")
+        int, typer.Option("--size", metavar="BYTES", min=0, show_default=False, help="Size of each probe to a node.")
     ] = 0,
     port: Annotated[
         int,
@@ -79,16 +81,17 @@ def ping(
             min=0,
             max=65535,
             show_default=False,
-            help="Of a service or replica; else its first one.",
+            help="Port of a service or replica; its first port by default.",
         ),
     ] = 0,
     format: options.DataOutput = "table",
 ) -> int:
-    """Ask a node from another one, and say how long it takes and what is lost.
+    """Measure latency and packet loss from a node to a target.
 
-    TARGET is a node, or a service or replica, as NAMESPACE/NAME or TYPE/NAME: to that, the node makes TCP connections.
+    TARGET is a node, or a service or replica written as NAMESPACE/NAME or TYPE/NAME. Services and replicas are probed
+    with TCP connections.
 
-    Ends with 1 when nothing came back.
+    Exits with status 1 if no probe is answered.
 
     \b
     cloudlessctl network ping pi-1 laptop
@@ -113,9 +116,9 @@ def doctor(
     node: Annotated[str, typer.Argument(metavar="[NODE]", autocompletion=options.names_of("node"))] = "",
     format: options.DataOutput = "table",
 ) -> int:
-    """Have nodes examine the network between them, and say what is wrong.
+    """Diagnose problems in the network between nodes.
 
-    Ends with 1 when there is a problem; warnings alone are no failure.
+    Exits with status 1 if it finds a problem; warnings do not count.
 
     \b
     cloudlessctl network doctor

@@ -1,4 +1,4 @@
-"""`network ping`: whom to ask, a line for each answer, and what they come to."""
+"""`network ping`: parses the target, and formats each reply and the summary."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def target_of(request: Any, text: str, *, namespace: str) -> None:
     kind = kinds.get(parts[0], "name") if len(parts) > 1 else "node"
     *where, name = parts if kind == "name" or len(parts) == 1 else parts[1:]
     if kind not in _KINDS or not all(parts) or len(where) > (kind != "node"):
-        raise usage(f"{text!r} is nothing to ask", "name a node, NAMESPACE/NAME, service/NAME or replica/NAME")
+        raise usage(f"{text!r} is not a valid target", "name a node, NAMESPACE/NAME, service/NAME or replica/NAME")
     request.namespace = where[0] if where else "" if kind == "node" else namespace
     setattr(request, kind, name)
 

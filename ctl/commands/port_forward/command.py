@@ -1,4 +1,4 @@
-"""`port-forward`: ports of this machine that lead to a replica, wherever its node is."""
+"""`port-forward`: the command and its port arguments."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ def port_forward(
     what: Annotated[str, typer.Argument(metavar="TYPE/NAME | REPLICA", autocompletion=options.names_of("replica"))],
     ports: Annotated[tuple[str, ...], typer.Argument(metavar="[LOCAL:]REMOTE...")],
     addresses: Annotated[
-        str, typer.Option("--address", metavar="ADDRESS,...", help="Where to listen on this machine.")
+        str, typer.Option("--address", metavar="ADDRESS,...", help="Local address to listen on.")
     ] = "127.0.0.1",
 ) -> None:
-    """Reach a replica's TCP ports from this machine, until Ctrl-C.
+    """Forward local TCP ports to a replica until you press Ctrl-C.
 
-    REMOTE is a port's number, or its name in the manifest; LOCAL is the same number unless given, and 0 or nothing
-    (`:80`) takes a free one. Of a workload, the first ready replica is taken, and another one when that has gone. When
-    a coordinator fails, connections that went through it end with a line that says so; new ones go through another.
+    REMOTE is a port number or a port name from the manifest. LOCAL defaults to the same number; 0 or an empty value
+    (`:80`) selects a free port. For a workload, the first ready replica is used, and another one if it terminates. If a
+    coordinator fails, its connections are closed and reported, and new connections use another coordinator.
 
     \b
     cloudlessctl port-forward workload/web 8080:80
@@ -40,7 +40,7 @@ def port_forward(
     remotes = [target.port(remote) for _, remote in pairs]
     hosts = [host.strip() for host in addresses.split(",") if host.strip()]
     if not hosts:
-        raise usage("--address names no address")
+        raise usage("--address contains no address")
     forwarder = Forwarder(app, target)
     app.flush_lines()
     try:
@@ -63,11 +63,11 @@ def _pair(text: str) -> tuple[int | None, str]:
     if not remote or ":" in local:
         raise usage(f"{text!r} is not of the form [LOCAL:]REMOTE", "write 8080:80, :80 for a free port, or 80")
     if remote.isdigit() and not 0 < int(remote) <= _PORT_MAX:
-        raise usage(f"{text!r}: a port is 1 to {_PORT_MAX}")
+        raise usage(f"{text!r}: the port must be between 1 and {_PORT_MAX}")
     if not colon:
         return None, remote
     if not local:
         return 0, remote
     if not local.isdigit() or int(local) > _PORT_MAX:
-        raise usage(f"{text!r}: the local port is a number up to {_PORT_MAX}")
+        raise usage(f"{text!r}: the local port must be a number up to {_PORT_MAX}")
     return int(local), remote

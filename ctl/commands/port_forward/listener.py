@@ -1,8 +1,8 @@
-"""Listening sockets of this machine, each of whose connections is a call to a replica's port.
+"""Local listening sockets that forward each connection to a replica's port.
 
-One call for each connection: HTTP/2 carries many over one connection to the coordinator, and its flow control reaches
-from the program here to the one in the replica, so that nothing piles up in between. Before the replica's side is
-connected nothing was read from the program here: until then another coordinator, or another replica, can be tried.
+Each connection is one gRPC call. HTTP/2 multiplexes the calls over one connection to the coordinator, and its flow
+control applies backpressure end to end. Nothing is read from the local client until the replica's side is connected, so
+until then the call can be retried on another coordinator or replica.
 """
 
 from __future__ import annotations
@@ -238,7 +238,7 @@ class _Call:
         for message in self._messages:
             if message.WhichOneof("message") == "connected":
                 return
-        raise Unavailable("the coordinator ended the call before the connection stood", reason="Cut")
+        raise Unavailable("the coordinator ended the call before the connection was established", reason="Cut")
 
     def _read(self, over: threading.Event) -> None:
         """From the program here, on a thread of its own; no more than a window ahead of what the replica took."""
@@ -298,7 +298,7 @@ class _Call:
                 return False
             if isinstance(error, Unavailable):
                 raise Unavailable(
-                    f"the connection was cut: {error.message}",
+                    f"the connection was interrupted: {error.message}",
                     reason="Cut",
                     remedy="connect again: new connections go through another coordinator",
                 ) from None

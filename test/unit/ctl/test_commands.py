@@ -440,7 +440,7 @@ def test_logs_of_a_workload_name_the_replicas_and_what_is_missing(
     assert outcome.out == "[web-00000] one\n[web-00000] two\n[web-00000] half\n"
     assert outcome.err == (
         "error: logs of web-00001 on node n2: node of web-00001 is not connected\n"
-        "hint: 1 of 2 replicas were read; what is shown is not complete\n"
+        "hint: 1 of 2 replicas were read; the output is incomplete\n"
     )
     assert outcome.code == 5
 
@@ -586,8 +586,8 @@ def test_people(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
     wider = ctl("-n", "shop", "user", "put", "bob", "--role", "operator")
     assert (wider.code, wider.err) == (
         2,
-        "error: -n shop does not limit a role: one without a namespace holds everywhere\n"
-        "hint: write --role ROLE@shop, or leave out -n\n",
+        "error: -n shop does not limit a role: a role without a namespace applies to all namespaces\n"
+        "hint: write --role ROLE@shop, or omit -n\n",
     )
     assert ctl("user", "revoke", "alice").out == "user/alice revoked\n"
     assert ctl("get", "users").out == lines("""
@@ -711,7 +711,7 @@ def test_a_refusal_is_4_with_the_server_s_words(ctl: Ctl, fabric: FakeControl) -
         (["gett", "nodes"], "error: there is no command 'gett'\nhint: did you mean `cloudlessctl get`?"),
         (["get", "nods"], "error: unknown resource type 'nods'"),
         (["get", "nodes", "-o", "xml"], "error: -o: unknown format 'xml'"),
-        (["get", "nodes", "-o", "jsonpath={.items["], "error: cannot read the jsonpath template"),
+        (["get", "nodes", "-o", "jsonpath={.items["], "error: cannot parse the jsonpath template"),
         (["get", "wl", "-l", "=x"], "error: cannot read the label selector"),
         (["describe", "node/"], "error: 'node/' is not of the form TYPE/NAME"),
         (["logs"], "error: name a replica or workload/NAME"),
@@ -740,7 +740,7 @@ def test_a_crash_shows_no_traceback(
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     outcome = ctl("get", "nodes")
     assert (outcome.code, outcome.out) == (1, "")
-    assert outcome.err.splitlines()[0] == "error: this is a fault of cloudlessctl: RuntimeError: impossible"
+    assert outcome.err.splitlines()[0] == "error: internal error in cloudlessctl: RuntimeError: impossible"
     assert "Traceback" not in outcome.err
     assert "Traceback" not in ctl("get", "nodes", "--debug").err
     (written,) = tmp_path.glob("cloudlessctl-crash-*.txt")

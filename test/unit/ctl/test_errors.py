@@ -154,7 +154,7 @@ def test_a_context_of_another_fabric_replaces_none(ctl: Ctl, control: FakeContro
         assert (refused.code, refused.out) == (1, "")
         assert refused.err == (
             "error: there is a context 'test' already, of another fabric\n"
-            "hint: take this one in under another name, with --name NAME; if the old one leads nowhere any more, "
+            "hint: import it under another name with --name NAME; if the existing context is obsolete, "
             "first run `cloudlessctl config delete-context test`\n"
         )
         assert ctl.config.read_bytes() == before
@@ -176,7 +176,7 @@ def test_two_commands_that_change_the_contexts_lose_none(
         for words in (["import", str(file)], ["rename-context", "test", "home"], ["delete-context", "test"]):
             refused = ctl("config", *words)
             assert (refused.code, refused.out, ctl.config.read_bytes()) == (1, "", before)
-            assert refused.err == f"error: other commands are changing {ctl.config}\nhint: try again in a moment\n"
+            assert refused.err == f"error: {ctl.config} is locked by another command\nhint: try again in a moment\n"
     finally:
         os.close(other)
     assert ctl("config", "import", str(file)).code == 0

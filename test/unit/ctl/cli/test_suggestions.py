@@ -255,10 +255,10 @@ def test_a_bare_dry_run_asks_nobody(ctl: Ctl, control: FakeControl, tmp_path: Pa
         (["cluster", "info"], "`cloudlessctl cluster` has no command 'info'", "did you mean `cloudlessctl cluster st"),
         (["token", "rm", "x"], "`cloudlessctl token` has no command 'rm'", "did you mean `cloudlessctl token revoke`?"),
         (["node", "drian", "x"], "`cloudlessctl node` has no command 'drian'", "did you mean `cloudlessctl node dra"),
-        (["token", "xyzzy"], "`cloudlessctl token` has no command 'xyzzy'", "it has create, list, revoke"),
+        (["token", "xyzzy"], "`cloudlessctl token` has no command 'xyzzy'", "its commands are create, list, revoke"),
         (["ps"], "there is no command 'ps'", "did you mean `cloudlessctl get replicas`?"),
         (["xyzzy"], "there is no command 'xyzzy'", "see `cloudlessctl --help`"),
-        (["patch", "web", "-p", "{}"], "`patch` is not in this version", "`cloudlessctl edit workload/NAME` chang"),
+        (["patch", "web", "-p", "{}"], "`patch` is not supported in this version", "`cloudlessctl edit workload/"),
         (["job", "plan", "web.nomad"], "there is no command 'job plan'", "did you mean `cloudlessctl plan -f FILE`?"),
         (["job", "promote", "x"], "there is no command 'job promote'", "did you mean `cloudlessctl rollout promote`?"),
         (["job", "-detach", "revert"], "there is no command 'job revert'", "did you mean `cloudlessctl rollout undo`?"),
@@ -280,21 +280,21 @@ def test_a_bare_dry_run_asks_nobody(ctl: Ctl, control: FakeControl, tmp_path: Pa
         (["rollout", "unpause", "web"], "`cloudlessctl rollout` has no command 'unpause'",
          "did you mean `cloudlessctl rollout resume`?"),
         (["trigger", "backup"], "there is no command 'trigger'", "did you mean `cloudlessctl run`?"),
-        (["annotate", "web", "a=b"], "`annotate` is not in this version", "change the manifest's annotations"),
-        (["node", "promote", "n1"], "`cloudlessctl node` has no command 'promote'", "coordinators are no nodes here: "),
-        (["node", "demote", "n1"], "`cloudlessctl node` has no command 'demote'", "coordinators are no nodes here: "),
+        (["annotate", "web", "a=b"], "`annotate` is not supported in this version", "change the manifest's"),
+        (["node", "promote", "n1"], "`cloudlessctl node` has no command 'promote'", "coordinators are not nodes: "),
+        (["node", "demote", "n1"], "`cloudlessctl node` has no command 'demote'", "coordinators are not nodes: "),
         (["node", "update", "--availability", "drain", "n1"], "`cloudlessctl node` has no command 'update'",
          "`cloudlessctl drain NODE`"),
         (["node", "eligibility", "-disable", "n1"], "`cloudlessctl node` has no command 'eligibility'",
          "`cloudlessctl cordon NODE`"),
-        (["node", "leave", "n1"], "`cloudlessctl node` has no command 'leave'", "it has approve, cordon, "),
+        (["node", "leave", "n1"], "`cloudlessctl node` has no command 'leave'", "its commands are approve, cordon, "),
         (["top", "pods"], "`cloudlessctl top` has no command 'pods'", "did you mean `cloudlessctl top replicas`?"),
         (["top", "pod"], "`cloudlessctl top` has no command 'pod'", "did you mean `cloudlessctl top replicas`?"),
         (["top", "no"], "`cloudlessctl top` has no command 'no'", "did you mean `cloudlessctl top nodes`?"),
         (["config", "set-context", "--current", "--namespace=x"], "`cloudlessctl config` has no command 'set-context'",
          "did you mean `cloudlessctl config set-namespace`?"),
         (["replace", "-f", "x.yaml"], "there is no command 'replace'", "did you mean `cloudlessctl apply`?"),
-        (["expose", "deployment", "web"], "there is no command 'expose'", "apply a manifest of a Service"),
+        (["expose", "deployment", "web"], "there is no command 'expose'", "apply a Service manifest"),
         (["auth", "can-i", "get", "pods"], "there is no command 'auth can-i'",
          "did you mean `cloudlessctl user whoami`?"),
         (["server", "members"], "there is no command 'server members'", "did you mean `cloudlessctl cluster status`?"),
@@ -316,7 +316,7 @@ def test_an_unknown_command_leads_to_the_nearest(ctl: Ctl, words: list[str], cau
 )
 def test_what_is_not_in_this_version_is_said_so(ctl: Ctl, command: str) -> None:
     outcome = ctl(*command.split(), "web")
-    assert (outcome.code, outcome.err.splitlines()[0]) == (2, f"error: `{command}` is not in this version")
+    assert (outcome.code, outcome.err.splitlines()[0]) == (2, f"error: `{command}` is not supported in this version")
 
 
 @pytest.mark.parametrize("words", [["delte"], ["dleete"], ["node", "remov"], ["config", "delete-contex"],
@@ -363,7 +363,7 @@ def test_previous_logs_do_not_go_on(ctl: Ctl, fabric: FakeControl) -> None:
     outcome = ctl("logs", "-p", "-f", "web-00000")
     assert (outcome.code, outcome.err.splitlines()[0]) == (
         2,
-        "error: what an earlier run printed does not go on: leave out -f or -p",
+        "error: cannot follow the logs of a previous run: omit -f or -p",
     )
 
 

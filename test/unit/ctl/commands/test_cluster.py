@@ -192,7 +192,7 @@ def test_restore_refuses_what_is_altered_or_cut_and_leaves_the_folder_empty(ctl:
 
 
 def test_restore_needs_a_file_and_one_of_two_flags(ctl: Ctl, tmp_path: Path) -> None:
-    assert "either --data-dir or --check" in ctl("cluster", "restore", "x").err
+    assert "exactly one of --data-dir and --check" in ctl("cluster", "restore", "x").err
     missing = ctl("cluster", "restore", str(tmp_path / "nothing"), "--check")
     assert missing.code != 0
     assert "nothing" in missing.err

@@ -77,8 +77,8 @@ def test_contents_may_have_any_names_and_do_not_go_into_the_home_folder(
     control.archives["web-00000"] = entry(".bashrc", b"theirs") + entry("file", b"x") + END
     outcome = ctl("cp", f"web-00000:{path}", f"{home}/")
     assert outcome.code == 2
-    assert "is your home folder" in outcome.err
-    assert "hint: name a folder below it" in outcome.err
+    assert "is your home directory" in outcome.err
+    assert "hint: name a subdirectory" in outcome.err
     assert written(home) == {".bashrc": b"# mine\n"}
     (home / "there").mkdir()
     for to in ("there", "new"):
@@ -97,6 +97,6 @@ def test_links_lead_out_of_nothing_that_was_copied(ctl: Ctl, control: FakeContro
     )
     outcome = ctl("cp", "web-00000:/data", ".")
     assert outcome.code == 1
-    assert outcome.err.splitlines()[-1].endswith("2 files were copied, 3 things were not")
+    assert outcome.err.splitlines()[-1].endswith("2 files were copied, 3 entries were not")
     found = {str(at.relative_to(home)): os.readlink(at) for at in home.rglob("*") if at.is_symlink()}
     assert found == {"data/a/b/within": "../../file", "data/a/up": "../file"}

@@ -385,7 +385,7 @@ def test_not_a_terminal(ctl: Ctl) -> None:
     assert (outcome.code, outcome.out) == (2, "")
     assert outcome.err == (
         "error: the dashboard needs a terminal\n"
-        "hint: `cloudlessctl get replicas --watch` prints a line for each change, also into a pipe\n"
+        "hint: `cloudlessctl get replicas --watch` prints a line for each change and works in a pipe\n"
     )
     assert "it has nodes, workloads, replicas, events" in ctl("dashboard", "tokens").err
 

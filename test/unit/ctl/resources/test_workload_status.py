@@ -133,7 +133,8 @@ def test_a_cron_is_there_whatever_its_runs_do_and_completes_with_one(ctl: Ctl, c
 def test_a_service_has_no_end(ctl: Ctl, control: FakeControl) -> None:
     assert ctl("apply", "-f", "-", stdin=WEB.encode()).code == 0
     refused = ctl("wait", "workload/web", "--for", "complete")
-    assert (refused.code, refused.err.splitlines()[0]) == (2, "error: workload/web is no job or cron: it has no end")
+    assert refused.code == 2
+    assert refused.err.splitlines()[0] == "error: workload/web is not a job or cron, so it never completes"
 
 
 def rolling(control: FakeControl, phase: int, *, generation: int = 2, stable: int = 1, message: str = "") -> t.Workload:

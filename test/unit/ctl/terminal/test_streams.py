@@ -105,7 +105,7 @@ def test_what_is_no_text_is_said_to_be_none(environment: dict[str, str], tmp_pat
     Contexts().merge(here).save(file)
     done = program(environment | {"CLOUDLESS_CONFIG": str(file)}, "get", "nodes", os.fsdecode(b"caf\xe9"))
     assert (done.returncode, done.stdout) == (2, b"")
-    assert done.stderr.startswith(b"error: 'caf\\udce9' is no UTF-8 text\nhint: "), done.stderr
+    assert done.stderr.startswith(b"error: 'caf\\udce9' is not valid UTF-8\nhint: "), done.stderr
 
 
 def test_a_terminal_gets_what_its_locale_can_show(environment: dict[str, str]) -> None:
