@@ -1,4 +1,4 @@
-"""A coordinator, put together from its parts: what is set up last is taken down first."""
+"""Assembles a coordinator from its components, and stops them in reverse order."""
 
 from __future__ import annotations
 
@@ -255,9 +255,9 @@ class Coordinator:
         found = self.store.snapshot.state
         if found.trust_domain != trust_domain:
             raise FailedPrecondition(
-                f"the log is of the trust domain {found.trust_domain}, the authority of {trust_domain}",
+                f"the log belongs to the trust domain {found.trust_domain}, but the CA belongs to {trust_domain}",
                 reason="WrongTrustDomain",
-                remedy="the data folder was put together from two; restore it from one backup",
+                remedy="the data directory mixes files of two fabrics; restore it from one backup",
             )
         others = [c.id for c in found.coordinators.values() if c.id != config.id and not c.removed]
         # A restored fabric is this coordinator alone; it forgets the others in a moment.

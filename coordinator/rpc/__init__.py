@@ -1,14 +1,18 @@
-"""The coordinator's gRPC surface: authenticate, authorise, validate, convert, propose. It decides nothing.
+"""The coordinator's API. It authenticates, authorizes, validates and converts requests; `core` makes the decisions.
 
-A call passes one pipeline of interceptors, outermost first; each has a module of its own:
+Each RPC is declared once with a `method.Method`, and `registry` collects the declarations. A call passes through a
+pipeline of interceptors, outermost first:
 
-    observation     request id, log context, span, metrics; every exception becomes a status with trailers (`failures`)
-    deadlines       unary calls end in time
-    authentication  who calls: the SPIFFE id of the peer's certificate
-    authorization   may it: one row per RPC in `access`
-    services/       the handlers
+    observation     request id, log context, span and metrics; converts exceptions to a status (`failures`)
+    deadlines       the deadline of unary calls
+    member_hints    the current coordinator addresses, in trailers
+    consistency     the read barrier
+    authentication  the SPIFFE id in the client certificate
+    authorization   the method's access rule (`access`)
 
-There are two servers (`server.py`). The enrolment listener asks for no client certificate and serves enrolment
-and health; the API listener is mTLS and serves everything else. Lists and watches of every kind share
-`listing.py` and `watching.py`. `http2/` and `grpcio_server.py` carry the calls, and both apply `request_timeout.py`.
+The handlers are in `services/` and in each kind's `resources.<kind>.api`; they share `backend`, `listing` and
+`watching`. `server` runs the two listeners. `http2/` and `grpcio_server` are the gRPC transports, and `gateway/` serves
+the same calls over HTTP.
+
+May import: `sessions`, `backup` and the layers below them.
 """

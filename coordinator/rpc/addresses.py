@@ -1,4 +1,4 @@
-"""Addresses: of listeners, and what others are told to dial."""
+"""Parses listen addresses, and derives the addresses to advertise to clients."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def in_use(address: str, setting: str) -> FailedPrecondition:
     return FailedPrecondition(
         f"cannot listen on {address} ({setting}): the port is in use, or the address is not this host's",
         reason="PortInUse",
-        remedy=f"end what uses it, or set {setting} to another address",
+        remedy=f"stop the process that uses it, or set {setting} to another address",
     )
 
 

@@ -1,4 +1,4 @@
-"""Who calls: the SPIFFE id of the certificate that TLS verified, checked against the replicated state."""
+"""Authentication: checks the SPIFFE id of the verified client certificate against the replicated state."""
 
 from __future__ import annotations
 
@@ -130,7 +130,9 @@ class Authentication:
         if certificate.expires_at_ms <= self._clock.now_ms():
             raise expired(who.kind)
         if who.trust_domain != self._trust_domain:
-            raise Unauthenticated(f"{who} is not of the trust domain {self._trust_domain}", reason="WrongTrustDomain")
+            raise Unauthenticated(
+                f"{who} does not belong to the trust domain {self._trust_domain}", reason="WrongTrustDomain"
+            )
         bindings: tuple[RoleBinding, ...] = ()
         if who.kind == USER:
             bindings = self._user_bindings(self._state(), who.name)
@@ -178,7 +180,7 @@ def _removed(name: str) -> Unauthenticated:
     return Unauthenticated(
         f"node {name} is not a member of this fabric",
         reason="NodeRemoved",
-        remedy="to enrol it again, remove identity/ from its data folder and start it with a new join token",
+        remedy="to enrol it again, remove identity/ from its data directory and start it with a new join token",
     )
 
 
@@ -197,7 +199,7 @@ def _node(state: State, principal: Principal) -> Node:
         raise _removed(principal.name)
     if is_superseded(principal, node):
         raise Unauthenticated(
-            f"node {node.id} was enrolled again with another key; this certificate is of the earlier device",
+            f"node {node.id} was enrolled again with another key; this certificate belongs to the previous device",
             reason="CertificateSuperseded",
             remedy="enrol this device under a name of its own with a new join token",
         )
@@ -212,5 +214,5 @@ def _check_coordinator(state: State, name: str) -> None:
         raise Unauthenticated(
             f"coordinator {name} was removed from this fabric",
             reason="CoordinatorRemoved",
-            remedy="join again under another id and with an empty data folder",
+            remedy="join again under another id and with an empty data directory",
         )

@@ -152,7 +152,7 @@ class Authorization:
             raise ResourceExhausted(
                 f"{who} has {STREAMS_PER_CALLER_MAX} open streams",
                 reason="TooManyStreams",
-                remedy="end some watches, logs or exec sessions",
+                remedy="close some watches, logs or exec sessions",
             )
         self._held[who] += 1
         self._streams.add(stream)

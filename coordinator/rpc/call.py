@@ -1,4 +1,4 @@
-"""One call on its way through the pipeline."""
+"""The state of one call, and its authenticated caller."""
 
 from __future__ import annotations
 

@@ -84,7 +84,9 @@ class Consistency:
         except Unauthenticated as error:
             if error.reason != "UserUnknown" or self._store.leading:
                 raise
-        await self._barrier("bring most of the coordinators back: `cloudlessctl cluster doctor` says who is missing")
+        await self._barrier(
+            "restore a majority of the coordinators: `cloudlessctl cluster doctor` shows which are missing"
+        )
         return await proceed(call, request)
 
     def _may_be_let_in(self, call: Call) -> bool:
@@ -110,7 +112,7 @@ class Consistency:
         return await proceed(call, request)
 
     async def _barrier(
-        self, remedy: str = "try again in a moment, or read what this coordinator has with --stale"
+        self, remedy: str = "try again in a moment, or read this coordinator's local state with --stale"
     ) -> None:
         try:
             await self._store.read_barrier()
@@ -119,7 +121,7 @@ class Consistency:
                 raise
             WAITED.inc("no_leader")
             raise Unavailable(
-                "no leader confirms that this state is the newest: too few coordinators reach each other",
+                "no leader is available to confirm that this state is current: the coordinators have no quorum",
                 reason="NoLeader",
                 remedy=remedy,
             ) from None

@@ -1,4 +1,4 @@
-"""Unary calls end in time: a call without a deadline gets the default, a longer one is cut at the maximum."""
+"""Deadlines of unary calls: applies the default if the client sets none, and caps longer ones."""
 
 from __future__ import annotations
 

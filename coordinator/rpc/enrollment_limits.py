@@ -1,4 +1,4 @@
-"""How many calls strangers may have open: a share for each address, so that none uses up what all need."""
+"""Limits concurrent unauthenticated calls, in total and per client address."""
 
 from __future__ import annotations
 
@@ -54,9 +54,9 @@ class Fairness:
             log.warning("security.calls_limited", source=source, calls=own)
         where = f"from {source}" if own >= self._per_address else "from everywhere"
         return Unavailable(
-            f"too many calls {where} are open at this moment",
+            f"too many calls {where} are in progress",
             reason=TOO_MANY_CALLS,
-            remedy="try again in a moment; devices do so by themselves",
+            remedy="try again in a moment; devices retry automatically",
         )
 
 

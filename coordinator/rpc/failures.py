@@ -1,7 +1,7 @@
-"""Every exception becomes a status with trailers; nothing of the inside reaches the caller.
+"""Converts every exception to a gRPC status with trailers, without exposing internal details.
 
-Trailers: `cloudless-error` (the error's word), `cloudless-reason` (CamelCase, the particular case),
-`cloudless-remedy-bin` (what to do, UTF-8, where there is something) and `cloudless-request-id`.
+Trailers: `cloudless-error` (the error code), `cloudless-reason` (the specific case, in CamelCase),
+`cloudless-remedy-bin` (a suggested fix in UTF-8, if there is one) and `cloudless-request-id`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Lists of any kind: selectors, namespaces, pages. Written once; `kinds` says what differs."""
+"""List RPCs for any `Collection`: label selectors, namespaces, pagination and id prefixes."""
 
 from __future__ import annotations
 
@@ -139,7 +139,7 @@ def encode_token(collection: Collection[Any], digest: str, revision: int, last: 
 def decode_token(token: str, collection: Collection[Any], digest: str) -> tuple[int, Key]:
     """(revision of the first page, last key of the page before). Raises InvalidArgument (BadPageToken)."""
     bad = InvalidArgument(
-        "the page token is not one that this list gave out",
+        "the page token was not issued for this list",
         reason="BadPageToken",
         remedy="start again without a page token; keep the filters the same from page to page",
     )

@@ -1,4 +1,4 @@
-"""Clients learn of coordinators that came or went by the way: in the trailers of whatever they called."""
+"""Sends the current coordinator addresses in a call's trailers if the client's list is out of date."""
 
 from __future__ import annotations
 

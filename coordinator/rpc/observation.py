@@ -1,4 +1,4 @@
-"""The outermost interceptor: request id, log context, span and metrics of each call, and the status of a failed one."""
+"""The outermost interceptor: sets each call's request id, log context and span, and records metrics and failures."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def _take_id(call: Call, at_s: float) -> None:
             raise InvalidArgument(
                 f"metadata {REQUEST_AGE_METADATA} must be a number of milliseconds",
                 reason="BadRequestAge",
-                remedy="say how long ago the request was sent for the first time",
+                remedy="give the time since the request was first sent",
             )
         if given is not None and int(text):
             call.sent_s = at_s - int(text) / 1000

@@ -1,7 +1,7 @@
-"""The other coordinators over gRPC: what `observing.Peers` is in production.
+"""The gRPC client for other coordinators; implements `sessions.peer_sessions.Peers`.
 
-One connection per coordinator carries the subscription and every relayed channel. It is made anew when this
-coordinator's certificate was renewed or the other one's address changed; the old one goes with its last stream.
+One connection per coordinator carries the subscription and all relayed channels. It is replaced when this coordinator's
+certificate is renewed or the peer's address changes; the old connection closes with its last stream.
 """
 
 from __future__ import annotations
@@ -109,7 +109,9 @@ class GrpcPeers:
         others = {other.id: other for other in self._directory.others()}
         other = others.get(coordinator_id)
         if other is None or not other.api_addresses:
-            raise Unavailable(f"coordinator {coordinator_id} is not known here", reason="CoordinatorUnknown")
+            raise Unavailable(
+                f"coordinator {coordinator_id} is not known to this coordinator", reason="CoordinatorUnknown"
+            )
         address = other.api_addresses[self._turn.get(coordinator_id, 0) % len(other.api_addresses)]
         credentials = self._certificate.current
         known = self._connections.get(coordinator_id)

@@ -1,15 +1,13 @@
 """Runs each call through the interceptors, outermost first.
 
-gRPC's own chain of server interceptors wraps handlers anew for each call, differs for each of the four kinds of call,
-and asks every service for each call. Here each method's handler is found once, and each interceptor puts something
-around it, once:
+gRPC's own server interceptors wrap the handler again for every call and differ for each of the four call types. Here a
+method's handler is looked up once, and each interceptor wraps it once:
 
     def __call__(self, method: Signature, proceed: Proceed) -> Proceed
 
-What it answers takes each call and its request, raises, or goes on with `proceed(call, request)`. Only where it waits
-for something, or has to do with what comes of the call, is that a coroutine function, which costs more. `request` is a
-message, or a GrpcMessageStream where the client streams. The response is a message, or None where the server streams
-(the handler has written by itself).
+The returned function takes a call and its request, and either raises or continues with `proceed(call, request)`. It
+should be a coroutine function only if it has to wait or needs the result, because that costs more. `request` is a
+message, or a GrpcMessageStream if the client streams. The response is a message, or None if the server streams.
 """
 
 from __future__ import annotations
@@ -128,7 +126,9 @@ def _exchange(handler: Any) -> Proceed:
         try:
             request = handler.request_deserializer(received)
         except DecodeError:
-            raise InvalidArgument("the request is not of the type that this call takes", reason="BadRequest") from None
+            raise InvalidArgument(
+                "the request cannot be parsed as this call's request message", reason="BadRequest"
+            ) from None
         await call.context.write(await handler.unary_unary(request, call.context))
 
     return exchange

@@ -1,4 +1,4 @@
-"""How long a client may take to send a request message. Until it is complete, no handler and no deadline bound it."""
+"""The time limit for receiving a request message. Deadlines apply only after the message is complete."""
 
 from __future__ import annotations
 

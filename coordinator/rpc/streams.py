@@ -1,4 +1,4 @@
-"""A gRPC call's two streams as one MessageStream, for the session hub and for every handler that streams."""
+"""Adapts the two directions of a gRPC call to one MessageStream, for the session hub and streaming handlers."""
 
 from __future__ import annotations
 

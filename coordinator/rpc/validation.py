@@ -1,7 +1,7 @@
-"""Is a request of an administrator well formed? Every violation at once, in the words of the request.
+"""Validates administrative requests, and reports all violations at once with the request's field names.
 
-Workloads have rules of their own (`cloudless.core.validation`). What the state's invariants rest on is checked again
-when an entry is applied.
+Workloads are validated by `cloudless.core.validation`. Apply functions check again whatever the state's invariants
+depend on.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ def token_violations(token: JoinToken, *, ttl_ms: int) -> Iterator[Violation]:
     if len(pattern) > PATTERN_LENGTH_MAX or not _PATTERN_CHARACTERS.issuperset(pattern):
         yield Violation(
             "node_pattern",
-            f"{pattern[:80]!r} is not a pattern over node names",
+            f"{pattern[:80]!r} is not a valid node name pattern",
             "use a-z, 0-9 and -, with * for any text and ? for any one character, at most 63 characters",
         )
     for name, value in (("region", token.region), ("zone", token.zone)):
@@ -48,7 +48,7 @@ def coordinator_violations(coordinator_id: str, *, ttl_ms: int) -> Iterator[Viol
     if not is_name(COORDINATOR, coordinator_id):
         yield Violation(
             "id",
-            f"{coordinator_id[:80]!r} is no id of a coordinator",
+            f"{coordinator_id[:80]!r} is not a valid coordinator id",
             "use at most 63 letters, digits, dots, dashes and underscores, the first a letter or digit",
         )
     yield from _ttl(ttl_ms, "a token")
@@ -64,7 +64,9 @@ def user_violations(user: User, *, ttl_ms: int) -> Iterator[Violation]:
             yield Violation(f"bindings[{number}].role", "a role is required", "use viewer, operator or admin")
         if binding.namespace != EVERYWHERE and not is_dns_label(binding.namespace):
             yield Violation(
-                f"bindings[{number}].namespace", f"{binding.namespace[:80]!r} is no namespace", "use a name, or *"
+                f"bindings[{number}].namespace",
+                f"{binding.namespace[:80]!r} is not a valid namespace",
+                "use a name, or *",
             )
     yield from _ttl(ttl_ms, "a certificate")
 
@@ -78,4 +80,4 @@ def node_violations(update: UpdateNode) -> Iterator[Violation]:
 
 def _ttl(ttl_ms: int, what: str) -> Iterator[Violation]:
     if ttl_ms and not TTL_MS_MIN <= ttl_ms <= TTL_MS_MAX:
-        yield Violation("ttl", f"the life of {what} is out of range", "use 1s to 366 days")
+        yield Violation("ttl", f"the lifetime of {what} is out of range", "use 1s to 366 days")

@@ -1,4 +1,4 @@
-"""Watches of any kind: the present state, then each change. Written once; `kinds` says what differs."""
+"""Watch RPCs for any `Collection`: streams the current records, then each change."""
 
 from __future__ import annotations
 

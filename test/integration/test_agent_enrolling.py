@@ -206,7 +206,7 @@ async def test_who_has_not_the_key_learns_nothing(fabric: RunningCoordinator, co
         with pytest.raises(Unauthenticated) as refused:
             await readmit((fabric.enroll_address,), posing, make_csr(new_private_key(), who))
         assert refused.value.reason == "NodeUnknown"
-        assert refused.value.message == "there is no node of this name with this key"
+        assert refused.value.message == "no node has this name and key"
 
 
 async def test_no_coordinator_in_reach_keeps_no_device_with_an_expired_certificate_from_its_work(

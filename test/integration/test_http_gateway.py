@@ -241,7 +241,7 @@ async def test_what_is_wrong_with_a_request_is_said(coordinator):
         unknown = await refusal_of(http.get("/v1/pods"), 404)
         assert unknown["message"] == "there is no GET /v1/pods"
         other = await refusal_of(http.patch("/v1/workloads/web", json={}), 405)
-        assert other["remedy"] == "it takes GET, PUT, DELETE, HEAD, OPTIONS"
+        assert other["remedy"] == "the allowed methods are GET, PUT, DELETE, HEAD, OPTIONS"
         assert (await refusal_of(http.get("/v1/nodes", data=b"{}"), 400))["reason"] == "BadJson"
         assert (await refusal_of(http.get("/v1/nodes?color=red"), 400))["reason"] == "UnknownField"
         assert (await refusal_of(http.post("/v1/workloads", data=b"{"), 400))["reason"] == "BadJson"

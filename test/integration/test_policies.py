@@ -183,7 +183,7 @@ async def test_what_this_version_does_not_know_is_refused_and_not_dropped(polici
     data = request.spec.rules[0].SerializeToString() + b"\xf2\x3f\x02\x08\x01"  # a condition of a later version
     request.spec.rules[0].ParseFromString(data)
     error = await failure_of(policies.PutPolicy(request))
-    assert "does not know" in error.message
+    assert "does not support" in error.message
 
 
 async def test_every_kind_of_write_is_asked_about(

@@ -1,8 +1,7 @@
-"""Objects to messages and back, field by field: what `convert` does where its part in C is missing or gives up, and
-what that part is tested against.
+"""Converts objects to and from messages in Python. `convert` falls back to it where the C codec is missing or does not
+support a value, and tests compare the C codec with it.
 
-A converter is generated as straight-line code, as `dataclasses` generates `__init__`: once for each pair of a class
-and a message, at its first use. For a port it reads
+Each converter is generated as straight-line code on first use, as `dataclasses` generates `__init__`. For a port:
 
     def write(value, message):                      def read(message):
         v = value.name                                  return cls(
@@ -12,8 +11,8 @@ and a message, at its first use. For a port it reads
         if v is not None:                               )
             message.protocol = number_protocol[v]
 
-Nothing but field names of our own classes goes into the code. A scalar's default is not written, for it has no
-bytes; a message that is not optional is always present, empty or not, so that equal objects have equal bytes.
+Only field names of the project's own classes go into the generated code. Default scalars are not written, and a message
+that is not optional is always written, even if empty, so equal objects have equal bytes.
 """
 
 from __future__ import annotations

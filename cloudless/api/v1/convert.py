@@ -1,7 +1,7 @@
-"""Domain objects to proto messages and back, by field name (`shapes` has the rules), and to their bytes.
+"""Converts domain objects to and from protobuf messages and their bytes, by field name (`shapes` has the rules).
 
-Every write passes here several times, and a snapshot is hardly anything else. So `codec.c` converts between objects and
-bytes directly. Where it was not built, and for what it gives up, `by_field` does the same with messages.
+Conversion dominates writes and snapshots, so `codec.c` converts directly between objects and bytes. If it is not built,
+or does not support a value, `by_field` does the same through messages.
 """
 
 from __future__ import annotations

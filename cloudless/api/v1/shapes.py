@@ -1,9 +1,9 @@
-"""Which field of a class is which field of a message, and how: what both converters are made from.
+"""Matches the fields of a class to the fields of a message. Both converters are built from this mapping.
 
-The rules: scalars as they are; a StrEnum member by its name behind the proto enum's prefix, None being
-`_UNSPECIFIED`; `X | None` of a message or an `optional` scalar by presence; `tuple[X, ...]` as repeated;
-`Mapping[str, str]` as map; a union of classes as the oneof of that name, where each is the message of its name. A
-field of the class without one of the same name in the message is a mistake that building the converter reports.
+Scalars map directly. A StrEnum member maps to the enum value of the same name after the enum's prefix, and None to
+`_UNSPECIFIED`. `X | None` maps to the presence of a message or an `optional` scalar, `tuple[X, ...]` to a repeated
+field, and `Mapping[str, str]` to a map. A union of classes maps to the oneof with the field's name, each class to the
+message with its name. Building a converter fails if a field of the class is missing from the message.
 """
 
 from __future__ import annotations

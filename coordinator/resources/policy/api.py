@@ -132,7 +132,7 @@ class Policies:
             return caller.actor, role_in(caller, metadata.namespace)
         if not caller.may(Role.ADMIN, EVERYWHERE):
             raise PermissionDenied(
-                f"{caller.actor} can test for nobody else",
+                f"{caller.actor} cannot test on behalf of another actor",
                 reason="RoleRequired",
                 remedy="ask an administrator, or leave the actor out",
             )
@@ -170,8 +170,8 @@ def _policy(message: Any, path: str = "") -> tuple[Metadata, PolicySpec]:
         violations.insert(0, Violation("spec", f"the policy has {size_bytes} bytes", remedy))
     # What a newer client says and this version would drop must not be dropped: it might be what denies.
     if _says_more(message.spec):
-        remedy = "upgrade the coordinators, or leave out what they do not know"
-        violations.append(Violation("spec", "the policy says something that this version does not know", remedy))
+        remedy = "upgrade the coordinators, or remove the unsupported fields"
+        violations.append(Violation("spec", "the policy has fields that this version does not support", remedy))
     refuse_violations(Violation(f"{path}{v.path}", v.message, v.remedy) for v in violations)
     return metadata, spec
 
@@ -209,7 +209,7 @@ def _find(state: State, namespace: str, name: str) -> Policy:
 def _not_an_admin(actor: str, metadata: Metadata) -> PermissionDenied:
     where = f"namespace {metadata.namespace}" if metadata.namespace else "every namespace (*)"
     return PermissionDenied(
-        f"{actor} needs role admin in {where} to try out policy {metadata.name}",
+        f"{actor} needs role admin in {where} to test policy {metadata.name}",
         reason="RoleRequired",
         remedy="ask an administrator for the role",
     )

@@ -37,23 +37,22 @@ class Delivery:
         state, namespace, names = backend.state, request.namespace, tuple(request.secrets)
         if not may_have_secrets(state, node, namespace=namespace, names=names):
             GIVEN.labels("denied").inc()
-            raise PermissionDenied(
-                f"nothing that is assigned to node {node} names these secrets", reason="SecretNotAssigned"
-            )
+            raise PermissionDenied(f"no replica assigned to node {node} uses these secrets", reason="SecretNotAssigned")
         answer = session_pb2.GetPullCredentialsResponse()
         for name in names:
             record = state.table(SecretRecord).get((namespace, name))
             if record is None:
                 GIVEN.labels("missing").inc()
                 raise NotFound(
-                    f"the registry wants credentials, and secret {namespace}/{name} of imagePullSecrets does not exist",
+                    f"the registry requires credentials, and secret {namespace}/{name} of imagePullSecrets "
+                    "does not exist",
                     reason="SecretMissing",
                     remedy=f"cloudlessctl secret create registry {name} -n {namespace}",
                 )
             if record.secret.type != REGISTRY:
                 GIVEN.labels("missing").inc()
                 raise FailedPrecondition(
-                    f"the registry wants credentials, and secret {namespace}/{name} has none: its type is "
+                    f"the registry requires credentials, and secret {namespace}/{name} has none: its type is "
                     f"{record.secret.type}",
                     reason="BadCredentials",
                     remedy=f"cloudlessctl secret create registry {name} -n {namespace}",
@@ -76,9 +75,7 @@ class Delivery:
         state, namespace, name = backend.state, request.namespace, request.name
         if not may_have_data(state, node, namespace=namespace, name=name):
             GIVEN.labels("denied").inc()
-            raise PermissionDenied(
-                f"nothing that is assigned to node {node} has this secret", reason="SecretNotAssigned"
-            )
+            raise PermissionDenied(f"no replica assigned to node {node} uses this secret", reason="SecretNotAssigned")
         record = state.table(SecretRecord).get((namespace, name))
         if record is None:
             GIVEN.labels("missing").inc()

@@ -105,7 +105,7 @@ def _check_node_ports(state: State, metadata: Metadata, spec: ServiceSpec) -> No
     if resources.node_ports_of(spec) <= before or current().caller.may(Role.ADMIN, metadata.namespace):
         return
     raise PermissionDenied(
-        f"opening ports of the nodes needs the role admin in namespace {metadata.namespace}",
+        f"opening node ports needs the role admin in namespace {metadata.namespace}",
         reason="RoleRequired",
         remedy="ask an administrator, or leave out nodePort",
     )

@@ -1,9 +1,9 @@
-"""The API for programs that speak HTTP and JSON but not gRPC: the same calls, through the same pipeline.
+"""The HTTP and JSON gateway: serves the gRPC API's calls through the same pipeline.
 
-routes         which request is which call: one table
-transcoding    path, query and body into a message, and messages into JSON
-bodies         how much of a body is taken, and who reads it
-manifests      YAML as people write it, where workloads are wanted
-context        what the pipeline asks of a gRPC call, for one that came as HTTP
+routes         matches requests to RPCs
+transcoding    converts path, query and body to a message, and messages to JSON
+bodies         reads request bodies within size limits
+manifests      accepts YAML manifests in requests that take workloads
+context        the gRPC call context for an HTTP request
 listener       the mTLS listener
 """

@@ -1,4 +1,4 @@
-"""Bodies of requests: how much of one is taken, and the thread that turns large ones into messages."""
+"""Reads request bodies within size limits, and parses large ones in a separate thread."""
 
 from __future__ import annotations
 
@@ -61,9 +61,9 @@ async def _received(request: web.BaseRequest, bytes_max: int) -> bytes:
     except TimeoutError:
         raise request_timeout.timed_out(request_timeout.STALL_S) from None
     except (ConnectionError, HttpProcessingError, web.RequestPayloadError) as error:
-        raise InvalidArgument(f"the body broke off: {error}", reason="BodyBroken") from None
+        raise InvalidArgument(f"the body is incomplete: {error}", reason="BodyBroken") from None
     if body and request.method in WITHOUT_BODY:
-        raise InvalidArgument(f"a {request.method} has no body; put its fields into the address", reason="BadJson")
+        raise InvalidArgument(f"a {request.method} has no body; put its fields in the URL", reason="BadJson")
     return bytes(body)
 
 

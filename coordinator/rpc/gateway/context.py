@@ -1,4 +1,4 @@
-"""What the pipeline and the handlers ask of a gRPC call, for one that came as HTTP (of `grpc.aio.ServicerContext`)."""
+"""The subset of `grpc.aio.ServicerContext` that the pipeline and the handlers use, for an HTTP request."""
 
 from __future__ import annotations
 

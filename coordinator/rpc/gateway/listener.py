@@ -1,7 +1,7 @@
-"""The HTTP listener: mutual TLS as on the gRPC one, and each request one call of the same pipeline.
+"""The HTTP listener. It uses the same mTLS and the same pipeline as the gRPC listener.
 
-Unary calls answer one JSON object; streams one a line (application/x-ndjson), logs and backups their bytes. A stream
-that ends for a reason says it in its last line, `{"error": ...}`; bytes are cut off.
+Unary calls return one JSON object. Streams return one object per line (application/x-ndjson); logs and backups return
+raw bytes. A failed JSON stream ends with the line `{"error": ...}`; a failed byte stream is aborted.
 """
 
 from __future__ import annotations
@@ -211,7 +211,9 @@ def _allowed(verb: str, path: str, found: tuple[str, ...]) -> str:
 
 
 def _wrong_method(verb: str, path: str, allowed: str) -> web.Response:
-    error = InvalidArgument(f"there is no {verb} {path[:200]}", reason="MethodNotAllowed", remedy=f"it takes {allowed}")
+    error = InvalidArgument(
+        f"there is no {verb} {path[:200]}", reason="MethodNotAllowed", remedy=f"the allowed methods are {allowed}"
+    )
     answer = _refused(405, _words(error))
     answer.headers["Allow"] = allowed
     return answer
@@ -221,7 +223,7 @@ def _refuse_pages(request: web.BaseRequest) -> None:
     """A browser shows its owner's certificate to whatever page asks. Those of others are recognised by what browsers
     add to their requests."""
     if "Origin" in request.headers or request.headers.get("Sec-Fetch-Site", "none") not in ("none", "same-origin"):
-        raise PermissionDenied("requests of web pages are not answered", reason="WebPage")
+        raise PermissionDenied("requests from web pages are not allowed", reason="WebPage")
 
 
 def _certificate(request: web.BaseRequest) -> bytes:

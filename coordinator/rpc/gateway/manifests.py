@@ -1,4 +1,4 @@
-"""Manifests as people write them, in the place of a request's JSON: `Content-Type: application/yaml`."""
+"""Accepts YAML manifests instead of JSON in a request body (`Content-Type: application/yaml`)."""
 
 from __future__ import annotations
 
@@ -23,7 +23,9 @@ def fill_workloads(message: Message, body: bytes, parameters: Sequence[tuple[str
     line."""
     if _FIELD not in message.DESCRIPTOR.fields_by_name:
         raise InvalidArgument(
-            f"{message.DESCRIPTOR.name} takes no manifests", reason="BadManifest", remedy="send JSON, or :apply them"
+            f"{message.DESCRIPTOR.name} does not accept manifests",
+            reason="BadManifest",
+            remedy="send JSON, or post them to /v1/workloads:apply",
         )
     namespace = next((text for name, text in parameters if name == "namespace"), defaults.NAMESPACE)
     parsed = parse([Source("body", body)], namespace=namespace)
@@ -33,9 +35,9 @@ def fill_workloads(message: Message, body: bytes, parameters: Sequence[tuple[str
     if problems:
         raise InvalidArgument("\n".join(problems), reason="BadManifest")
     if lines := [other.line for other in parsed.others]:
-        raise InvalidArgument(f"body:{min(lines)}: only workloads have a place here", reason="BadManifest")
+        raise InvalidArgument(f"body:{min(lines)}: only workloads are accepted here", reason="BadManifest")
     if not parsed.manifests:
-        raise InvalidArgument("the body holds no manifest", reason="BadManifest")
+        raise InvalidArgument("the body contains no manifest", reason="BadManifest")
     rows: Any = getattr(message, _FIELD)
     for manifest in parsed.manifests:
         row = rows.add()

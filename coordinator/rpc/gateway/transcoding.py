@@ -1,8 +1,8 @@
-"""A request's path, query and body as one message; messages as JSON.
+"""Converts a request's path, query and body to a message, and messages to JSON.
 
-JSON is protobuf's own mapping (https://protobuf.dev/programming-guides/json): lowerCamelCase, 64-bit integers as
-strings, bytes in base64; fields that are not set are there with their default. Path and query name fields as the
-.proto does or in lowerCamelCase. What lies within `options` or `metadata` may be named without that: `?namespace=prod`.
+JSON follows protobuf's mapping (https://protobuf.dev/programming-guides/json): lowerCamelCase, 64-bit integers as
+strings, bytes in base64, and unset fields with their defaults. Path and query parameters use the .proto field name or
+its lowerCamelCase form. Fields of `options` and `metadata` need no prefix: `?namespace=prod`.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ def _parse(message: Message, body: bytes) -> None:
     except (json_format.ParseError, ValueError, TypeError, RecursionError) as error:
         words = str(error).replace("\n", " ")
         raise InvalidArgument(
-            f"the body does not fit: {words}", reason="BadValue", remedy="see GET /v1/openapi.json"
+            f"the body is invalid: {words}", reason="BadValue", remedy="see GET /v1/openapi.json"
         ) from None
 
 
@@ -73,7 +73,7 @@ def _check_bytes(message: Message, tree: Mapping[str, Any]) -> None:
         values = value.values() if isinstance(value, dict) else [value]
         if isinstance(value, dict) != of_map or not all(map(_is_base64, values)):
             what = "an object whose values are base64" if of_map else "base64"
-            raise InvalidArgument(f"the body does not fit: {name} must be {what}", reason="BadValue")
+            raise InvalidArgument(f"the body is invalid: {name} must be {what}", reason="BadValue")
 
 
 def _is_base64(value: Any) -> bool:
@@ -97,7 +97,7 @@ def _put(message: Message, said: Message, name: str, text: str) -> None:
     value = _value(field, name, text)
     before = field.default_value if field.is_repeated else getattr(said, field.name)
     if before not in (value, field.default_value):
-        raise InvalidArgument(f"{name} is {text!r} in the address and {before!r} in the body", reason="Contradiction")
+        raise InvalidArgument(f"{name} is {text!r} in the URL and {before!r} in the body", reason="Contradiction")
     try:
         if field.is_repeated:
             getattr(message, field.name).append(value)
@@ -127,7 +127,7 @@ def found(message: Message, name: str) -> list[FieldDescriptor]:
 
 def _value(field: FieldDescriptor, name: str, text: str) -> Any:
     if field.message_type is not None:
-        raise InvalidArgument(f"{name} is an object: it goes into the body", reason="BadValue")
+        raise InvalidArgument(f"{name} is an object: send it in the body", reason="BadValue")
     if field.enum_type is not None:
         return _enumerated(field, name, text)
     try:

@@ -1,1 +1,3 @@
-"""The gRPC services: each handler validates, converts and proposes or reads; the decisions are in `core`."""
+"""The built-in gRPC services. Each module declares its RPCs in `SERVICER`. Handlers validate and convert a request,
+then propose a command or read the state; `core` makes the decisions.
+"""

@@ -1,8 +1,7 @@
-"""Writes that policies are asked about first.
+"""Admission control: evaluates policies before a workload command is proposed.
 
-The decision is made here, on the state as it is, and the entry says which policies it rests on. Where these, or the
-workload, changed before the entry was applied, it is refused and decided again; a repeat of a call whose write was
-accepted gets the first answer, whatever policies say by then.
+The command records the policy revision that admitted it. If the policies or the workload change before it is applied,
+it is rejected and evaluated again. A retry of an accepted write gets the first result, even if policies have changed.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""ClusterService: the coordinator, its peers and what they hold; changes of who they are; backups."""
+"""ClusterService: cluster status, membership changes, leadership transfer and backups."""
 
 # ruff: noqa: N802 (gRPC names the handlers)
 
@@ -257,7 +257,7 @@ def _check_not_last(state: State, status: EngineStatus, name: str) -> None:
         voters = [record.id for record in state.coordinators.values() if not record.removed]
     if voters == [name]:
         raise FailedPrecondition(
-            f"{name!r} is the last coordinator that votes",
+            f"{name!r} is the last voting coordinator",
             reason="LastVoter",
             remedy="add another coordinator first: cloudlessctl cluster add",
         )

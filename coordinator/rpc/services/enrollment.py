@@ -1,4 +1,4 @@
-"""EnrollmentService: from a join token and a certificate request to a first certificate."""
+"""EnrollmentService: exchanges a join token and a certificate signing request for a first certificate."""
 
 # ruff: noqa: N802 (gRPC names the handlers)
 
@@ -116,7 +116,7 @@ class Enrollment:
         node = backend.state.nodes.get(name)
         if node is None or node.public_key_sha256 != key:
             raise Unauthenticated(
-                "there is no node of this name with this key",
+                "no node has this name and key",
                 reason="NodeUnknown",
                 remedy="enrol the device with a new join token",
             )
@@ -124,9 +124,9 @@ class Enrollment:
         if token is None:
             await self._tell_of(node)
             raise PermissionDenied(
-                f"the certificate of {name} had expired, and nobody has approved of its return yet",
+                f"the certificate of {name} has expired, and its readmission is not approved yet",
                 reason="ApprovalNeeded",
-                remedy=f"an administrator can: cloudlessctl node approve {name}",
+                remedy=f"ask an administrator to run: cloudlessctl node approve {name}",
             )
         spiffe_id = SpiffeId(backend.trust_domain, NODE, name)
         issued = backend.authority.sign_csr(request.csr_der, spiffe_id, backend.config.identity.node_certificate_ttl_ms)
@@ -203,11 +203,11 @@ class Enrollment:
         known = state.coordinators.get(command.coordinator_id)
         if command.coordinator_id in token.used_by and known is not None and not known.removed:
             raise FailedPrecondition(
-                f"coordinator {known.id} joined with this token before, from another data folder: this member lost its "
-                "disk",
+                f"coordinator {known.id} joined with this token before, from another data directory: this member "
+                "lost its disk",
                 reason="MemberLostDisk",
                 remedy=f"remove {command.coordinator_id} with `cloudlessctl cluster remove`, then join with an empty "
-                "folder under a new id with `cloudlessctl cluster add`",
+                "directory under a new id with `cloudlessctl cluster add`",
             )
         if token.coordinator_id and token.coordinator_id != command.coordinator_id:
             raise TokenRefused(

@@ -1,4 +1,4 @@
-"""EventService: what happened, from the replicated log; a watch can be resumed after any index."""
+"""EventService: lists and watches the events in the replicated state. A watch can resume after any index."""
 
 # ruff: noqa: N802 (gRPC names the handlers)
 

@@ -1,4 +1,4 @@
-"""ImageService: an archive from the client's disk into a node's image store, and what is there already."""
+"""ImageService: imports, lists, pulls and prunes the images on a node."""
 
 # ruff: noqa: N802 (gRPC names the handlers)
 
@@ -85,7 +85,7 @@ class Images:
 
     async def PruneImages(self, request: Any, context: Any) -> Any:
         if request.unused_for_ms < 0:
-            raise InvalidArgument("unused_for_ms is 0 or more", reason="BadPruneRequest")
+            raise InvalidArgument("unused_for_ms must not be negative", reason="BadPruneRequest")
         node = listing.exact(NODES, self._backend.state, required(request.node_id, "node_id"))
         opening = session_pb2.OpenChannel(prune_images=session_pb2.PruneImagesOpen(unused_for_ms=request.unused_for_ms))
         async with await self._backend.hub.open_channel(node.id, opening) as channel:
@@ -135,7 +135,7 @@ async def _images(channel: Channel) -> list[session_pb2.ImageInfo]:
         if kind == "image":
             if len(images) == IMAGES_MAX:
                 raise ResourceExhausted(
-                    f"node {channel.node_id} names more than {IMAGES_MAX} images", reason="TooManyImages"
+                    f"node {channel.node_id} reports more than {IMAGES_MAX} images", reason="TooManyImages"
                 )
             images.append(frame.image)
         elif kind == "end":

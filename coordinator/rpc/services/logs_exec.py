@@ -1,7 +1,7 @@
-"""WorkloadService: logs and exec, bridged to a channel of the replica's node.
+"""WorkloadService: logs and exec, forwarded over a channel to the replica's node.
 
-What the node sends is forwarded before more is taken, and the other way round, so that the slowest of client,
-coordinator and node sets the pace. A client that goes away closes the channel, which ends the work on the node.
+Each message is forwarded before the next is read, so backpressure works from end to end. When the client disconnects,
+the channel closes and the node stops the operation.
 """
 
 # ruff: noqa: N802 (gRPC names the handlers)
@@ -41,7 +41,7 @@ class Interactive(Replicas):
 
     async def Logs(self, request: Any, context: Any) -> AsyncIterator[Any]:
         if request.tail_lines < ALL_LINES or request.since_ms < 0:
-            raise InvalidArgument("tail_lines is -1 or more, since_ms is 0 or more", reason="BadLogsRequest")
+            raise InvalidArgument("tail_lines must be -1 or more, and since_ms 0 or more", reason="BadLogsRequest")
         replica_id, node_id = self._logged(request.namespace, request.replica_id)
         opening = session_pb2.OpenChannel(
             logs=session_pb2.LogsOpen(
@@ -187,6 +187,6 @@ async def _to_node(stream: ExecStream, channel: Channel) -> None:
             await channel.send(session_pb2.ChannelResponse(stdin_closed=True))
         else:
             await channel.close()
-            raise InvalidArgument("only the first message of Exec is `start`", reason="BadExecMessage")
+            raise InvalidArgument("only the first message of Exec may be `start`", reason="BadExecMessage")
     if not closed:
         await channel.send(session_pb2.ChannelResponse(stdin_closed=True))

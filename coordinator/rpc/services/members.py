@@ -1,4 +1,4 @@
-"""MemberService: what coordinators ask of each other. Who calls is said by the certificate, never by a message."""
+"""MemberService: calls between coordinators. The caller's id comes from its certificate, never from a message."""
 
 # ruff: noqa: N802 (gRPC names the handlers)
 
@@ -72,7 +72,7 @@ class Members(PeerCalls):
             raise PermissionDenied(
                 f"coordinator {name} was removed from this fabric",
                 reason="CoordinatorRemoved",
-                remedy="empty its data folder and add it under a new id with `cloudlessctl cluster add`",
+                remedy="empty its data directory and add it under a new id with `cloudlessctl cluster add`",
             )
         return name
 

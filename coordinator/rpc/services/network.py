@@ -1,4 +1,4 @@
-"""NodeService: how nodes reach each other, asked of the nodes themselves over a channel."""
+"""NodeService: network paths, pings and diagnostics, which the nodes run on request over a channel."""
 
 # ruff: noqa: N802 (gRPC names the handlers)
 
@@ -92,7 +92,7 @@ class BetweenNodes:
                     if frame.WhichOneof("frame") == "finding":
                         answer.findings.append(frame.finding)
         except (CloudlessError, TimeoutError) as error:
-            failure = error if isinstance(error, CloudlessError) else DeadlineExceeded("it does not answer in time")
+            failure = error if isinstance(error, CloudlessError) else DeadlineExceeded("it did not answer in time")
             remedy = failure.remedy or f"see `cloudlessctl describe node {node.id}`"
             found = diagnosis.of_silence(failure.message, remedy, expected=expected)
             answer.findings.append(to_proto(found, session_pb2.NetworkFinding))
@@ -110,7 +110,7 @@ class BetweenNodes:
     def _pair(self, one: str, other: str) -> tuple[str, str]:
         source, target = (find_node(self._backend.state, text).id for text in (one, other))
         if source == target:
-            raise InvalidArgument(f"{source} is both ends of this path", reason="SameNode")
+            raise InvalidArgument(f"{source} is both the source and the target", reason="SameNode")
         return source, target
 
     def _destination(self, request: Any) -> Destination:
@@ -119,9 +119,9 @@ class BetweenNodes:
         kind = request.WhichOneof("target")
         name = required(getattr(request, kind), kind)
         if not 0 <= request.port <= PORT_MAX:
-            raise InvalidArgument(f"a port is 1 to {PORT_MAX}, not {request.port}", reason="BadPort")
+            raise InvalidArgument(f"the port must be 1 to {PORT_MAX}, not {request.port}", reason="BadPort")
         if request.size_bytes:
-            raise InvalidArgument("a connection has no size: that is for messages to nodes", reason="BadPing")
+            raise InvalidArgument("a size applies only when the target is a node", reason="BadPing")
         service = state.table(Service).get((namespace, name)) if kind != "replica" else None
         if service is not None:
             return ping_targets.of_service(service, request.port)

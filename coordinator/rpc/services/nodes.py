@@ -1,4 +1,4 @@
-"""NodeService: the nodes as the log knows them, with what their agents last said."""
+"""NodeService: the nodes in the replicated state, with the latest reports of their agents."""
 
 # ruff: noqa: N802 (gRPC names the handlers)
 

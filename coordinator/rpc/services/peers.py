@@ -1,6 +1,6 @@
-"""The part of MemberService in which coordinators tell each other of their nodes and reach them for each other.
+"""MemberService: coordinators report their connected nodes to each other, and relay channels to those nodes.
 
-Mixed into the servicer of MemberService. Both calls work without a leader: they are about what this process holds.
+A mixin of `members.Members`. Both calls work without a leader, because they use only this process's sessions.
 """
 
 # ruff: noqa: N802 (gRPC names the handlers)

@@ -1,4 +1,4 @@
-"""PlanningService: why things are as they are, and what would happen. Changes nothing."""
+"""PlanningService: explains placements and runs dry runs. Read-only."""
 
 # ruff: noqa: N802 (gRPC names the handlers)
 
@@ -104,7 +104,7 @@ class Planning:
         found = listing.by_prefix(REPLICAS, state, text, namespace=record.metadata.namespace)
         if found.workload != record.metadata.name:
             raise NotFound(
-                f"replica {found.id} is one of workload {found.workload}, not of {record.metadata.name}",
+                f"replica {found.id} belongs to workload {found.workload}, not to {record.metadata.name}",
                 reason="ReplicaNotFound",
             )
         return found

@@ -1,7 +1,7 @@
-"""WorkloadService: connections to a replica's ports, files in and out of it, and what it uses now.
+"""WorkloadService: port forwarding, file copies and the resource usage of replicas.
 
-All of it goes over channels, as logs and exec do: what one side sends is handed on before more is taken, so that the
-slowest of client, coordinator and node sets the pace and nothing piles up here.
+Like logs and exec, these use channels. Each message is forwarded before the next is read, so backpressure works from
+end to end and the coordinator does not accumulate data.
 """
 
 # ruff: noqa: N802 (gRPC names the handlers)
@@ -47,7 +47,7 @@ class Inside(Interactive):
     async def PortForward(self, stream: PortStream, context: Any) -> None:
         start = await started(stream, "PortForward")
         if not 0 < start.port <= PORT_MAX:
-            raise InvalidArgument(f"a port is 1 to {PORT_MAX}, not {start.port}", reason="BadPort")
+            raise InvalidArgument(f"the port must be 1 to {PORT_MAX}, not {start.port}", reason="BadPort")
         replica = self._placed(self._exact_replica(start.namespace, start.replica_id))
         opening = session_pb2.OpenChannel(port=session_pb2.PortOpen(replica_id=replica.id, port=start.port))
         log.info("port.opened", caller=current().caller.actor, replica=replica.id, port=start.port)
@@ -141,7 +141,7 @@ class Inside(Interactive):
                     if frame.WhichOneof("frame") == "usage":
                         found.append(frame.usage)
                     if len(found) > CONTAINERS_MAX:
-                        raise ResourceExhausted(f"node {node_id} names too many containers")
+                        raise ResourceExhausted(f"node {node_id} reports too many containers")
                 raise_failure(frame.end)
         except TimeoutError:
             return ResourceExhausted(f"node {node_id} did not answer within {USAGE_TIMEOUT_S:g} s")

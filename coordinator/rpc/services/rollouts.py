@@ -1,4 +1,4 @@
-"""WorkloadService: what people say to rollouts, what is kept of a workload's past, and runs by hand."""
+"""WorkloadService: rollout control, revision history and manually started runs."""
 
 # ruff: noqa: N802 (gRPC names the handlers)
 
@@ -38,10 +38,12 @@ class Rollouts:
         action = from_proto(request, _Asked).action
         if action is None:
             raise InvalidArgument(
-                "action is required", reason="FieldRequired", remedy="say PAUSE, RESUME, PROMOTE or UNDO"
+                "action is required", reason="FieldRequired", remedy="use PAUSE, RESUME, PROMOTE or UNDO"
             )
         if request.to_generation < 0 or (request.to_generation and action is not RolloutAction.UNDO):
-            raise InvalidArgument("to_generation is the generation that an undo returns to", reason="BadGeneration")
+            raise InvalidArgument(
+                "to_generation must not be negative, and is valid only for an undo", reason="BadGeneration"
+            )
         command = ControlRollout(namespace, name, action, request.to_generation)
         result = await self._admissions.write(command, namespace)
         return to_proto(changed(self._backend.state, (namespace, name), result), control_pb2.ControlRolloutResponse)

@@ -1,4 +1,4 @@
-"""SessionService: the agents' side. A node's id comes from its certificate, never from a message."""
+"""SessionService: the agents' API. A node's id comes from its certificate, never from a message."""
 
 # ruff: noqa: N802 (gRPC names the handlers)
 
@@ -97,7 +97,7 @@ class Sessions:
         )
         if self._reaching[node_id] >= REACHED_MAX:
             raise ResourceExhausted(
-                f"node {node_id} has {REACHED_MAX} connections to others through this coordinator",
+                f"node {node_id} has {REACHED_MAX} connections to other nodes through this coordinator",
                 reason="TooManyConnections",
             )
         self._reaching[node_id] += 1
@@ -152,7 +152,7 @@ async def _moving(work: Awaitable[T]) -> T:
         async with asyncio.timeout(_STILL_S):
             return await work
     except TimeoutError:
-        raise Unavailable(f"nothing moved for {_STILL_S:.0f} s", reason="TransferStalled") from None
+        raise Unavailable(f"the transfer stalled for {_STILL_S:.0f} s", reason="TransferStalled") from None
 
 
 async def _acknowledge(stream: BlobStream, channel: Channel, ended: asyncio.Event) -> None:

@@ -1,4 +1,4 @@
-"""TokenService: join tokens. The JWT is made for the answer and never stored."""
+"""TokenService: join tokens. The JWT is signed for the response and never stored."""
 
 # ruff: noqa: N802 (gRPC names the handlers)
 

@@ -1,4 +1,4 @@
-"""UserService: people, their role bindings and their certificates."""
+"""UserService: users, their role bindings and their certificates."""
 
 # ruff: noqa: N802 (gRPC names the handlers)
 

@@ -1,4 +1,4 @@
-"""WorkloadService as gRPC registers it: workloads, replicas and their streams."""
+"""Assembles WorkloadService from its mixins and declares its RPCs."""
 
 from __future__ import annotations
 

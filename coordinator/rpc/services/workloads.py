@@ -1,4 +1,4 @@
-"""WorkloadService: writes, reads and watches of workloads. Replicas and their streams are mixed in."""
+"""WorkloadService: writes, reads and watches of workloads."""
 
 # ruff: noqa: N802 (gRPC names the handlers)
 

@@ -100,7 +100,7 @@ def test_path_and_body_make_one_request():
         (b"[" * 100_000, {}, "BadJson", "not JSON"),
         (b'{"replicas": "many"}', {}, "BadValue", "replicas"),
         (b'{"colour": 1}', {}, "BadValue", "colour"),
-        (b'{"name": "api"}', {"name": "web"}, "Contradiction", "'web' in the address and 'api' in the body"),
+        (b'{"name": "api"}', {"name": "web"}, "Contradiction", "'web' in the URL and 'api' in the body"),
         (b"", {"colour": "1"}, "UnknownField", "ScaleWorkloadRequest has no field 'colour'"),
         (b"", {"name.x": "1"}, "UnknownField", "no field 'name.x'"),
         (b"", {"": "1"}, "UnknownField", "no field ''"),
@@ -120,7 +120,7 @@ def test_what_cannot_be_understood_is_named(body, parameters, reason, words):
 @pytest.mark.parametrize(
     ("message", "parameters", "words"),
     [
-        (control_pb2.ListNodesRequest, {"options": "x"}, "options is an object: it goes into the body"),
+        (control_pb2.ListNodesRequest, {"options": "x"}, "options is an object: send it in the body"),
         (control_pb2.ListNodesRequest, {"all_namespaces": "yes"}, "all_namespaces must be true or false, not 'yes'"),
         (control_pb2.PutUserRequest, {"csr_der": "%"}, "csr_der must be base64"),
         (control_pb2.ControlRolloutRequest, {"action": "stop"}, "action must be one of pause, resume, promote, undo"),
@@ -158,8 +158,8 @@ def test_manifests_are_taken_as_they_are_written():
         (control_pb2.ApplyWorkloadsRequest, MANIFEST.replace(b"replicas", b"replica"), "body:4: spec.replica"),
         (control_pb2.ApplyWorkloadsRequest, MANIFEST.replace(b"Workload", b"Deployment"), "body:1"),
         (control_pb2.ApplyWorkloadsRequest, b"a: [" * 20, "body:"),
-        (control_pb2.ApplyWorkloadsRequest, b"# nothing", "holds no manifest"),
-        (control_pb2.CreateWorkloadRequest, MANIFEST, "takes no manifests"),
+        (control_pb2.ApplyWorkloadsRequest, b"# nothing", "contains no manifest"),
+        (control_pb2.CreateWorkloadRequest, MANIFEST, "does not accept manifests"),
         (control_pb2.ApplyWorkloadsRequest, MANIFEST + NODE, "body:6: only workloads"),
     ],
 )
