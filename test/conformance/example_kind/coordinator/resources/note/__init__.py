@@ -1,0 +1,1 @@
+"""The Note kind: storage and API."""

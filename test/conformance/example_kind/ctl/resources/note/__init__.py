@@ -1,0 +1,1 @@
+"""The Note kind in `cloudlessctl`."""

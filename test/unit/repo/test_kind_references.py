@@ -1,0 +1,169 @@
+"""Outside its own packages, a resource kind is named in at most three source files.
+
+Source files are the hand-written Python modules of the product; `cloudless.testing` and generated code do not count. A
+kind's own files are its three `resources/<kind>` packages and its command group, `ctl/commands/<kind>`. Comments and
+docstrings are ignored. A file names the kind `Thing` if it
+
+- imports one of the kind's own files, its generated modules, or its model modules in `RELEASED`;
+- uses the identifier `Thing`, `ThingSpec`, `ThingRecord` or `ThingManifest`, or the name of one of its standard RPCs
+  or commands (`PutThing`, `ListThings`, ...), as an identifier or in a string;
+- or has the string "Thing", "thing" or "things".
+
+`EXCEPTIONS` lists the files that do not count, each with its reason.
+"""
+
+from __future__ import annotations
+
+import ast
+import re
+from collections.abc import Iterator
+from functools import cache
+from pathlib import Path
+
+import pytest
+
+from cloudless.resources import KINDS, Kind
+
+ROOT = Path(__file__).parents[3]
+FILES_MAX = 3
+
+# The model modules of kinds that were released before they had a package. Their import paths are public.
+RELEASED: dict[str, tuple[str, ...]] = {
+    "Secret": ("cloudless.core.secret", "cloudless.core.secret_rules"),
+    "Service": ("cloudless.core.service", "cloudless.core.service_rules", "cloudless.api.v1.discovery_pb2"),
+    "Policy": ("cloudless.core.policy",),
+}
+PUBLIC = "a released module of the shared package keeps its path and its public names"
+HOMONYM = "the word means something else here"
+# By kind and reason: paths separated by spaces, with alternatives in braces.
+EXCEPTIONS: dict[str, dict[str, str]] = {
+    "Secret": {
+        PUBLIC: "cloudless/core/{secret,secret_rules}.py cloudless/manifest/{documents,secrets}.py",
+        "workloads mount secrets as volumes": (
+            "agent/runtime/containerd/storage.py cloudless/core/{policy_rules,volume_rules}.py "
+            "cloudless/manifest/docs.py"
+        ),
+        "Compose and Kubernetes manifests contain secrets": "cloudless/manifest/foreign/{compose,kubernetes,pods}.py",
+        "hints for the commands of other tools": "ctl/cli/suggestions.py",
+    },
+    "Service": {
+        PUBLIC: "cloudless/core/{service,service_rules}.py cloudless/manifest/{documents,encode,service_docs}.py",
+        "the coordinator computes endpoints and sends them to the nodes": (
+            "coordinator/core/network/{address_owners,endpoints,tunnel_access}.py "
+            "coordinator/sessions/{dispatcher,service_catalog}.py"
+        ),
+        "the agent's DNS, load balancer and firewall implement services": (
+            "agent/core/{backends,locality,proxy_routing,service_dns}.py "
+            "agent/network/{catalogue,isolation,services}.py "
+            "agent/runtime/containerd/sandbox_files.py cloudless/core/egress_rules.py"
+        ),
+        "node ports conflict with the host ports of workloads": (
+            "coordinator/core/workloads/resources.py coordinator/fsm/apply/workloads.py"
+        ),
+        "a service is a target of `network ping`": (
+            "coordinator/core/network/ping_targets.py coordinator/rpc/services/network.py ctl/commands/network/ping.py"
+        ),
+        "Compose and Kubernetes manifests are translated to services": (
+            "cloudless/manifest/foreign/{compose,compose_ports,kubernetes}.py "
+            "ctl/resources/workload/compose_projects.py"
+        ),
+        HOMONYM: (  # a gRPC service, a workload type, a Compose service, a registry's token service
+            "agent/images/login.py cloudless/core/spec.py cloudless/manifest/{docs,parse,foreign/containers}.py "
+            "ctl/{cli/suggestions,client/client,resources/stub}.py"
+        ),
+    },
+    "Policy": {
+        PUBLIC: "cloudless/core/{policy,policy_rules}.py cloudless/manifest/{documents,encode,policy_docs,schema}.py",
+        "the policy engine, which the scheduler calls": (
+            "coordinator/core/policy/{admission,conditions,defaults,destinations,evaluation,messages,placement,"
+            "resources,rules,security_context,signing}.py"
+        ),
+        "workload commands pass admission control": (
+            "coordinator/core/commands.py coordinator/fsm/apply/admission.py coordinator/rpc/services/admission.py"
+        ),
+        "policies restrict placement": (
+            "coordinator/core/reconcile/{dirty,plan_builder}.py coordinator/fsm/apply/plan.py"
+        ),
+        "assignments carry the image signatures that policies require": (
+            "coordinator/core/assignments.py coordinator/sessions/dispatcher.py"
+        ),
+        "a new fabric gets the default policies": "coordinator/bootstrap.py",
+        HOMONYM: "agent/network/rulesets.py cloudless/manifest/docs.py",  # of an nftables chain; the restart policy
+    },
+}
+
+
+@cache
+def sources() -> dict[str, str]:
+    paths = (path for top in ("cloudless", "agent", "coordinator", "ctl") for path in (ROOT / top).rglob("*.py"))
+    found = {path.relative_to(ROOT).as_posix(): path for path in paths if "_pb2" not in path.name}
+    skipped = ("cloudless/testing/", "cloudless/agent/", "cloudless/coordinator/", "cloudless/ctl/")  # three symlinks
+    return {name: path.read_text() for name, path in sorted(found.items()) if not name.startswith(skipped)}
+
+
+def names_kind(source: str, kind: Kind) -> bool:
+    name, singular, plural = kind.name, kind.singular, kind.plural
+    released = "".join(f"|{re.escape(module)}" for module in RELEASED.get(name, ()))
+    module = re.compile(
+        rf"(cloudless\.(.+\.)?(resources|commands)\.{singular}|.+\.{singular}_pb2{released})(_grpc|\..+)?"
+    )
+    rpcs = rf"(Put|Get|Delete){name}|(List|Watch){plural.capitalize()}"
+    identifier = re.compile(rf"{name}(Spec|Record|Manifest)?|({rpcs})(Request|Response)?")
+    string = re.compile(rf"{name}|{singular}|{plural}|(.*/)?({rpcs})")
+    if not re.search(f"{singular}|{plural}{released}", source, re.IGNORECASE):
+        return False
+    patterns = {"module": module, "identifier": identifier, "string": string}
+    return any(patterns[sort].fullmatch(word) for sort, word in _words(source))
+
+
+def _words(source: str) -> Iterator[tuple[str, str]]:
+    for node in ast.walk(ast.parse(source)):
+        match node:
+            case ast.Import(names=names):
+                yield from (("module", each.name) for each in names)
+            case ast.ImportFrom(module=module, names=names):
+                yield from (("module", f"{module}.{each.name}") for each in names)
+            case ast.Name(id=word) | ast.Attribute(attr=word) | ast.ClassDef(name=word):
+                yield "identifier", word
+            case ast.Constant(value=str(word)):
+                yield "string", word
+
+
+def naming(kind: Kind) -> set[str]:
+    own = re.compile(rf"(cloudless|coordinator|ctl)/resources/{kind.singular}/|ctl/commands/{kind.singular}(/|\.py)")
+    return {name for name, source in sources().items() if not own.match(name) and names_kind(source, kind)}
+
+
+def excepted(kind: Kind) -> set[str]:
+    paths = set()
+    for pattern in " ".join(EXCEPTIONS.get(kind.name, {}).values()).split():
+        before, _, rest = pattern.partition("{")
+        alternatives, _, after = rest.partition("}")
+        paths |= {before + each + after for each in alternatives.split(",")}
+    return paths
+
+
+@pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.singular)
+def test_few_files_name_a_kind(kind: Kind) -> None:
+    found, exceptions = naming(kind), excepted(kind)
+    counted = sorted(found - exceptions)
+    assert "cloudless/resources/__init__.py" in counted
+    assert len(counted) <= FILES_MAX, counted
+    assert sorted(exceptions - found) == [], "these no longer name the kind: remove them from EXCEPTIONS"
+
+
+@pytest.mark.parametrize(
+    ("source", "named"),
+    [
+        ("from cloudless.coordinator.resources.thing.state import TABLE", True),
+        ("from cloudless.resources import thing", True),
+        ("from cloudless.api.v1 import thing_pb2_grpc", True),
+        ("stub.PutThing(request)", True),
+        ("READS = {'ThingService/ListThings'}", True),
+        ("changed = change.kind == 'thing'", True),
+        ("'Stores one thing.'  # Thing", False),
+        ("from cloudless.resources import things_of", False),
+    ],
+)
+def test_the_rule(source: str, named: bool) -> None:
+    assert names_kind(source, Kind("Thing", "things")) is named
