@@ -387,7 +387,7 @@ def test_not_a_terminal(ctl: Ctl) -> None:
         "error: the dashboard needs a terminal\n"
         "hint: `cloudlessctl get replicas --watch` prints a line for each change and works in a pipe\n"
     )
-    assert "it has nodes, workloads, replicas, events" in ctl("dashboard", "tokens").err
+    assert "choose one of nodes, workloads, replicas, events" in ctl("dashboard", "tokens").err
 
 
 def test_no_other_command_waits_for_textual() -> None:
