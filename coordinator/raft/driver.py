@@ -1,8 +1,8 @@
-"""The core and the world around it.
+"""Drives the Raft core: feeds it events and executes its effects.
 
-In one turn of the event loop, what came meanwhile is stepped through the core, what it decided is carried out in its
-order, what has to be on the disk is written as one group, and what is committed is applied. A turn never waits: what
-may take long runs outside the event loop and comes back as an event.
+In one turn of the event loop, the driver steps all pending events through the core, executes the effects in order,
+writes the new records to disk as one group, and applies committed entries. A turn never waits: slow work runs outside
+the event loop, and its result returns as an event.
 """
 
 from __future__ import annotations
@@ -469,7 +469,7 @@ class Driver:
 
     def _follow(self, index: int, term: int) -> None:
         with self.compacting:
-            self._storage.follow(index, term)  # `duties` tells the core what that removed
+            self._storage.follow(index, term)  # `maintenance` tells the core what that removed
 
     # Roles
 

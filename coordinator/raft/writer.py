@@ -1,8 +1,7 @@
-"""Everything that a member has to remember goes through here: one write and one fdatasync for all that came meanwhile.
+"""Persists a member's entries and hard state, with one write and one fdatasync per group.
 
-One group is under way at any time. A full disk is waited for: what could not be written, and everything behind it,
-stays in order and is tried again, so that nothing which rests on it leaves this member. Any other error of the disk is
-final.
+Only one group is in flight at a time. If the disk is full, the failed group and all later ones stay queued in order and
+are retried, so no message that depends on them leaves this member. Any other disk error is fatal.
 """
 
 from __future__ import annotations
@@ -28,8 +27,8 @@ log = structlog.get_logger(__name__)
 GROUP_ENTRIES_MAX: Final = 4096
 GROUP_BYTES_MAX: Final = 8 * 2**20
 
-# Bounds of what is written on the event loop (see `wal.pace`). Messages of other members wait meanwhile, so they are
-# about what building it costs.
+# Bounds of what is written on the event loop (see `sync_policy`). Messages of other members wait meanwhile, so they
+# are about what building it costs.
 INLINE_SYNC_S: Final = 0.001
 INLINE_APPEND_S: Final = 0.005  # of a sync: on a slower disk even a write to its cache may have to wait
 INLINE_ENTRIES_MAX: Final = 128

@@ -8,7 +8,8 @@ This is a Raft log: entries have a term and an index, the term and vote are stor
 suffix can be truncated. Read `record` (framing) first, then `reading` (the files of a log), `log` (append, truncation,
 compaction), `snapshots` and `recovery`. `engine.storage` combines them for an engine.
 
-Disk I/O goes through `files`, which `cloudless.testing.fakes.disk` simulates. `inspect` checks a directory offline.
+Only `files` and `syncer` touch a real disk; `cloudless.testing.fakes.disk` simulates `files`. `inspect` checks a
+directory without changing it.
 
 May import: `fsm` and `core`.
 """

@@ -1,7 +1,7 @@
-"""fdatasync beside a busy event loop.
+"""Runs fdatasync in a C thread, so that a busy event loop does not delay it.
 
-A thread of Python needs the interpreter before a sync and behind it. Under load it waits milliseconds for that, each
-time, and the disk is taken for a slow one. This one stays in C (`syncer.c`) and is spoken to through two pipes.
+A Python thread needs the GIL before and after each sync. Under load it waits milliseconds for it, which makes the disk
+look slow. This thread stays in C (`syncer.c`) and communicates through two pipes.
 """
 
 from __future__ import annotations
