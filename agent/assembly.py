@@ -339,7 +339,7 @@ class Agent:
                 task.result()
         finally:
             log.info("agent.stopping")
-            await session.goodbye("the agent was told to end")
+            await session.goodbye("the agent is shutting down")
             await channels.close()
             for task in (*tasks, stopping):
                 task.cancel()
@@ -357,10 +357,10 @@ class Agent:
             return await _connection(self._session).pull_credentials(secrets)
         except (Unavailable, DeadlineExceeded) as error:
             raise FailedPrecondition(
-                f"the registry wants credentials, and no coordinator gives those of {', '.join(secrets.names)} now: "
-                f"{error.message}",
+                f"the registry requires credentials, and pull secret {', '.join(secrets.names)} cannot be fetched from "
+                f"a coordinator: {error.message}",
                 reason=SECRETS_AWAY,
-                remedy="wait until a coordinator is in reach",
+                remedy="wait until a coordinator is reachable",
             ) from None
 
     async def _secret_data(self, namespace: str, name: str) -> Mapping[str, bytes]:
@@ -368,9 +368,9 @@ class Agent:
             return await _connection(self._session).secret_data(namespace, name)
         except (Unavailable, DeadlineExceeded) as error:
             raise FailedPrecondition(
-                f"no coordinator gives secret {namespace}/{name} now: {error.message}",
+                f"cannot fetch secret {namespace}/{name} from a coordinator: {error.message}",
                 reason="SecretUnavailable",
-                remedy="wait until a coordinator is in reach",
+                remedy="wait until a coordinator is reachable",
             ) from None
 
 

@@ -126,11 +126,13 @@ def _destination(plan: Plan, root: int) -> tuple[int, str | None]:
     except FileNotFoundError:
         if plan.contents or path.endswith("/"):
             raise NotFound(
-                f"there is no folder {plan.path}", reason="PathNotFound", remedy="make it first, with exec -- mkdir"
+                f"directory {plan.path} does not exist",
+                reason="PathNotFound",
+                remedy="create it first, with exec -- mkdir",
             ) from None
     parent, _, name = path.rpartition("/")
     if name in ("", ".", ".."):
-        raise InvalidArgument(f"{plan.path} names no file", reason="BadPath")
+        raise InvalidArgument(f"{plan.path} does not name a file", reason="BadPath")
     return resolve(root, parent or "/", _FOLDER), name
 
 
@@ -142,9 +144,9 @@ def inside(plan: Plan) -> str:
     own = plan.mounted_at.rstrip("/")
     if path != own and not path.startswith(own + "/"):
         raise FailedPrecondition(
-            f"{plan.path} is not in the replica's own folder {own}",
+            f"{plan.path} is outside the replica's directory {own}",
             reason="OutsideFolder",
-            remedy=f"a process shares the device's files; name a path below {own}, or a relative one",
+            remedy=f"a process shares the device's file system; use a path below {own}, or a relative path",
         )
     return path[len(own) :] or "/"
 
@@ -162,7 +164,7 @@ def resolve(root: int, path: str, flags: int) -> int:
         if number != errno.EAGAIN:  # something was renamed meanwhile
             break
     if number == errno.ENOSYS:
-        raise FailedPrecondition("copying needs Linux 5.6 or newer on the node", reason="FeatureMissing")
+        raise FailedPrecondition("copying requires Linux 5.6 or newer on the node", reason="FeatureMissing")
     raise OSError(number, os.strerror(number), path)
 
 
@@ -241,7 +243,7 @@ def _of_system(error: OSError, path: str) -> CloudlessError:
     text = error.strerror or str(error)
     match error.errno:
         case errno.ENOENT:
-            return NotFound(f"there is no {path}", reason="PathNotFound")
+            return NotFound(f"{path} does not exist", reason="PathNotFound")
         case errno.ENOSPC | errno.EDQUOT:
             return ResourceExhausted(f"{path}: {text}", reason="DiskFull")
         case errno.EACCES | errno.EPERM | errno.EROFS:

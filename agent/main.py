@@ -49,9 +49,9 @@ with extras.required("agent"):
 
 PROGRAM: Final = "cloudless-agent"
 ABOUT: Final = (
-    "The Cloudless agent: offers this device to a fabric and runs what the coordinator places on it. What the owner of"
-    " the device allows can be changed while it runs: see `cloudless-agent owner --help`. `cloudless-agent doctor`"
-    " says what is wrong with a device."
+    "The Cloudless agent: connects this device to a fabric and runs the replicas assigned to it. To change the "
+    "owner's terms while it runs, see `cloudless-agent owner --help`. To diagnose the device, run `cloudless-agent "
+    "doctor`."
 )
 EXIT_FAILED: Final = 1
 EXIT_SETTINGS: Final = 2
@@ -85,7 +85,7 @@ def _prepare(config: AgentConfig) -> TextIO:
         raise FailedPrecondition(
             f"another agent uses {config.data_dir}",
             reason="AlreadyRunning",
-            remedy="stop it, or give this one a data_dir of its own",
+            remedy="stop it, or give this agent a separate data_dir",
         ) from None
     return lock
 

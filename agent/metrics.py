@@ -7,17 +7,19 @@ from prometheus_client import Counter, Gauge, Histogram
 from cloudless.agent.core.probes import ProbeKind
 from cloudless.observe.counters import from_zero
 
-CONTAINERS = Gauge("cloudless_containers", "Containers of this node by stage.", ["state"])
-RESTARTS = Counter("cloudless_replica_restarts_total", "Containers restarted, by why the last run ended.", ["reason"])
+CONTAINERS = Gauge("cloudless_containers", "Containers on this node, by state.", ["state"])
+RESTARTS = Counter(
+    "cloudless_replica_restarts_total", "Container restarts, by the reason for the last exit.", ["reason"]
+)
 PROBE_FAILURES = from_zero(Counter("cloudless_probe_failures_total", "Failed health checks.", ["type"]), *ProbeKind)
 OPERATIONS = Counter("cloudless_container_operations_total", "Runtime operations.", ["operation", "result"])
 OPERATION_SECONDS = Histogram(
     "cloudless_container_operation_duration_seconds",
-    "How long runtime operations took.",
+    "Duration of runtime operations.",
     ["operation"],
     buckets=(0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60),
 )
-SESSION_CONNECTED = Gauge("cloudless_session_connected", "1 while a coordinator has welcomed this agent.")
+SESSION_CONNECTED = Gauge("cloudless_session_connected", "1 while this agent has a session with a coordinator.")
 SESSION_CONNECTS = Counter("cloudless_session_connects_total", "Attempts to open a session.", ["result"])
-SESSION_RTT = Gauge("cloudless_session_rtt_seconds", "Round trip of the last heartbeat.")
+SESSION_RTT = Gauge("cloudless_session_rtt_seconds", "Round-trip time of the last heartbeat.")
 CHANNELS = Gauge("cloudless_agent_channels", "Open logs, exec and import channels.", ["kind"])

@@ -74,7 +74,7 @@ class Runtimes:
         for name in self._config.runtime.names:
             if name not in known:
                 raise InvalidArgument(
-                    f"there is no runtime {name!r}", reason="BadSetting", remedy=f"use {', '.join(sorted(known))}"
+                    f"unknown runtime {name!r}", reason="BadSetting", remedy=f"use {', '.join(sorted(known))}"
                 )
         used = self._read_used()
         for name in self._config.runtime.names:
@@ -84,7 +84,7 @@ class Runtimes:
                     "runtime.awaited",
                     runtime=name,
                     cause=self._missing[name],
-                    remedy="start it, or take it out of runtime.names if it shall not be used any more",
+                    remedy="start it, or remove it from runtime.names if it is no longer used",
                 )
                 await asyncio.sleep(delay_s)
                 delay_s = min(delay_s * 2, _RETRY_DELAY_S_MAX)
@@ -122,7 +122,7 @@ class Runtimes:
         if name == "containerd":
             if not Path(config.runtime.containerd_address).is_socket():
                 raise Unavailable(
-                    f"there is no socket {config.runtime.containerd_address}", reason="RuntimeUnavailable"
+                    f"the socket {config.runtime.containerd_address} does not exist", reason="RuntimeUnavailable"
                 )
             from cloudless.agent.runtime.containerd import ContainerdRuntime
 

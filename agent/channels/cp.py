@@ -40,7 +40,7 @@ async def copy(runtime: Runtime, asked: pb.CopyOpen, container: str, stream: Str
     """Says `ready`, moves the archive, and sends the report. Raises what the copier says went wrong, FailedPrecondition
     (`ContainerNotRunning`) also where the container ends meanwhile, and what the channel ends with."""
     if not asked.path or len(asked.path) > _PATH_MAX or "\0" in asked.path:
-        raise InvalidArgument("a path is needed", reason="BadPath")
+        raise InvalidArgument("a path is required", reason="BadPath")
     access = await runtime.files(asked.replica_id, container)
     async with contextlib.AsyncExitStack() as stack:
         ended = asyncio.Event()
@@ -191,7 +191,7 @@ async def _to_copier(stdin: asyncio.StreamWriter, stream: Stream) -> None:
                 stdin.close()
                 return
             case _:
-                raise InvalidArgument("something else than an archive's bytes came", reason="UnexpectedFrame")
+                raise InvalidArgument("unexpected frame: expected archive data", reason="UnexpectedFrame")
 
 
 async def _download(process: asyncio.subprocess.Process, stream: Stream) -> None:
@@ -243,11 +243,11 @@ def _failure(said: bytes, *, code: int | None = None) -> Internal | FailedPrecon
         return FailedPrecondition(
             "the copy was killed",
             reason=KILLED,
-            remedy="its memory counts as the container's: see whether that is at its limit",
+            remedy="its memory counts against the container's limit: check whether the container is at that limit",
         )
     text = said.decode(errors="replace").strip()[-500:]
     return Internal(f"the copy failed{f': {text}' if text else ''}")
 
 
 def _gone(replica_id: str, container: str) -> FailedPrecondition:
-    return FailedPrecondition(f"container {container} of {replica_id} does not run", reason="ContainerNotRunning")
+    return FailedPrecondition(f"container {container} of {replica_id} is not running", reason="ContainerNotRunning")

@@ -41,7 +41,7 @@ async def ping(overlay: Overlay | None, asked: pb.PingOpen, stream: Stream) -> N
     """Answers each with a Pong. Raises InvalidArgument for what cannot be asked, and as `Overlay.present`."""
     if not 0 < asked.count <= PINGS_MAX or asked.interval_ms < INTERVAL_MS_MIN:
         bounds = f"1 to {PINGS_MAX} pings, at least {INTERVAL_MS_MIN} ms apart"
-        raise InvalidArgument(f"a node is asked for {bounds}", reason="BadPing")
+        raise InvalidArgument(f"a request must ask for {bounds}", reason="BadPing")
     if asked.address:
         once = _connecting(asked.address, asked.port)
     else:
@@ -60,7 +60,7 @@ async def ping(overlay: Overlay | None, asked: pb.PingOpen, stream: Stream) -> N
 async def diagnose(overlay: Overlay | None, asked: pb.DiagnoseOpen, stream: Stream) -> None:
     async def work() -> None:
         if overlay is None:
-            text = "the node needs none: it runs no containers, and what it runs has no address of its own"
+            text = "the node does not need it: it runs no containers, and its replicas have no addresses of their own"
             findings = [Finding(OK, "overlay", text)]
         else:
             findings = diagnosis.examine(await overlay.facts(asked.away))
@@ -72,7 +72,7 @@ async def diagnose(overlay: Overlay | None, asked: pb.DiagnoseOpen, stream: Stre
 
 def _taking_part(overlay: Overlay | None) -> Overlay:
     if overlay is None:
-        raise FailedPrecondition("this node takes no part in the overlay network", reason="OverlayUnavailable")
+        raise FailedPrecondition("this node is not in the overlay network", reason="OverlayUnavailable")
     return overlay
 
 
@@ -80,7 +80,7 @@ def _asking(mesh: Mesh, node_id: str, size_bytes: int) -> Callable[[], Awaitable
     """One message to a node, there and back."""
     if not 0 <= size_bytes <= mesh.mtu:
         raise InvalidArgument(
-            f"a message between nodes has at most {mesh.mtu} bytes", reason="BadPing", remedy="see mesh.mtu"
+            f"a message between nodes is limited to {mesh.mtu} bytes", reason="BadPing", remedy="see mesh.mtu"
         )
     anew = True
 
@@ -93,7 +93,7 @@ def _asking(mesh: Mesh, node_id: str, size_bytes: int) -> Callable[[], Awaitable
         if trip_s is not None:
             pong.rtt_us = max(1, int(trip_s * 1e6))
         else:
-            pong.lost = "nothing came back" if neighbour.current else f"no way: {neighbour.unreachable or 'it is gone'}"
+            pong.lost = "no reply" if neighbour.current else f"no path: {neighbour.unreachable or 'the peer is gone'}"
         return pong
 
     return once
@@ -110,7 +110,7 @@ def _connecting(address: str, port: int) -> Callable[[], Awaitable[pb.Pong]]:
                 async with asyncio.timeout(CONNECT_TIMEOUT_S):
                     await loop.sock_connect(made, (address, port))
             except TimeoutError:
-                return pb.Pong(lost=f"no answer within {CONNECT_TIMEOUT_S:g} s")
+                return pb.Pong(lost=f"no response within {CONNECT_TIMEOUT_S:g} s")
             except OSError as error:
                 return pb.Pong(lost=os.strerror(error.errno or 0).lower())
             return pb.Pong(rtt_us=max(1, int((time.monotonic() - began) * 1e6)))

@@ -20,7 +20,7 @@ from cloudless.api.v1 import session_pb2 as pb
 from cloudless.errors import FailedPrecondition, InvalidArgument, ResourceExhausted
 
 log = structlog.get_logger(__name__)
-SERVED_BYTES = Counter("cloudless_image_served_bytes_total", "Bytes of images that other nodes got from this one.")
+SERVED_BYTES = Counter("cloudless_image_served_bytes_total", "Image bytes served to other nodes.")
 
 NOT_SERVING: Final = "NotServing"
 BUSY: Final = "NeighbourBusy"
@@ -35,7 +35,7 @@ def unwilling(*, neighbours: bool, metered: bool, power_source: str, verdict: Ve
     if metered:
         return "its link is metered"
     if power_source != "mains":
-        return "it is not on mains"
+        return "it is not on mains power"
     return "" if verdict.accepting else verdict.message
 
 
@@ -52,12 +52,12 @@ class BlobServer:
         """Says `ready` and sends the blob. Raises FailedPrecondition (`NotServing`), ResourceExhausted
         (`NeighbourBusy`), NotFound (`BlobNotFound`), and what the channel ends with."""
         if asked.offset < 0:
-            raise InvalidArgument("an offset is 0 or more", reason="BadOffset")
+            raise InvalidArgument("the offset must not be negative", reason="BadOffset")
         if why := self._unwilling():
-            raise FailedPrecondition(f"this node gives no images to others: {why}", reason=NOT_SERVING)
+            raise FailedPrecondition(f"this node does not serve images to other nodes: {why}", reason=NOT_SERVING)
         blob = await self._runtime.image_blob(asked.repository, asked.digest)
         if self._serving >= self._at_once:
-            raise ResourceExhausted(f"this node serves {self._serving} others already", reason=BUSY)
+            raise ResourceExhausted(f"this node is already serving {self._serving} other nodes", reason=BUSY)
         self._serving += 1
         try:
             window = Window()

@@ -28,7 +28,7 @@ async def forward(stream: Stream, *, replica_id: str, address: str, port: int) -
     FailedPrecondition (`PortRefused`, `PortUnreachable`, `ConnectionReset`, `ReplicaNotRunning`), and what the channel
     ends with."""
     if not 0 < port <= _PORT_MAX:
-        raise InvalidArgument(f"a port is 1 to {_PORT_MAX}, not {port}", reason="BadPort")
+        raise InvalidArgument(f"the port must be between 1 and {_PORT_MAX}, not {port}", reason="BadPort")
     reader, writer = await _connect(replica_id, address, port)
     try:
         await send(stream, pb.ChannelRequest(ready=pb.ChannelReady()))
@@ -93,13 +93,12 @@ async def _connect(replica_id: str, address: str, port: int) -> tuple[asyncio.St
         raise FailedPrecondition(
             f"nothing listens on port {port} of replica {replica_id} ({address})",
             reason="PortRefused",
-            remedy="the program has to listen on that address or on 0.0.0.0; on the container's loopback alone it is "
-            "not reached",
+            remedy="the program must listen on that address or on 0.0.0.0, not only on the container's loopback",
         ) from None
     except (TimeoutError, OSError) as error:
-        cause = f"no answer within {CONNECT_TIMEOUT_S:g} s" if isinstance(error, TimeoutError) else str(error)
+        cause = f"no response within {CONNECT_TIMEOUT_S:g} s" if isinstance(error, TimeoutError) else str(error)
         raise FailedPrecondition(
-            f"port {port} of replica {replica_id} ({address}) is not reached: {cause}", reason="PortUnreachable"
+            f"cannot reach port {port} of replica {replica_id} ({address}): {cause}", reason="PortUnreachable"
         ) from None
 
 
@@ -142,7 +141,9 @@ class _Joined:
             elif kind == "data" and not self.other_ended.is_set():
                 self._received += len(message.data)
                 if self._received - self._taken > WINDOW_BYTES + _EXCESS_BYTES:
-                    raise InvalidArgument("more came than was acknowledged", reason="WindowExceeded")
+                    raise InvalidArgument(
+                        "the peer sent more data than the flow-control window allows", reason="WindowExceeded"
+                    )
                 self._writer.write(message.data)
                 self._came.set()
             elif kind == "data_end":
@@ -150,7 +151,7 @@ class _Joined:
                     self._writer.write_eof()
                 self.other_ended.set()
             else:
-                raise InvalidArgument("something else than a connection's bytes came", reason="UnexpectedFrame")
+                raise InvalidArgument("unexpected frame: expected connection data", reason="UnexpectedFrame")
 
     async def acknowledge(self) -> None:
         """Tells the client what the replica took. Ends only by raising."""

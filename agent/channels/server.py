@@ -125,7 +125,7 @@ class ChannelServer:
         try:
             if len(self._tasks) > CHANNELS_AT_ONCE:
                 raise ResourceExhausted(
-                    f"this node serves {CHANNELS_AT_ONCE} channels already", reason="TooManyChannels"
+                    f"this node is at its limit of {CHANNELS_AT_ONCE} open channels", reason="TooManyChannels"
                 )
             match kind:
                 case "logs":
@@ -161,12 +161,12 @@ class ChannelServer:
                         await _send_image(stream, image)
                 case "serve_blob":
                     if self._blobs is None:
-                        raise FailedPrecondition("this node gives no images to others", reason=NOT_SERVING)
+                        raise FailedPrecondition("this node does not serve images to other nodes", reason=NOT_SERVING)
                     await self._blobs.serve(order.serve_blob, stream)
                 case _:
-                    raise InvalidArgument("this agent does not know that kind of channel", reason="UnknownChannel")
+                    raise InvalidArgument("this agent does not support that channel type", reason="UnknownChannel")
         except HungUp:
-            raise Unavailable("the other side hung up", reason="HungUp") from None
+            raise Unavailable("the peer disconnected", reason="HungUp") from None
         except Broken as broken:
             raise broken.error from None
         except CloudlessError as error:
@@ -403,7 +403,7 @@ async def _archive(stream: Stream) -> AsyncIterator[bytes]:
             case "data_end":
                 return
             case _:
-                raise InvalidArgument("something else than an archive's bytes came", reason="UnexpectedFrame")
+                raise InvalidArgument("unexpected frame: expected archive data", reason="UnexpectedFrame")
 
 
 async def _send_image(stream: Stream, image: Image) -> None:

@@ -40,7 +40,7 @@ from cloudless.identity.credentials import Credentials
 
 PROGRAM: Final = "cloudless-agent doctor"
 EXIT_SETTINGS: Final = 2
-_ABOUT: Final = "Examines this device: what is wrong for the agent, what that means, and what to do about it."
+_ABOUT: Final = "Check this device for problems that affect the agent, and show how to fix them."
 _TIMEOUT_S: Final = 5.0
 _TIME_ERROR: Final = 5  # adjtimex(2): the clock is not synchronised
 
@@ -48,8 +48,8 @@ _TIME_ERROR: Final = 5  # adjtimex(2): the clock is not synchronised
 def main(argv: Sequence[str]) -> int:
     """Examines, prints and returns the exit code; exits with 2 on wrong usage, as argparse does."""
     parser = argparse.ArgumentParser(PROGRAM, description=_ABOUT, allow_abbrev=False)
-    parser.add_argument("--config", metavar="FILE", help="As the agent's own flag.")
-    parser.add_argument("--data-dir", metavar="DIR", help="As the agent's own flag.")
+    parser.add_argument("--config", metavar="FILE", help="Same as the agent's flag.")
+    parser.add_argument("--data-dir", metavar="DIR", help="Same as the agent's flag.")
     parser.add_argument("-o", "--output", choices=("text", "json"), default="text")
     given = parser.parse_args(list(argv))
     flags = {"--config": given.config, "--data-dir": given.data_dir}
@@ -80,21 +80,24 @@ def examine(config: AgentConfig) -> Iterator[Finding]:
 
 def _agent(config: AgentConfig) -> Finding:
     """Whether one runs: it holds the lock of its data folder."""
-    remedy = "systemctl start cloudless-agent; why it ended: journalctl -u cloudless-agent"
+    remedy = "run `systemctl start cloudless-agent`; to see why it stopped, run `journalctl -u cloudless-agent`"
     try:
         with open(config.data_dir / "lock") as lock:
             fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except BlockingIOError:
-        return Finding(OK, "agent", f"runs, in {config.data_dir}")
+        return Finding(OK, "agent", f"running, with data directory {config.data_dir}")
     except PermissionError:
         return Finding(
-            PROBLEM, "agent", f"{config.data_dir} is closed to this user", "run this as the agent's user: sudo"
+            PROBLEM, "agent", f"this user cannot access {config.data_dir}", "run this as the agent's user, or with sudo"
         )
     except OSError:
         return Finding(
-            PROBLEM, "agent", f"none has ever run in {config.data_dir}", "start it, or name its --config here"
+            PROBLEM,
+            "agent",
+            f"no agent has run in {config.data_dir}",
+            "start the agent, or pass its --config to this command",
         )
-    return Finding(PROBLEM, "agent", "does not run", remedy)
+    return Finding(PROBLEM, "agent", "not running", remedy)
 
 
 def _port(config: AgentConfig) -> Iterator[Finding]:
@@ -107,16 +110,18 @@ def _port(config: AgentConfig) -> Iterator[Finding]:
         socket.create_server((host.strip("[]"), int(port)), family=family).close()
     except OSError as error:
         text = f"metrics.listen, {config.metrics.listen}: {error.strerror}"
-        yield Finding(PROBLEM, "port", text, "end what uses it, or set metrics.listen to another one")
+        yield Finding(PROBLEM, "port", text, "stop the program that uses the address, or change metrics.listen")
 
 
 def _clock() -> Finding:
     """What the kernel knows of its clock; coordinators compare it with theirs (`cloudlessctl doctor`)."""
     state = ctypes.CDLL(None).adjtimex(ctypes.create_string_buffer(512))  # struct timex with no mode: only asks
     if state == _TIME_ERROR:
-        text = "nothing synchronises it; where it is minutes off, certificates do not hold"
+        text = "not synchronised; an offset of a few minutes makes certificate validation fail"
         return Finding(WARNING, "clock", text, "timedatectl set-ntp true")
-    return Finding(OK, "clock", "synchronised" if state >= 0 else "the system does not tell whether it is synchronised")
+    return Finding(
+        OK, "clock", "synchronised" if state >= 0 else "the system does not report whether it is synchronised"
+    )
 
 
 def _fabric(config: AgentConfig) -> Iterator[Finding]:
@@ -124,9 +129,9 @@ def _fabric(config: AgentConfig) -> Iterator[Finding]:
     try:
         known = stored.load(enrollment.identity_directory(config))
     except NotFound:
-        remedy = "run the line that `cloudlessctl join` prints"
+        remedy = "run the command that `cloudlessctl join` prints"
         if config.join_token_file != Path() and config.join_token_file.exists():
-            remedy = f"see what the agent says of it: journalctl -u cloudless-agent. For another token, {remedy}"
+            remedy = f"check the agent's log: journalctl -u cloudless-agent. For a new token, {remedy}"
         yield Finding(PROBLEM, "identity", "this device is not enrolled", remedy)
         return
     except (CloudlessError, OSError) as error:
@@ -135,27 +140,32 @@ def _fabric(config: AgentConfig) -> Iterator[Finding]:
     left_ms = known.expires_at_ms - int(time.time() * 1000)
     if left_ms <= 0:
         remedy = (
-            f"check the clock; if it is right, an administrator can: cloudlessctl node approve {known.spiffe_id.name}"
+            "check the clock; if it is correct, ask an administrator to run: cloudlessctl node approve "
+            f"{known.spiffe_id.name}"
         )
         yield Finding(PROBLEM, "identity", f"the certificate of {known.spiffe_id.name} has expired", remedy)
     else:
-        text = f"{known.spiffe_id.name} of {known.trust_domain}, certificate good for {left_ms / 3_600_000:.1f} h more"
+        text = (
+            f"{known.spiffe_id.name} of {known.trust_domain}, certificate valid for another {left_ms / 3_600_000:.1f} h"
+        )
         yield Finding(OK, "identity", text)
     told = told_coordinators(config.data_dir / "journal") or enrollment.load_addresses(
         enrollment.identity_directory(config)
     )
     addresses = tuple(dict.fromkeys([*config.coordinators, *told]))
     if not addresses:
-        yield Finding(PROBLEM, "coordinators", "no address is known", "set coordinators to the address of one")
+        yield Finding(PROBLEM, "coordinators", "no address is known", "set coordinators to a coordinator's address")
         return
     refusals = asyncio.run(_ask_all(addresses, known))
     answered = [address for address, refusal in refusals.items() if refusal is None]
     if answered:
-        yield Finding(OK, "coordinators", f"{', '.join(answered)} answer{'s' if len(answered) == 1 else ''}")
+        yield Finding(OK, "coordinators", f"{', '.join(answered)} respond{'s' if len(answered) == 1 else ''}")
     for address, refusal in refusals.items():
         if refusal is not None:
             level = WARNING if answered else PROBLEM
-            remedy = refusal.remedy or "check that it runs, and that this device may open connections to its port"
+            remedy = (
+                refusal.remedy or "check that the coordinator is running and that this device can connect to its port"
+            )
             yield Finding(level, "coordinators", f"{address}: {refusal.message}", remedy)
 
 
@@ -187,7 +197,7 @@ def _abilities(config: AgentConfig) -> Iterator[Finding]:
         if not why_not:
             found += _containerd_features(config)
     warnings = missed(found)
-    yield from warnings or [Finding(OK, "kernel", f"{system.kernel} has what workloads need")]
+    yield from warnings or [Finding(OK, "kernel", f"{system.kernel} has the features that workloads need")]
 
 
 def _why_no_containerd(address: str) -> str:
@@ -229,5 +239,7 @@ def _disk(config: AgentConfig) -> Finding:
     limits = Limits(disk_bytes=config.pressure.disk_bytes, inodes_percent=config.pressure.inodes_percent)
     measure = disk(Reading(0, 0, volumes=room), limits)
     if measure.short:
-        return Finding(PROBLEM, "disk", f"{measure.story}: replicas are evicted", "free some, or lower pressure.disk")
+        return Finding(
+            PROBLEM, "disk", f"{measure.story}: replicas are evicted", "free disk space, or lower pressure.disk"
+        )
     return Finding(OK, "disk", ", ".join(f"{each.free_bytes / 2**30:.1f} GiB free for {each.where}" for each in room))

@@ -34,7 +34,7 @@ EXIT_USAGE: Final = 2
 _TOLD_TIMEOUT_S: Final = 5.0
 _POLL_S: Final = 0.1
 
-_ABOUT: Final = "What the owner of this device lets the fabric do with it. Takes effect within a second, also offline."
+_ABOUT: Final = "Show or change how the fabric may use this device. Changes apply within a second, even offline."
 _EXAMPLES: Final = """examples:
   cloudless-agent owner show
   cloudless-agent owner set --share 0.5 --hours '22:00-06:00,Sat-Sun 00:00-24:00'
@@ -43,8 +43,8 @@ _EXAMPLES: Final = """examples:
   cloudless-agent owner pause --for 2h
   cloudless-agent owner resume
 
-With --config FILE or --data-dir DIR as the agent itself has them, before or after the command.
-Exit codes: 0 done; 1 failed (show: the terms are bad); 2 wrong usage or a bad value."""
+Pass the agent's --config FILE or --data-dir DIR, before or after the command.
+Exit codes: 0 success; 1 failure (show: the terms are invalid); 2 usage error or invalid value."""
 
 
 def main(argv: Sequence[str]) -> int:
@@ -80,7 +80,7 @@ def _parser() -> argparse.ArgumentParser:
     places = (("--config", "FILE"), ("--data-dir", "DIR"), ("--owner-file", "FILE"))
     common = argparse.ArgumentParser(add_help=False)
     for name, metavar in places:
-        common.add_argument(name, metavar=metavar, default=argparse.SUPPRESS, help="As the agent's own flag.")
+        common.add_argument(name, metavar=metavar, default=argparse.SUPPRESS, help="Same as the agent's flag.")
     parser = argparse.ArgumentParser(
         PROGRAM,
         description=_ABOUT,
@@ -96,19 +96,26 @@ def _parser() -> argparse.ArgumentParser:
         made.set_defaults(command=run)
         return made
 
-    show = command("show", _show, "What is allowed, what holds now and why.")
+    show = command("show", _show, "Show the owner's terms, the current state and its reason.")
     show.add_argument("-o", "--output", choices=("text", "json"), default="text")
-    change = command("set", _set, "Changes terms. What is not named stays as it is; comments in the file are not kept.")
+    change = command("set", _set, "Change the given terms and keep the others. Comments in the file are not preserved.")
     for leaf in leaves(OwnerTermsConfig):
         doc = leaf.doc.replace("%", "%%")
         change.add_argument(leaf.flag, dest=f"set_{leaf.path[0]}", metavar=leaf.kind.metavar, help=doc)
     names = [leaf.path[0] for leaf in leaves(OwnerTermsConfig)]
     change.add_argument(
-        "--unset", metavar="NAME", action="append", default=[], choices=names, help="Back to the setting of the agent."
+        "--unset",
+        metavar="NAME",
+        action="append",
+        default=[],
+        choices=names,
+        help="Revert a term to the agent's setting.",
     )
-    pause = command("pause", _pause, "Nothing of the fabric runs on this device from now on.")
-    pause.add_argument("--for", dest="duration", metavar="DURATION", default="", help="For so long: 2h, 30m, 1h30m.")
-    command("resume", _resume, "Ends the pause.")
+    pause = command("pause", _pause, "Stop running the fabric's workloads on this device.")
+    pause.add_argument(
+        "--for", dest="duration", metavar="DURATION", default="", help="Length of the pause: 2h, 30m, 1h30m."
+    )
+    command("resume", _resume, "End the pause.")
     return parser
 
 
@@ -135,7 +142,7 @@ def _set(config: AgentConfig, given: argparse.Namespace) -> int:
         else:
             stated[name] = text
     if not changed and not given.unset:
-        raise InvalidArgument("nothing to change was named", reason="BadUsage", remedy=f"see: {PROGRAM} set --help")
+        raise InvalidArgument("no change was specified", reason="BadUsage", remedy=f"see: {PROGRAM} set --help")
     _make_folder(path)
     _say(_described(config, terms_file.write_terms(config.owner, path, stated)))
     return 0
@@ -149,7 +156,7 @@ def _pause(config: AgentConfig, given: argparse.Namespace) -> int:
         except ValueError as error:
             raise InvalidArgument(f"--for: {error}", reason="BadUsage") from None
         if lasts_ms <= 0:
-            raise InvalidArgument("--for: longer than 0", reason="BadUsage")
+            raise InvalidArgument("--for: must be longer than 0", reason="BadUsage")
         until_ms = int(time.time() * 1000) + lasts_ms
     path = terms_file.pause_file(config)
     _make_folder(path)
@@ -197,8 +204,8 @@ def _show(config: AgentConfig, given: argparse.Namespace) -> int:
         lines.append(("paused", "until it is resumed" if pause.until_ms is None else f"until {_time(pause.until_ms)}"))
     if terms is not None:
         lines += _described(config, terms)
-    place = f"{path}" if path.exists() else f"{path} (not there: the agent's settings hold)"
-    lines.append(("file", f"{path}: BAD, the last good terms hold: {problem}" if problem else place))
+    place = f"{path}" if path.exists() else f"{path} (not found: the agent's settings apply)"
+    lines.append(("file", f"{path}: INVALID, the last valid terms apply: {problem}" if problem else place))
     _say(lines)
     return EXIT_FAILED if problem else 0
 
@@ -220,11 +227,11 @@ def _as_json(config: AgentConfig, terms: Terms) -> dict[str, Any]:
 
 def _now(state: dict[str, Any]) -> str:
     if not state:
-        return "the agent does not run, so nothing new is taken"
+        return "the agent is not running, so no new work is accepted"
     if state["accepting"]:
-        return f"takes work, since {_time(state['sinceMs'])}"
-    running = "nothing runs" if state["evicting"] else "what runs stays"
-    return f"takes no work ({state['reason']}: {state['message']}), {running}, since {_time(state['sinceMs'])}"
+        return f"accepting work since {_time(state['sinceMs'])}"
+    running = "all replicas are stopped" if state["evicting"] else "running replicas continue"
+    return f"not accepting work ({state['reason']}: {state['message']}), {running}, since {_time(state['sinceMs'])}"
 
 
 def _described(config: AgentConfig, terms: Terms) -> list[tuple[str, str]]:
@@ -235,14 +242,14 @@ def _described(config: AgentConfig, terms: Terms) -> list[tuple[str, str]]:
         share.append(f"at most {quantity.format_bytes(terms.memory_bytes)} of memory")
     battery = "no floor"
     if terms.battery_floor_percent:
-        battery = f"nothing runs below {terms.battery_floor_percent} %, again from {terms.battery_resume_percent} %"
+        battery = f"replicas stop below {terms.battery_floor_percent} % and resume at {terms.battery_resume_percent} %"
     return [
         ("share", ", ".join(share)),
         ("hours", _hours(config, terms)),
         ("battery", battery),
-        ("metered link", "new work is taken" if terms.allow_metered else "no new work"),
+        ("metered link", "new work is accepted" if terms.allow_metered else "no new work"),
         ("namespaces", ", ".join(terms.namespaces) or "all"),
-        ("privileged", "allowed" if terms.allow_privileged else "nothing that reaches beyond its container"),
+        ("privileged", "allowed" if terms.allow_privileged else "not allowed"),
     ]
 
 
@@ -261,11 +268,11 @@ def _noticed(config: AgentConfig, condition: Callable[[dict[str, Any]], bool]) -
     deadline = time.monotonic() + _TOLD_TIMEOUT_S
     while state := _state(config):
         if condition(state):
-            return "the agent has taken notice"
+            return "the agent has applied the change"
         if time.monotonic() > deadline:
-            return f"the agent has not taken notice within {_TOLD_TIMEOUT_S:.0f} s: see its log"
+            return f"the agent has not applied the change within {_TOLD_TIMEOUT_S:.0f} s: see its log"
         time.sleep(_POLL_S)
-    return "the agent does not run, and will go by it when it does"
+    return "the agent is not running; the change applies when it starts"
 
 
 def _state(config: AgentConfig) -> dict[str, Any]:

@@ -259,7 +259,7 @@ def _ended(
     if with_device:
         return replace(after, stage=Stage.WAITING, reason=reason, retry_at_ms=now_ms, retry_at_wall_ms=wall_ms)
     if 0 < rules.max_retries < failures:
-        message = f"ended {failures} times in a row, last with {_in_words(after)}"
+        message = f"exited {failures} times in a row, last with {_in_words(after)}"
         return replace(after, stage=Stage.EXITED, reason=RETRIES_EXHAUSTED, message=message, terminal_failure=True)
     wait = backoff.delay_ms(delays, failures=failures, jitter=jitter)
     times = f"{failures} times in a row, last" if failures > 1 else "once,"
@@ -267,7 +267,7 @@ def _ended(
         after,
         stage=Stage.WAITING,
         reason=CRASH_LOOP if failures >= _CRASH_LOOP_ENDS else RESTARTING,
-        message=f"ended {times} with {_in_words(after)}; starts again after {wait / 1000:.1f} s",
+        message=f"exited {times} with {_in_words(after)}; restarting after {wait / 1000:.1f} s",
         retry_at_ms=now_ms + wait,
         retry_at_wall_ms=wall_ms + wait,
     )
@@ -296,7 +296,7 @@ def _cause(track: ContainerTrack, spec: WorkloadSpec | None, reason: str) -> str
         containers = spec.containers if spec is not None else ()
         limits = (c.resources.limits.memory_bytes for c in containers if c.name == track.name)
         limit = next(limits, 0)
-        return f"it needed more than its memory limit of {format_bytes(limit)}" if limit else "it ran out of memory"
+        return f"it exceeded its memory limit of {format_bytes(limit)}" if limit else "it ran out of memory"
     return ""
 
 

@@ -54,22 +54,22 @@ class Record:
 def read_query(message: bytes) -> Query:
     """The question of a client. Raises ValueError for what is none."""
     if not 12 < len(message) <= QUERY_MAX:
-        raise ValueError("not the length of a question")
+        raise ValueError("invalid query length")
     number, flags, questions, answers, authorities, additional = _HEADER.unpack_from(message)
     if flags & (_RESPONSE | _OPCODE) or questions != 1 or answers or authorities or additional > 1:
-        raise ValueError("not a question")
+        raise ValueError("not a query")
     labels, position = _name(message, 12)
     kind, network = struct.unpack_from("!HH", _exactly(message, position, 4))
     position += 4
     if network != IN:
-        raise ValueError("not of the internet")
+        raise ValueError("the query class is not IN")
     udp_bytes, extended = _PLAIN_UDP_MAX, False
     if additional:
         if message[position : position + 1] != b"\0":
-            raise ValueError("more than a question and its options")
+            raise ValueError("unexpected records in the query")
         option, size, _, length = _FIXED.unpack(_exactly(message, position + 1, 10))
         if option != OPT:
-            raise ValueError("more than a question and its options")
+            raise ValueError("unexpected records in the query")
         udp_bytes, extended = max(_PLAIN_UDP_MAX, min(size, _UDP_MAX)), True
         _exactly(message, position + 11, length)
     question = message[12:position]
@@ -79,7 +79,7 @@ def read_query(message: bytes) -> Query:
 def _exactly(message: bytes, position: int, length: int) -> bytes:
     part = message[position : position + length]
     if len(part) != length:
-        raise ValueError("the message ends too early")
+        raise ValueError("the message is truncated")
     return part
 
 
@@ -103,7 +103,7 @@ def name(labels: Iterable[str]) -> bytes:
     """A name as it travels. Raises ValueError for one that is no name."""
     parts = [label.encode("latin-1") for label in labels]
     if not all(0 < len(part) <= _LABEL_MAX for part in parts):
-        raise ValueError(f"{parts!r} is no name")
+        raise ValueError(f"{parts!r} is not a valid name")
     written = b"".join(bytes([len(part)]) + part for part in parts) + b"\0"
     if len(written) > _NAME_MAX:
         raise ValueError("the name is too long")
@@ -192,10 +192,10 @@ class Foreign:
 def read_foreign(message: bytes) -> Foreign:
     """Raises ValueError for what is no answer."""
     if not 12 <= len(message) <= MESSAGE_MAX:
-        raise ValueError("not the length of an answer")
+        raise ValueError("invalid response length")
     _, flags, questions, *counts = _HEADER.unpack_from(message)
     if not flags & _RESPONSE or questions > 1:
-        raise ValueError("not an answer")
+        raise ValueError("not a response")
     position = 12
     if questions:
         position = _skip_name(message, position) + 4
@@ -240,7 +240,7 @@ def _skip_name(message: bytes, position: int) -> int:
             _exactly(message, position, 2)
             return position + 2
         if length > _LABEL_MAX:
-            raise ValueError("no name")
+            raise ValueError("invalid name")
         position += 1 + length
         if length == 0:
             return position

@@ -134,16 +134,16 @@ def decide(stated: Terms | None, now: Situation, *, battery_low: bool) -> Verdic
     if now.paused:
         return Verdict(False, Reason.PAUSED, "the owner has paused this device", evicting=True, battery_low=low)
     if stated is None:
-        message = "what the owner allows cannot be read"
+        message = "the owner's terms cannot be read"
         return Verdict(False, Reason.TERMS_UNREADABLE, message, evicting=False, battery_low=low)
     if not inside(stated.windows, weekday=now.weekday, minute=now.minute):
-        message = f"the owner allows {', '.join(stated.hours)}"
+        message = f"outside the owner's allowed hours: {', '.join(stated.hours)}"
         return Verdict(False, Reason.OUTSIDE_HOURS, message, evicting=True, battery_low=low)
     if low:
-        level = f"at {now.battery_percent} %" if now.battery_percent >= 0 else "was low and does not tell its level now"
+        level = f"at {now.battery_percent} %" if now.battery_percent >= 0 else "was low and its level is now unknown"
         message = (
-            f"battery {level}, floor {stated.battery_floor_percent} %: work is taken again from"
-            f" {stated.battery_resume_percent} % or on mains"
+            f"battery {level}, floor {stated.battery_floor_percent} %: work resumes at {stated.battery_resume_percent} "
+            "% or on mains power"
         )
         return Verdict(False, Reason.BATTERY_LOW, message, evicting=True, battery_low=True)
     if now.metered and not stated.allow_metered:

@@ -176,7 +176,7 @@ def _memory(reading: Reading, limits: Limits) -> Measure:
     )
     story = f"{_mib(available)} of memory available, {_mib(threshold)} needed"
     if stalled:
-        story += f", all tasks waited for memory {reading.memory_stall_percent:.0f} % of the time"
+        story += f", all tasks stalled on memory {reading.memory_stall_percent:.0f} % of the time"
     well = available * 1000 >= threshold * _RELEASE_PERMILLE and not stalled
     return Measure(available < threshold or stalled, well, story)
 
@@ -207,7 +207,7 @@ def _battery(reading: Reading, limits: Limits) -> Measure:
     level = reading.battery_percent
     if level < 0:
         return Measure(False, False, "")
-    story = f"battery at {level} %, new work from {threshold} % on"
+    story = f"battery at {level} %, new work requires {threshold} %"
     return Measure(level < threshold, level >= min(100, threshold + _BATTERY_RELEASE_PERCENT), story)
 
 

@@ -64,9 +64,9 @@ class Reach:
         own = service.namespace == namespace
         if not own and EVERYBODY not in service.allow_from and namespace not in service.allow_from:
             raise PermissionDenied(
-                f"service {service.namespace}/{service.name} does not let namespace {namespace} in",
+                f"service {service.namespace}/{service.name} does not allow access from namespace {namespace}",
                 reason="NamespaceKeptOut",
-                remedy=f"its owner can, with `allowFrom: [{namespace}]`",
+                remedy=f"add `allowFrom: [{namespace}]` to the service",
             )
         if service.virtual_ip and not replica_id:
             targets = self._balanced(service, port)
@@ -79,7 +79,7 @@ class Reach:
             )
         if not targets:
             raise FailedPrecondition(
-                f"nobody serves port {port} of {service.namespace}/{service.name} now",
+                f"port {port} of {service.namespace}/{service.name} has no ready endpoints",
                 reason="NobodyReady",
                 remedy=f"cloudlessctl -n {service.namespace} describe service {service.name}",
             )
@@ -110,6 +110,6 @@ class Reach:
         found = self._services.get((home, name))
         if found is None or replica_id not in ("", *(each.replica_id for each in found.endpoints)):
             raise NotFound(
-                f"there is no {host}", reason="ServiceMissing", remedy=f"cloudlessctl -n {home} get services"
+                f"no service matches {host}", reason="ServiceMissing", remedy=f"cloudlessctl -n {home} get services"
             )
         return found, replica_id

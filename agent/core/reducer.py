@@ -181,7 +181,7 @@ def _started(
             return containers.start_refused(
                 track,
                 reason="NotStarted",
-                message="the runtime made the container and did not run it",
+                message="the runtime created the container but did not start it",
                 permanent=False,
                 delays=delays_of(state),
                 now_ms=now_ms,

@@ -35,7 +35,9 @@ def _class_of(config: AgentConfig, system: System) -> DeviceClass:
     except ValueError:
         words = ", ".join(DeviceClass)
         raise InvalidArgument(
-            f"device class {config.device_class!r} is none of {words}", reason="BadSetting", remedy="set device_class"
+            f"device class {config.device_class!r} is not one of {words}",
+            reason="BadSetting",
+            remedy="set device_class",
         ) from None
 
 

@@ -64,7 +64,7 @@ def _capabilities(system: System) -> list[Feature]:
 
 def _devices(system: System) -> list[Feature]:
     return [
-        Feature(name, system.exists(path), "" if system.exists(path) else f"there is no {path}")
+        Feature(name, system.exists(path), "" if system.exists(path) else f"{path} does not exist")
         for name, path in (("tun", "/dev/net/tun"), ("kvm", "/dev/kvm"))
     ]
 
@@ -72,8 +72,8 @@ def _devices(system: System) -> list[Feature]:
 def consent(*, allow_privileged: bool) -> Feature:
     """Whether the owner lets workloads reach beyond their containers here."""
     if allow_privileged:
-        return Feature(PRIVILEGED_FEATURE, True, "its owner allows it")
-    return Feature(PRIVILEGED_FEATURE, False, "its owner has not allowed it (allow_privileged)")
+        return Feature(PRIVILEGED_FEATURE, True, "allowed by the device's owner")
+    return Feature(PRIVILEGED_FEATURE, False, "not allowed by the device's owner (allow_privileged)")
 
 
 def device_features(system: System) -> tuple[Feature, ...]:

@@ -46,9 +46,9 @@ def node_name(config: AgentConfig) -> str:
     name = config.node_name or re.sub(r"[^a-z0-9-]+", "-", socket.gethostname().split(".")[0].lower()).strip("-")
     if not is_dns_label(name):
         raise InvalidArgument(
-            f"{name!r} cannot name a node",
+            f"{name!r} is not a valid node name",
             reason="BadSetting",
-            remedy="set node_name to lower-case letters, digits and dashes, at most 63",
+            remedy="set node_name to at most 63 lower-case letters, digits and dashes",
         )
     return name
 
@@ -91,7 +91,7 @@ async def obtain(
     learnt = load_addresses(directory)
     if not learnt and not config.coordinators and not (config.data_dir / "journal" / FACTS).exists():
         if not has_token(config):
-            log.error("coordinators.unknown", remedy="set coordinators to the address of one")
+            log.error("coordinators.unknown", remedy="set coordinators to a coordinator's address")
             return known, ()
         try:
             return await _enroll(config, jitter=jitter)

@@ -66,5 +66,5 @@ def check_space(spool: Path, *, needed: int) -> None:
         raise ResourceExhausted(
             f"not enough space: {free >> 20} MiB free, {(reserve + needed) >> 20} MiB needed",
             reason="DiskFull",
-            remedy="free space on the node, or use another",
+            remedy="free disk space on the node, or use another node",
         )

@@ -60,9 +60,9 @@ class FileCredentials:
                 status = os.fstat(file.fileno())
                 if status.st_mode & (stat.S_IRWXG | stat.S_IRWXO) or status.st_uid not in (0, os.geteuid()):
                     raise FailedPrecondition(
-                        f"others may read or write the credentials in {self._path}",
+                        f"other users can read or write the credentials in {self._path}",
                         reason="CredentialsExposed",
-                        remedy=f"chmod 600 {self._path}, and let the agent's user own it",
+                        remedy=f"chmod 600 {self._path}, and make the agent's user its owner",
                     )
                 seen = (status.st_ino, status.st_mtime_ns, status.st_size)
                 if seen == self._read_at:
@@ -75,7 +75,7 @@ class FileCredentials:
         known = registries.parse(data)
         if known is None:
             raise FailedPrecondition(
-                f"the credentials in {self._path} cannot be understood",
+                f"cannot parse the credentials in {self._path}",
                 reason="BadCredentials",
                 remedy='write {"auths": {REGISTRY: {"auth": BASE64}}}, as `docker login` does',
             )

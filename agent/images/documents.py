@@ -65,7 +65,7 @@ def parse_manifest(document: Mapping[str, Any]) -> tuple[Mapping[str, Any], tupl
     """The config and layer descriptors of a manifest, checked. Raises BadDocument."""
     layers = document.get("layers")
     if not isinstance(layers, list) or len(layers) > LAYERS_MAX:
-        raise BadDocument("a manifest has no list of layers, or too many")
+        raise BadDocument("a manifest has no layer list, or too many layers")
     return check_descriptor(document.get("config")), tuple(check_descriptor(layer) for layer in layers)
 
 

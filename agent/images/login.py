@@ -123,7 +123,7 @@ class Login:
         realm, service = challenge.parameters["realm"], challenge.parameters.get("service", "")
         if _scheme(realm) not in ("https", host.scheme):
             raise FailedPrecondition(
-                f"{host.address} sends to {quoted(realm)} for a token, which is not safe", reason=UNAUTHORIZED
+                f"{host.address} refers to the insecure token endpoint {quoted(realm)}", reason=UNAUTHORIZED
             )
         asked = {"service": service} if service else {}
         asked["scope"] = challenge.parameters.get("scope") or f"repository:{repository}:pull"
@@ -143,12 +143,12 @@ class Login:
                 if status in (400, 401, 403, 404):
                     raise _unauthorized(host, repository, credential, text)
                 raise registry_errors.busy(
-                    f"{urlsplit(realm).netloc}, which gives tokens for {host.address}, answers {status}{text}", response
+                    f"{urlsplit(realm).netloc}, the token service of {host.address}, returned {status}{text}", response
                 )
             data = await read_all(host, response, limit=_ANSWER_BYTES_MAX)
         token, life_s = _read_token(data)
         if not token:
-            raise FailedPrecondition(f"{urlsplit(realm).netloc} answers without a token", reason=UNAUTHORIZED)
+            raise FailedPrecondition(f"{urlsplit(realm).netloc} returned no token", reason=UNAUTHORIZED)
         return _Shown(f"Bearer {token}", self._now_s() + life_s * _USED_SHARE, (token, *_secrets(credential)))
 
 
@@ -190,14 +190,14 @@ def _unauthorized(host: Host, repository: str, credential: Credential | None, te
     """`text`: from `registry_errors.explanation`."""
     if credential is None:
         return FailedPrecondition(
-            f"{host.address} wants to know who asks for {repository}{text}",
+            f"{host.address} requires credentials for {repository}{text}",
             reason=UNAUTHORIZED,
             remedy="name a secret in the workload's imagePullSecrets, or give the node credentials "
             "(registries.credentials_file); or check the image's name",
         )
     name = credential.username or "the identity token"
     return FailedPrecondition(
-        f"{host.address} does not let {name} read {repository}{text}",
+        f"{host.address} denies {name} access to {repository}{text}",
         reason=UNAUTHORIZED,
-        remedy="check the credentials, and whether the image's name is right",
+        remedy="check the credentials and the image name",
     )

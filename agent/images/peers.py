@@ -28,7 +28,7 @@ from cloudless.flow import Receipts
 from cloudless.streams import MessageStream
 
 log = structlog.get_logger(__name__)
-ALTERED = Counter("cloudless_image_altered_blobs_total", "Blobs from other nodes that did not have their digest.")
+ALTERED = Counter("cloudless_image_altered_blobs_total", "Blobs from other nodes that did not match their digest.")
 
 Stream: TypeAlias = MessageStream[pb.FetchBlobRequest, pb.FetchBlobResponse]
 
@@ -128,7 +128,7 @@ class Transfer:
                         async for data in received:
                             room = most - position - len(frame)
                             if len(data) > room and self._size is None:
-                                raise mismatch(f"{self._digest} from node {node} is longer than a document")
+                                raise mismatch(f"{self._digest} from node {node} exceeds the size limit for documents")
                             frame += data[:room]
                             while len(frame) >= FRAME_BYTES:
                                 full = bytes(frame[:FRAME_BYTES])
@@ -141,7 +141,7 @@ class Transfer:
                                 break  # what came up to here may have the digest
                 complete = self._size is None or position + len(frame) == self._size
                 if not complete:
-                    self._fail("it ended the blob early")
+                    self._fail("it sent an incomplete blob")
             except CloudlessError as error:
                 if error.reason == MISMATCH:
                     raise
@@ -182,7 +182,7 @@ class Transfer:
                 async with asyncio.timeout(ANSWER_TIMEOUT_S):
                     first = await stream.receive()
                 if first is None or first.source.node_id in ("", *start.not_from):
-                    raise Unavailable("the coordinator names no other one", reason=_BROKEN)
+                    raise Unavailable("the coordinator knows no other source", reason=_BROKEN)
                 self._altered_by = ""
                 self._senders.append(first.source.node_id)
                 return stream
@@ -191,10 +191,10 @@ class Transfer:
                     await stream.close()
                 busy = isinstance(error, CloudlessError) and error.reason == BUSY
                 if not busy or waited_s >= BUSY_S:
-                    why = error.message if isinstance(error, CloudlessError) else "the coordinator does not answer"
+                    why = error.message if isinstance(error, CloudlessError) else "the coordinator does not respond"
                     log.info("image.no_neighbour", blob=self._digest, image=str(self._reference), cause=why)
                     raise FailedPrecondition(
-                        f"no other node gives {self._digest}: {why}", reason=NO_NEIGHBOUR
+                        f"no other node can provide {self._digest}: {why}", reason=NO_NEIGHBOUR
                     ) from None
             except BaseException:
                 if stream is not None:
@@ -221,10 +221,10 @@ class Transfer:
                     async with asyncio.timeout(SILENCE_TIMEOUT_S):
                         message = await stream.receive()
                 except TimeoutError:
-                    raise Unavailable("it fell silent", reason=_BROKEN) from None
+                    raise Unavailable("it stopped sending", reason=_BROKEN) from None
                 kind = message.WhichOneof("message") if message is not None else None
                 if message is None or kind not in ("data", "data_end"):
-                    raise Unavailable("the stream was cut", reason=_BROKEN)
+                    raise Unavailable("the stream was interrupted", reason=_BROKEN)
                 if kind == "data_end":
                     return
                 yield message.data
@@ -237,7 +237,7 @@ class Transfer:
         log.info("image.neighbour_failed", blob=self._digest, from_node=node, cause=cause)
         self._failed.add(node)
         if len(self._failed) > _FAILED_MAX:
-            raise FailedPrecondition(f"too many nodes failed with {self._digest}", reason=NO_NEIGHBOUR)
+            raise FailedPrecondition(f"too many nodes failed to provide {self._digest}", reason=NO_NEIGHBOUR)
 
     @contextlib.contextmanager
     def _sending(self) -> Iterator[str]:

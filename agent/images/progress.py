@@ -19,7 +19,7 @@ _SENDERS_SHOWN: Final = 3
 class Progress:
     """One pull's own account. `layers` counts those that are complete or were there before."""
 
-    step: str = "Asking the registry"
+    step: str = "Contacting the registry"
     layers_total: int = 0
     layers_done: int = 0
     layers_unpacked: int = 0

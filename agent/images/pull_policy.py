@@ -30,7 +30,9 @@ from cloudless.core.spec import Container, ImagePullPolicy
 from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
 
 log = structlog.get_logger(__name__)
-FROM_CACHE = Counter("cloudless_image_cache_starts_total", "Starts from the cache because the registry was away.")
+FROM_CACHE = Counter(
+    "cloudless_image_cache_starts_total", "Containers started from a cached image because the registry was unreachable."
+)
 
 MISSING: Final = "ImageMissing"
 # How long a registry may take to say what a name means, where the image is here already.
@@ -130,7 +132,7 @@ class Keeper:
         except CloudlessError as error:
             if present and error.reason in (NOT_FOUND, UNAUTHORIZED):
                 # As for an archive that was imported as `web`. The message is what people see of a replica that waits.
-                way = "one of that name is on this node: to start it, set imagePullPolicy to IfNotPresent"
+                way = "this node has a cached image with that name: to start it, set imagePullPolicy to IfNotPresent"
                 raise type(error)(f"{error.message}; {way}", reason=error.reason, remedy=error.remedy) from None
             if not present or error.reason not in (UNAVAILABLE, SECRETS_AWAY):
                 raise
@@ -162,7 +164,7 @@ class Keeper:
                 current = await self._registry.digest(reference) == here
         except TimeoutError:
             error = Unavailable(
-                f"the registry {reference.registry} does not answer within {_ASK_TIMEOUT_S:.0f} s", reason=UNAVAILABLE
+                f"the registry {reference.registry} did not respond within {_ASK_TIMEOUT_S:.0f} s", reason=UNAVAILABLE
             )
             raise self._note_away(reference, error) from None
         except Unavailable as error:

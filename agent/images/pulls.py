@@ -26,7 +26,7 @@ from cloudless.observe.counters import from_zero
 log = structlog.get_logger(__name__)
 
 PULLS = from_zero(
-    Counter("cloudless_image_pulls_total", "Images pulled from registries, by how it ended.", ["result"]),
+    Counter("cloudless_image_pulls_total", "Image pulls from registries, by result.", ["result"]),
     "pulled",
     "failed",
     "cancelled",
@@ -38,10 +38,10 @@ PULL_SECONDS = Histogram(
 )
 PULLED_BYTES = Counter(
     "cloudless_image_pulled_bytes_total",
-    "Bytes of layers that were pulled: from a registry, mirror or neighbour.",
+    "Layer bytes pulled from a registry, a mirror or another node.",
     ["source"],
 )
-UNDER_WAY = Counter("cloudless_image_pulls_shared_total", "Replicas that waited for a pull of another one's.")
+UNDER_WAY = Counter("cloudless_image_pulls_shared_total", "Replicas that waited for a pull started by another replica.")
 
 BACK_OFF: Final = "ImagePullBackOff"
 DISK_FULL: Final = "DiskFull"
@@ -70,7 +70,7 @@ class _Flight:
         """Of one that has ended; None: the image is there."""
         if not self.task.cancelled():
             return self.task.exception()
-        return self.refusal or Internal("the pull was given up", reason="PullCancelled")
+        return self.refusal or Internal("the pull was cancelled", reason="PullCancelled")
 
 
 @dataclass(slots=True)
@@ -163,7 +163,7 @@ class Pulls:
                 return
             if failed is not told:
                 told = failed
-                tell(BACK_OFF, f"{failed.error.message}; pulled again in {left_s:.0f} s")
+                tell(BACK_OFF, f"{failed.error.message}; retrying in {left_s:.0f} s")
             await asyncio.sleep(min(left_s, _LOOK_S))
 
     def _result(self, flight: _Flight) -> Image:
@@ -195,7 +195,7 @@ class Pulls:
     async def _run(self, reference: Reference, progress: Progress) -> Image:
         progress.step = "Waiting for other pulls"
         async with self._slots:
-            progress.step = "Asking the registry"
+            progress.step = "Contacting the registry"
             started_s = self._now_s()
             try:
                 image = await self._pull(reference, progress)

@@ -75,24 +75,24 @@ def parse(text: str) -> Reference:
         raise _bad(text, f"it is longer than {_LENGTH_MAX} characters")
     name, at, digest = text.partition("@")
     if at and not _DIGEST.fullmatch(digest):
-        raise _bad(text, "what follows @ is not sha256: and 64 hexadecimal digits")
+        raise _bad(text, "the digest after @ must be sha256: and 64 hexadecimal digits")
     head, _, rest = name.partition("/")
     registry, path = (head, rest) if names_registry(name) else ("", name)
     path, colon, tag = path.partition(":")
     if colon and not _TAG.fullmatch(tag):
-        raise _bad(text, "what follows the last colon is not a tag")
+        raise _bad(text, "the text after the last colon is not a valid tag")
     if registry in DOCKER_HUB_NAMES:
         registry, path = DOCKER_HUB, path if "/" in path else f"library/{path}"
     if not _HOST.fullmatch(registry):
-        raise _bad(text, "its first part is not a registry")
+        raise _bad(text, "its first component is not a valid registry")
     if not _PATH.fullmatch(path):
-        raise _bad(text, "a repository is lower-case letters, digits and . _ - between slashes")
+        raise _bad(text, "a repository consists of lower-case letters, digits and . _ - between slashes")
     return Reference(registry, path, tag or ("" if digest else "latest"), digest)
 
 
 def _bad(text: str, why: str) -> InvalidArgument:
     return InvalidArgument(
-        f"{text[:_LENGTH_MAX]!r} is not an image's name: {why}",
+        f"{text[:_LENGTH_MAX]!r} is not a valid image reference: {why}",
         reason="BadReference",
         remedy="write it as registry/repository:tag, for example docker.io/library/nginx:1.27",
     )

@@ -36,7 +36,7 @@ from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
 
 log = structlog.get_logger(__name__)
 T = TypeVar("T")
-RETRIES = Counter("cloudless_image_request_retries_total", "Requests to registries that were repeated.", ["kind"])
+RETRIES = Counter("cloudless_image_request_retries_total", "Registry requests that were retried.", ["kind"])
 
 FRAME_BYTES: Final = 2**20
 NOT_FOUND: Final = "ImageNotFound"
@@ -163,7 +163,7 @@ class Registry:
         async def ask(host: Host) -> bytes:
             data = await self.read(host, reference, f"blobs/{digest}", limit=DOCUMENT_BYTES_MAX)
             if "sha256:" + hashlib.sha256(data).hexdigest() != digest:
-                raise mismatch(f"what {host.address} sends for {digest} of {reference} does not match")
+                raise mismatch(f"the data from {host.address} for {digest} of {reference} does not match its digest")
             return data
 
         return await self.first(reference, ask, attempts=_ATTEMPTS, hasty=hasty)
@@ -192,7 +192,9 @@ class Registry:
                             slow = True
                             raise Unavailable(f"{host.address} sends {digest} too slowly", reason=UNAVAILABLE)
                         if position + len(frame) > size:
-                            raise mismatch(f"{digest} of {reference} from {host.address} is longer than it should be")
+                            raise mismatch(
+                                f"{digest} of {reference} from {host.address} is longer than its declared size"
+                            )
                         while len(frame) >= FRAME_BYTES:
                             position, failures = position + FRAME_BYTES, 0
                             full = bytes(frame[:FRAME_BYTES])
@@ -208,7 +210,7 @@ class Registry:
                 yield bytes(frame)
             if position < size:
                 failures += 1
-                cut = cut or Unavailable(f"{host.address} ended {digest} early", reason=UNAVAILABLE)
+                cut = cut or Unavailable(f"{host.address} sent only part of {digest}", reason=UNAVAILABLE)
                 if slow or failures >= attempts or self._pause(host, reference) is not None:
                     raise cut
                 RETRIES.labels("blob").inc()
@@ -327,22 +329,22 @@ def _refusal(host: Host, reference: Reference, what: str, response: Any, text: s
         )
     if status in (401, 403):
         return FailedPrecondition(
-            f"{host.address} refuses {reference.repository} ({status}){text}",
+            f"{host.address} denies access to {reference.repository} ({status}){text}",
             reason=UNAUTHORIZED,
             remedy="check imagePullSecrets of the workload, or registries.credentials_file of the node",
         )
     if status == _TOO_MANY or status >= 500 or status == 408:
-        return registry_errors.busy(f"the registry {host.address} answers {status}{text}", response)
+        return registry_errors.busy(f"the registry {host.address} returned {status}{text}", response)
     return FailedPrecondition(
-        f"the registry {host.address} answers {status} for {what} of {reference.repository}"
-        + (": it does not have that much of it" if status == _RANGE_REFUSED else text),
+        f"the registry {host.address} returned {status} for {what} of {reference.repository}"
+        + (": the requested range is beyond the end of the blob" if status == _RANGE_REFUSED else text),
         reason="BadManifest",
     )
 
 
 def mismatch(message: str) -> FailedPrecondition:
     return FailedPrecondition(
-        message, reason=MISMATCH, remedy="the registry, or what stands between, alters the image: it is not used"
+        message, reason=MISMATCH, remedy="the image is not used: check whether the registry or a proxy alters it"
     )
 
 

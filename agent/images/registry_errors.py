@@ -34,7 +34,10 @@ def busy(message: str, response: Any) -> Busy:
     pause_s = _retry_after_s(response.headers)
     remedy = ""
     if pause_s > WAIT_S_MAX:
-        remedy = f"wait: after its Retry-After, this node sends it no request for {pause_s:.0f} s; or use a mirror"
+        remedy = (
+            f"wait {pause_s:.0f} s, during which this node sends the registry no requests (Retry-After), or use a "
+            "mirror"
+        )
     error = Busy(message, reason=UNAVAILABLE, remedy=remedy)
     error.retry_after_s = pause_s
     return error

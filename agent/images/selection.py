@@ -25,7 +25,7 @@ def candidates(manifests: object, platform: Platform, *, name: str) -> Sequence[
     raise FailedPrecondition(
         f"{name} has no image for {platform}; it has {', '.join(offered[:_SHOWN_MAX]) or 'none at all'}",
         reason=PLATFORM_MISSING,
-        remedy="place it on a node that fits, with nodeSelector arch, or build it for this one",
+        remedy="select a matching node with nodeSelector arch, or build the image for this platform",
     )
 
 

@@ -57,7 +57,7 @@ def parse_layers(document: Mapping[str, Any]) -> list[tuple[str, int, bytes]]:
     something else are passed over. Raises BadDocument."""
     layers = document.get("layers")
     if not isinstance(layers, list):
-        raise BadDocument("a manifest of signatures has no list of layers")
+        raise BadDocument("a signature manifest has no list of layers")
     found = []
     for layer in layers[:SIGNATURES_MAX]:
         descriptor = check_descriptor(layer)
@@ -66,7 +66,7 @@ def parse_layers(document: Mapping[str, Any]) -> list[tuple[str, int, bytes]]:
         if descriptor.get("mediaType") != PAYLOAD or not isinstance(signature, str):
             continue
         if descriptor["size"] > PAYLOAD_BYTES_MAX:
-            raise BadDocument(f"a signature's document is longer than {PAYLOAD_BYTES_MAX >> 10} KiB")
+            raise BadDocument(f"a signature payload is larger than {PAYLOAD_BYTES_MAX >> 10} KiB")
         found.append((str(descriptor["digest"]), int(descriptor["size"]), _base64(signature, SIGNATURE_BYTES_MAX)))
     return found
 
@@ -77,21 +77,21 @@ def parse_payload(data: bytes) -> Claim:
     image = critical.get("image") if isinstance(critical, dict) else None
     identity = critical.get("identity") if isinstance(critical, dict) else None
     if not isinstance(critical, dict) or not isinstance(image, dict) or not isinstance(identity, dict):
-        raise BadDocument("a signature's document does not say what is signed")
+        raise BadDocument("a signature payload does not specify what is signed")
     if critical.get("type") not in TYPES:
-        raise BadDocument("a signature's document is of another type than an image's")
+        raise BadDocument("a signature payload is not of an image signature type")
     reference = identity.get("docker-reference")
     if not isinstance(reference, str):
-        raise BadDocument("a signature's document does not name the image")
+        raise BadDocument("a signature payload does not name the image")
     return Claim(check_digest(image.get("docker-manifest-digest")), reference)
 
 
 def why_not(signatures: Iterable[Signed], keys: Sequence[str], reference: Reference, digest: str) -> str:
     """Why none of the signatures says that the owner of one of the keys stands for this image; empty: one does."""
-    why, known = "nobody has signed it", False
+    why, known = "it has no signature", False
     for signed in signatures:
         if not any(is_by(key, signed.payload, signed.signature) for key in keys):
-            why = why if known else "it is signed, but by none of the keys"
+            why = why if known else "it is not signed by any of the trusted keys"
             continue
         # only now is the document read: it is the word of somebody who counts
         known, why = True, _other(signed.payload, reference, digest)
@@ -133,7 +133,7 @@ def decode(data: bytes) -> tuple[Signed, ...]:
     """What `encode` wrote. Raises BadDocument."""
     listed = parse_document(data).get("signatures")
     if not isinstance(listed, list) or not all(isinstance(each, dict) for each in listed):
-        raise BadDocument("these are no kept signatures")
+        raise BadDocument("the cached signatures are malformed")
     return tuple(
         Signed(
             _base64(each.get("payload"), PAYLOAD_BYTES_MAX),

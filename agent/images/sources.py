@@ -70,7 +70,9 @@ class Sources:
             try:
                 return await ask(False)
             except Unavailable as error:
-                remedy = error.remedy or "named by its digest, it could come from another node that has it"
+                remedy = (
+                    error.remedy or "reference the image by digest, so that another node that has it can provide it"
+                )
                 raise type(error)(error.message, reason=error.reason, remedy=remedy) from None
         try:
             return await ask(True)
@@ -172,4 +174,4 @@ class Route:
 
 def _alone(error: CloudlessError) -> CloudlessError:
     """The registry's word, where other nodes were asked as well."""
-    return type(error)(f"{error.message}; no other node gives it", reason=error.reason, remedy=error.remedy)
+    return type(error)(f"{error.message}; no other node can provide it", reason=error.reason, remedy=error.remedy)

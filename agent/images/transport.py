@@ -87,16 +87,16 @@ class Transport:
                 after = origin(url)
             except ValueError:
                 raise Unavailable(
-                    f"{host.address} sends to {quoted(target)}, which is no address", reason=UNAVAILABLE
+                    f"{host.address} redirects to {quoted(target)}, which is not a valid URL", reason=UNAVAILABLE
                 ) from None
             if after.scheme not in ("https", before.scheme):
                 raise Unavailable(
-                    f"{host.address} sends from {before.scheme} to {after.scheme}, which is not followed",
+                    f"{host.address} redirects from {before.scheme} to {after.scheme}, which is not allowed",
                     reason=UNAVAILABLE,
                 )
             if before != after:
                 sent.pop("Authorization", None)
-        raise Unavailable(f"{host.address} sends from one address to the next without end", reason=UNAVAILABLE)
+        raise Unavailable(f"{host.address} redirects too many times", reason=UNAVAILABLE)
 
     def _client(self, verify: bool, proxy: str) -> httpx.AsyncClient:
         client = self._clients.get((verify, proxy))
@@ -120,7 +120,7 @@ class Transport:
                 raise FailedPrecondition(
                     "the agent's environment names a proxy that cannot be used",
                     reason="BadSetting",
-                    remedy="HTTPS_PROXY, HTTP_PROXY and ALL_PROXY are http://HOST:PORT; SOCKS is not supported",
+                    remedy="HTTPS_PROXY, HTTP_PROXY and ALL_PROXY must be http://HOST:PORT; SOCKS is not supported",
                 ) from None
         return client
 
@@ -140,7 +140,7 @@ class Transport:
                 raise FailedPrecondition(
                     f"cannot use the certificates in {self._ca_file}: {error}",
                     reason="BadSetting",
-                    remedy="registries.ca_file is a file of certificates in PEM",
+                    remedy="set registries.ca_file to a file of PEM certificates",
                 ) from None
         if not verify:
             context.check_hostname = False
@@ -178,16 +178,16 @@ def unreachable(host: Host, error: BaseException) -> Unavailable:
     text = str(error) or type(error).__name__
     remedy = ""
     if "certificate has expired" in text or "certificate is not yet valid" in text:
-        remedy = "set the clock of this device, if it is wrong; else the registry needs a new certificate"
+        remedy = "check this device's clock; if it is correct, the registry needs a new certificate"
     elif "certificate is not valid for" in text:
         remedy = "use a name that is in its certificate's subjectAltName, or give it a certificate for this name"
     elif "CERTIFICATE_VERIFY_FAILED" in text:
-        remedy = "give its authority with registries.ca_file, or name it in registries.insecure"
+        remedy = "add its CA to registries.ca_file, or list it in registries.insecure"
     elif "WRONG_VERSION_NUMBER" in text or "record layer failure" in text:
-        remedy = f"if it speaks plain HTTP, name http://{host.address} in registries.insecure"
+        remedy = f"if it serves plain HTTP, list http://{host.address} in registries.insecure"
     kind = type(error).__name__
     if kind.endswith("Timeout"):
-        text = "no connection in time" if kind == "ConnectTimeout" else "no answer in time"
+        text = "the connection timed out" if kind == "ConnectTimeout" else "the request timed out"
     return Unavailable(f"the registry {host.address} cannot be reached: {text}", reason=UNAVAILABLE, remedy=remedy)
 
 

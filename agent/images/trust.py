@@ -25,7 +25,9 @@ from cloudless.core.signatures import SIGNATURE_INVALID, SIGNATURE_MISSING, is_b
 from cloudless.errors import CloudlessError, FailedPrecondition
 
 log = structlog.get_logger(__name__)
-VERIFIED = Counter("cloudless_image_signatures_total", "Images whose signatures policies asked for.", ["result"])
+VERIFIED = Counter(
+    "cloudless_image_signatures_total", "Image signature verifications required by policies, by result.", ["result"]
+)
 
 _FETCHED_MAX: Final = 64
 _BUNDLE: Final = "application/vnd.dev.sigstore.bundle"
@@ -127,7 +129,9 @@ class Trust:
         for payload_digest, _, signature in parse_layers(parse_document(manifest)):
             payload = await self._registry.read(host, reference, f"blobs/{payload_digest}", limit=_PAYLOAD_BYTES_MAX)
             if "sha256:" + hashlib.sha256(payload).hexdigest() != payload_digest:
-                raise mismatch(f"what {host.address} sends for {payload_digest} of {reference} does not match")
+                raise mismatch(
+                    f"the data from {host.address} for {payload_digest} of {reference} does not match its digest"
+                )
             found.append(Signed(payload, signature))
         return found
 
@@ -167,8 +171,8 @@ def _refusal(
         if why:
             pinned = f"{reference.registry}/{reference.repository}@{digest}"
             return FailedPrecondition(
-                f"{reference} is not signed as {demand.policy} demands: {why}; "
-                f"sign it (cosign sign --key KEY {flags}{pinned}), or name another image",
+                f"{reference} is not signed as {demand.policy} requires: {why}; sign it (cosign sign --key KEY "
+                f"{flags}{pinned}), or use another image",
                 reason=SIGNATURE_INVALID if signatures else SIGNATURE_MISSING,
             )
     return None

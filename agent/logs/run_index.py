@@ -79,10 +79,10 @@ def previous(files: list[Path], sizes: list[int]) -> list[tuple[int, int]]:
         begun += [(base + min(run.offset, size), run.attempt) for run in read(file)]
         base += size
     if not begun:
-        raise FailedPrecondition("what an earlier run printed is not kept any more", reason="PreviousRunForgotten")
+        raise FailedPrecondition("the output of the previous run is no longer retained", reason="PreviousRunForgotten")
     end, last = begun[-1]
     if last == 0:
-        raise FailedPrecondition("the container was not restarted: there is no earlier run", reason="NoPreviousRun")
+        raise FailedPrecondition("the container has not restarted, so there is no previous run", reason="NoPreviousRun")
     start = begun[-2][0] if len(begun) > 1 else 0
     found, base = [], 0
     for size in sizes:

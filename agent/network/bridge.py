@@ -50,7 +50,7 @@ T = TypeVar("T")
 log = structlog.get_logger(__name__)
 SETUP_SECONDS = Histogram(
     "cloudless_network_setup_seconds",
-    "Making one replica's network",
+    "Time to set up one replica's network",
     buckets=(0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.5, 2),
 )
 ADDRESSES_USED = Gauge("cloudless_network_addresses_used", "Addresses of the node's subnet in use")
@@ -156,7 +156,7 @@ class ReplicaNetworks:
             removed = await self._run(self._remove_unknown, frozenset(known))
         except OSError as error:
             raise FailedPrecondition(
-                f"cannot make the bridge {self.bridge}: {error.strerror}",
+                f"cannot create the bridge {self.bridge}: {error.strerror}",
                 reason="NetworkUnavailable",
                 remedy="the agent needs root and the kernel's bridge and veth drivers",
             ) from None
@@ -194,7 +194,7 @@ class ReplicaNetworks:
             await self._run(self._make, replica_id, address, egress_bps, users)
         except OSError as error:
             raise FailedPrecondition(
-                f"cannot make the network of {replica_id}: {error.strerror}", reason="NetworkUnavailable"
+                f"cannot create the network of {replica_id}: {error.strerror}", reason="NetworkUnavailable"
             ) from None
         await self._table.write(changed=bool(wanted))
         self.isolation.put(replica_id, self._resident(replica_id, address, owner, egress))

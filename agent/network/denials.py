@@ -17,7 +17,7 @@ from cloudless.api.v1.session_pb2 import EgressDenial
 from cloudless.core.overlay.subnets import endpoint
 
 log = structlog.get_logger(__name__)
-DENIED = Counter("cloudless_egress_denied_total", "Packets of replicas that their workload's egress did not allow.")
+DENIED = Counter("cloudless_egress_denied_total", "Replica packets denied by their workload's egress rules.")
 
 _EVERY_S: Final = 10.0
 _NAMED_MAX: Final = 5  # of each replica at a time: who scans a network is not to fill the log

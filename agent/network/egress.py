@@ -108,7 +108,7 @@ def denied(bridge: str, families: Iterable[Family] = (IPV4,)) -> dict[Denial, in
             for denial, times in _read(item, family)
         }
     except (subprocess.SubprocessError, ValueError, LookupError, TypeError) as error:
-        raise OSError(f"nft does not tell what was refused: {error}") from None
+        raise OSError(f"cannot read denied connections from nft: {error}") from None
 
 
 def _listed(*words: str) -> list[dict[str, Any]]:

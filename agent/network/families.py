@@ -82,7 +82,7 @@ def why_no_ipv6() -> str:
     try:
         # What links have that are made from now on; all: of those that are there.
         if any((_SETTINGS / name / "disable_ipv6").read_text().strip() != "0" for name in ("all", "default")):
-            return "it is switched off on this device (net.ipv6.conf.default.disable_ipv6)"
+            return "IPv6 is disabled on this device (net.ipv6.conf.default.disable_ipv6)"
     except OSError:
         return "the kernel has no IPv6"
     table = f"ip6 cloudless_{nft.probe_name()}"

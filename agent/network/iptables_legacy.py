@@ -91,5 +91,5 @@ def _run(program: str, *arguments: str) -> str:
     except (OSError, subprocess.TimeoutExpired) as error:
         raise Internal(f"{program} did not run: {error}") from None
     if done.returncode:
-        raise Internal(f"{program} refused: {done.stderr.strip()}")
+        raise Internal(f"{program} failed: {done.stderr.strip()}")
     return done.stdout

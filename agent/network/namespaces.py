@@ -114,7 +114,7 @@ def _running(*command: str) -> Iterator[int]:
                 process.stdin.write(b".")
             if process.stdout.read(1) != b".":  # an echo: it is there
                 words = process.stderr.read(200).decode(errors="replace").strip()
-                raise OSError(errno.EPERM, words or f"{command[0]} has ended")
+                raise OSError(errno.EPERM, words or f"{command[0]} exited")
             yield process.pid
         finally:
             process.stdin.close()

@@ -127,7 +127,7 @@ def talk(kernel: socket.socket, kind: int, flags: int, body: bytes) -> Iterator[
             if answer == _NLMSG_ERROR:
                 number = -struct.unpack_from("=i", payload)[0]
                 if number:
-                    raise OSError(number, f"the packet filter refused: {os.strerror(number)}")
+                    raise OSError(number, f"netfilter request failed: {os.strerror(number)}")
                 return
             yield payload
 

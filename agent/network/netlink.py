@@ -305,7 +305,7 @@ def _route(network: Network, metric: int, *, scope: int = _RT_SCOPE_LINK) -> byt
 def _name(name: str) -> bytes:
     encoded = name.encode()
     if not 0 < len(encoded) <= _NAME_BYTES_MAX:
-        raise OSError(errno.EINVAL, f"a link's name has 1 to {_NAME_BYTES_MAX} characters", name)
+        raise OSError(errno.EINVAL, f"a link name must have 1 to {_NAME_BYTES_MAX} characters", name)
     return encoded + b"\0"
 
 

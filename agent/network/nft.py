@@ -31,7 +31,7 @@ def run(script: str) -> None:
             "nft is not installed", reason="FeatureMissing", remedy="install the package nftables"
         ) from None
     except subprocess.TimeoutExpired:
-        raise Internal(f"nft did not end within {_TIMEOUT_S} s") from None
+        raise Internal(f"nft did not finish within {_TIMEOUT_S} s") from None
     if done.returncode != 0:
         raise Internal(f"nft refused the table: {done.stderr.strip().splitlines()[0] if done.stderr else '?'}")
 

@@ -35,7 +35,7 @@ class Entrances:
             except OSError as error:
                 refused.add((protocol, port))
                 if (protocol, port) not in self._refused:
-                    remedy = "end what listens there, or choose another nodePort"
+                    remedy = "stop the program that uses the port, or choose another nodePort"
                     log.warning(
                         "services.node_port_in_use", port=port, protocol=protocol, cause=error.strerror, remedy=remedy
                     )

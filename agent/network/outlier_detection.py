@@ -22,7 +22,7 @@ from cloudless.core.overlay.embedded import Embedding
 Target: TypeAlias = tuple[str, int]  # address and port
 
 log = structlog.get_logger(__name__)
-SILENT = Gauge("cloudless_services_silent_endpoints", "Where services lead to and this node gets no answer.")
+SILENT = Gauge("cloudless_services_silent_endpoints", "Service endpoints that do not respond to this node.")
 
 # A look costs the kernel milliseconds, however few connections there are: seldom, until one of them waits.
 _EVERY_S: Final = 5.0

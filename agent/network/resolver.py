@@ -24,7 +24,7 @@ from cloudless.agent.network.upstream import Upstream
 from cloudless.errors import FailedPrecondition
 
 log = structlog.get_logger(__name__)
-QUESTIONS = Counter("cloudless_dns_questions_total", "Questions of replicas, by who answers.", ["source"])
+QUESTIONS = Counter("cloudless_dns_questions_total", "DNS queries from replicas, by source of the answer.", ["source"])
 _LOCAL, _CACHED = QUESTIONS.labels("catalogue"), QUESTIONS.labels("cache")
 _ASKED, _BAD = QUESTIONS.labels("upstream"), QUESTIONS.labels("refused")
 
@@ -229,5 +229,5 @@ def _cannot_listen(where: str, error: OSError) -> FailedPrecondition:
     return FailedPrecondition(
         f"the resolver cannot listen on {where}: {error.strerror}",
         reason="PortInUse" if taken else "ResolverUnavailable",
-        remedy="have the DNS server of this device listen on its own addresses alone" if taken else "",
+        remedy="configure this device's DNS server to listen only on its own addresses" if taken else "",
     )

@@ -43,7 +43,7 @@ from cloudless.errors import CloudlessError
 log = structlog.get_logger(__name__)
 PROGRAMMED_SECONDS = Histogram(
     "cloudless_services_programmed_seconds",
-    "From a change of the catalogue to its being in the kernel",
+    "Time from a service catalog change until it is applied in the kernel",
     buckets=(0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5),
 )
 

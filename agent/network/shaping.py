@@ -72,7 +72,7 @@ def _run(*command: str) -> None:
     try:
         done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=_TIMEOUT_S)
     except subprocess.TimeoutExpired:
-        raise OSError(errno.ETIMEDOUT, f"{command[0]} does not end") from None
+        raise OSError(errno.ETIMEDOUT, f"{command[0]} timed out") from None
     except OSError as error:
         raise OSError(error.errno or errno.ENOENT, f"{command[0]}: {error.strerror}") from None
     if done.returncode != 0:

@@ -66,7 +66,9 @@ class Subnets:
                 async with asyncio.timeout(_GIVEN_WITHIN_S):
                     await self._given.wait()
             except TimeoutError:
-                log.warning("network.no_subnet_given", used=str(LOCAL), cause="the coordinators give none (yet)")
+                log.warning(
+                    "network.no_subnet_given", used=str(LOCAL), cause="the coordinators have not assigned a subnet yet"
+                )
             if not self.own:
                 self.own = (LOCAL,)
                 self._tell()

@@ -19,7 +19,9 @@ from prometheus_client import Counter
 
 from cloudless.agent.core import dns
 
-FORWARDED = Counter("cloudless_dns_forwarded_total", "Questions that other servers were asked, by outcome.", ["result"])
+FORWARDED = Counter(
+    "cloudless_dns_forwarded_total", "DNS queries forwarded to upstream servers, by result.", ["result"]
+)
 
 CACHE_MAX: Final = 2048
 CACHE_BYTES_MAX: Final = 1232  # of one answer; longer ones are seldom asked for twice
@@ -147,5 +149,5 @@ class Upstream:
         finally:
             writer.transport.abort()
         if answer[:2] != asked[:2]:
-            raise ValueError("an answer to another question")
+            raise ValueError("the response does not match the query")
         return answer

@@ -116,7 +116,7 @@ class Tun:
 
 def _unavailable(error: OSError) -> FailedPrecondition:
     return FailedPrecondition(
-        f"there can be no TUN device: {error.strerror}",
+        f"cannot create a TUN device: {error.strerror}",
         reason="TunUnavailable",
-        remedy="load the kernel's module tun, and give the agent CAP_NET_ADMIN",
+        remedy="load the tun kernel module, and give the agent CAP_NET_ADMIN",
     )

@@ -100,7 +100,7 @@ async def _way(mesh: Mesh, node_id: str, *, mtu: int) -> Way:
     except CloudlessError as error:  # it was removed meanwhile
         return Way(node_id, None, error.message)
     if neighbour.current is None or not await _returns(mesh, neighbour, tries=_TRIES):
-        return Way(node_id, None, neighbour.unreachable or "it does not answer any more")
+        return Way(node_id, None, neighbour.unreachable or "it no longer responds")
     return Way(
         node_id,
         neighbour.kind,

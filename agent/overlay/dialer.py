@@ -110,7 +110,7 @@ class Dialler:
 
     def _stop_attempts(self, neighbour: Neighbour, attempts: Sequence[Session]) -> None:
         for attempt in list(attempts):
-            self._wire.end(attempt, "not needed any more")
+            self._wire.end(attempt, "no longer needed")
             self._wire.forget(attempt)
             neighbour.drop(attempt, now=time.monotonic())
 
@@ -185,4 +185,4 @@ class Dialler:
 
 def _silence(peer: Peer) -> str:
     endpoints = ", ".join(in_words(*each) for each in peer.endpoints)
-    return f"none of {endpoints} answers" if endpoints else "it tells no address"
+    return f"no response from {endpoints}" if endpoints else "it advertises no address"

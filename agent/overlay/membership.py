@@ -174,7 +174,8 @@ class Membership:
                 "network.subnet_refused",
                 subnet=configured,
                 used=own.subnets[0],
-                remedy=f"`cloudlessctl describe node {self.node_id}` tells why; change runtime.subnet, or leave it out",
+                remedy=f"see `cloudlessctl describe node {self.node_id}` for the reason; change or unset "
+                "runtime.subnet",
             )
         self.subnets.give([IPv4Network(subnet) for subnet in own.subnets], fabric)
         if changed:
@@ -196,7 +197,7 @@ class Membership:
                         "network.subnet_left_out",
                         node=node_id,
                         subnets=taken,
-                        cause="this device needs its own way there",
+                        cause="this device needs its own route to that network",
                         remedy=f"give node {node_id} another runtime.subnet, or remove it if it is not yours",
                     )
 

@@ -122,9 +122,9 @@ class Mesh:
     def close(self) -> None:
         """Tells every peer that this node goes."""
         for neighbour in self._roster.neighbours.values():
-            self._forget(neighbour, "the agent ends")
+            self._forget(neighbour, "the agent is shutting down")
         for session in set(self._wire.sessions.values()):
-            self._end(session, "the agent ends")
+            self._end(session, "the agent is shutting down")
             self._remove(session)
         self._figures.note((), now=time.monotonic())
 
@@ -303,7 +303,7 @@ class Mesh:
         `anew`, else only when its time has come again. Raises NotFound."""
         neighbour = self._roster.neighbours.get(node_id)
         if neighbour is None:
-            raise NotFound(f"node {node_id} takes no part in the overlay network", reason="NotInOverlay")
+            raise NotFound(f"node {node_id} is not in the overlay network", reason="NotInOverlay")
         if neighbour.current is None:
             if anew:
                 neighbour.retry_at = 0.0
@@ -330,9 +330,9 @@ class Mesh:
         measured = [trip for trip in trips if trip is not None]
         found = neighbour.path()
         if found is None or not measured:
-            why = neighbour.unreachable or "it does not answer any more"
+            why = neighbour.unreachable or "it no longer responds"
             raise Unavailable(
-                f"{self._roster.who.name} has no way to {node_id}: {why}", reason="NoPath", remedy=OPEN_PORT
+                f"{self._roster.who.name} has no path to {node_id}: {why}", reason="NoPath", remedy=OPEN_PORT
             )
         found.rtt_us = int(min(measured) * 1e6)
         return found
@@ -350,7 +350,7 @@ class Mesh:
                     self._greet(session)
             case StreamDataReceived() if session.peer_id and not session.established:
                 if not self._roster.admits(session):
-                    self._end(session, "it was removed, or has another key", code=QuicErrorCode.CONNECTION_REFUSED)
+                    self._end(session, "it was removed, or its key changed", code=QuicErrorCode.CONNECTION_REFUSED)
                 elif event.data.startswith(_GREETING):
                     session.life = event.data
                     if not session.expected:  # the side that was dialled has the last word: the other waits for it
@@ -391,7 +391,7 @@ class Mesh:
         came_back = neighbour.unreachable
         self._dialler.reached(neighbour, session)
         for replaced in neighbour.add(session, now=now):
-            self._end(replaced, "replaced by a newer one")
+            self._end(replaced, "replaced by a newer session")
         metrics.HANDSHAKES.labels(neighbour.kind_of(session).value).inc()
         log.info("mesh.peer_reached", peer=session.peer_id, path=str(session.path), begun_by=session.begun_by)
         while neighbour.backlog:

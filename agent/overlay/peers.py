@@ -41,14 +41,14 @@ class Roster:
             if neighbour is None:
                 self.neighbours[node_id] = Neighbour(peer)
             elif neighbour.peer.key_sha256 != peer.key_sha256:
-                gone.append((neighbour, "it has another key"))
+                gone.append((neighbour, "its key changed"))
                 self.neighbours[node_id] = Neighbour(peer)
             else:
                 if neighbour.peer.endpoints != peer.endpoints:
                     neighbour.retry_at = neighbour.direct_at = 0.0  # it may be reached now
                 neighbour.peer = peer
         for node_id in set(self.neighbours) - set(known):
-            gone.append((self.neighbours.pop(node_id), "it is not in the network any more"))
+            gone.append((self.neighbours.pop(node_id), "it is no longer in the network"))
         return gone
 
     def owner(self, address: bytes) -> str:
@@ -73,7 +73,7 @@ class Roster:
     def identify(self, session: Session, certificates: Sequence[x509.Certificate]) -> str:
         """Notes whose certificate it is, which TLS has verified; or returns why it is not accepted."""
         if not certificates:
-            return "it shows no certificate"
+            return "it presented no certificate"
         try:
             shown = read_certificate(certificates[0].public_bytes(Encoding.PEM))
         except CloudlessError as error:
@@ -83,9 +83,9 @@ class Roster:
         if who.kind != NODE or who.trust_domain != self.who.trust_domain or neighbour is None:
             return f"{who} is not in the network"
         if session.expected and who.name != session.expected:
-            return f"{who} answers in place of node {session.expected}"
+            return f"{who} responded instead of node {session.expected}"
         if shown.public_key_sha256 != neighbour.peer.key_sha256:
-            return f"{who} has another key than the one that it enrolled with"
+            return f"{who} presented a different key from the one that it enrolled with"
         session.peer_id, session.key_sha256 = who.name, shown.public_key_sha256
         session.begun_by = session.begun_by or who.name
         return ""

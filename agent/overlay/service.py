@@ -74,7 +74,7 @@ class Overlay:
         self._mesh: Mesh | None = None
         self._opening: Opening | None = None
         self._fast: list[Feature] = []  # whether packets go through it; empty: there were none yet
-        self._why_not = device.why_not() if config.listen else "switched off: mesh.listen is empty"
+        self._why_not = device.why_not() if config.listen else "disabled: mesh.listen is empty"
         self._members_changed = asyncio.Event()
         self._reach_changed = asyncio.Event()
 
@@ -93,7 +93,7 @@ class Overlay:
         if self._why_not:
             return Feature(REACH, False, self._why_not)
         lost = self._mesh.unreachable() if self._mesh is not None else {}
-        named = [f"no way to {name}: {why}" for name, why in sorted(lost.items())[:_NAMED_MAX]]
+        named = [f"no path to {name}: {why}" for name, why in sorted(lost.items())[:_NAMED_MAX]]
         more = [f"and {len(lost) - _NAMED_MAX} more"] if len(lost) > _NAMED_MAX else []
         return Feature(REACH, True, "; ".join(named + more))
 
@@ -114,10 +114,8 @@ class Overlay:
     def present(self) -> Mesh:
         """The mesh, as long as there is one. Raises FailedPrecondition(reason="OverlayUnavailable")."""
         if self._mesh is None:
-            why = self._why_not or "there is nobody else in it yet"
-            raise FailedPrecondition(
-                f"this node takes no part in the overlay network: {why}", reason="OverlayUnavailable"
-            )
+            why = self._why_not or "the overlay has no other nodes yet"
+            raise FailedPrecondition(f"this node is not in the overlay network: {why}", reason="OverlayUnavailable")
         return self._mesh
 
     async def facts(self, away: Collection[str]) -> Facts:
@@ -186,7 +184,7 @@ class Overlay:
     async def _carry(self, socket: UdpSocket, mesh_module: ModuleType) -> None:
         loop = asyncio.get_running_loop()
         ipv6 = self._membership.subnets.ipv6
-        slow = mesh_module.why_slow() if self._config.fast_path else "switched off: mesh.fast_path"
+        slow = mesh_module.why_slow() if self._config.fast_path else "disabled: mesh.fast_path"
         tun = Tun(self._name, mtu=self._config.mtu, offload=not slow)
         fast: FastPath | None = None if slow else mesh_module.FastPath(tun.fileno(), socket, ipv6)
         if slow:

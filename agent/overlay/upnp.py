@@ -36,7 +36,7 @@ async def ask(router: str, port: int, lifetime_s: int) -> str:
         device = await factory.async_create_device(await _find(router))
         service = next((found for name in _SERVICES if (found := device.find_service(name))), None)
         if service is None or urlsplit(service.control_url).hostname != router:
-            raise OSError("the router opens no ports")
+            raise OSError("the router does not offer port mapping")
         mapping: dict[str, Any] = {"NewRemoteHost": "", "NewExternalPort": port, "NewProtocol": "UDP"}
         if not lifetime_s:
             await service.action("DeletePortMapping").async_call(**mapping)
@@ -57,7 +57,7 @@ async def ask(router: str, port: int, lifetime_s: int) -> str:
         told = await service.action("GetExternalIPAddress").async_call()
         return f"{told['NewExternalIPAddress']}:{port}"
     except UpnpError as error:
-        raise OSError(f"the router refuses: {error}") from None
+        raise OSError(f"the router refused the request: {error}") from None
 
 
 async def _find(router: str) -> str:
@@ -73,7 +73,7 @@ async def _find(router: str) -> str:
 
     await asyncio.gather(*(async_search(take, timeout=_SEARCH_S, search_target=kind) for kind in _GATEWAYS))
     if not found:
-        raise OSError("the router does not answer")
+        raise OSError("the router does not respond")
     return found[0]
 
 

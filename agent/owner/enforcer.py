@@ -83,9 +83,9 @@ class OwnerRules:
         if terms is None:
             return ""
         if not terms.allows_namespace(assignment.namespace):
-            return f"the owner of this device allows the namespaces {', '.join(terms.namespaces)}"
+            return f"the owner of this device allows only the namespaces {', '.join(terms.namespaces)}"
         if not terms.allow_privileged and (what := reaches_out(assignment.spec)):
-            return f"the owner of this device allows nothing that reaches beyond its container: {what}"
+            return f"the owner of this device does not allow privileged access: {what}"
         return ""
 
     def _refuse(self) -> None:

@@ -83,9 +83,9 @@ def zone_of(settings: OwnerConfig) -> ZoneInfo | None:
         return ZoneInfo(settings.time_zone)
     except (KeyError, ValueError, OSError):
         raise InvalidArgument(
-            f"owner.time_zone {settings.time_zone!r} is no known time zone",
+            f"owner.time_zone {settings.time_zone!r} is not a known time zone",
             reason="BadSetting",
-            remedy="use a name as Europe/Berlin, or leave it empty for the device's own",
+            remedy="use a name such as Europe/Berlin, or leave it empty for the device's time zone",
         ) from None
 
 
@@ -148,5 +148,5 @@ def _plain(value: Any) -> Any:
 
 def _bad(message: str) -> InvalidArgument:
     return InvalidArgument(
-        message, reason="BadOwnerTerms", remedy="correct it: `cloudless-agent owner show` says whether it is good"
+        message, reason="BadOwnerTerms", remedy="correct the file, then check it with `cloudless-agent owner show`"
     )

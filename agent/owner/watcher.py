@@ -32,8 +32,8 @@ from cloudless.identity.files import write_private
 
 log = structlog.get_logger(__name__)
 
-ACCEPTING = Gauge("cloudless_owner_accepting", "1 while the owner of this device lets it take new work.")
-EVICTING = Gauge("cloudless_owner_evicting", "1 while the owner of this device lets nothing run.")
+ACCEPTING = Gauge("cloudless_owner_accepting", "1 while the owner's terms allow new work on this device.")
+EVICTING = Gauge("cloudless_owner_evicting", "1 while the owner's terms allow nothing to run on this device.")
 
 _INTERVAL_S: Final = 1.0
 _ASK_ANDROID: Final = "on Android, install Termux:API and its app"
@@ -141,7 +141,7 @@ class OwnerWatch:
         if blind and not self._warning:
             log.warning("owner.battery_unknown", floor_percent=floor, remedy=_ASK_ANDROID)
         self._warning = (
-            f"the battery's level cannot be read, so its floor does nothing: {_ASK_ANDROID}" if blind else ""
+            f"the battery level cannot be read, so the battery floor has no effect: {_ASK_ANDROID}" if blind else ""
         )
 
     def _read(self) -> None:

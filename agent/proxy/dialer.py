@@ -84,11 +84,13 @@ class Roads:
                 found = await self._look_up(host, port)
         except (OSError, ValueError, TimeoutError) as error:
             cause = str(error) or "no answer"
-            raise Unavailable(f"{host} is no service, and no name outside: {cause}", reason="Unreachable") from None
+            raise Unavailable(
+                f"{host} is neither a service nor a resolvable external name: {cause}", reason="Unreachable"
+            ) from None
         addresses = list(dict.fromkeys(found))
         if refused := next((each for each in addresses if self._is_own(each)), ""):
             raise PermissionDenied(
-                f"{host} is {refused}, which is not outside",
+                f"{host} resolves to {refused}, which is not an external address",
                 reason="NotOutside",
                 remedy="connect to the device itself without a proxy (NO_PROXY), and to services by their names",
             )
@@ -108,7 +110,7 @@ class Roads:
         """Its addresses. In a thread that ends with the program: a name server that does not answer holds up neither
         other work nor the agent's end. Raises OSError, ValueError."""
         if not self._lookups.acquire(blocking=False):
-            raise OSError("too many names are being looked up")
+            raise OSError("too many concurrent DNS lookups")
         loop = asyncio.get_running_loop()
         answer: asyncio.Future[list[str]] = loop.create_future()
 
@@ -134,8 +136,8 @@ async def _direct(address: str, port: int) -> Road:
     except ConnectionRefusedError:
         raise Unavailable(f"nothing listens at {address}:{port}", reason=_REFUSED) from None
     except (OSError, TimeoutError) as error:
-        cause = str(error) or f"no answer within {_CONNECT_S:g} s"
-        raise Unavailable(f"{address}:{port} is not reached: {cause}", reason="Unreachable") from None
+        cause = str(error) or f"no response within {_CONNECT_S:g} s"
+        raise Unavailable(f"cannot reach {address}:{port}: {cause}", reason="Unreachable") from None
     writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     return _Direct(reader, writer)
 
@@ -186,11 +188,11 @@ class _Relayed:
                 await stream.send(pb.ReachReplicaRequest(start=start))
                 answer = await stream.receive()
             if answer is None or answer.WhichOneof("frame") != "connected":
-                raise Unavailable("the coordinator ended the connection at once", reason="Unreachable")
+                raise Unavailable("the coordinator closed the connection immediately", reason="Unreachable")
         except TimeoutError:
             await stream.close()
             raise Unavailable(
-                f"replica {way.replica_id} is not reached through the coordinators in time", reason="Unreachable"
+                f"timed out connecting to replica {way.replica_id} through the coordinators", reason="Unreachable"
             ) from None
         except BaseException:
             await stream.close()
@@ -203,7 +205,7 @@ class _Relayed:
         try:
             await port_forward.join(self._stream, reader, writer, frame=pb.ReachReplicaRequest)
         except HungUp:
-            raise Unavailable("the connection was cut", reason="ConnectionReset") from None
+            raise Unavailable("the connection was interrupted", reason="ConnectionReset") from None
         except Broken as broken:
             raise broken.error from None
 

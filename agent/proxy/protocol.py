@@ -62,7 +62,7 @@ async def listen(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, adm
     try:
         head = start + await reader.readuntil(b"\r\n\r\n")
     except asyncio.LimitOverrunError:
-        raise Refused(_page("431 Request Header Fields Too Large", "the request's head is too long")) from None
+        raise Refused(_page("431 Request Header Fields Too Large", "the request headers are too long")) from None
     return _http(head, admit)
 
 
@@ -77,13 +77,13 @@ def _http(head: bytes, admit: Admit) -> Request:
         if not parts.scheme and method != "CONNECT":
             raise ValueError
     except ValueError:
-        raise Refused(_page("400 Bad Request", "this is a proxy: ask for http://NAME/ or CONNECT NAME:PORT")) from None
+        raise Refused(_page("400 Bad Request", "this is a proxy: request http://NAME/ or CONNECT NAME:PORT")) from None
     named = [(field.partition(":")[0].strip().lower(), field) for field in fields]
     shown = next((field.partition(":")[2] for name, field in named if name == "proxy-authorization"), "")
     caller, password = _basic(shown)
     if not admit(caller, password):
         challenge = 'Proxy-Authenticate: Basic realm="cloudless"\r\n'
-        text = "say who asks: CLOUDLESS_PROXY of the replica has name and password"
+        text = "proxy authentication required: use the user name and password in the replica's CLOUDLESS_PROXY"
         raise Refused(_page("407 Proxy Authentication Required", text, challenge))
     if method == "CONNECT":
         return Request(caller, host, port, b"HTTP/1.1 200 Connection established\r\n\r\n", _explained)

@@ -21,8 +21,8 @@ from cloudless.agent.runtime.variables import HTTP_PROXY, SOCKS_PROXY
 from cloudless.errors import CloudlessError, FailedPrecondition, ResourceExhausted
 
 log = structlog.get_logger(__name__)
-OPEN = Gauge("cloudless_proxy_connections", "Connections of replicas through this node's proxy that are open now.")
-ASKED = Counter("cloudless_proxy_requests_total", "What replicas asked this node's proxy for, by outcome.", ["result"])
+OPEN = Gauge("cloudless_proxy_connections", "Open replica connections through this node's proxy.")
+ASKED = Counter("cloudless_proxy_requests_total", "Replica requests to this node's proxy, by result.", ["result"])
 
 ADDRESS: Final = "127.0.0.1"
 PER_REPLICA_MAX: Final = 256
@@ -140,7 +140,8 @@ class ServiceProxy:
     async def _road(self, request: protocol.Request) -> Road:
         if self._open[request.caller] > PER_REPLICA_MAX:
             raise ResourceExhausted(
-                f"{request.caller} has {PER_REPLICA_MAX} connections through the proxy", reason="TooManyConnections"
+                f"{request.caller} is at its limit of {PER_REPLICA_MAX} connections through the proxy",
+                reason="TooManyConnections",
             )
         namespace = self._home(request.caller)
         ways = self._reach.find(namespace, request.host, request.port)

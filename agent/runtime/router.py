@@ -228,7 +228,7 @@ class RouterRuntime:
                 await asyncio.gather(*pumps, return_exceptions=True)
 
     async def import_image(self, archive: Path, *, reference: str = "") -> Sequence[Image]:
-        source, what = Source.IMAGE, "keeps images"
+        source, what = Source.IMAGE, "stores images"
         if await asyncio.to_thread(is_module, archive):
             source, what = Source.MODULE, "runs modules"
         runtime = self._runtime_of(source)
@@ -244,7 +244,7 @@ class RouterRuntime:
         """Whether the name is an image's or a module's is known once the registry has been asked."""
         images, modules = self._runtime_of(Source.IMAGE), self._runtime_of(Source.MODULE)
         if images is None and modules is None:
-            raise FailedPrecondition("this node has no runtime that keeps images", reason="RuntimeUnavailable")
+            raise FailedPrecondition("this node has no runtime that stores images", reason="RuntimeUnavailable")
         if images is not None:
             try:
                 return await images.pull_image(reference, tell=tell)
@@ -276,7 +276,7 @@ class RouterRuntime:
     async def image_blob(self, repository: str, digest: str) -> ImageBlob:
         runtime = self._runtime_of(Source.IMAGE)
         if runtime is None:
-            raise NotFound("this node has no runtime that keeps images", reason=BLOB_NOT_FOUND)
+            raise NotFound("this node has no runtime that stores images", reason=BLOB_NOT_FOUND)
         return await runtime.image_blob(repository, digest)
 
 
@@ -298,7 +298,7 @@ async def _views(runtime: Runtime) -> Sequence[SandboxView] | CloudlessError:
     except CloudlessError as error:
         return error
     except OSError as error:  # TimeoutError is one
-        return Unavailable(f"{runtime.name} does not tell what it runs: {error or 'no answer in time'}")
+        return Unavailable(f"cannot list the replicas of runtime {runtime.name}: {error or 'timed out'}")
 
 
 def _narrowed(sandbox: Sandbox, source: Source) -> Sandbox:

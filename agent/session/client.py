@@ -201,8 +201,8 @@ class Session:
             cause=error.message,
             times=self._contested,
             retry_in_ms=int(delay_s * 1000),
-            remedy="two agents run with one identity: stop one, empty its data folder, and enrol it under its own "
-            "name; restart the other to have it connected at once",
+            remedy="two agents use the same identity: stop one, empty its data directory and enroll it under its own "
+            "name; restart the other to reconnect it immediately",
         )
         await asyncio.sleep(delay_s)
 
@@ -306,4 +306,4 @@ def _failure(task: asyncio.Task[None]) -> BaseException | None:
 
 
 def _words(error: BaseException | None) -> str:
-    return "the coordinator ended the stream" if error is None else str(error) or type(error).__name__
+    return "the coordinator closed the stream" if error is None else str(error) or type(error).__name__

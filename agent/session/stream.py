@@ -152,7 +152,7 @@ class Link:
         await self._send(pb.ConnectRequest(hello=hello))
         answer = await self.stream.receive()
         if answer is None or answer.WhichOneof("message") != "welcome":
-            raise Unavailable("the coordinator did not welcome this node", reason="NoWelcome")
+            raise Unavailable("the coordinator did not accept this node's session", reason="NoWelcome")
         welcome = answer.welcome
         self.coordinator_id = welcome.coordinator_id
         interval_ms = welcome.heartbeat_interval_ms or HEARTBEAT_INTERVAL_MS_DEFAULT
@@ -230,7 +230,7 @@ class Link:
         next_s = self._now_s()
         while True:
             if self._now_s() - self._heard_s > silence_s:
-                raise Unavailable(f"no word from the coordinator for {silence_s:.0f} s", reason="CoordinatorSilent")
+                raise Unavailable(f"no message from the coordinator for {silence_s:.0f} s", reason="CoordinatorSilent")
             if self.doubt:
                 self._on_doubt()
             sequence += 1
@@ -245,7 +245,7 @@ class Link:
                 async with asyncio.timeout(silence_s):
                     await self._send(pb.ConnectRequest(heartbeat=beat))
             except TimeoutError:
-                raise Unavailable("the stream takes no more messages", reason="CoordinatorSilent") from None
+                raise Unavailable("the stream no longer accepts messages", reason="CoordinatorSilent") from None
             # Against a fixed schedule, so that sending does not stretch the interval; a suspend is not made up for.
             next_s = max(next_s + self._interval_s, self._now_s())
             await asyncio.sleep(next_s - self._now_s())

@@ -158,7 +158,7 @@ class GrpcStream(Generic[Out, In]):
     async def _end(self) -> CloudlessError:
         """Why the call ended, which gRPC tells only on asking."""
         if await self._call.code() is grpc.StatusCode.OK:  # the other side wants nothing more
-            return Unavailable("the other side has ended the stream", reason="StreamClosed")
+            return Unavailable("the peer closed the stream", reason="StreamClosed")
         status = grpc.aio.AioRpcError(
             await self._call.code(),
             await self._call.initial_metadata(),

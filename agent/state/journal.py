@@ -128,7 +128,7 @@ def decode_time(payload: bytes) -> TimePoint:
         document = json.loads(payload)
         times = document["trusted_ms"], document["boottime_ms"]
         if any(type(time) is not int or not 0 <= time < 2**53 for time in times):
-            raise ValueError(f"{times} are no times")
+            raise ValueError(f"{times} are not valid times")
         return TimePoint(times[0], times[1], str(document["boot_id"]))
     except (ValueError, TypeError, KeyError, AttributeError, RecursionError) as error:
         raise Corrupt(f"not a time: {error}", reason="JournalDamaged") from None
@@ -292,7 +292,7 @@ class Journal:
                         "journal.write_failed",
                         files=sorted(self._unsaved),
                         cause=str(error),
-                        remedy="free space on the disk of the data folder; it is tried again until then",
+                        remedy="free space on the data directory's disk; the write is retried until it succeeds",
                     )
                 refused = True
                 await asyncio.sleep(_RETRY_DELAY_S)
@@ -364,4 +364,4 @@ def _message(message_type: type[M], payload: bytes) -> M:
         message: M = message_type.FromString(payload)
         return message
     except DecodeError as error:
-        raise Corrupt(f"not what it says: {error}", reason="JournalDamaged") from None
+        raise Corrupt(f"malformed content: {error}", reason="JournalDamaged") from None

@@ -63,7 +63,7 @@ class Grants:
         except DecodeError:
             raise Corrupt("not an assignment lease", reason="LeaseMalformed") from None
         if not 0 < lease.issued_at_ms <= lease.expires_at_ms < _TIME_MS_MAX or lease.revision < 0:
-            raise Corrupt("the times of the lease make no sense", reason="LeaseMalformed")
+            raise Corrupt("the lease's times are inconsistent", reason="LeaseMalformed")
         signature = Signature(message.signature, tuple(message.certificates))
         self._verifier.verify(ASSIGNMENT_LEASE, message.lease, signature, kind=COORDINATOR, at_ms=lease.issued_at_ms)
         if (lease.trust_domain, lease.node_id) != (self._node.trust_domain, self._node.name):
@@ -78,7 +78,7 @@ class Grants:
         """As `renewal`, for a whole set. Raises Unauthenticated with reason `AssignmentsAltered`, too."""
         lease = self.renewal(message.lease).lease
         if hashlib.sha256(message.assignments).digest() != lease.digest:
-            raise Unauthenticated("these are not the assignments that were signed", reason="AssignmentsAltered")
+            raise Unauthenticated("the assignments do not match their signature", reason="AssignmentsAltered")
         try:
             listed = pb.AssignmentList.FromString(message.assignments)
             assignments = tuple(from_proto(each, Assignment) for each in listed.assignments)

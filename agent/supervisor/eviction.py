@@ -26,9 +26,9 @@ from cloudless.observe.counters import from_zero
 
 log = structlog.get_logger(__name__)
 
-PRESSURE = Gauge("cloudless_node_pressure", "1 while this node runs short of it.", ["resource"])
+PRESSURE = Gauge("cloudless_node_pressure", "1 while this node is under pressure for the resource.", ["resource"])
 EVICTIONS = from_zero(
-    Counter("cloudless_evictions_total", "Replicas that this node ended for its own sake.", ["resource"]), *Word
+    Counter("cloudless_evictions_total", "Replicas evicted because of node pressure.", ["resource"]), *Word
 )
 
 EVICTED: Final = "Evicted"
@@ -197,7 +197,7 @@ class PressureWatch:
         chosen = pressure.victim(candidates)
         if chosen is None:
             return
-        message = f"the node is short of {word.value}: {story}; priority {chosen.priority}, {_uses(word, chosen)}"
+        message = f"the node is low on {word.value}: {story}; priority {chosen.priority}, {_uses(word, chosen)}"
         if self._supervisor.evict(chosen.replica_id, EVICTED, message):
             self._state = pressure.evicted(self._state, now_ms=self._clock.monotonic_ms())
             EVICTIONS.labels(word.value).inc()

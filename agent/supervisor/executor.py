@@ -214,7 +214,9 @@ class Effects:
             preparing.cancel()
             await asyncio.gather(preparing, return_exceptions=True)
         if preparing.cancelled():
-            return m.OperationFailed(operation.container, "StartGivenUp", "it was not wanted any more", ambiguous=False)
+            return m.OperationFailed(
+                operation.container, "StartGivenUp", "the start is no longer needed", ambiguous=False
+            )
         return preparing.result()
 
     async def _probe(self, replica_id: str, check: m.RunProbe) -> None:
@@ -233,7 +235,7 @@ class Effects:
             return
         secrets = redaction.known(replica=replica_id)
         ok: bool | None = False
-        detail = "no time was left for it"
+        detail = "no time was left to run the hook"
         with contextlib.suppress(TimeoutError):  # of waiting for a turn; its own is the prober's
             async with asyncio.timeout(hook.probe.timeout_ms / 1000 + _HOOK_MARGIN_S):
                 ok, detail = await self._prober(replica_id, assignment, hook)

@@ -136,7 +136,7 @@ class Tenure:
                 "lease.expired",
                 replicas=lapsed,
                 cause="no coordinator has renewed their lease in time",
-                remedy="they are started again when a coordinator is in reach; see disruption.leaseDuration",
+                remedy="they restart when a coordinator is reachable; see disruption.leaseDuration",
             )
         if renewed:
             log.info("lease.renewed", replicas=renewed)

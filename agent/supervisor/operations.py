@@ -140,7 +140,7 @@ def _failure(error: Exception, operation: m.Operation, container: str) -> m.Even
         definite = isinstance(error, FailedPrecondition | InvalidArgument)
         return m.OperationFailed(container, error.reason, error.message, permanent, ambiguous=not definite)
     if isinstance(error, TimeoutError):
-        return m.OperationFailed(container, "RuntimeTimeout", "the runtime did not answer in time")
+        return m.OperationFailed(container, "RuntimeTimeout", "the runtime did not respond in time")
     if isinstance(error, OSError) and error.filename and (said := explained(error)) is not None:
         return m.OperationFailed(container, said.reason, said.message)
     log.error("operation.broke", operation=type(operation).__name__, container=container, exc_info=error)

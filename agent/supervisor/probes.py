@@ -93,7 +93,7 @@ class NetworkProber:
                 return await self._check(container, check)
         except TimeoutError:
             place = _place(container, check)
-            return False, f"no answer{f' from {place}' if place else ''} within {limit_ms} ms"
+            return False, f"no response{f' from {place}' if place else ''} within {limit_ms} ms"
         except (Unavailable, NotFound) as error:
             return None, error.message
         except OSError as error:
@@ -107,7 +107,7 @@ class NetworkProber:
         probe = check.probe
         wanted = probe.http or probe.tcp or probe.grpc
         if wanted is None:
-            return False, "the probe says nothing to check"
+            return False, "the probe specifies no check"
         port = port_of(container, wanted.port)
         if port is None:
             return False, f"the container has no port named {wanted.port}"
@@ -130,13 +130,13 @@ class NetworkProber:
             lines = [f"{k}: {v}" for k, v in headers.items() if k.lower() not in given]
             lines += [f"{k}: {v}" for k, v in probe.headers.items()]
             if any("\r" in line or "\n" in line for line in lines) or any(c in (probe.path or "/") for c in " \r\n"):
-                return False, "the probe's path or headers hold a line break or space"
+                return False, "the probe's path or headers contain a line break or space"
             head = "\r\n".join([f"GET {probe.path or '/'} HTTP/1.1", *lines, "Connection: close"])
             writer.write(head.encode() + b"\r\n\r\n")
             await writer.drain()
             parts = (await reader.readline()).split(None, 2)
             if len(parts) < 2 or not parts[0].startswith(b"HTTP/") or not parts[1].isdigit():
-                return False, "the answer is not HTTP"
+                return False, "the response is not HTTP"
             status = int(parts[1][:4])
             return 200 <= status <= 399, f"HTTP status {status}"
         finally:

@@ -82,7 +82,7 @@ class Looking:
         loop = asyncio.get_running_loop()
         while True:
             late = loop.call_later(_SUBSCRIBED_DELAY_S, self.resync)
-            cause = "it ended"
+            cause = "the stream ended"
             try:
                 async for event in self._runtime.events():
                     delay_s = _RETRY_DELAY_S_MIN

@@ -64,7 +64,7 @@ async def test_an_exec_check_that_takes_too_long_is_killed(device, runtime):
         await asyncio.sleep(0.2)
         before, now = now, await pids(runtime, replica)
     began = time.monotonic()
-    assert await replica.check(exec_probe(device, Spin(), timeout_ms=300)) == (False, "no answer within 300 ms")
+    assert await replica.check(exec_probe(device, Spin(), timeout_ms=300)) == (False, "no response within 300 ms")
     assert time.monotonic() - began < 5
     deadline = time.monotonic() + 10
     while await pids(runtime, replica) > before:  # it is dead; the kernel takes its time to count it so

@@ -89,7 +89,7 @@ async def test_a_probe_that_times_out_leaves_no_process_behind(runtime, script, 
     spec, first = await launch(runtime)
     bystander = await runtime.exec(ExecRequest("r1", "main", ("sleep", "601")))
     try:
-        assert await probe(runtime, spec, script) == (False, "no answer within 1000 ms")
+        assert await probe(runtime, spec, script) == (False, "no response within 1000 ms")
         assert processes(first, zombies=is_reaped) == ["sleep 600", "sleep 601"]
     finally:
         await bystander.close()

@@ -105,11 +105,11 @@ def test_a_tar_stream_there_and_back(fabric: LocalFabric, work: Path, tree: Path
 @pytest.mark.parametrize(
     ("arguments", "code", "said"),
     [
-        (("box:/etc/passwd", "X"), 1, "not in the replica's own folder"),
-        (("box:/tmp/../etc/passwd", "X"), 3, "there is no"),
-        (("box:/tmp/nosuch", "X"), 3, "there is no /tmp/nosuch"),
-        (("/etc/passwd", "box:/tmp/no/such/folder"), 3, "there is no"),
-        (("/etc/passwd", "box:/tmp/nosuch/"), 3, "there is no folder"),
+        (("box:/etc/passwd", "X"), 1, "outside the replica's directory"),
+        (("box:/tmp/../etc/passwd", "X"), 3, "does not exist"),
+        (("box:/tmp/nosuch", "X"), 3, "/tmp/nosuch does not exist"),
+        (("/etc/passwd", "box:/tmp/no/such/folder"), 3, "does not exist"),
+        (("/etc/passwd", "box:/tmp/nosuch/"), 3, "directory /tmp/nosuch/ does not exist"),
         (("/nosuch/x", "box:/tmp"), 3, "/nosuch/x does not exist"),
         (("/etc", "/tmp"), 2, "one of SRC and DST"),
         (("box:/tmp", "box:/tmp"), 2, "one of SRC and DST"),
@@ -137,7 +137,7 @@ def test_links_lead_nowhere_else(fabric: LocalFabric, work: Path, tmp_path: Path
         (hostile / name).symlink_to(target)
     for path in ("absolute", "up/passwd", "proc/passwd"):
         done = here(fabric, "cp", f"box:/tmp/hostile/{path}", str(tmp_path / "got"), check=False)
-        assert (done.returncode, "there is no" in done.stderr) == (3, True), done.stderr
+        assert (done.returncode, "does not exist" in done.stderr) == (3, True), done.stderr
         assert not (tmp_path / "got").exists()
     (tmp_path / "file").write_text("new")
     for path in ("absolute/x", "up/x", "proc/x"):

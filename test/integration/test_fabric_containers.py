@@ -199,7 +199,7 @@ def test_the_host_itself_where_policy_and_the_owner_of_the_device_allow_it(fabri
 
     fabric.wait_for(lambda: replicas("host"), what="a pending replica", timeout_s=10)
     explained = fabric.ctl("explain", "placement", "host", check=False).stdout
-    assert "privileged is not available: its owner has not allowed it" in explained
+    assert "privileged is not available: not allowed by the device's owner" in explained
     allow_privileged(fabric, "n2", True)
     fabric.wait_for(lambda: placed() == [("n2", True)], what="a replica on the host's network", timeout_s=30)
     (replica,) = replicas("host")

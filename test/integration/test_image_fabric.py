@@ -25,7 +25,7 @@ def registry(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def private(tmp_path_factory):
-    """One that wants to know who asks."""
+    """One that requires credentials for."""
     place = tmp_path_factory.mktemp("private")
     return DebianRegistry(place, auth=registries.basic_auth(place / "auth"))
 
@@ -146,7 +146,7 @@ def test_a_workload_has_its_images_pulled_with_its_own_credentials(fabric, priva
         assert fabric.ctl("logs", "mine").stdout == "mine"
         # Nobody else on the node is anybody to the registry by that.
         fabric.ctl("apply", "-f", "-", stdin=manifest("stranger", other))
-        reason_of(fabric, "stranger", "wants to know who asks")
+        reason_of(fabric, "stranger", "requires credentials for")
 
     fabric.ctl("apply", "-f", "-", stdin=manifest("afterwards", later, secrets=regcred))
     reason_of(fabric, "afterwards", "RegistryUnavailable")

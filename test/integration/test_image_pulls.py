@@ -319,7 +319,7 @@ async def test_the_registry_is_away(node, tmp_path):
             await asyncio.sleep(0.01)
     reason, message = node.told[0]
     assert reason == "ImagePullBackOff"
-    assert "pulled again in" in message
+    assert "; retrying in" in message
     with running(registry):
         again.cancel()
         await asyncio.gather(again, return_exceptions=True)

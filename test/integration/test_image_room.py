@@ -139,7 +139,7 @@ async def test_in_need_of_disk_a_pull_ends_before_anything_that_runs(node, regis
     assert await node.runtime.prune_images(frozenset(), unused_for_ms=0, enough=lambda: False) == []
     refused = await pulling
     assert refused.reason == "DiskFull"
-    assert "while the image was pulled" in refused.message
+    assert "during the pull" in refused.message
     assert node.kept() == []
 
     # The next attempt looks first whether there is room.

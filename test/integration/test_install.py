@@ -108,7 +108,7 @@ def install(machine: Machine) -> None:
     """A coordinator, and a node by the line that it prints."""
     refused = machine.run(INSTALL, "--role", "agent", check=False)
     assert refused.returncode == 1
-    assert "run the line that `cloudlessctl join` prints" in refused.stderr
+    assert "run the command that `cloudlessctl join` prints" in refused.stderr
     machine.run(INSTALL, "--role", "coordinator", "--name", "c1")
     for built in ("_fastpath", "_http2", "_codec", "_syncer"):  # there is a compiler
         assert machine.run("find", "/opt/cloudless", "-name", f"{built}.*").stdout
@@ -126,7 +126,7 @@ def put_to_work(machine: Machine) -> list[str]:
     machine.run("cloudlessctl", "image", "import", "/tmp/box.tar")
     machine.run("cloudlessctl", "apply", "-f", "-", "--wait", stdin=WORK)
     machine.run("cloudlessctl", "doctor")
-    assert "127.0.0.1:8443 answers" in machine.run("cloudless-agent", "doctor").stdout
+    assert "127.0.0.1:8443 responds" in machine.run("cloudless-agent", "doctor").stdout
     return pids(machine)
 
 
@@ -147,7 +147,7 @@ def test_a_device_is_installed_works_is_upgraded_and_is_as_before(machine: Machi
     broken = machine.run("/tmp/broken/deployments/install", "--role", "agent", check=False)
     assert broken.returncode == 1
     assert "a broken version" in broken.stderr
-    assert "The programs from before run again" in broken.stderr
+    assert "The previous version is running again" in broken.stderr
     machine.run("cloudlessctl", "wait", "node/pi-1", "--for", "ready")
     assert pids(machine) == before
 
@@ -188,11 +188,11 @@ def test_a_coordinator_is_restored_and_members_are_replaced(machine: Machine) ->
 
     in_use = machine.run(*as_coordinator, "c5", "--restore", "/tmp/fabric.backup", check=False)
     assert in_use.returncode == 1
-    assert f"this machine has a coordinator, whose state is in {STATE}." in in_use.stderr
+    assert f"this machine already has a coordinator, with its state in {STATE}." in in_use.stderr
     assert coordinators(machine) == {"c1": "leader"}
     machine.run("systemctl", "stop", "cloudless-coordinator")
     machine.run("mv", STATE, f"{STATE}.old")
-    assert "The coordinator runs." in machine.run(*as_coordinator, "c5", "--restore", "/tmp/fabric.backup").stdout
+    assert "The coordinator is running." in machine.run(*as_coordinator, "c5", "--restore", "/tmp/fabric.backup").stdout
     assert coordinators(machine) == {"c5": "leader"}
 
     machine.run("sh", "-c", ELSEWHERE)
@@ -201,7 +201,8 @@ def test_a_coordinator_is_restored_and_members_are_replaced(machine: Machine) ->
         machine.run(*empty)
         token = machine.run("cloudlessctl", "cluster", "add", name).stdout
         assert (
-            "The coordinator runs." in machine.run(*as_coordinator, name, "--join-token-file", "-", stdin=token).stdout
+            "The coordinator is running."
+            in machine.run(*as_coordinator, name, "--join-token-file", "-", stdin=token).stdout
         )
         assert set(coordinators(machine)) == {"c1", name}
         assert machine.run("find", "/var/lib/private", "-name", "join.token").stdout == ""

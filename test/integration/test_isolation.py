@@ -354,8 +354,8 @@ def test_a_volume_holds_what_it_may_hold(measured):
 
 def test_without_loop_devices_storage_is_measured(measured):
     assert measured.measured_storage == {
-        "layer-of-32": "the root file system of container main holds 48.0Mi of at most 32.0Mi",
-        "volume-of-32": "the volume data holds 48.0Mi of at most 32.0Mi",
+        "layer-of-32": "the root file system of container main uses 48.0Mi, and its limit is 32.0Mi",
+        "volume-of-32": "the volume data uses 48.0Mi, and its limit is 32.0Mi",
         "both-of-64": "",
     }
 

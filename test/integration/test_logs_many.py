@@ -143,7 +143,7 @@ def test_what_the_run_before_printed_and_what_is_kept_when_it_is_gone(fabric: Lo
     assert here(fabric, "logs", "-p", restarted["id"]).stdout == "first\nlast words\n"
     assert here(fabric, "logs", "-p", restarted["id"], "--tail", "1").stdout == "last words\n"
     none = here(fabric, "logs", "-p", replicas(fabric)[0]["id"], check=False)
-    assert (none.returncode, "there is no earlier run" in none.stderr) == (1, True), none.stderr
+    assert (none.returncode, "there is no previous run" in none.stderr) == (1, True), none.stderr
     here(fabric, "delete", "workload", "again", "--wait")
     assert here(fabric, "get", "replica", restarted["id"], check=False).returncode == 3
     assert here(fabric, "logs", restarted["id"]).stdout == "first\nlast words\nsecond\n"

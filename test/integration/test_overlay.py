@@ -215,7 +215,7 @@ def test_replicas_on_different_nodes_reach_each_other(fabric, pair):
     assert shown.startswith(f"n1 reaches n2 directly at {fabric.net.address('n2')}:"), shown
     described = fabric.ctl("describe", "node", "n2").stdout
     assert f"{fabric.net.address('n2')}:" in described
-    for name, fast in (("n1", "overlay.fast-path yes -"), ("n2", "overlay.fast-path no switched off: mesh.fast_path")):
+    for name, fast in (("n1", "overlay.fast-path yes -"), ("n2", "overlay.fast-path no disabled: mesh.fast_path")):
         lines = fabric.ctl("describe", "node", name).stdout.splitlines()
         assert fast in [" ".join(line.split()) for line in lines]
 

@@ -89,7 +89,7 @@ def pause(fabric: LocalFabric, node: str) -> None:
 
 
 def resume(fabric: LocalFabric, node: str) -> None:
-    assert "notice" in owner(fabric, "resume", node=node)
+    assert "applied the change" in owner(fabric, "resume", node=node)
     fabric.wait_for(lambda: told(fabric, node).owner.accepting, what="the resume to be told", timeout_s=10)
 
 

@@ -201,7 +201,7 @@ def test_nobody_listens_and_a_reset_are_told(fabric: LocalFabric) -> None:
         with running.connect() as connection, contextlib.suppress(ConnectionResetError):
             assert connection.recv(1) == b""
         assert "nothing listens on port 18081" in running.wait_said("nothing listens")
-        running.wait_said("hint: the program has to listen")
+        running.wait_said("hint: the program must listen")
         with socket.create_connection(("127.0.0.1", running.ports[1]), timeout=10) as connection:
             connection.sendall(b"reset")
             with pytest.raises(ConnectionResetError):

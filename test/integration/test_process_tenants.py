@@ -152,7 +152,7 @@ async def test_on_a_device_with_few_user_ids_replicas_share_one(device, monkeypa
     await device.runtime.stop_container("one", "main", grace_ms=0)
     assert await device.finish("one", "echo 1 > file && cat file", attempt=1) == (0, "1")
     _, features = await device.runtime.describe()
-    assert next(f.detail for f in features if f.name == "process.user").startswith("65534 for all")
+    assert next(f.detail for f in features if f.name == "process.user").startswith("all replicas run as 65534")
 
 
 async def test_a_replica_of_an_earlier_version_gets_its_own_user_and_keeps_its_files(device, monkeypatch):

@@ -365,7 +365,7 @@ async def test_out_of_memory_says_so_with_the_limit_and_becomes_a_crash_loop(nod
         await node.until(lambda: node.status("web-1").reason == "CrashLoopBackOff")
         container = node.status("web-1").containers[0]
         assert (container.last_reason, container.last_exit_code) == ("OOMKilled", 128 + signal.SIGKILL)
-        assert "its memory limit of 32Mi; starts again after" in container.message
+        assert "its memory limit of 32Mi; restarting after" in container.message
         assert container.retry_at_ms > container.finished_at_ms
         await node.stop(wanted)
         await node.until(lambda: node.gone(wanted))

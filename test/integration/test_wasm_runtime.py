@@ -199,10 +199,10 @@ async def test_what_cannot_run_is_not_imported(device, tmp_path):
     foreign.write_bytes(wasmtime.wat2wasm('(module (import "env" "x" (func)) (func (export "_start")))'))
     broken = tmp_path / "broken.wasm"
     broken.write_bytes(b"\0asm nonsense")
-    for path, why in ((library, "exports no _start"), (foreign, "imports env"), (broken, "no module that can run")):
+    for path, why in ((library, "exports no _start"), (foreign, "imports env"), (broken, "not a runnable module")):
         with pytest.raises(InvalidArgument, match=why):
             await runtime.import_image(path, reference="test/bad:1")
-    with pytest.raises(InvalidArgument, match="no name"):
+    with pytest.raises(InvalidArgument, match="does not contain a name"):
         await runtime.import_image(module(tmp_path, "hello"))
     assert list(await runtime.images()) == []
     sandbox = sandbox_of("bad")
@@ -215,7 +215,7 @@ async def test_what_cannot_run_is_not_imported(device, tmp_path):
 async def test_nothing_else_is_run_inside_of_a_module(device, tmp_path):
     runtime = await device()
     sandbox = await launch(runtime, tmp_path, "loop")
-    with pytest.raises(FailedPrecondition, match="inside of a module"):
+    with pytest.raises(FailedPrecondition, match="cannot exec in a WebAssembly module"):
         await runtime.exec(ExecRequest(sandbox.replica_id, "main", ["true"]))
 
 

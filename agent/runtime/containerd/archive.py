@@ -139,7 +139,7 @@ def blob_chunks(file: BinaryIO, blob: Blob, *, start: int = 0) -> Iterator[bytes
         file.seek(position)
         piece = file.read(min(_CHUNK, end - position))
         if not piece:
-            raise InvalidArgument("the archive became shorter while it was read", reason="BadArchive")
+            raise InvalidArgument("the archive was truncated while it was being read", reason="BadArchive")
         yield piece
         position += len(piece)
 
@@ -272,7 +272,7 @@ def _document(file: BinaryIO, index: TarIndex, descriptor: Mapping[str, Any]) ->
 def _layer(index: TarIndex, descriptor: Mapping[str, Any]) -> Blob:
     member = index.find(_blob_name(descriptor))
     if member.size != descriptor["size"]:
-        raise BadArchive(f"the layer {descriptor['digest']} does not have the size that its manifest says")
+        raise BadArchive(f"the size of layer {descriptor['digest']} does not match its manifest")
     media_type = str(descriptor.get("mediaType", "")) or LAYER
     return Blob(media_type, str(descriptor["digest"]), member.size, offset=member.offset)
 

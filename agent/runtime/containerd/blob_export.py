@@ -37,11 +37,11 @@ class Shelf:
             if _is_of(each.name, wanted) and digest in await self._parts_of(each.target.digest):
                 break
         else:
-            raise NotFound(f"no image of {repository} here has {digest}", reason=BLOB_NOT_FOUND)
+            raise NotFound(f"no image of {repository} on this node has {digest}", reason=BLOB_NOT_FOUND)
         try:
             found = await self._client.call(self._client.content.Info, content_pb2.InfoRequest(digest=digest))
         except NotFound:  # of another platform
-            raise NotFound(f"{digest} of {repository} is not here", reason=BLOB_NOT_FOUND) from None
+            raise NotFound(f"{digest} of {repository} is not on this node", reason=BLOB_NOT_FOUND) from None
 
         async def read(offset: int) -> AsyncGenerator[bytes, None]:
             request = content_pb2.ReadContentRequest(digest=digest, offset=offset)

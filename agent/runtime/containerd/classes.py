@@ -68,7 +68,7 @@ def _missing(kind: _Kind) -> str:
     if shutil.which(kind.program) is None:
         return f"{kind.program} is not installed"
     if kind.needs_kvm and not os.access("/dev/kvm", os.R_OK | os.W_OK):
-        return "there is no /dev/kvm that the agent may use"
+        return "/dev/kvm is missing or not accessible to the agent"
     if kind.needs_one_cgroup_version and cgroups.hybrid():
-        return f"{kind.program} refuses to work where cgroup v1 and v2 are mounted beside each other"
+        return f"{kind.program} does not support a hybrid cgroup v1 and v2 hierarchy"
     return ""

@@ -70,7 +70,7 @@ def translate(error: grpc.aio.AioRpcError) -> CloudlessError:
     details = error.details() or error.code().name
     if error.code() is grpc.StatusCode.UNAVAILABLE:
         return Unavailable(
-            f"containerd does not answer: {details}", reason="RuntimeUnavailable", remedy="is containerd running?"
+            f"containerd does not respond: {details}", reason="RuntimeUnavailable", remedy="is containerd running?"
         )
     # the daemon's own clock may be the first to notice that the time is over
     if error.code() is grpc.StatusCode.UNKNOWN and details.startswith("context deadline exceeded"):

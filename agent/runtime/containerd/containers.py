@@ -73,7 +73,7 @@ class Containers:
         """Raises NotFound."""
         record = await self._tasks.find(labels.container_id(replica_id, container))
         if record is None:
-            raise NotFound(f"replica {replica_id} has no container {container} here")
+            raise NotFound(f"replica {replica_id} has no container {container} on this node")
         return record
 
     async def running(self, replica_id: str, container: str) -> tuple[containers_pb2.Container, process_pb2.Process]:
@@ -82,7 +82,7 @@ class Containers:
         task = await self._tasks.process(record.id)
         if task is None or task.status == process_pb2.STOPPED:
             raise FailedPrecondition(
-                f"container {container} of {replica_id} does not run", reason="ContainerNotRunning"
+                f"container {container} of {replica_id} is not running", reason="ContainerNotRunning"
             )
         return record, task
 

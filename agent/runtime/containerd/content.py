@@ -126,7 +126,7 @@ async def _write(
                 await write_to(call, request)
                 answer: Any = await call.read()
         except TimeoutError:
-            raise DeadlineExceeded("containerd does not take the content", reason="RuntimeTimeout") from None
+            raise DeadlineExceeded("containerd did not accept the content", reason="RuntimeTimeout") from None
         except grpc.aio.AioRpcError as error:
             raise translate(error) from None
         except asyncio.InvalidStateError:  # the call ended before: its status says why
@@ -194,7 +194,7 @@ def _named(error: CloudlessError) -> CloudlessError:
     if "no space left on device" not in error.message:
         return error
     return ResourceExhausted(
-        "the node's disk is full", reason="DiskFull", remedy="free space on the node, or use another"
+        "the node's disk is full", reason="DiskFull", remedy="free disk space on the node, or use another node"
     )
 
 

@@ -78,7 +78,7 @@ class ContainerdExec:
                 if not isinstance(error, FailedPrecondition) or not session._runtime_failed:
                     raise
                 if attempt == _STARTS_MAX:
-                    remedy = "see whether it has as many processes as its limit allows (resources.limits.pids)"
+                    remedy = "check whether the container is at its process limit (resources.limits.pids)"
                     raise FailedPrecondition(error.message, reason=error.reason, remedy=remedy) from None
         session._waiter = asyncio.create_task(session._wait_for_exit())
         return session
@@ -143,7 +143,9 @@ class ContainerdExec:
                 await self._kill()
                 await outcome(self._waiter)
                 if self._was_cut_off:
-                    raise Unavailable("containerd was away while it ran", reason="RuntimeUnavailable")
+                    raise Unavailable(
+                        "containerd became unavailable while the command ran", reason="RuntimeUnavailable"
+                    )
         finally:
             self._close_streams()
 
@@ -193,10 +195,10 @@ class ContainerdExec:
             start = tasks_pb2.StartRequest(container_id=self._container_id, exec_id=self._id)
             self._pid = (await self._client.call(self._client.tasks.Start, start, timeout=TASK_TIMEOUT_S)).pid
         except NotFound:
-            raise FailedPrecondition("the container does not run", reason="ContainerNotRunning") from None
+            raise FailedPrecondition("the container is not running", reason="ContainerNotRunning") from None
         except Internal as error:
             if "cannot exec in a stopped" in error.message or "container not running" in error.message:
-                raise FailedPrecondition("the container does not run", reason="ContainerNotRunning") from None
+                raise FailedPrecondition("the container is not running", reason="ContainerNotRunning") from None
             self._runtime_failed = _RUNTIME_FAILED in error.message
             raise start_failure(error.message) from None
         self._forget_whole()

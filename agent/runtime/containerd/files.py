@@ -25,9 +25,9 @@ def access(record: containers_pb2.Container, pid: int) -> FileAccess:
     """`pid` is that of the container's first process. Raises FailedPrecondition (`FeatureMissing`)."""
     if not record.runtime.name.startswith(_HERE):
         raise FailedPrecondition(
-            f"files of containers that {record.runtime.name} runs are out of reach",
+            f"cannot access the files of containers that {record.runtime.name} runs",
             reason="FeatureMissing",
-            remedy="copy through a program inside: `cloudlessctl exec -i REPLICA -- tar x`",
+            remedy="copy with a program in the container: `cloudlessctl exec -i REPLICA -- tar x`",
         )
     process: Mapping[str, Any] = json.loads(record.spec.value)["process"]
     user = process.get("user", {})

@@ -114,7 +114,7 @@ def features(
         _feature("containerd.egress", not (cause := egress.why_not() or isolation.why_not()), "nftables", cause),
         _feature(
             "containerd.egress-names",
-            not (cause := cause or ("" if resolves else "its replicas do not ask the agent's resolver")),
+            not (cause := cause or ("" if resolves else "replicas on this node do not use the agent's resolver")),
             "nftables",
             cause,
         ),
@@ -125,10 +125,10 @@ def features(
         for name in ("cpu", "memory", "pids")
     ]
     without_room, without_shape = storage.why_no_limits(), _why_no_shaping()
-    held = f"measured now and then: {without_room}" if without_room else "ext4 on loop devices"
+    held = f"measured periodically: {without_room}" if without_room else "ext4 on loop devices"
     found += [
-        _feature("containerd.volumes", True, "folders of a replica's own", ""),
-        _feature("containerd.volume-files", True, "those of the manifest, and of secrets", ""),
+        _feature("containerd.volumes", True, "per-replica directories", ""),
+        _feature("containerd.volume-files", True, "from the manifest and from secrets", ""),
         _feature("containerd.secret-variables", True, "from memory", ""),
         _feature("containerd.volume-from-image", True, "copied at the first start", ""),
         _feature("containerd.shm-size", True, "tmpfs shared by the replica", ""),
@@ -159,7 +159,7 @@ def _app_armor(host: Host, failure: str) -> list[Feature]:
 def _privileged(host: Host) -> Feature:
     """A privileged container has the agent's own rights, whatever those are; without SYS_ADMIN they are none."""
     lacking = ", ".join(name for name in security.ALL_CAPABILITIES if name not in host.capabilities)
-    detail = f"all of the agent's own rights, which are without {lacking}" if lacking else "every capability"
+    detail = f"all of the agent's capabilities, which exclude {lacking}" if lacking else "every capability"
     return _feature("containerd.privileged", _SYS_ADMIN in host.capabilities, detail, "the agent has no CAP_SYS_ADMIN")
 
 
@@ -175,7 +175,7 @@ def _why_no_services() -> str:
 
 
 def _local_profile(name: str, cause: str) -> Feature:
-    return Feature(f"seccomp.{name}", not cause, cause or "of the device's owner")
+    return Feature(f"seccomp.{name}", not cause, cause or "provided by the device's owner")
 
 
 def _why_no_selinux() -> str:

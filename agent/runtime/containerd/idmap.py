@@ -57,7 +57,7 @@ def shifted(mounts: Sequence[Any], users: Users) -> Sequence[Any]:
     """A snapshot's mounts as the replica's users see them. `release` the folder once they are mounted. Raises
     FailedPrecondition(reason="FeatureMissing")."""
     if len(mounts) != 1 or mounts[0].type != "overlay":
-        raise FailedPrecondition("hostUsers: false needs the snapshotter overlayfs", reason="FeatureMissing")
+        raise FailedPrecondition("hostUsers: false requires the overlayfs snapshotter", reason="FeatureMissing")
     release(users.layers)
     options = dict(option.partition("=")[::2] for option in mounts[0].options)
     clones = []
@@ -100,7 +100,7 @@ def why_not(directory: Path, *, state: Path) -> str:
     for folder in (state, *state.parents):
         with contextlib.suppress(OSError):
             if not folder.stat().st_mode & 0o001:
-                return f"only the owner of {folder} can enter it, and containerd's state is below"
+                return f"{folder} contains containerd's state and is accessible only to its owner"
     try:
         with tempfile.TemporaryDirectory(dir=directory, prefix=".users-") as scratch:
             place = Path(scratch)
@@ -155,4 +155,4 @@ def _run(*command: str) -> None:
 
 def _impossible(error: OSError) -> FailedPrecondition:
     cause = error.strerror or str(error)
-    return FailedPrecondition(f"this kernel gives no users of a replica's own: {cause}", reason="FeatureMissing")
+    return FailedPrecondition(f"this kernel cannot give a replica a user namespace: {cause}", reason="FeatureMissing")

@@ -23,9 +23,9 @@ from cloudless.config import RegistriesConfig
 from cloudless.errors import ResourceExhausted
 
 _NO_ROOM: Final = ResourceExhausted(
-    "the node ran short of disk while the image was pulled",
+    "the node ran low on disk space during the pull",
     reason=DISK_FULL,
-    remedy="free space on the node, or use another",
+    remedy="free disk space on the node, or use another node",
 )
 
 

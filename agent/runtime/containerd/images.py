@@ -167,7 +167,8 @@ class ImageStore:
                 raise FailedPrecondition(
                     f"the image {reference} is incomplete on this node: {error.message}",
                     reason="ImageMissing",
-                    remedy=f"cloudlessctl image pull {reference}, or image import an archive of it",
+                    remedy=f"run `cloudlessctl image pull {reference}`, or import an archive with `cloudlessctl image "
+                    "import`",
                 ) from None
             if len(self._resolved) >= _CACHE_MAX:
                 self._resolved.clear()
@@ -176,7 +177,7 @@ class ImageStore:
         raise FailedPrecondition(
             f"the image {reference} is not on this node",
             reason="ImageMissing",
-            remedy=f"cloudlessctl image pull {reference}, or image import an archive of it",
+            remedy=f"run `cloudlessctl image pull {reference}`, or import an archive with `cloudlessctl image import`",
         )
 
     @contextlib.contextmanager
@@ -300,7 +301,7 @@ class ImageStore:
         except BadArchive as error:
             raise Corrupt(f"{digest}: {error}") from None
         missing: CloudlessError = InvalidArgument(
-            f"the image has nothing for {self._platform.os}/{self._platform.architecture}", reason="ImagePlatform"
+            f"the image has no manifest for {self._platform.os}/{self._platform.architecture}", reason="ImagePlatform"
         )
         for number, candidate in enumerate(candidates):
             try:
@@ -394,7 +395,7 @@ class ImageStore:
                 ) from None
             if answer.applied.digest != diff_id:
                 raise InvalidArgument(
-                    f"the layer {layer.digest} does not hold what the image's config says", reason="BadArchive"
+                    f"the content of layer {layer.digest} does not match the image's config", reason="BadArchive"
                 )
             await asyncio.to_thread(_make_durable, mounts)
             commit = snapshots_pb2.CommitSnapshotRequest(snapshotter=self.snapshotter, name=chain, key=key)
@@ -464,8 +465,8 @@ def _make_durable(mounts: Sequence[types_pb2.Mount]) -> None:
             linux.sync_filesystem(folder)
         except OSError as error:
             raise Unavailable(
-                f"the disk does not take a layer of the image: {error.strerror}",
-                remedy="look at the disk and the kernel's log (dmesg) of this node",
+                f"cannot write an image layer to disk: {error.strerror}",
+                remedy="check this node's disk and kernel log (dmesg)",
             ) from None
 
 

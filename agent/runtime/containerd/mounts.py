@@ -23,7 +23,9 @@ SecretUnavailable, ...)."""
 
 async def no_secrets(namespace: str, name: str) -> Mapping[str, bytes]:
     """Where nobody has any."""
-    raise FailedPrecondition(f"nobody here gives secret {namespace}/{name}", reason="SecretUnavailable")
+    raise FailedPrecondition(
+        f"cannot fetch secret {namespace}/{name}: this runtime has no secret source", reason="SecretUnavailable"
+    )
 
 
 class Rooms:
@@ -104,14 +106,18 @@ class Rooms:
         if not wanted:
             return {}
         if (kept := self._variables(replica_id, container)) is None:
-            raise FailedPrecondition("the secrets of its environment are not here", reason="SecretUnavailable")
+            raise FailedPrecondition(
+                "the secrets for the container's environment are not available", reason="SecretUnavailable"
+            )
         return {name: (kept / name).read_bytes().decode("utf-8", "surrogateescape") for name in wanted}
 
     def _volume(self, replica_id: str, volume: Volume, owner: int) -> Path:
         if volume.secret is not None:
             kept = self._storage.secret(replica_id, volume.name)
             if kept is None:
-                raise FailedPrecondition(f"the secret of volume {volume.name} is not here", reason="SecretUnavailable")
+                raise FailedPrecondition(
+                    f"the secret of volume {volume.name} is not available", reason="SecretUnavailable"
+                )
             return kept
         if volume.config is not None:
             files = {name: text.encode() for name, text in volume.config.files.items()}

@@ -90,7 +90,7 @@ def make_plan(
     variables, secrets = apart(container.env, room.secrets, environment)
     container = replace(container, env=variables)
     if secrets and chosen.shim != classes.RUNC_SHIM:
-        what = f"the runtime class {context.runtime_class_name} gets no secrets in the environment"
+        what = f"the runtime class {context.runtime_class_name} does not support secrets in environment variables"
         raise FailedPrecondition(what, reason="FeatureMissing", remedy="mount them as a volume")
     document = spec.build(  # the profile of Localhost is read at each start: its owner may have changed it
         sandbox,

@@ -32,14 +32,14 @@ def local(directory: Path, name: str) -> Profile:
     """One of the owner's. Raises InvalidArgument for what is no name, FailedPrecondition(reason="FeatureMissing") where
     it is missing or broken: another node may have it."""
     if not is_profile_name(name):
-        raise InvalidArgument(f"{name!r:.80} is not the name of a profile", reason="UnknownProfile")
+        raise InvalidArgument(f"{name!r:.80} is not a valid profile name", reason="UnknownProfile")
     try:
         return parse(_read(directory, name), name=name)
     except OSError as error:
         cause = f"there is no seccomp profile {name} on this node: {error.strerror}"
     except InvalidArgument as error:
         cause = error.message
-    raise FailedPrecondition(cause, reason="FeatureMissing", remedy=f"put it into {directory}")
+    raise FailedPrecondition(cause, reason="FeatureMissing", remedy=f"put it in {directory}")
 
 
 def local_names(directory: Path) -> Mapping[str, str]:

@@ -95,7 +95,7 @@ class Puller:
         for descriptor in candidates(document["manifests"], self._platform, name=str(reference)):
             fetched = await self._sources.manifest(reference, str(descriptor["digest"]), progress)
             if len(fetched.data) != descriptor["size"]:
-                raise mismatch(f"the manifest {fetched.digest} of {reference} does not have the size that was said")
+                raise mismatch(f"the manifest {fetched.digest} of {reference} does not have its declared size")
             try:
                 return await self._below((*chain, fetched), reference, progress)
             except FailedPrecondition as error:
@@ -109,7 +109,7 @@ class Puller:
         self, chain: tuple[Document, ...], document: Mapping[str, Any], reference: Reference, progress: Progress
     ) -> _Found:
         if document.get("schemaVersion") == 1:
-            raise BadArchive("its manifest is of version 1, which is no longer used: push it again")
+            raise BadArchive("its manifest uses the obsolete schema version 1: push it again")
         config_descriptor, layer_descriptors = archive.parse_manifest(document)
         config = await self._config(reference, config_descriptor, progress)
         assert config.data is not None
@@ -134,7 +134,7 @@ class Puller:
             raise FailedPrecondition(
                 f"{reference} is for {str(system)[:32]}/{str(architecture)[:32]}, this node is {self._platform}",
                 reason=PLATFORM_MISSING,
-                remedy="place it on a node that fits, with nodeSelector arch, or build it for this one",
+                remedy="select a matching node with nodeSelector arch, or build the image for this platform",
             )
 
     async def _fetch(self, reference: Reference, found: _Found, progress: Progress) -> None:
@@ -272,7 +272,7 @@ def _typed(document: Document) -> Document:
 
 def _of_layer(error: CloudlessError, reference: Reference, layer: Blob) -> CloudlessError:
     if error.reason == MISMATCH:
-        return mismatch(f"the layer {layer.digest} of {reference} arrived with other bytes")
+        return mismatch(f"the layer {layer.digest} of {reference} does not match its digest")
     return error
 
 

@@ -279,7 +279,7 @@ class ContainerdRuntime:
         with tracing.span(tracer, "runtime.start_container"):
             async with self._lock(replica):
                 if replica not in self._sandboxes:
-                    raise NotFound(f"replica {replica} has no sandbox here")
+                    raise NotFound(f"replica {replica} has no sandbox on this node")
                 await self._sandboxes.repair_network(replica)
                 container_id = labels.container_id(replica, container.name)
                 with self._containers.starting(container_id):

@@ -112,7 +112,7 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
         """Leaves nothing behind when it fails. Raises InvalidArgument for what containerd does not run."""
         replica = sandbox.replica_id
         if any(container.process for container in sandbox.spec.containers):
-            raise InvalidArgument("containerd runs images, not processes of the device", reason="FeatureMissing")
+            raise InvalidArgument("containerd runs images, not host processes", reason="FeatureMissing")
         context = sandbox.spec.security_context
         host_network = bool(context and context.host_network)
         first_user = self._ids.allocate(replica) if context and context.host_users is False else 0

@@ -157,7 +157,7 @@ def _rule(rule: Mapping[str, Any], where: str) -> Rule:
         settings["args"] = [_argument(argument, f"{where}.args") for argument in arguments]
     excludes = _conditions(rule.get("excludes"), f"{where}.excludes")
     if excludes.kernel is not None:
-        raise _Bad(f"{where}.excludes.minKernel is not understood")
+        raise _Bad(f"{where}.excludes.minKernel is not supported")
     return Rule(
         tuple(_matching(name, _CALL, f"{where}.names") for name in names),
         settings,
@@ -207,13 +207,13 @@ def _list(value: object, most: int, where: str) -> list[Any]:
     if value is None:
         return []
     if not isinstance(value, list) or len(value) > most:
-        raise _Bad(f"{where} is not a list of at most {most}")
+        raise _Bad(f"{where} is not a list of at most {most} items")
     return value
 
 
 def _text(value: object, where: str) -> str:
     if not isinstance(value, str):
-        raise _Bad(f"{where} is not text")
+        raise _Bad(f"{where} is not a string")
     return value
 
 
@@ -227,7 +227,7 @@ def _matching(value: object, pattern: re.Pattern[str], where: str) -> str:
 def _word(value: object, words: frozenset[str], where: str) -> str:
     text = _text(value, where)
     if text not in words:
-        raise _Bad(f"{where}: {text!r:.80} is not understood")
+        raise _Bad(f"{where}: {text!r:.80} is not supported")
     return text
 
 

@@ -65,5 +65,5 @@ def _canonical(name: str) -> str:
     upper = name.upper()
     full = upper if upper in ("ALL",) or upper.startswith("CAP_") else f"CAP_{upper}"
     if full != "ALL" and full not in ALL_CAPABILITIES:
-        raise InvalidArgument(f"there is no capability {name!r}", reason="UnknownCapability")
+        raise InvalidArgument(f"unknown capability {name!r}", reason="UnknownCapability")
     return full

@@ -162,7 +162,8 @@ def _init_mount(host: Host) -> dict[str, Any]:
 def _check_ids(user: User) -> None:
     if too_high := [number for number in (user.uid, user.gid, *user.groups) if number >= USERS_OF_A_NAMESPACE]:
         raise InvalidArgument(
-            f"the image's user or group {too_high[0]} is none of the {USERS_OF_A_NAMESPACE} of a replica",
+            f"the image's user or group {too_high[0]} is outside the {USERS_OF_A_NAMESPACE} ids of a replica's user "
+            "namespace",
             reason="UnknownUser",
             remedy="set runAsUser and runAsGroup, or leave hostUsers out",
         )
@@ -231,12 +232,14 @@ def _process(
     env |= variables.values(container.env, {**variables.NO_PROXY, **surroundings.environment})
     for name, value in env.items():
         if not name or "=" in name or "\0" in name + value:
-            raise InvalidArgument(f"the environment variable {name!r} cannot be passed on", reason="BadEnvironment")
+            raise InvalidArgument(
+                f"the environment variable {name!r} cannot be passed to the container", reason="BadEnvironment"
+            )
     cwd = container.working_dir or str(image_config.get("WorkingDir") or "/")
     if not cwd.startswith("/"):
         raise InvalidArgument(f"the working directory {cwd!r} is not absolute", reason="BadWorkingDirectory")
     if os.path.normpath("/" + cwd.lstrip("/")).startswith("/proc/"):  # a runtime's own open files (CVE-2024-21626)
-        raise InvalidArgument(f"the working directory {cwd!r} is one of /proc", reason="BadWorkingDirectory")
+        raise InvalidArgument(f"the working directory {cwd!r} is in /proc", reason="BadWorkingDirectory")
     granted = list(capabilities.granted)
     # a program that is not root keeps, across its start, only what was asked for by name
     effective = granted if user.uid == 0 else list(capabilities.added)
@@ -352,7 +355,7 @@ def _sysctls(context: SecurityContext, surroundings: Surroundings) -> dict[str, 
     for sysctl in context.sysctls:
         space = sysctl_namespace(sysctl.name)
         if space is None:
-            raise InvalidArgument(f"the kernel setting {sysctl.name!r} is not one of a container", reason="BadSysctl")
+            raise InvalidArgument(f"the sysctl {sysctl.name!r} is not one that a container may set", reason="BadSysctl")
         if (space == "network" and surroundings.network_namespace is None) or (space == "ipc" and context.host_ipc):
             raise InvalidArgument(f"{sysctl.name} would change the host's own {space}", reason="BadSysctl")
         settings[sysctl.name] = sysctl.value

@@ -21,7 +21,7 @@ async def read(client: Client, container_id: str) -> ContainerStats:
     """Raises FailedPrecondition(reason="ContainerNotRunning") when the task is gone."""
     answer: Any = await client.call(client.tasks.Metrics, tasks_pb2.MetricsRequest(filters=[f"id=={container_id}"]))
     if not answer.metrics:
-        raise FailedPrecondition(f"{container_id} does not run", reason="ContainerNotRunning")
+        raise FailedPrecondition(f"{container_id} is not running", reason="ContainerNotRunning")
     return decode(answer.metrics[0].data.type_url, answer.metrics[0].data.value)
 
 

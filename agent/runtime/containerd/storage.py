@@ -40,7 +40,7 @@ def why_no_limits() -> str:
         if shutil.which(program) is None:
             return f"{program} is not installed"
     if not os.access("/dev/loop-control", os.R_OK | os.W_OK):
-        return "there is no /dev/loop-control that the agent may use"
+        return "/dev/loop-control is missing or not accessible to the agent"
     with contextlib.suppress(OSError):
         kinds = {line.split()[-1] for line in Path("/proc/filesystems").read_text().splitlines() if line.strip()}
         return "" if "ext4" in kinds else "the kernel has no ext4"
@@ -156,7 +156,7 @@ class Storage:
                 if not limit or not folder.is_dir() or os.path.ismount(folder):
                     continue
                 if (used := _used_bytes(folder)) > limit:
-                    return f"{what} {name} holds {used / 2**20:.1f}Mi of at most {limit / 2**20:.1f}Mi"
+                    return f"{what} {name} uses {used / 2**20:.1f}Mi, and its limit is {limit / 2**20:.1f}Mi"
         return ""
 
     def known(self) -> set[str]:
@@ -190,7 +190,7 @@ class Storage:
 
     def _named(self, replica_id: str, kind: str, name: str) -> Path:
         if not is_dns_label(name):
-            raise InvalidArgument(f"{name!r:.80} is not the name of a volume", reason="UnknownVolume")
+            raise InvalidArgument(f"{name!r:.80} is not a valid volume name", reason="UnknownVolume")
         return self._root / replica_id / kind / name
 
 
@@ -219,7 +219,7 @@ def mark(marker: Path) -> None:
 
 
 def _unavailable(folder: Path, error: OSError) -> FailedPrecondition:
-    return FailedPrecondition(f"cannot make room at {folder}: {error.strerror}", reason="StorageUnavailable")
+    return FailedPrecondition(f"cannot allocate storage at {folder}: {error.strerror}", reason="StorageUnavailable")
 
 
 def _content(folder: Path) -> Path | None:
@@ -236,7 +236,7 @@ def _fill(folder: Path, files: Mapping[str, bytes]) -> Path:
         partial.mkdir(mode=0o700)
         for name, data in files.items():
             if not is_file_name(name):
-                raise InvalidArgument(f"{name!r:.80} is not a file's name", reason="BadFileName")
+                raise InvalidArgument(f"{name!r:.80} is not a valid file name", reason="BadFileName")
             (partial / name).write_bytes(data)
             (partial / name).chmod(0o444)
         partial.chmod(0o755)
@@ -285,9 +285,9 @@ def _run(*command: str) -> None:
     try:
         done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=_TIMEOUT_S)
     except subprocess.TimeoutExpired:
-        raise OSError(errno.ETIMEDOUT, f"{command[0]} does not end") from None
+        raise OSError(errno.ETIMEDOUT, f"{command[0]} timed out") from None
     if done.returncode != 0:
-        words = " ".join(done.stderr.split())[:200] or f"it ended with {done.returncode}"
+        words = " ".join(done.stderr.split())[:200] or f"it exited with status {done.returncode}"
         raise OSError(errno.EIO, f"{command[0]}: {words}")
 
 

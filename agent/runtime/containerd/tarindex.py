@@ -121,7 +121,7 @@ def read_index(file: BinaryIO, *, total_bytes: int) -> TarIndex:
 def read_bytes(file: BinaryIO, member: Member, *, limit: int) -> bytes:
     """The content of a small file. Raises BadArchive if it is larger than `limit`."""
     if member.size > limit:
-        raise BadArchive(f"a document of the archive has {member.size} bytes; at most {limit} are read")
+        raise BadArchive(f"a document in the archive has {member.size} bytes; the limit is {limit}")
     return _read(file, member.offset, member.size)
 
 
@@ -129,7 +129,7 @@ def _read(file: BinaryIO, offset: int, size: int) -> bytes:
     file.seek(offset)
     data = file.read(size)
     if len(data) != size:
-        raise BadArchive("the archive is cut short")
+        raise BadArchive("the archive is truncated")
     return data
 
 
@@ -165,7 +165,7 @@ def _header_name(header: bytes) -> str:
 def _normalise(name: str) -> str:
     path = posixpath.normpath(name)
     if path == ".." or path.startswith(("/", "../")):
-        raise BadArchive(f"the name {name!r} leaves the archive")
+        raise BadArchive(f"the name {name!r} escapes the archive's root")
     return path
 
 

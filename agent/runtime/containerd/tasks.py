@@ -170,7 +170,7 @@ class Tasks:
                 return
         await self._signal(container_id, signal.SIGKILL, everyone=True)
         if not await self._exited(container_id, timeout_s=_KILL_WAIT_S):
-            raise DeadlineExceeded(f"{container_id} does not end, even though it was killed")
+            raise DeadlineExceeded(f"{container_id} did not exit after it was killed")
 
     async def delete_task(self, container_id: str) -> None:
         """Deletes a task that has exited, with its cgroup, once its output is written. Repeatable."""
@@ -259,7 +259,7 @@ class Tasks:
                 await asyncio.sleep(_CLEANUP_ROUND_S)
             else:
                 return
-        raise Unavailable(f"containerd still cleans up after {request.container_id}", reason="TaskEnding")
+        raise Unavailable(f"containerd is still cleaning up {request.container_id}", reason="TaskEnding")
 
     async def _give_up(self, container_id: str) -> None:
         # containerd may be away just now; the next start or removal of this replica finds what is left
@@ -300,7 +300,7 @@ class Tasks:
 def _limited(mounts: Sequence[Any], room: Path) -> Sequence[Any]:
     """The mounts with what is written going into `room`. Raises FailedPrecondition where they are no overlay."""
     if len(mounts) != 1 or mounts[0].type != "overlay":
-        raise FailedPrecondition("limits.storage needs the snapshotter overlayfs", reason="FeatureMissing")
+        raise FailedPrecondition("limits.storage requires the overlayfs snapshotter", reason="FeatureMissing")
     try:
         for name in ("upper", "work"):
             (room / name).mkdir(mode=0o755)

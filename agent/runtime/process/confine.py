@@ -29,7 +29,7 @@ _CAPABILITIES = {"NET_BIND_SERVICE": 10}
 _FILES_MAX = 65_536
 _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _TERMUX_BIN = "/data/data/com.termux/files/usr/bin"
-_PROOT_CAVEAT = "; not against hostile programs: proot emulates some system calls outside of the sandbox"
+_PROOT_CAVEAT = "; not safe against hostile programs: proot emulates some system calls outside the sandbox"
 _PROFILES = ("", "RuntimeDefault")
 
 
@@ -73,7 +73,7 @@ class Abilities:
     def features(self) -> tuple[Feature, ...]:
         def probed(name: str, probe: str, detail: str) -> Feature:
             found = self.probes[probe]
-            return Feature(name, found.available, detail if found.available else f"the kernel says: {found.detail}")
+            return Feature(name, found.available, detail if found.available else f"the kernel reports: {found.detail}")
 
         def limited(name: str, controller: str, otherwise: str) -> Feature:
             why = self.cgroups.missing.get(controller)
@@ -92,33 +92,33 @@ class Abilities:
         syscalls = probed("process.syscalls", "seccomp", "deny list; no_new_privs" + caveat)
         if syscalls.available and not self.filtered:
             syscalls = Feature("process.syscalls", False, f"no system call numbers for {self.arch}")
-        shared = f"{SHARED} for all" if self.root else "the agent is not root: its own user"
+        shared = f"all replicas run as {SHARED}" if self.root else "the agent is not root: replicas run as its user"
         if self.landlock_abi < 6:
-            shared += ", whose programs replicas can end, each other's too (Linux 6.12 prevents it)"
+            shared += "; replicas can kill that user's processes, including each other's (Linux 6.12 prevents this)"
         if self.root:
-            shared += ": this device is a container with too few user ids for more"
-        memory = "RLIMIT_DATA for each process, and what is seen over its limit is killed"
+            shared += "; this device is a container with too few user ids for one per replica"
+        memory = "RLIMIT_DATA per process, and a container measured over its limit is killed"
         return (
             files,
             syscalls,
-            Feature("process.user", self.root, "one of its own for each replica" if self.own_users else shared),
+            Feature("process.user", self.root, "a dedicated user per replica" if self.own_users else shared),
             Feature(
                 "process.private-tmp",
                 self.private_tmp,
-                "a mount namespace of its own"
+                "a private mount namespace"
                 if self.private_tmp
                 else self.probes["mount-namespace"].detail or "the agent is not root",
             ),
             Feature(
                 "process.terminals",
                 self.private_terminals,
-                "a /dev/pts of its own"
+                "a private /dev/pts"
                 if self.private_terminals
                 else self.probes["terminals"].detail or "the agent is not root",
             ),
             limited("process.cpu-limit", "cpu", "nice only"),
             limited("process.memory-limit", "memory", memory),
-            limited("process.pids-limit", "pids", "RLIMIT_NPROC, which counts the whole user"),
+            limited("process.pids-limit", "pids", "RLIMIT_NPROC, which counts all of the user's processes"),
             Feature("process.network", False, "processes share the device's network and its ports"),
         )
 
@@ -129,28 +129,31 @@ def merged(sandbox: Sandbox, container: Container) -> SecurityContext:
 
 
 def _refuse(what: str, remedy: str) -> FailedPrecondition:
-    return FailedPrecondition(f"a process cannot have {what} here", reason="FeatureMissing", remedy=remedy)
+    return FailedPrecondition(
+        f"the process runtime on this node cannot provide {what}", reason="FeatureMissing", remedy=remedy
+    )
 
 
 def _check(context: SecurityContext, container: Container, abilities: Abilities) -> None:
     if not (container.process or container.command):
         raise InvalidArgument(
-            f"container {container.name} names an image, and this device runs processes only",
+            f"container {container.name} specifies an image, but this device runs only processes",
             reason="NoImages",
-            remedy="give it a process, or run it where containerd is",
+            remedy="specify a process, or run it on a node with containerd",
         )
     if context.privileged:
-        raise InvalidArgument("a process is never privileged", reason="PrivilegedRefused")
+        raise InvalidArgument("a process cannot be privileged", reason="PrivilegedRefused")
     if 0 in (context.run_as_user, context.run_as_group):
         raise InvalidArgument(
-            "a process never runs as root or in its group",
+            "a process cannot run as the root user or group",
             reason="RootRefused",
-            remedy="set runAsUser and runAsGroup to others, or leave them out",
+            remedy="set runAsUser and runAsGroup to non-zero ids, or leave them out",
         )
     asked = [number for number in (context.run_as_user, context.run_as_group) if number is not None]
     if abilities.root and (taken := [number for number in asked if number in ids.ALL]):
         raise _refuse(
-            f"user or group {taken[0]}", f"from {ids.ALL.start} on they belong to single replicas: choose a lower one"
+            f"user or group {taken[0]}",
+            f"ids from {ids.ALL.start} are reserved for individual replicas: choose a lower one",
         )
     if not abilities.root and context.run_as_user not in (None, os.geteuid()):
         raise _refuse(f"user {context.run_as_user}", "run the agent as root, or leave runAsUser out")
@@ -159,19 +162,19 @@ def _check(context: SecurityContext, container: Container, abilities: Abilities)
     if moved := [p for p in container.ports if p.host_port not in (0, p.container_port)]:
         raise _refuse(
             f"port {moved[0].container_port} at host port {moved[0].host_port}",
-            "processes share the device's ports: let the program listen there and leave hostPort out",
+            "processes share the device's ports: make the program listen on the host port, and leave hostPort out",
         )
     for profile in (context.seccomp_profile, context.app_armor_profile):
         if profile is not None and profile.type not in _PROFILES:
             raise _refuse(f"the security profile {profile.type}", "use RuntimeDefault")
     if context.se_linux_options is not None or context.sysctls:
-        what = "kernel settings of its own" if context.sysctls else "an SELinux label"
-        raise _refuse(what, "run it where containerd is, or leave it out")
+        what = "sysctls" if context.sysctls else "an SELinux label"
+        raise _refuse(what, "run it on a node with containerd, or leave it out")
     offered = set(_CAPABILITIES) if abilities.root else set()
     if unknown := _added(context) - offered:
-        raise _refuse(f"the capability {sorted(unknown)[0]}", "run it where containerd is, or leave it out")
+        raise _refuse(f"the capability {sorted(unknown)[0]}", "run it on a node with containerd, or leave it out")
     if context.read_only_root_filesystem and not abilities.landlock_abi:
-        raise _refuse("a read-only root file system", "it needs Landlock (Linux 5.13)")
+        raise _refuse("a read-only root file system", "use a kernel with Landlock (Linux 5.13)")
 
 
 def _added(context: SecurityContext) -> set[str]:

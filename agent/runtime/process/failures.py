@@ -28,7 +28,7 @@ def refused(report: bytes) -> CloudlessError:
         return InvalidArgument(
             f"cannot execute {message}",
             reason=_REASONS.get(int(number) if number.isdigit() else 0, "CannotExecute"),
-            remedy="name an executable below /usr, /bin or /opt of the device, or one in the replica's own folder",
+            remedy="use an executable below the device's /usr, /bin or /opt, or in the replica's directory",
         )
     if stage == "working_dir":
         return InvalidArgument(message, reason="BadWorkingDirectory")

@@ -55,8 +55,9 @@ def run() -> Mapping[str, Finding]:
         why = str(error)
     if missing := [name for name in NAMES if name not in found]:
         raise Unavailable(
-            f"what the kernel can confine is not known: no answer about {', '.join(missing)}: {why or 'it ended'}",
+            f"cannot detect the kernel's confinement features: no result for {', '.join(missing)}: "
+            f"{why or 'the probe exited'}",
             reason="KernelNotProbed",
-            remedy="this is tried again; see that the device has memory and processes to spare",
+            remedy="this is retried automatically; check that the device has free memory and can start processes",
         )
     return MappingProxyType(found)

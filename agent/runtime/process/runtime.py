@@ -170,19 +170,19 @@ class ProcessRuntime:
     def _folder(self, replica_id: str) -> state.ReplicaFolder:
         folder = state.ReplicaFolder(self._directory, replica_id)
         if not folder.exists():
-            raise NotFound(f"replica {replica_id} has no sandbox here")
+            raise NotFound(f"replica {replica_id} has no sandbox on this node")
         return folder
 
     def _attempt(self, replica_id: str, container: str) -> state.Attempt:
         attempt = self._settled(self._folder(replica_id), container)
         if attempt is None:
-            raise NotFound(f"replica {replica_id} has no container {container} here")
+            raise NotFound(f"replica {replica_id} has no container {container} on this node")
         return attempt
 
     def _running(self, replica_id: str, container: str) -> state.Attempt:
         attempt = self._attempt(replica_id, container)
         if attempt.exit is not None:
-            raise FailedPrecondition(f"{container} of {replica_id} does not run", reason="ContainerNotRunning")
+            raise FailedPrecondition(f"{container} of {replica_id} is not running", reason="ContainerNotRunning")
         return attempt
 
     def _settled(self, folder: state.ReplicaFolder, container: str) -> state.Attempt | None:
@@ -257,7 +257,7 @@ class ProcessRuntime:
             async with asyncio.timeout(_KILL_TIMEOUT_S):
                 await attempt.shim.ended()
         except TimeoutError:
-            raise Unavailable(f"the supervisor of {attempt.folder} does not end", reason="StopTimedOut") from None
+            raise Unavailable(f"the supervisor of {attempt.folder} did not exit", reason="StopTimedOut") from None
 
     # --- containers ---
 
@@ -343,7 +343,7 @@ class ProcessRuntime:
                 return
             except TimeoutError:
                 attempt.program.send(signal.SIGKILL)
-        raise Unavailable(f"{container} of {replica_id} does not die", reason="StopTimedOut")
+        raise Unavailable(f"{container} of {replica_id} did not exit after it was killed", reason="StopTimedOut")
 
     def _watch(self, key: Key, attempt: state.Attempt) -> _Watch:
         watch = self._watches.get(key)
@@ -403,7 +403,7 @@ class ProcessRuntime:
     async def exec(self, request: ExecRequest) -> exec.ProcessExec:
         attempt = self._running(request.replica_id, request.container)
         if not request.command:
-            raise InvalidArgument("a command is needed", reason="NoCommand")
+            raise InvalidArgument("a command is required", reason="NoCommand")
         session = await exec.start(attempt.spec(), request)
         key = (request.replica_id, request.container)
         sessions = self._sessions.setdefault(key, set())
@@ -484,7 +484,7 @@ def _locked(path: Path) -> Iterator[int]:
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         yield lock
     except BlockingIOError:
-        raise Unavailable("the container is being started already", reason="RuntimeUnavailable") from None
+        raise Unavailable("the container is already starting", reason="RuntimeUnavailable") from None
     finally:
         os.close(lock)
 

@@ -194,7 +194,7 @@ def _port(text: str) -> PortBinding:
 
 def _checked(name: str) -> str:
     if not _NAME.fullmatch(name):
-        raise InvalidArgument(f"{name!r} cannot name a replica or container", reason="BadName")
+        raise InvalidArgument(f"{name!r} is not a valid replica or container name", reason="BadName")
     return name
 
 

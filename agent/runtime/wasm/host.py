@@ -23,10 +23,12 @@ def _arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser("host")
     parser.add_argument("what", choices=("run", "check"))
     parser.add_argument("module")
-    parser.add_argument("--memory", type=int, default=0, help="bytes of linear memory at most; 0: what wasm allows")
-    parser.add_argument("--data", default="", help="folder that the module sees as /data")
-    parser.add_argument("--env", action="append", default=[], help="variable that is passed on")
-    parser.add_argument("--name", default="", help="what the module finds as its own name")
+    parser.add_argument(
+        "--memory", type=int, default=0, help="maximum linear memory in bytes; 0: the WebAssembly limit"
+    )
+    parser.add_argument("--data", default="", help="directory that the module sees as /data")
+    parser.add_argument("--env", action="append", default=[], help="environment variable to pass to the module")
+    parser.add_argument("--name", default="", help="program name that the module sees")
     parser.add_argument("--argument", action="append", default=[])
     return parser.parse_args()
 
@@ -56,7 +58,7 @@ def _compiled(engine: Any, path: str) -> Any:
         return None
     foreign = sorted({i.module for i in module.imports if not i.module.startswith("wasi_snapshot_preview1")})
     if foreign:
-        _complain(f"the module imports {', '.join(foreign)}; only wasi_snapshot_preview1 is there")
+        _complain(f"the module imports {', '.join(foreign)}; only wasi_snapshot_preview1 is available")
         return None
     return module
 

@@ -88,7 +88,9 @@ class Modules:
         """Takes a module in under this name; a module that has the name already loses it. Raises InvalidArgument for
         what cannot be run; nothing is left of it then."""
         if not reference:
-            raise InvalidArgument("a module carries no name", reason="NoReference", remedy="give one with --reference")
+            raise InvalidArgument(
+                "a module file does not contain a name", reason="NoReference", remedy="specify one with --reference"
+            )
         if file.stat().st_size > MODULE_BYTES_MAX:
             raise InvalidArgument(f"the module is larger than {MODULE_BYTES_MAX >> 20} MiB", reason="BadImage")
         _check(file)
@@ -98,7 +100,7 @@ class Modules:
         """As `add`, of what a registry means by the name. It is not compiled here: that is for the engine's own
         process, which is confined. Raises InvalidArgument for what is no module at all."""
         if not is_module(file):
-            raise InvalidArgument("it holds no WebAssembly module", reason="BadImage")
+            raise InvalidArgument("the file contains no WebAssembly module", reason="BadImage")
         return self._store(file, reference, manifest, now_ms, put=_link)
 
     def _store(
@@ -244,4 +246,4 @@ def _check(file: Path) -> None:
         raise InvalidArgument("the module takes too long to compile", reason="BadImage") from None
     if done.returncode:
         why = done.stderr.decode(errors="replace").strip().removeprefix("cloudless: ")[:500]
-        raise InvalidArgument(f"this is no module that can run: {why}", reason="BadImage")
+        raise InvalidArgument(f"not a runnable module: {why}", reason="BadImage")

@@ -67,9 +67,9 @@ class ModulePuller:
                     progress.layers_done = 1
                     return await asyncio.to_thread(self._take, path, layer, str(reference), target)
         except BadDocument as error:
-            raise FailedPrecondition(f"{reference} is no module: {error}", reason="BadManifest") from None
+            raise FailedPrecondition(f"{reference} is not a module: {error}", reason="BadManifest") from None
         except InvalidArgument as error:
-            raise FailedPrecondition(f"{reference} is no module: {error.message}", reason="BadManifest") from None
+            raise FailedPrecondition(f"{reference} is not a module: {error.message}", reason="BadManifest") from None
 
     async def _layer(self, reference: Reference) -> tuple[str, Mapping[str, Any]]:
         """The digest that the name stands for, and the descriptor of the layer with the module."""
@@ -100,7 +100,7 @@ class ModulePuller:
     async def _only_layer(self, content: Mapping[str, Any], reference: Reference) -> Mapping[str, Any]:
         config, layers = parse_manifest(content)
         if len(layers) != 1:
-            raise BadDocument(f"a module has one layer, this has {len(layers)}")
+            raise BadDocument(f"a module must have one layer, not {len(layers)}")
         [layer] = layers
         if layer["size"] > MODULE_BYTES_MAX:
             raise BadDocument(f"it is larger than {MODULE_BYTES_MAX >> 20} MiB")
@@ -143,7 +143,7 @@ class ModulePuller:
                 count += 1
         if f"sha256:{hasher.hexdigest()}" != digest:
             await asyncio.to_thread(path.unlink, missing_ok=True)
-            raise mismatch(f"the layer {digest} of {reference} arrived with other bytes")
+            raise mismatch(f"the layer {digest} of {reference} does not match its digest")
 
     def _take(self, layer_file: Path, layer: Mapping[str, Any], name: str, target: str) -> Image:
         """Blocks."""

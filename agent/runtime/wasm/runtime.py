@@ -105,13 +105,13 @@ class WasmRuntime(ProcessRuntime):
             for name in ("process.files", "process.syscalls", "process.cpu-limit", "process.memory-limit")
             if not confined[name].available
         ]
-        detail = f"the engine's process without {', '.join(lacking)}" if lacking else ""
+        detail = f"the engine's process runs without {', '.join(lacking)}" if lacking else ""
         network = Feature("wasm.network", False, "modules have no network")
         return RuntimeInfo(self.name, importlib.metadata.version("wasmtime"), info.available, detail), (network,)
 
     async def start_container(self, sandbox: Sandbox, container: Container, *, attempt: int) -> ContainerView:
         if not container.module:
-            raise InvalidArgument(f"container {container.name} names no module", reason="NoModule")
+            raise InvalidArgument(f"container {container.name} specifies no module", reason="NoModule")
         return await super().start_container(sandbox, container, attempt=attempt)
 
     async def _launch(
@@ -185,7 +185,7 @@ class WasmRuntime(ProcessRuntime):
 
     async def exec(self, request: ExecRequest) -> Any:
         raise FailedPrecondition(
-            "nothing else can be run inside of a module", reason="FeatureMissing", remedy="look at its logs"
+            "cannot exec in a WebAssembly module", reason="FeatureMissing", remedy="read its logs instead"
         )
 
     # --- modules ---
@@ -207,8 +207,8 @@ class WasmRuntime(ProcessRuntime):
         _, module = await asyncio.to_thread(self._modules.find, container.module)
         if demands and ran != module.identity:
             raise FailedPrecondition(
-                f"{demands[0].policy} demands a signature, and the module {container.module} was imported from a file: "
-                "push it to a registry, sign it there, and name it so",
+                f"{demands[0].policy} requires a signature, but the module {container.module} was imported from a "
+                "file: push it to a registry, sign it, and use that reference",
                 reason=SIGNATURE_MISSING,
             )
         return ""
@@ -260,7 +260,7 @@ def _everyone_reaches() -> bool:
 def _require_landlock(abilities: Abilities) -> None:
     if not abilities.landlock_abi:
         raise FailedPrecondition(
-            f"other users cannot reach {sys.prefix}, and nothing else confines the engine here",
+            f"other users cannot access {sys.prefix}, and this device has no other way to confine the engine",
             reason="FeatureMissing",
-            remedy="install the agent where every user may read it, such as /opt",
+            remedy="install the agent in a world-readable directory, such as /opt",
         )

@@ -11,14 +11,14 @@ INSTALL = Path(__file__).parents[3] / "deployments" / "install"
 @pytest.mark.parametrize(
     ("arguments", "words"),
     [
-        ("", "--role is agent or coordinator"),
-        ("--role server", "--role is agent or coordinator"),
+        ("", "--role must be agent or coordinator"),
+        ("--role server", "--role must be agent or coordinator"),
         ("--role", "--role needs a value"),
-        ("--role agent --purge", "--purge goes with --uninstall"),
+        ("--role agent --purge", "--purge requires --uninstall"),
         ("--uninstall --role agent", "--uninstall removes both roles"),
         ("--rolle agent", "unknown argument --rolle"),
-        ("--role agent --restore f.backup", "--restore goes with --role coordinator"),
-        ("--role coordinator --restore f.backup --join-token-file t", "and without --join-token-file"),
+        ("--role agent --restore f.backup", "--restore requires --role coordinator"),
+        ("--role coordinator --restore f.backup --join-token-file t", "cannot be combined with --join-token-file"),
     ],
 )
 def test_wrong_usage(arguments, words):

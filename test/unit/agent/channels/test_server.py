@@ -500,8 +500,8 @@ async def test_a_node_that_shares_nothing(node: Node) -> None:
         ({}, ""),
         ({"neighbours": False}, "registries.neighbours is off"),
         ({"metered": True}, "its link is metered"),
-        ({"power_source": "battery"}, "it is not on mains"),
-        ({"power_source": "unknown"}, "it is not on mains"),
+        ({"power_source": "battery"}, "it is not on mains power"),
+        ({"power_source": "unknown"}, "it is not on mains power"),
         ({"verdict": Verdict(accepting=False, message="paused by its owner")}, "paused by its owner"),
     ],
 )

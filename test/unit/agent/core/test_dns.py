@@ -142,7 +142,7 @@ BAD = {
 
 @pytest.mark.parametrize("message", BAD.values(), ids=BAD.keys())
 def test_what_is_no_question_is_not_answered(message: bytes) -> None:
-    with pytest.raises(ValueError, match=r"not|ends|name|more"):
+    with pytest.raises(ValueError, match=r"not|truncated|name|invalid query length"):
         dns.read_query(message)
 
 

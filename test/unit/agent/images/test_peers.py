@@ -257,7 +257,7 @@ def test_all_who_alter_are_left_out_and_then_the_registry_has_the_word():
     async def tell(world):
         with pytest.raises(Unavailable) as refused:
             await world.layer()
-        assert refused.value.message == f"{AWAY.message}; no other node gives it"
+        assert refused.value.message == f"{AWAY.message}; no other node can provide it"
         assert world.kinds == ["registry", *["neighbour"] * 4, "registry"]
         assert world.registry.asked == [("registry.lan", True), ("registry.lan", False)]
         assert world.progress.from_nodes == set()

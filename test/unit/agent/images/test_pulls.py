@@ -130,7 +130,7 @@ def test_what_failed_is_not_tried_again_at_once_by_anybody_but_a_person():
         assert gaps == [1, 2, 4, 8, 16, 30, 30]
         assert world.told[0][1:] == (
             "ImagePullBackOff",
-            "the registry registry.lan cannot be reached; pulled again in 1 s",
+            "the registry registry.lan cannot be reached; retrying in 1 s",
         )
         before = world.loop.time()
         await failure(world.get(patient=False))
@@ -194,7 +194,7 @@ class Shelf:
         ("r.lan/a", None, True, "sha256:1", 0, ""),
         ("r.lan/a", None, True, "sha256:2", 1, ""),
         ("r.lan/a", None, True, AWAY, 0, "started from this node's cache: the registry registry.lan cannot be"),
-        ("r.lan/a", None, True, None, 0, "started from this node's cache: the registry r.lan does not answer"),
+        ("r.lan/a", None, True, None, 0, "started from this node's cache: the registry r.lan did not respond"),
         ("r.lan/a:1", ImagePullPolicy.ALWAYS, True, AWAY, 0, "started from this node's cache"),
         ("r.lan/a:1", ImagePullPolicy.ALWAYS, True, NO_SECRETS, 0, "started from this node's cache: no coordinator"),
         ("r.lan/a", ImagePullPolicy.NEVER, True, AWAY, 0, ""),
@@ -220,7 +220,7 @@ def test_a_registry_that_is_away_delays_one_start_and_not_each():
         shelf.answer = None
         keeper = Keeper(shelf, shelf, world.pulls, Trust(shelf, shelf), now_s=world.loop.time)
         for image in ("r.lan/a", "r.lan/b", "r.lan/a"):
-            assert "does not answer" in await keeper.prepare(Container(image=image), tell=world.tell)
+            assert "did not respond" in await keeper.prepare(Container(image=image), tell=world.tell)
         assert (world.loop.time(), shelf.asked) == (5.0, 1)
         await asyncio.sleep(31)
         shelf.answer = "sha256:1"

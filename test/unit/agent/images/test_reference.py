@@ -265,7 +265,7 @@ def test_a_workloads_own_credentials_win_and_are_for_their_registry_alone():
 
 def test_progress_in_words():
     progress = Progress()
-    assert str(progress) == "Asking the registry"
+    assert str(progress) == "Contacting the registry"
     progress.begin([100, 300])
     progress.received(50)
     assert str(progress) == "Pulling layer 1 of 2, 12 %"

@@ -477,7 +477,7 @@ def test_a_password_that_is_refused_is_shown_once(serve):
     assert "alice" in refused.message
     assert "wrong" not in str(refused)
     assert len(server.seen) == 2
-    assert "wants to know who asks" in fails(server, manifest).message
+    assert "requires credentials for" in fails(server, manifest).message
 
 
 def test_a_mirror_that_wants_what_nobody_has_is_passed_over(serve):
@@ -684,7 +684,7 @@ def test_the_registrys_text_is_withheld_where_it_repeats_credentials(serve, echo
     tokens = behind_tokens(answer)
     server = serve(lambda h: answer(h) if at_token_server and h.path.startswith("/token") else tokens(h))
     message = fails(server, manifest, credential=Credential("alice", password)).message
-    assert message.endswith("answers 500 (its text is withheld: it contains credentials)")
+    assert message.endswith("returned 500 (its text is withheld: it contains credentials)")
 
 
 @pytest.mark.parametrize("echo", ["status line", "redirect", "realm"])

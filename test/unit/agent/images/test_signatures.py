@@ -46,9 +46,11 @@ def test_a_signature_of_each_kind_of_key(kind):
     signer = ImageSigner(kind)
     signed = Signed(*signer.statement(NAME, DIGEST))
     assert why_not([signed], [OURS.public_pem, signer.public_pem], parse(f"{NAME}:1"), DIGEST) == ""
-    assert "none of the keys" in why_not([signed], [OURS.public_pem], parse(f"{NAME}:1"), DIGEST)
+    assert "not signed by any of the trusted keys" in why_not([signed], [OURS.public_pem], parse(f"{NAME}:1"), DIGEST)
     altered = dataclasses.replace(signed, payload=signed.payload.replace(b"team/app", b"team/apq"))
-    assert "none of the keys" in why_not([altered], [signer.public_pem], parse(f"{NAME}:1"), DIGEST)
+    assert "not signed by any of the trusted keys" in why_not(
+        [altered], [signer.public_pem], parse(f"{NAME}:1"), DIGEST
+    )
 
 
 @pytest.mark.parametrize(
@@ -64,8 +66,8 @@ def test_a_signature_of_each_kind_of_key(kind):
         (payload("", DIGEST), f"{NAME}:1", "names no image"),
         (payload(NAME, OTHER), f"{NAME}:1", f"for another image, {OTHER}"),
         (payload(NAME, "sha512:1"), f"{NAME}:1", "cannot be used"),
-        (payload(NAME, DIGEST, type="atomic blob"), f"{NAME}:1", "another type"),
-        (payload(NAME, DIGEST, image=[]), f"{NAME}:1", "does not say what is signed"),
+        (payload(NAME, DIGEST, type="atomic blob"), f"{NAME}:1", "not of an image signature type"),
+        (payload(NAME, DIGEST, image=[]), f"{NAME}:1", "does not specify what is signed"),
         (b"[]", f"{NAME}:1", "cannot be used"),
         (b"\xff", f"{NAME}:1", "cannot be used"),
     ],

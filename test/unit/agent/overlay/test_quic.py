@@ -253,7 +253,7 @@ async def test_the_way_to_a_peer_is_tried_and_measured(pair, monkeypatch):
         await one.mesh.path("c")
     monkeypatch.setattr("cloudless.core.overlay.paths.DIAL_S", 0.01)
     one.mesh.update([one.peer(), Peer("c", "k", ("10.160.2.0/24",))])
-    with pytest.raises(Unavailable, match="a has no way to c: it tells no address"):
+    with pytest.raises(Unavailable, match="a has no path to c: it advertises no address"):
         await one.mesh.path("c")
 
 
@@ -295,7 +295,7 @@ async def test_pings_are_answered_one_by_one(pair, monkeypatch):
             )
     monkeypatch.setattr("cloudless.core.overlay.paths.DIAL_S", 0.01)
     one.mesh.update([one.peer(), Peer("c", "k", ("10.160.2.0/24",))])
-    assert [pong.lost for pong in await pongs(node_id="c")] == ["no way: it tells no address"] * 2
+    assert [pong.lost for pong in await pongs(node_id="c")] == ["no path: it advertises no address"] * 2
     with socket.create_server(("127.0.0.1", 0)) as server:
         address, port = server.getsockname()
         assert [pong.lost for pong in await pongs(address=address, port=port)] == ["", ""]
@@ -310,7 +310,7 @@ async def test_a_diagnosis_tries_the_ways_to_all(pair, monkeypatch):
     direct, lost = await survey.ways(one.mesh, mtu=1280, away={"d"})
     assert (direct.node_id, direct.kind, direct.whole) == ("b", paths.Kind.DIRECT, True)
     assert direct.line_bytes > 1500, "as loopback has it"
-    assert (lost.node_id, lost.kind, lost.why) == ("c", None, "it tells no address")
+    assert (lost.node_id, lost.kind, lost.why) == ("c", None, "it advertises no address")
 
 
 async def test_an_address_that_does_not_answer_holds_nothing_up_and_who_has_none_is_said(pair, monkeypatch):
@@ -323,7 +323,7 @@ async def test_an_address_that_does_not_answer_holds_nothing_up_and_who_has_none
     monkeypatch.setattr("cloudless.core.overlay.paths.DIAL_S", 0.01)
     one.carry([packet(one.address, "10.160.2.1")])
     await one.until(one.mesh.unreachable)
-    assert one.mesh.unreachable() == {"c": "it tells no address"}
+    assert one.mesh.unreachable() == {"c": "it advertises no address"}
     assert one.refused == [packet(one.address, "10.160.2.1")]
     dead.close()
 

@@ -119,7 +119,7 @@ def test_a_low_battery_that_falls_silent_is_no_level_below_zero() -> None:
     now = Situation(0, 0, power_source="unknown", battery_percent=-1)
     verdict = owner.decide(terms(battery_floor_percent=30), now, battery_low=True)
     assert (verdict.reason, verdict.evicting) == ("BatteryLow", True)
-    assert verdict.message.startswith("battery was low and does not tell its level now, floor 30 %")
+    assert verdict.message.startswith("battery was low and its level is now unknown, floor 30 %")
 
 
 def test_terms_that_nobody_can_read_take_nothing_new_and_end_nothing() -> None:
@@ -515,7 +515,7 @@ def test_set_changes_what_is_named_and_unset_gives_it_back(run, tmp_path: Path) 
     code, out, _ = run("show")
     assert code == 0
     assert "50%" in out
-    assert "does not run" in out
+    assert "is not running" in out
 
 
 @pytest.mark.parametrize(
@@ -540,7 +540,7 @@ def test_a_bad_file_is_shown_and_not_written_over_and_does_not_keep_from_pausing
     path.write_text("share: lots\n")
     code, out, _ = run("show")
     assert code == 1
-    assert "BAD" in out
+    assert "INVALID" in out
     assert run("set", "--share", "1")[0] == 2
     assert path.read_text() == "share: lots\n"
     assert run("pause", "--for", "2h")[0] == 0
@@ -558,8 +558,8 @@ def test_what_the_running_agent_says_is_shown(run, tmp_path: Path) -> None:
     folder.mkdir()
     state = {"accepting": False, "reason": "BatteryLow", "message": "at 3 %", "evicting": True, "sinceMs": 0}
     (folder / STATE_FILE).write_text(json.dumps({**state, "pid": os.getpid()}))
-    assert "takes no work (BatteryLow: at 3 %), nothing runs" in run("show")[1]
-    assert "has taken notice" in run("resume")[1]
+    assert "not accepting work (BatteryLow: at 3 %), all replicas are stopped" in run("show")[1]
+    assert "has applied the change" in run("resume")[1]
 
 
 async def test_settings_that_the_running_agent_got_otherwise_are_shown(run, tmp_path: Path) -> None:

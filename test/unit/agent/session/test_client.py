@@ -507,7 +507,7 @@ def test_an_agent_whose_identity_is_in_use_asks_again_after_minutes(on_world) ->
                 await w.until(lambda: w.session.connected, limit_s=600)
         told = [entry for entry in logs if entry["event"] == "session.contested"]
         assert [(entry["reason"], entry["log_level"]) for entry in told] == [("IdentityInUse", "error")] * len(times)
-        assert all("empty its data folder" in entry["remedy"] for entry in told)
+        assert all("empty its data directory" in entry["remedy"] for entry in told)
 
     on_world(story)
 

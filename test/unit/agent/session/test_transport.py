@@ -61,7 +61,7 @@ async def test_what_an_agent_sends_on_a_stream_that_ended_well_is_a_broken_strea
             return grpc.StatusCode.OK
 
     call: Any = Ended()
-    with pytest.raises(Unavailable, match="has ended the stream"):
+    with pytest.raises(Unavailable, match="peer closed the stream"):
         await GrpcStream(call, call).send(object())
 
 

@@ -162,7 +162,7 @@ async def test_https_of_a_server_that_speaks_none() -> None:
 async def test_https_that_never_answers_times_out() -> None:
     async with server(lambda head: None) as port:
         passed, detail = await check(Probe(http=HttpProbe("/", port, scheme="HTTPS"), timeout_ms=300))
-        assert (passed, detail) == (False, f"no answer from 127.0.0.1:{port} within 300 ms")
+        assert (passed, detail) == (False, f"no response from 127.0.0.1:{port} within 300 ms")
 
 
 async def test_exec(tmp_path: Path) -> None:

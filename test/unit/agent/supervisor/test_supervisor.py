@@ -161,8 +161,8 @@ def test_crash_loop_is_reported_with_what_happened(on_node) -> None:
             container = supervisor.reports.get("web-1").status.containers[0]
             assert (container.state, container.last_reason, container.last_exit_code) == ("waiting", "OOMKilled", 137)
             assert container.message == (
-                "ended 3 times in a row, last with OOMKilled (exit code 137): it needed more than its memory limit of"
-                " 128Mi; starts again after 4.0 s"
+                "exited 3 times in a row, last with OOMKilled (exit code 137): it exceeded its memory limit of"
+                " 128Mi; restarting after 4.0 s"
             )
             assert 3_900 <= container.retry_at_ms - node.clock.now_ms() <= 4_000
         async with node.agent() as supervisor:  # another agent waits for what is left of it

@@ -95,11 +95,11 @@ def test_a_device_whose_coordinator_does_not_answer(tmp_path: Path) -> None:
     with open(tmp_path / "data" / "lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         found = examined(config)
-    assert found["agent"] == ("ok", f"runs, in {tmp_path / 'data'}")
-    assert found["identity"][1].startswith("pi-1 of fabric.example, certificate good for 1.0 h")
+    assert found["agent"] == ("ok", f"running, with data directory {tmp_path / 'data'}")
+    assert found["identity"][1].startswith("pi-1 of fabric.example, certificate valid for another 1.0 h")
     assert found["coordinators"][0] == "problem"
     assert address in found["coordinators"][1]
-    assert examined(config)["agent"] == ("problem", "does not run")
+    assert examined(config)["agent"] == ("problem", "not running")
 
 
 def test_a_port_that_another_program_has(tmp_path: Path) -> None:

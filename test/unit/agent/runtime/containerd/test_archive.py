@@ -291,7 +291,7 @@ def test_a_cut_archive_is_refused_at_every_length(tmp_path):
 @pytest.mark.parametrize("name", ["../x", "/etc/passwd", "a/../../x"])
 def test_names_that_leave_the_archive_are_refused(tmp_path, name):
     path = write_tar(tmp_path / "a.tar", {name: b"x"})
-    with path.open("rb") as file, pytest.raises(BadArchive, match="leaves"):
+    with path.open("rb") as file, pytest.raises(BadArchive, match="escapes"):
         read_index(file, total_bytes=path.stat().st_size)
 
 

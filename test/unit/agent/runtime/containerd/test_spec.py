@@ -257,7 +257,7 @@ def test_a_profile_of_the_owner_is_found_by_its_name_and_nothing_else_is(tmp_pat
         "syscalls": [{"names": ["mkdir"], "action": "SCMP_ACT_ERRNO", "errnoRet": 13}],
     }
     for name in ("../secret.json", "/etc/passwd", "..", ".hidden", "", "a/b", "a\0b", "x" * 200):
-        with pytest.raises(InvalidArgument, match="is not the name of a profile"):
+        with pytest.raises(InvalidArgument, match="is not a valid profile name"):
             profiles.local(folder, name)
     for name in ("link.json", "folder.json", "missing.json"):
         with pytest.raises(FailedPrecondition) as refused:
@@ -273,18 +273,18 @@ def test_a_profile_of_the_owner_is_found_by_its_name_and_nothing_else_is(tmp_pat
     ("document", "problem"),
     [
         ([], "the profile is not an object"),
-        ({}, "defaultAction is not text"),
+        ({}, "defaultAction is not a string"),
         (ALLOW_ALL | {"listenerPath": "/x"}, "the profile has the unknown key 'listenerPath'"),
-        ({"defaultAction": "SCMP_ACT_NOTIFY"}, "defaultAction: 'SCMP_ACT_NOTIFY' is not understood"),
+        ({"defaultAction": "SCMP_ACT_NOTIFY"}, "defaultAction: 'SCMP_ACT_NOTIFY' is not supported"),
         (with_rule(names=[]), "syscalls[0] names no system call"),
-        (with_rule(names=[1]), "syscalls[0].names is not text"),
+        (with_rule(names=[1]), "syscalls[0].names is not a string"),
         (with_rule(names=["mk dir"]), "syscalls[0].names: 'mk dir' is not a name"),
-        (with_rule(action=None), "syscalls[0].action is not text"),
+        (with_rule(action=None), "syscalls[0].action is not a string"),
         (with_rule(errnoRet=-1), "syscalls[0].errnoRet is not a number from 0 to 4095"),
         (with_rule(args=[{"index": 6, "value": 1, "op": "SCMP_CMP_EQ"}]), "syscalls[0].args.index is not a number"),
-        (with_rule(args=[{"index": 0, "value": 1, "op": "EQ"}]), "syscalls[0].args.op: 'EQ' is not understood"),
+        (with_rule(args=[{"index": 0, "value": 1, "op": "EQ"}]), "syscalls[0].args.op: 'EQ' is not supported"),
         (with_rule(includes={"minKernel": "new"}), "syscalls[0].includes.minKernel is not a version"),
-        (with_rule(excludes={"minKernel": "4.8"}), "syscalls[0].excludes.minKernel is not understood"),
+        (with_rule(excludes={"minKernel": "4.8"}), "syscalls[0].excludes.minKernel is not supported"),
         (with_rule(includes={"distro": ["x"]}), "syscalls[0].includes has the unknown key 'distro'"),
     ],
 )
@@ -412,7 +412,7 @@ def test_users_of_its_own_are_a_namespace_and_a_range_of_ids():
     assert "uidMappings" not in build()["linux"]
     build(own_users=OWN_USERS, user=users.User(65_535, 0))
     for user in (users.User(65_536, 0), users.User(0, 65_536), users.User(0, 0, (65_536,))):
-        with pytest.raises(InvalidArgument, match="65536 is none of"):
+        with pytest.raises(InvalidArgument, match="65536 is outside the"):
             build(own_users=OWN_USERS, user=user)
 
 

@@ -27,8 +27,8 @@ def abilities() -> confine.Abilities:
 @pytest.mark.parametrize(
     ("context", "told"),
     [
-        (SecurityContext(run_as_user=OTHER), f"a process cannot have user {OTHER} here"),
-        (SecurityContext(run_as_group=OTHER), f"a process cannot have group {OTHER} here"),
+        (SecurityContext(run_as_user=OTHER), f"the process runtime on this node cannot provide user {OTHER}"),
+        (SecurityContext(run_as_group=OTHER), f"the process runtime on this node cannot provide group {OTHER}"),
     ],
 )
 def test_another_user_or_group_is_refused_and_not_ignored(

@@ -38,7 +38,7 @@ def test_every_question_is_answered_here():
 
 async def test_nothing_runs_without_a_sandbox_because_a_probe_failed(broken, monkeypatch, tmp_path):
     runtime = ProcessRuntime(tmp_path / "process", clock=SystemClock(), cgroup_prefix="cloudless-test-findings")
-    with pytest.raises(Unavailable, match="what the kernel can confine is not known") as refused:
+    with pytest.raises(Unavailable, match="cannot detect the kernel's confinement features") as refused:
         await runtime.start()
     assert refused.value.reason == "KernelNotProbed"
     assert {f.available for f in features._probed(System.here())} == {False}
