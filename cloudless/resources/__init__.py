@@ -28,6 +28,7 @@ class Kind:
     aliases: tuple[str, ...] = ()  # further names on the command line
     namespaced: bool = True
     namespace_optional: bool = False  # without a namespace, a resource is fabric-wide instead of in the default one
+    in_get_all: bool = False  # whether `cloudlessctl get all` lists it
     command_help: str = ""  # if set, `cloudless.ctl.commands.<kind>` has a command group with this summary
 
     @property
@@ -47,14 +48,14 @@ class Kind:
 KINDS: Final[tuple[Kind, ...]] = (
     Kind("Policy", "policies", 20, ("pol",), namespace_optional=True, command_help="Manage and test policies."),
     Kind("Secret", "secrets", 30, command_help="Manage secrets and their master key."),
-    Kind("Service", "services", 40, ("svc",)),
+    Kind("Service", "services", 40, ("svc",), in_get_all=True),
 )
 
 # These have manifests but no entry in KINDS: the scheduler depends on how nodes and workloads are stored, and
 # namespaces are not stored at all.
 NAMESPACE: Final = Kind("Namespace", "namespaces", 0, ("ns",), namespaced=False)
 NODE: Final = Kind("Node", "nodes", 10, ("no",), namespaced=False)
-WORKLOAD: Final = Kind("Workload", "workloads", 100, ("wl",))
+WORKLOAD: Final = Kind("Workload", "workloads", 100, ("wl", "deployments", "deployment", "deploy"), in_get_all=True)
 
 
 def registered(name: str) -> Kind:

@@ -81,7 +81,11 @@ def complete_targets(ctx: typer.Context, incomplete: str) -> list[str]:
         return _typed(ctx, incomplete)
     if given:
         return _names(_app(ctx), given[0])
-    return [word for kind in TYPES for word in (kind.plural, kind.singular)]
+    names = [word for kind in TYPES for word in (kind.plural, kind.singular)]
+    # An alias is offered only if no name matches, so that `rep` still completes to `replica`.
+    if any(name.startswith(incomplete) for name in names):
+        return names
+    return [alias for kind in TYPES for alias in kind.aliases]
 
 
 def _typed(ctx: Context, incomplete: str) -> list[str]:

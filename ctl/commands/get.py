@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Annotated, Any, Final
 
 import typer
@@ -14,18 +15,39 @@ from cloudless.ctl.cli.tree import Command, command
 from cloudless.ctl.client import watch as watching
 from cloudless.ctl.output import formats, table
 from cloudless.ctl.resources import Moment, Query, Resource, kinds
+from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.targets import targets
 
 _TABLES: Final = ("table", "wide")
+_ALL: Final = "all"
 
 
-@command("get")
+def _help() -> str:
+    types = (kind.plural + (f" ({', '.join(kind.aliases)})" if kind.aliases else "") for kind in kinds.TYPES)
+    return f"""List resources, or show them by name.
+
+Types: {", ".join(types)}. `jobs` and `crons` list the workloads of that type. `{_ALL}` lists
+{", ".join(kind.plural for kind in kinds.ALL)}.
+
+\b
+cloudlessctl get all
+cloudlessctl get workloads -A
+cloudlessctl get replicas -l app=web -o wide
+cloudlessctl get workload/web -o jsonpath='{{.status.ready}}'
+"""
+
+
+def _complete(ctx: typer.Context, incomplete: str) -> list[str]:
+    return [*options.complete_targets(ctx, incomplete), *([] if any(ctx.params.get("what") or ()) else [_ALL])]
+
+
+@command("get", help=_help())
 def get(
     app: App,
     *,
     what: Annotated[
         tuple[str, ...],
-        typer.Argument(metavar="TYPE [NAME...] | TYPE/NAME...", autocompletion=options.complete_targets),
+        typer.Argument(metavar="TYPE [NAME...] | TYPE/NAME...", autocompletion=_complete),
     ],
     format: options.Output = "table",
     selector: options.Selector = "",
@@ -36,16 +58,6 @@ def get(
     ] = "",
     watch: options.Watch = False,
 ) -> None:
-    """Show one or many things.
-
-    The types are workloads (wl), nodes (no), replicas (rep), services (svc), policies (pol), secrets, events (ev),
-    tokens (tok) and users; jobs and crons are the workloads of that type.
-
-    \b
-    cloudlessctl get workloads -A
-    cloudlessctl get replicas -l app=web -o wide
-    cloudlessctl get workload/web -o jsonpath='{.status.ready}'
-    """
     show(
         app,
         what,
@@ -108,25 +120,42 @@ def _show_types(
     no_headers: bool,
     sort_by: str,
 ) -> None:
-    """All things of each type: tables one after the other, data in one piece."""
-    if watch and len(types) > 1:
-        raise usage("-w watches one type", "give one alone")
+    """Lists each type: one table after another, or all items in one piece of data."""
+    mixed = _ALL in map(str.lower, types)
+    if watch and (mixed or len(types) > 1):
+        raise usage("-w watches one type", "give a single type")
+    listed = [each for word in types for each in _types_of(word)]
     shown: list[tuple[Resource, Any]] = []
-    for part in types:
-        resource = resources.find_many(part)
+    for resource in dict.fromkeys(listed) if mixed else listed:
         query = Query("" if all_namespaces or not resource.namespaced else app.namespace, all_namespaces, selector)
         _check_query(resource, query)
         items, revision = resource.items(app, query)
         items = _sorted(app, resource, items, sort_by)
-        if format in _TABLES:
+        if format in _TABLES and (items or not mixed):
             if shown and items:
                 app.print()
-            _table(app, resource, items, format=format, no_headers=no_headers, query=query)
+            shown_as = _with_full_names(resource) if mixed else resource
+            _table(app, shown_as, items, format=format, no_headers=no_headers, query=query)
         shown += [(resource, item) for item in items]
-    if format not in _TABLES:
+    if mixed and format in ("json", "yaml"):
+        values = [{"kind": resource.kind.name, **resource.data(item)} for resource, item in shown]
+        formats.print_data(app, format, {"apiVersion": "v1", "kind": "List", "items": values})
+    elif format not in _TABLES:
         _data(app, format, shown, single=False)
+    elif mixed and not shown:
+        app.note("no resources" + ("" if all_namespaces else f" in namespace {app.namespace}"))
     if watch:
         _watch(app, resource, query, items, revision, format)
+
+
+def _types_of(word: str) -> list[Resource]:
+    return list(map(resources.load, kinds.ALL)) if word.lower() == _ALL else [resources.find_many(word)]
+
+
+def _with_full_names(resource: Resource) -> Resource:
+    """The type with `TYPE/NAME` in its NAME column."""
+    name = Column("NAME", lambda item, _: resource.full_name(item))
+    return replace(resource, columns=tuple(name if each.header == name.header else each for each in resource.columns))
 
 
 def lister(what: str) -> Command:

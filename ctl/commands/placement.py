@@ -11,6 +11,7 @@ from cloudless.ctl.arguments import usage
 from cloudless.ctl.output import formats, table
 from cloudless.ctl.resources import describe
 from cloudless.ctl.resources.replica.placement import placement
+from cloudless.resources import WORKLOAD
 
 
 def explain_placement(app: App, words: tuple[str, ...], format: str) -> None:
@@ -40,7 +41,8 @@ def _named(words: tuple[str, ...]) -> tuple[str, str]:
     first, slash, second = words[0].partition("/")
     if slash and not (first and second):
         raise usage(f"{words[0]!r} is not of the form WORKLOAD/REPLICA")
-    if first in ("workload", "workloads", "wl") and slash:
+    # A workload may be named like an alias: deploy/deploy-x7k2p is one of its replicas.
+    if first in WORKLOAD.names and slash and ("/" in second or not second.startswith(f"{first}-")):
         name, _, replica = second.partition("/")
         return name, replica
     return first, second

@@ -27,7 +27,7 @@ _DONE: Final = {"Pause": "paused", "Resume": "resumed", "Promote": "promoted", "
 
 
 def _keys(app: App, names: tuple[str, ...]) -> list[tuple[str, str]]:
-    words = names[1:] if len(names) > 1 and names[0] in ("workload", "workloads", "wl") else names
+    words = names[1:] if len(names) > 1 and names[0] in WORKLOAD.kind.names else names
     keys = []
     for kind, name in targets(words, default_type="workload"):
         if resources.find(kind) is not WORKLOAD:

@@ -10,6 +10,7 @@ from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
+from cloudless.resources import WORKLOAD
 
 
 @command("run")
@@ -24,6 +25,8 @@ def run(
     cloudlessctl run backup
     cloudlessctl describe workload backup
     """
-    request = control_pb2.StartRunRequest(namespace=app.namespace, name=name.removeprefix("workload/"))
+    kind, slash, rest = name.partition("/")
+    name = rest if slash and kind in WORKLOAD.names else name
+    request = control_pb2.StartRunRequest(namespace=app.namespace, name=name)
     started = app.client.call("Workload", "StartRun", request, write=True).run
     app.print(f"workload/{request.name} run {started.number} started")

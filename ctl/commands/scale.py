@@ -36,7 +36,7 @@ def scale(
     cloudlessctl scale web --replicas 5 --wait
     """
     timeout_ms = duration_ms(timeout, "--timeout")
-    words = what[1:] if len(what) > 1 and what[0] in ("workload", "workloads", "wl") else what
+    words = what[1:] if len(what) > 1 and what[0] in WORKLOAD.kind.names else what
     keys = []
     for kind, name in targets(words, default_type="workload"):
         if resources.find(kind) is not WORKLOAD:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Sequence
+from copy import copy
 from typing import Annotated, Any, Final, Literal
 
 import typer
@@ -188,3 +189,7 @@ def _show(
 
 top.add_command(nodes)
 top.add_command(replicas_)
+for _alias in REPLICA.short:
+    _hidden = copy(replicas_)
+    _hidden.hidden = True
+    top.add_command(_hidden, _alias)

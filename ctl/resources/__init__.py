@@ -20,14 +20,13 @@ __all__ = ["Cell", "Moment", "Query", "Resource", "Watch", "find", "find_many", 
 
 # Names from Kubernetes, Nomad and Swarm that are not aliases, and the type to suggest for each.
 _SUGGESTED: Final = {
-    **dict.fromkeys(("pod", "alloc", "allocation", "task", "instance"), "replica"),
-    **dict.fromkeys(("pods", "po", "allocs", "allocations", "tasks", "instances", "replicaset", "replicasets", "rs"),
-                    "replicas"),
-    **dict.fromkeys(("deployment", "deploy", "job", "statefulset", "sts", "daemonset", "ds", "app"), "workload"),
-    **dict.fromkeys(("deployments", "jobs", "statefulsets", "daemonsets", "apps", "all"), "workloads"),
+    **dict.fromkeys(("alloc", "allocation", "task", "instance"), "replica"),
+    **dict.fromkeys(("allocs", "allocations", "tasks", "instances", "replicaset", "replicasets", "rs"), "replicas"),
+    **dict.fromkeys(("job", "statefulset", "sts", "daemonset", "ds", "app"), "workload"),
+    **dict.fromkeys(("jobs", "statefulsets", "daemonsets", "apps", "all"), "workloads"),
     **dict.fromkeys(("device", "client", "machine", "host"), "node"),
     **dict.fromkeys(("devices", "clients", "machines", "hosts"), "nodes"),
-}  # fmt: skip
+}
 
 
 def load(kind: Kind) -> Resource:

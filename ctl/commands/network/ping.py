@@ -21,9 +21,11 @@ def way(path: Any) -> str:
 def target_of(request: Any, text: str, *, namespace: str) -> None:
     """Fills in whom a PingRequest is for: `n2`, `node/n2`, `service/web`, `service/default/web`, `default/web`. Raises
     InvalidArgument for anything else."""
-    from cloudless.ctl.resources.kinds import TYPES
+    from cloudless.ctl.resources.kinds import TYPES, WORKLOAD
 
     kinds = {word: each.singular for each in TYPES for word in each.names}
+    for alias in WORKLOAD.aliases:  # a workload cannot be pinged, so deploy/web is in the namespace deploy
+        del kinds[alias]
     parts = text.split("/")
     kind = kinds.get(parts[0], "name") if len(parts) > 1 else "node"
     *where, name = parts if kind == "name" or len(parts) == 1 else parts[1:]

@@ -190,8 +190,8 @@ def test_delete_says_not_found_as_get_does(ctl: Ctl, fabric: FakeControl, words:
 @pytest.mark.parametrize(
     ("word", "meant"),
     [
-        ("pods", "replicas"), ("pod", "replica"), ("po", "replicas"), ("alloc", "replica"), ("task", "replica"),
-        ("deployment", "workload"), ("deploy", "workload"), ("job", "workload"), ("nods", "nodes"),
+        ("rs", "replicas"), ("alloc", "replica"), ("task", "replica"),
+        ("sts", "workload"), ("job", "workload"), ("nods", "nodes"),
     ],
 )  # fmt: skip
 def test_types_of_other_systems_lead_to_ours(ctl: Ctl, word: str, meant: str) -> None:

@@ -104,7 +104,7 @@ async def test_filter_move_and_command(ctl: Ctl) -> None:
         await screen.until("No replicas with nope in their lines")
         await screen.press("escape", "colon", *"no", "enter")
         await screen.until("CLASS", "desk")
-        await screen.press("colon", *"pods", "enter")
+        await screen.press("colon", *"allocs", "enter")
         await screen.until("did you mean 'replicas'?")
         await screen.press("question_mark")
         await screen.until("back; in a list q quits")
