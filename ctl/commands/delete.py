@@ -16,6 +16,7 @@ from cloudless.ctl.cli.tree import command
 from cloudless.ctl.client.client import gather
 from cloudless.ctl.resources import Resource, kinds, manifests
 from cloudless.ctl.resources.namespace import manifests as namespaces
+from cloudless.ctl.resources.replica import wait as replicas
 from cloudless.ctl.resources.resource import default_namespace
 from cloudless.ctl.resources.selection import selected
 from cloudless.ctl.resources.targets import targets
@@ -71,6 +72,7 @@ def delete(
 
     \b
     cloudlessctl delete workload web --wait
+    cloudlessctl delete replica web-x7k2p
     cloudlessctl delete -f web.yaml
     cloudlessctl delete workloads,services,secrets -l app=shop
     cloudlessctl delete node/old-laptop --force
@@ -128,6 +130,8 @@ def run(
     left = namespaces.ended(app, spaces)
     if wait:
         for resource, namespace, name in things:
+            if resource.kind is kinds.REPLICA and not code:
+                replicas.gone(app, namespace, name, timeout_ms=timeout_ms)
             if resource is WORKLOAD:
                 waiting.gone(app, (namespace, name), timeout_ms=timeout_ms)
     return code or left

@@ -507,6 +507,18 @@ class GetReplicaResponse(_message.Message):
     replica: _types_pb2.Replica
     def __init__(self, replica: _Optional[_Union[_types_pb2.Replica, _Mapping]] = ...) -> None: ...
 
+class DeleteReplicaRequest(_message.Message):
+    __slots__ = ("namespace", "id")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    id: str
+    def __init__(self, namespace: _Optional[str] = ..., id: _Optional[str] = ...) -> None: ...
+
+class DeleteReplicaResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class ListReplicasRequest(_message.Message):
     __slots__ = ("options", "workload", "node_id")
     OPTIONS_FIELD_NUMBER: _ClassVar[int]

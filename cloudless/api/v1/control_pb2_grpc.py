@@ -797,6 +797,11 @@ class WorkloadServiceStub(object):
                 request_serializer=cloudless_dot_api_dot_v1_dot_control__pb2.GetReplicaRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_control__pb2.GetReplicaResponse.FromString,
                 _registered_method=True)
+        self.DeleteReplica = channel.unary_unary(
+                '/cloudless.api.v1.WorkloadService/DeleteReplica',
+                request_serializer=cloudless_dot_api_dot_v1_dot_control__pb2.DeleteReplicaRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_control__pb2.DeleteReplicaResponse.FromString,
+                _registered_method=True)
         self.ListReplicas = channel.unary_unary(
                 '/cloudless.api.v1.WorkloadService/ListReplicas',
                 request_serializer=cloudless_dot_api_dot_v1_dot_control__pb2.ListReplicasRequest.SerializeToString,
@@ -919,6 +924,13 @@ class WorkloadServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def DeleteReplica(self, request, context):
+        """Stops a replica gracefully; its workload replaces it. Once the replica is gone, a retry fails with NOT_FOUND.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def ListReplicas(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -1031,6 +1043,11 @@ def add_WorkloadServiceServicer_to_server(servicer, server):
                     servicer.GetReplica,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_control__pb2.GetReplicaRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_control__pb2.GetReplicaResponse.SerializeToString,
+            ),
+            'DeleteReplica': grpc.unary_unary_rpc_method_handler(
+                    servicer.DeleteReplica,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_control__pb2.DeleteReplicaRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_control__pb2.DeleteReplicaResponse.SerializeToString,
             ),
             'ListReplicas': grpc.unary_unary_rpc_method_handler(
                     servicer.ListReplicas,
@@ -1419,6 +1436,33 @@ class WorkloadService(object):
             '/cloudless.api.v1.WorkloadService/GetReplica',
             cloudless_dot_api_dot_v1_dot_control__pb2.GetReplicaRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_control__pb2.GetReplicaResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DeleteReplica(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.WorkloadService/DeleteReplica',
+            cloudless_dot_api_dot_v1_dot_control__pb2.DeleteReplicaRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_control__pb2.DeleteReplicaResponse.FromString,
             options,
             channel_credentials,
             insecure,

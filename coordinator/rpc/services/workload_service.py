@@ -61,6 +61,7 @@ SERVICER: Final = Servicer(
         Method("ListWorkloads", view_visible(in_options), READ, "GET /v1/workloads"),
         Method("WatchWorkloads", view_visible(in_options), READ, "GET /v1/workloads:watch"),
         Method("GetReplica", view(in_namespace), READ, "GET /v1/replicas/{id}"),
+        Method("DeleteReplica", operate(in_namespace), WRITE, "DELETE /v1/replicas/{id}"),
         Method("ListReplicas", view_visible(in_options), READ, "GET /v1/replicas"),
         Method("WatchReplicas", view_visible(in_options), READ, "GET /v1/replicas:watch"),
         # Output and processes of a replica may reveal secrets, so viewers have no access.

@@ -23,6 +23,12 @@ def _get_replica(app: App, name: str) -> Any:
     return app.client.call("Workload", "GetReplica", request).replica
 
 
+def _delete_replica(app: App, namespace: str, name: str, _force: bool) -> None:
+    app.client.call(
+        "Workload", "DeleteReplica", control_pb2.DeleteReplicaRequest(namespace=namespace, id=name), write=True
+    )
+
+
 REPLICA: Final = Resource(
     kinds.REPLICA,
     (
@@ -44,6 +50,7 @@ REPLICA: Final = Resource(
     describe,
     namespace=lambda r: r.namespace,
     unreachable_nodes=away,
+    delete=_delete_replica,
     watch=Watch(
         "Workload",
         "WatchReplicas",

@@ -400,10 +400,10 @@ def test_what_cannot_be_selected_is_not_deleted(ctl: Ctl, fabric: FakeControl, w
     assert fabric.workloads
 
 
-def test_replicas_are_not_deleted(ctl: Ctl, fabric: FakeControl) -> None:
-    outcome = ctl("delete", "replica", "web-00000")
+def test_events_are_not_deleted(ctl: Ctl, fabric: FakeControl) -> None:
+    outcome = ctl("delete", "event", "1.0")
     assert outcome.code == 2
-    assert "replicas cannot be deleted" in outcome.err
+    assert "events cannot be deleted" in outcome.err
 
 
 @pytest.mark.parametrize("words", [["web"], ["workload/web"], ["workload", "web"], ["wl", "web"]])
