@@ -64,10 +64,8 @@ class NamespaceManifest(Document):
         return validate_namespace(self.metadata)
 
 
-# The document class for each value of a manifest's `kind:`.
-CLASSES: Final[Mapping[str, type[Document]]] = {
-    cls.kind.name: cls for cls in (Manifest, *map(document_class, KINDS), NodeManifest, NamespaceManifest)
-}
+_CLASSES: Final[tuple[type[Document], ...]] = (Manifest, *map(document_class, KINDS), NodeManifest, NamespaceManifest)
+CLASSES: Final[Mapping[str, type[Document]]] = {cls.kind.name: cls for cls in _CLASSES}  # by a manifest's `kind:`
 WORDS: Final[Mapping[type, str]] = {cls: cls.kind.singular for cls in CLASSES.values()}
 AnyManifest: TypeAlias = Document
 

@@ -57,7 +57,7 @@ Metadata = tuple[tuple[str, str], ...]
 
 # Reasons of errors that no coordinator gave.
 _OF_THE_WAY: Final = ("CoordinatorUnreachable", "Unavailable")
-_NOT_KNOWN: Final = "whether it was done is not known: look, then repeat it if needed"
+_NOT_KNOWN: Final = "it is not known whether the write was applied: check, then retry if needed"
 
 
 class _Attempts:
@@ -201,7 +201,7 @@ class Client:
                 if not attempts.in_doubt:
                     raise
                 raise Unavailable(
-                    f"{method} was not answered, and its repetition refused: {refused.message}",
+                    f"{method} was not answered, and its retry was refused: {refused.message}",
                     reason="OutcomeUnknown",
                     remedy=f"{_NOT_KNOWN}, in a moment",
                 ) from None
@@ -424,7 +424,7 @@ class Client:
             return Unavailable(
                 f"the connection through coordinator {address} broke",
                 reason="StreamBroken",
-                remedy="what was started may still run: look before you start it again",
+                remedy="the command may still be running: check before you start it again",
             )
         return self._unreachable(error) if isinstance(error, Unavailable) else error
 
@@ -467,7 +467,7 @@ def deadline(clock: Clock, timeout_ms: int) -> Callable[[], int]:
     def left_ms() -> int:
         left = end_ms - clock.monotonic_ms()
         if left <= 0:
-            raise DeadlineExceeded("took too long")
+            raise DeadlineExceeded("timed out")
         return left
 
     return left_ms

@@ -49,25 +49,23 @@ def apply(
         typer.Option(
             "--dry-run",
             show_default=False,
-            help="client (the bare flag): only check the manifests; server: ask what would change.",
+            help="client (the bare flag): only validate; server: report what would change.",
         ),
     ] = "none",
-    wait: Annotated[
-        bool, typer.Option("--wait", help="Block until every replica is ready, and every job has run.")
-    ] = False,
+    wait: Annotated[bool, typer.Option("--wait", help="Wait until replicas are ready and jobs have finished.")] = False,
     timeout: options.Timeout = "5m",
     format: Annotated[
         str, typer.Option("-o", "--output", metavar="FORMAT", help="table, name, json or yaml.")
     ] = "table",
 ) -> int:
-    """Create or update workloads, services, policies and secrets from manifests.
+    """Create or update resources from manifests.
 
-    Manifests of Kubernetes and Compose files are read as well.
+    Kubernetes manifests and Compose files are accepted too.
 
-    Every document of every file is checked first: if one is bad, all problems are shown and nothing is applied.
-    Policies and secrets go first, so that they hold for the workloads beside them; then services. A manifest of a node
-    sets its labels and taints; those that it does not name stay. A taint that drives replicas out comes last, when
-    the workloads that tolerate it have been accepted. A namespace needs no manifest.
+    All documents are validated first. If one is invalid, every problem is printed and nothing is applied. Policies,
+    secrets and services are applied before workloads. A Node manifest sets labels and taints, and keeps those that it
+    does not name. NoExecute taints are applied last, after the workloads that tolerate them have been accepted. A
+    namespace needs no manifest.
 
     \b
     cloudlessctl apply -f web.yaml --wait

@@ -49,26 +49,30 @@ def delete(
             "--filename",
             metavar="FILE|DIR|-",
             click_type=options.PathType(allow_dash=True),
-            help="Delete what is in manifests.",
+            help="Delete the resources in these manifests.",
         ),
     ] = (),
     recursive: options.Recursive = False,
     selector: options.Selector = "",
-    every: Annotated[bool, typer.Option("--all", help="All of a type: those of the namespace, or all nodes.")] = False,
-    yes: Annotated[
-        bool, typer.Option("--yes", help="With -l or --all: nodes and policies of the whole fabric, too.")
+    every: Annotated[
+        bool, typer.Option("--all", help="Every resource of the type in the namespace, or every node.")
     ] = False,
-    force: Annotated[bool, typer.Option("--force", help="Remove a node although replicas are assigned to it.")] = False,
+    yes: Annotated[
+        bool, typer.Option("--yes", help="Confirm that -l or --all may delete fabric-wide resources.")
+    ] = False,
+    force: Annotated[bool, typer.Option("--force", help="Remove a node even if it has replicas.")] = False,
     ignore_not_found: options.IgnoreNotFound = False,
-    wait: Annotated[bool, typer.Option("--wait", help="Block until workloads and their replicas are gone.")] = False,
+    wait: Annotated[bool, typer.Option("--wait", help="Wait until workloads and replicas are gone.")] = False,
     timeout: options.Timeout = "2m",
 ) -> int:
-    """Delete workloads, services, policies, secrets, tokens, users or nodes.
+    """Delete resources by name, label or manifest.
 
-    -l and --all go with a type, or several as in jobs,services; not with tokens and users.
+    -l and --all take one type, or several as in jobs,services. They do not support replicas, tokens and users.
 
-    A manifest of a node or a namespace removes neither: the node stays a member, and what is still in the namespace is
-    named, and stays.
+    A deleted replica stops gracefully, and its workload replaces it.
+
+    A Node or Namespace manifest deletes nothing: the node remains a member, and the resources left in the namespace are
+    listed and kept.
 
     \b
     cloudlessctl delete workload web --wait

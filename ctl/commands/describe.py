@@ -23,9 +23,9 @@ def describe(
         typer.Argument(metavar="TYPE [NAME...] | TYPE/NAME...", autocompletion=options.complete_targets),
     ],
 ) -> None:
-    """Show everything about a thing, and why it is so.
+    """Show the details of resources.
 
-    For a replica: why it runs where it runs, with the score of each candidate, or why it runs nowhere.
+    For a replica, this includes the scheduling decision: the score of each candidate node, or why no node fits.
 
     \b
     cloudlessctl describe workload web

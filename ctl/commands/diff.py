@@ -29,10 +29,10 @@ def diff(
     files: options.Manifests,
     recursive: options.Recursive = False,
 ) -> int:
-    """Show how manifests differ from what is there now.
+    """Show how manifests differ from the stored resources.
 
-    What a manifest leaves out counts as its default, and of a node as it is. Ends with 0 where nothing differs, and
-    with 1 where something does. `plan` shows what would come of it.
+    Omitted fields are compared as their defaults; for a node, they are ignored. Exits with status 0 if nothing differs,
+    and 1 if something does. `plan` shows the effect on replicas.
 
     \b
     cloudlessctl diff -f web.yaml

@@ -27,17 +27,17 @@ def edit(
         tuple[str, ...], typer.Argument(metavar="TYPE NAME | TYPE/NAME", autocompletion=options.complete_targets)
     ],
 ) -> None:
-    """Change a workload, service or policy in your editor (VISUAL or EDITOR).
+    """Edit a resource in your editor (VISUAL or EDITOR).
 
-    It is written back when you save and close. Where it was changed by somebody else meanwhile, or your changes are
-    refused, they are kept in a file.
+    The resource is updated when you save and exit. If it changed in the meantime or the update is rejected, your
+    version is saved to a file.
 
     \b
     cloudlessctl edit workload/web
     """
     things = targets(what)
     if len(things) != 1:
-        raise usage("one thing is edited at a time", "name a single one")
+        raise usage("only one resource can be edited at a time", "name a single resource")
     ((word, name),) = things
     live = live_objects.find(app, word, name)
     full_name = live.full_name
@@ -68,12 +68,12 @@ def _read(app: App, text: str, full_name: str) -> Any:
     found = [f"{each.kind.singular}/{each.metadata.name}" for each in parsed.every]
     if full_name not in found:
         raise InvalidArgument(
-            f"this is not {full_name} any more", remedy="apply a new one with `cloudlessctl apply -f`"
+            f"the manifest no longer describes {full_name}", remedy="apply a new one with `cloudlessctl apply -f`"
         )
     if len(found) > 1:
         found.remove(full_name)
         raise InvalidArgument(
-            f"there is more here than {full_name}: {', '.join(found)}",
+            f"the file has other resources besides {full_name}: {', '.join(found)}",
             remedy="apply the rest with `cloudlessctl apply -f`",
         )
     return parsed.every[0]

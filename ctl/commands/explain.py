@@ -69,15 +69,15 @@ def explain(
     words: Annotated[
         tuple[str, ...], typer.Argument(metavar="[FIELD.PATH] | placement WORKLOAD[/REPLICA]", autocompletion=_complete)
     ] = (),
-    recursive: Annotated[bool, typer.Option("--recursive", help="Show all fields below it.")] = False,
+    recursive: Annotated[bool, typer.Option("--recursive", help="Show all nested fields.")] = False,
     format: Annotated[
-        str, typer.Option("-o", "--output", metavar="FORMAT", help="Of a placement: table, json or yaml.")
+        str, typer.Option("-o", "--output", metavar="FORMAT", help="For a placement: table, json or yaml.")
     ] = "table",
 ) -> None:
-    """Explain a field of the manifest, or why a replica is where it is.
+    """Explain a manifest field or a placement.
 
-    The placement of a workload is where one more replica would go now: what ruled each node out, every term of the
-    score of the best ones, and, where none fits, single changes that would make it fit.
+    For a workload, `explain placement` shows where one more replica would be placed now: why each node was filtered
+    out, the score terms of the best nodes and, if none fits, single changes that would make one fit.
 
     \b
     cloudlessctl explain workload
@@ -93,7 +93,7 @@ def explain(
         explain_placement(app, words[1:], format)
         return
     if len(words) > 1:
-        raise usage(f"{len(words)} fields are named", "name one: cloudlessctl explain spec.containers")
+        raise usage(f"expected one field, got {len(words)}", "name one: cloudlessctl explain spec.containers")
     path = words[0] if words else ""
     path = re.sub(r"\[[^\]]*\]", "", path)
     document, below = _split(path)

@@ -54,7 +54,7 @@ def get(
     all_namespaces: options.AllNamespaces = False,
     no_headers: options.NoHeaders = False,
     sort_by: Annotated[
-        str, typer.Option("--sort-by", metavar="PATH", help="Order by a value, as in {.status.phase}.")
+        str, typer.Option("--sort-by", metavar="PATH", help="Sort by a field, as in {.status.phase}.")
     ] = "",
     watch: options.Watch = False,
 ) -> None:
@@ -92,7 +92,7 @@ def show(
     if watch:
         raise usage("-w watches a whole type", "give the type alone")
     if selector or all_namespaces:
-        raise usage("-l and -A select among many; a name selects one", "leave out the flag or the name")
+        raise usage("-l and -A cannot be combined with a name", "leave out the flag or the name")
     found: list[tuple[Resource, Any]] = []
     for kind, name in targets(what):
         resource = resources.find(kind)
@@ -228,7 +228,7 @@ def _sorted(app: App, resource: Resource, items: list[Any], path: str) -> list[A
 
     texts = [jsonpath.render(path, resource.data(item)) for item in items]
     if items and not any(texts):
-        app.note(f"warning: not sorted, for no {resource.singular} has {path}; `-o json` shows what they have")
+        app.note(f"warning: not sorted, because no {resource.singular} has {path}; `-o json` shows their fields")
     return [item for _, item in sorted(zip(map(key, texts), items, strict=True), key=lambda pair: pair[0])]
 
 

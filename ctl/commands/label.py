@@ -39,7 +39,7 @@ def label(
     names = [word for word in words if "=" not in word and not word.endswith("-")]
     changes = [word for word in words if word not in names]
     if not changes:
-        raise usage("no label is named", "write KEY=VALUE to set one, KEY- to remove it")
+        raise usage("no label was given", "write KEY=VALUE to set one, KEY- to remove it")
     changed, removed = label_changes(changes)
     for word, name in targets(names):
         if resources.find(word) is NODE:

@@ -40,10 +40,10 @@ def plan(
     recursive: options.Recursive = False,
     format: options.DataOutput = "table",
 ) -> None:
-    """Show what an apply of these manifests would do: which replicas would start, stop or move, and where.
+    """Show which replicas an apply would start, stop or move, and where.
 
-    Nothing is changed. The coordinator runs its own scheduler and reconciler on what is there now; each node is taken
-    at its word at once, so that what comes of a version that does not start cannot be foreseen.
+    Nothing is changed. The coordinator runs its scheduler and reconciler on a copy of the current state. It assumes
+    that every replica starts at once, so it cannot predict the effect of a version that fails to start.
 
     \b
     cloudlessctl plan -f web.yaml
@@ -69,24 +69,24 @@ def simulate(
             "--drop-node",
             metavar="NODE[,NODE]",
             autocompletion=options.names_of("node"),
-            help="A node that is not there; repeatable.",
+            help="Node to treat as lost; repeatable.",
         ),
     ] = (),
     zones: Annotated[
-        tuple[str, ...], typer.Option("--drop-zone", metavar="ZONE[,ZONE]", help="A zone whose nodes are not there.")
+        tuple[str, ...], typer.Option("--drop-zone", metavar="ZONE[,ZONE]", help="Zone whose nodes to treat as lost.")
     ] = (),
     at: Annotated[
         str,
         typer.Option(
             "--at",
             metavar="TIME",
-            help="When: 18:00 (the next, local time), +2h or 2026-01-31T18:00:00Z. Devices that are usually away at "
-            "that hour are taken to be away.",
+            help="Time to simulate: 18:00 (the next one, local time), +2h or 2026-01-31T18:00:00Z. Nodes that are "
+            "usually offline at that hour are treated as lost.",
         ),
     ] = "",
     format: options.DataOutput = "table",
 ) -> None:
-    """Show what would happen if nodes went away: what moves where, and what would no longer fit.
+    """Show which replicas would move or no longer fit if nodes were lost.
 
     \b
     cloudlessctl simulate --drop-node desk
@@ -96,7 +96,7 @@ def simulate(
     at_ms = moment_ms(at, app.clock.now_ms()) if at else 0
     request = control_pb2.SimulateRequest(drop_nodes=_split(nodes), drop_zones=_split(zones), at_ms=at_ms)
     if not (request.drop_nodes or request.drop_zones or at_ms):
-        raise usage("nothing is supposed to happen", "say --drop-node, --drop-zone or --at")
+        raise usage("nothing to simulate", "give --drop-node, --drop-zone or --at")
     answer = app.client.call("Planning", "Simulate", request)
     if format == "table":
         when = f" at {instant(at_ms)}" if at_ms else ""
@@ -134,7 +134,7 @@ def moment_ms(text: str, now_ms: int) -> int:
         then = datetime.fromisoformat(text)
         return int((then if then.tzinfo else then.astimezone()).timestamp() * 1000)
     except (ValueError, OverflowError):
-        raise usage(f"--at: {text!r} is no time", "write 18:00, +2h or 2026-01-31T18:00:00Z") from None
+        raise usage(f"--at: {text!r} is not a valid time", "write 18:00, +2h or 2026-01-31T18:00:00Z") from None
 
 
 def _split(values: Iterable[str]) -> list[str]:

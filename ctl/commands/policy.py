@@ -20,14 +20,14 @@ from cloudless.ctl.resources import manifests
 from cloudless.ctl.resources.stub import fill_spec
 from cloudless.errors import InvalidArgument, PermissionDenied
 
-policy = group("policy", "Look after policies, and try manifests on them.")
+policy = group("policy", "Manage and test policies.")
 _Names = Annotated[tuple[str, ...], typer.Argument(metavar="NAME...", autocompletion=options.names_of("policy"))]
 TESTED_MAX = 100  # in one call
 
 
 @command("get")
 def get(app: App, *, names: _Names, format: options.Output = "table") -> None:
-    """Show policies by name: those of the whole fabric, or with -n of a namespace.
+    """Show fabric-wide policies by name, or with -n those of a namespace.
 
     \b
     cloudlessctl policy get registries -o yaml
@@ -37,7 +37,7 @@ def get(app: App, *, names: _Names, format: options.Output = "table") -> None:
 
 @command("describe")
 def describe(app: App, *, names: _Names) -> None:
-    """Show everything about policies.
+    """Show the details of policies.
 
     \b
     cloudlessctl policy describe registries
@@ -47,7 +47,7 @@ def describe(app: App, *, names: _Names) -> None:
 
 @command("delete")
 def delete(app: App, *, names: _Names, ignore_not_found: options.IgnoreNotFound = False) -> int:
-    """Delete policies: those of the whole fabric, or with -n of a namespace.
+    """Delete fabric-wide policies, or with -n those of a namespace.
 
     \b
     cloudlessctl policy delete registries
@@ -66,7 +66,7 @@ def evaluate(
             "--filename",
             metavar="FILE|DIR|-",
             click_type=options.PathType(allow_dash=True),
-            help="Manifests of workloads; repeatable.",
+            help="Workload manifests; repeatable.",
         ),
     ],
     given: Annotated[
@@ -75,22 +75,20 @@ def evaluate(
             "--policy",
             metavar="FILE|DIR",
             click_type=options.PathType(),
-            help="Manifests of policies to try beside the stored ones; repeatable.",
+            help="Policy manifests to test in addition to the stored ones; repeatable.",
         ),
     ] = (),
-    only: Annotated[
-        bool, typer.Option("--only", help="Leave out the stored policies: only those of --policy.")
-    ] = False,
+    only: Annotated[bool, typer.Option("--only", help="Ignore the stored policies; use only --policy.")] = False,
     actor: Annotated[
-        str, typer.Option("--as", metavar="user/NAME", help="For whom; administrators can ask for others.")
+        str, typer.Option("--as", metavar="user/NAME", help="User to test as; other users require the admin role.")
     ] = "",
     recursive: options.Recursive = False,
     format: options.DataOutput = "table",
 ) -> int:
-    """Show what policies say of manifests, and change nothing. Exit code 4: one would be denied.
+    """Test manifests against policies without applying them.
 
-    A policy of --policy takes the place of a stored one of the same name; policies among the manifests of -f are tried,
-    too.
+    Exits with status 4 if a workload would be denied. A policy from --policy replaces the stored one of the same name.
+    Policies in the -f manifests are tested too.
 
     \b
     cloudlessctl policy test -f web.yaml
@@ -99,7 +97,7 @@ def evaluate(
     if format not in ("table", "json", "yaml"):
         raise usage(f"-o: unknown format {format!r}", "use table, json or yaml")
     if only and not given:
-        raise usage("--only leaves nothing to ask", "name policies with --policy")
+        raise usage("--only requires --policy", "name policies with --policy")
     found = manifests.read_all(app, files, recursive=recursive)
     tried = list(found.policies)
     if given:
@@ -107,7 +105,7 @@ def evaluate(
         if more.manifests:
             first = more.manifests[0]
             raise InvalidArgument(
-                f"{first.file}:{first.line}: --policy reads policies", remedy="name workloads with -f"
+                f"{first.file}:{first.line}: --policy accepts only policies", remedy="name workloads with -f"
             )
         if not more.policies:
             raise InvalidArgument("there is no policy in the manifests of --policy", reason="BadManifest")

@@ -20,7 +20,7 @@ from cloudless.ctl.commands import get as get_
 from cloudless.ctl.resources.secret.resource import STUB
 from cloudless.errors import InvalidArgument
 
-secret = group("secret", "Look after secrets, and their master key.")
+secret = group("secret", "Manage secrets and their master key.")
 _Names = Annotated[tuple[str, ...], typer.Argument(metavar="NAME...", autocompletion=options.names_of("secret"))]
 create = group("create", "Create a secret, or replace its values.")
 
@@ -31,11 +31,11 @@ def registry(
     *,
     name: Annotated[str, typer.Argument(metavar="NAME")],
     server: Annotated[
-        str, typer.Option("--server", metavar="HOST[/PATH]", help="The registry, or a part of it.")
+        str, typer.Option("--server", metavar="HOST[/PATH]", help="Registry host, with an optional path prefix.")
     ] = "docker.io",
-    username: Annotated[str, typer.Option("--username", metavar="NAME", help="Who you are there.")] = "",
+    username: Annotated[str, typer.Option("--username", metavar="NAME", help="Registry username.")] = "",
     password_stdin: Annotated[
-        bool, typer.Option("--password-stdin", help="Read the password from stdin; without it you are asked.")
+        bool, typer.Option("--password-stdin", help="Read the password from stdin instead of prompting.")
     ] = False,
     file: Annotated[
         str,
@@ -43,16 +43,16 @@ def registry(
             "--from-file",
             metavar="FILE",
             click_type=options.PathType(allow_dash=True),
-            help="Take all credentials of a file that `docker login` wrote.",
+            help="Use all credentials in a Docker config.json.",
         ),
     ] = "",
     labels: Annotated[
         tuple[str, ...], typer.Option("--label", metavar="KEY=VALUE", help="Label of the secret; repeatable.")
     ] = (),
 ) -> None:
-    """Create or replace the credentials for a registry.
+    """Create or replace registry credentials.
 
-    A workload that names the secret in spec.imagePullSecrets has its images pulled with them.
+    They are used to pull the images of workloads that name the secret in spec.imagePullSecrets.
 
     \b
     cloudlessctl secret create registry regcred --server ghcr.io --username bot --password-stdin < token.txt
@@ -62,11 +62,11 @@ def registry(
     from cloudless.core.secret import REGISTRY
 
     if file and (username or password_stdin):
-        raise usage("--from-file has the names and passwords", "leave out --username and --password-stdin")
+        raise usage("--from-file already provides usernames and passwords", "leave out --username and --password-stdin")
     if file:
         data = {registries.CONFIG: _read(file)}
     elif not username:
-        raise usage("nobody is named", "give --username and --password-stdin, or --from-file")
+        raise usage("no username was given", "give --username and --password-stdin, or --from-file")
     else:
         data = {
             registries.SERVER: server.encode(),
@@ -86,7 +86,7 @@ def generic(
         typer.Option(
             "--from-file",
             metavar="[KEY=]FILE",
-            help="A value: what this file holds, or stdin (KEY=-). Its key is the file's name.",
+            help="Read a value from a file, or from stdin (KEY=-). KEY defaults to the file name.",
         ),
     ] = (),
     lists: Annotated[
@@ -97,9 +97,9 @@ def generic(
         tuple[str, ...], typer.Option("--label", metavar="KEY=VALUE", help="Label of the secret; repeatable.")
     ] = (),
 ) -> None:
-    """Create or replace a secret of any values.
+    """Create or replace a secret with arbitrary values.
 
-    A workload has them as files: a volume `{name: db, secret: {name: db}}`, which its containers mount.
+    A workload reads them as files from a volume such as `{name: db, secret: {name: db}}`.
 
     \b
     cloudlessctl secret create generic db --from-file password.txt --from-file ca=/etc/ssl/db-ca.pem
@@ -110,17 +110,17 @@ def generic(
     if literals:
         key = literals[0].partition("=")[0]
         raise usage(
-            "everybody on this machine can read the arguments of a program",
+            "--from-literal is not supported: other users of this machine can read command-line arguments",
             f"pipe the value in: --from-file {key}=-",
         )
     if sum(file.endswith("=-") or file == "-" for file in files) + lists.count("-") > 1:
-        raise usage("stdin can be one value only")
+        raise usage("only one value can be read from stdin")
     data = {key: value for file in lists for key, value in _lines(file)}
     for file in files:
         key, _, path = file.rpartition("=")
         data[key or Path(path).name] = _read(path)
     if not data:
-        raise usage("there are no values", "give --from-file or --from-env-file")
+        raise usage("no values were given", "give --from-file or --from-env-file")
     _put(app, name, labels, OPAQUE, data)
 
 
@@ -135,7 +135,7 @@ def tls(
         tuple[str, ...], typer.Option("--label", metavar="KEY=VALUE", help="Label of the secret; repeatable.")
     ] = (),
 ) -> None:
-    """Create or replace a certificate with its key.
+    """Create or replace a TLS certificate and its key.
 
     \b
     cloudlessctl secret create tls web-tls --cert fullchain.pem --key privkey.pem
@@ -147,7 +147,7 @@ def tls(
 
 @command("describe")
 def describe(app: App, *, names: _Names) -> None:
-    """Show all that can be seen of secrets: never their values.
+    """Show the details of secrets, without their values.
 
     \b
     cloudlessctl secret describe regcred
@@ -157,7 +157,7 @@ def describe(app: App, *, names: _Names) -> None:
 
 @command("delete")
 def delete(app: App, *, names: _Names, ignore_not_found: options.IgnoreNotFound = False) -> int:
-    """Delete secrets. Images that are on a node already stay there.
+    """Delete secrets. Images that were already pulled stay on their nodes.
 
     \b
     cloudlessctl secret delete regcred
@@ -169,7 +169,7 @@ def delete(app: App, *, names: _Names, ignore_not_found: options.IgnoreNotFound 
 def rotate_master_key(app: App) -> None:
     """Protect all secrets with a new master key.
 
-    Their data is not written again: only the keys that it is encrypted with are wrapped anew, all of them at once.
+    The data keys of all secrets are rewrapped in one atomic write. The data itself is not re-encrypted.
 
     \b
     cloudlessctl secret rotate-master-key
@@ -199,7 +199,7 @@ def _lines(file: str) -> Iterator[tuple[str, bytes]]:
         if line.strip() and not line.lstrip().startswith(b"#"):
             key, equals, value = line.partition(b"=")
             if not equals:
-                raise InvalidArgument(f"{file}:{number}: this is no KEY=VALUE", remedy="write one to a line")
+                raise InvalidArgument(f"{file}:{number}: expected KEY=VALUE", remedy="write one pair per line")
             yield key.strip().decode("utf-8", "replace"), value
 
 
@@ -210,7 +210,7 @@ def _password(*, from_stdin: bool) -> bytes:
     elif sys.stdin.isatty():
         password = str(typer.prompt("Password", hide_input=True, err=True)).encode()
     else:
-        raise usage("there is no password", "pipe it in, with --password-stdin")
+        raise usage("no password was given", "pipe it in, with --password-stdin")
     if not password:
         raise usage("the password is empty")
     return password

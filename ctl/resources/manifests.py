@@ -26,7 +26,7 @@ def read_all(app: App, files: Sequence[str], *, recursive: bool, consequence: st
     from cloudless.manifest import parse
 
     if not files:
-        raise usage("no manifest is named", "name files or folders with -f, or - for stdin")
+        raise usage("no manifest was given", "give files or directories with -f, or - for stdin")
     sources = list(_sources(files, recursive, app.command))
     # Where every manifest says its namespace, no context is needed to read them.
     parsed = parse(sources, namespace=app.settings.text("namespace", "CLOUDLESS_NAMESPACE") or _namespace(app))
@@ -53,7 +53,7 @@ def read_all(app: App, files: Sequence[str], *, recursive: bool, consequence: st
         raise InvalidArgument(
             f"there is no manifest in {', '.join(files)}",
             reason="BadManifest",
-            remedy="write one: `cloudlessctl explain` shows what it has",
+            remedy="`cloudlessctl explain` lists the fields of a manifest",
         )
     return parsed
 
@@ -67,7 +67,7 @@ def _namespace(app: App) -> str:
 
 def _kustomized(command: str, folder: Path) -> InvalidArgument:
     return InvalidArgument(
-        f"{folder} is a folder of Kustomize, which makes its manifests",
+        f"{folder} is a Kustomize directory and must be built first",
         reason="Kustomized",
         remedy=f"kubectl kustomize {shlex.quote(str(folder))} | {command} -f -",
     )
@@ -82,7 +82,7 @@ def _sources(files: Sequence[str], recursive: bool, command: str) -> Iterator[So
             continue
         if name.startswith(("http://", "https://")):
             remedy = f"curl -fsSL {shlex.quote(name)} | {command} -f -"
-            raise InvalidArgument("manifests are read from files, folders and stdin, not from the web", remedy=remedy)
+            raise InvalidArgument("manifests are read from files, directories and stdin, not from URLs", remedy=remedy)
         path = Path(name)
         if path.name in KUSTOMIZATIONS and path.is_file():
             raise _kustomized(command, path.parent)
@@ -93,7 +93,7 @@ def _sources(files: Sequence[str], recursive: bool, command: str) -> Iterator[So
                     raise _kustomized(command, made.parent)
             found = [p for p in every if p.suffix in SUFFIXES]
             if not found:
-                deeper = "" if recursive else ", or use -R to look into its folders"
+                deeper = "" if recursive else ", or use -R to search its subdirectories"
                 raise InvalidArgument(
                     f"{name} holds no manifests", remedy=f"put files that end in {', '.join(SUFFIXES)} there{deeper}"
                 )

@@ -110,4 +110,4 @@ def by_prefix(items: Sequence[Any], key: Callable[[Any], str], text: str, kind: 
     if not found:
         raise NotFound(f"{kind} {text!r} was not found", remedy=f"`cloudlessctl get {kind}s` lists them")
     names = ", ".join(sorted(key(item) for item in found)[:3])
-    raise InvalidArgument(f"{text!r} is a prefix of {len(found)} {kind}s: {names}", remedy="give more of it")
+    raise InvalidArgument(f"{text!r} is a prefix of {len(found)} {kind}s: {names}", remedy="give a longer prefix")

@@ -14,14 +14,14 @@ def _bare(kind: str, name: str) -> str:
     if not slash:
         return name
     if find(again) is not find(kind) or not rest:
-        raise usage(f"{name!r} is no {find(kind).singular}", "name it as TYPE NAME or TYPE/NAME")
+        raise usage(f"{name!r} is not of type {find(kind).singular}", "name it as TYPE NAME or TYPE/NAME")
     return rest
 
 
 def targets(words: Sequence[str], *, default_type: str = "") -> list[tuple[str, str]]:
     """(type, name) of each thing: `TYPE NAME...`, `TYPE/NAME...`, or `NAME...` where a type is implied."""
     if not words:
-        raise usage("nothing is named", "name it as TYPE NAME or TYPE/NAME")
+        raise usage("no resource was given", "name it as TYPE NAME or TYPE/NAME")
     if "/" not in words[0] and any("/" in word for word in words[1:]) and not default_type:
         words = [f"{words[0]}/{word}" for word in words[1:]]
     if any("/" in word for word in words):

@@ -50,14 +50,14 @@ async def test_deleting_a_namespace_deletes_nothing_that_is_not_named(tmp_path: 
         assert (code, out) == (1, "")
         held = ["workload/web", "service/web", "secret/db", "policy/few"]
         assert errors.splitlines() == [
-            f"error: namespace/team stays, for there is still {', '.join(held)}",
-            f"hint: delete what is not needed: cloudlessctl -n team delete {' '.join(held)}",
+            f"error: namespace/team was not deleted: it still holds {', '.join(held)}",
+            f"hint: to delete them: cloudlessctl -n team delete {' '.join(held)}",
         ]
         assert ("team", "web") in running.state.workloads
 
         code, out, errors = await ctl("delete", "-f", str(web))
         assert (code, out) == (1, "workload/web deleted\n")
-        assert "namespace/team stays, for there is still service/web, secret/db, policy/few" in errors
+        assert "namespace/team was not deleted: it still holds service/web, secret/db, policy/few" in errors
         code, out, errors = await ctl("-n", "team", "delete", *held[1:])
         assert code == 0, errors
 

@@ -178,8 +178,8 @@ async def test_a_simulation_says_what_would_move_and_what_would_no_longer_fit(fa
     assert {(c["workload"], c["change"], c["toNode"]) for c in answer["changes"]} == {("web", "move", "vps")}
     assert "was not found" in await fabric.ctl("simulate", "--drop-node", "nobody", code=3)
     assert "there are: fsn1, kitchen, study" in await fabric.ctl("simulate", "--drop-zone", "attic", code=3)
-    assert "nothing is supposed to happen" in await fabric.ctl("simulate", code=2)
-    assert "is no time" in await fabric.ctl("simulate", "--at", "teatime", code=2)
+    assert "nothing to simulate" in await fabric.ctl("simulate", code=2)
+    assert "is not a valid time" in await fabric.ctl("simulate", "--at", "teatime", code=2)
 
 
 async def test_rollouts_are_steered_from_the_command_line(fabric: Fabric) -> None:

@@ -289,7 +289,7 @@ def test_a_program_and_a_copy_that_are_cut_say_so(fabric: LocalFabric, work: Pat
     fabric.wait_for(lambda: any(work.glob(".cut*")) and (work / "ran").exists(), what="both", timeout_s=20)
     try:
         fabric.kill_coordinator("c1")
-        for process, said in ((copy, b"the copy was interrupted"), (execution, b"look before you start it again")):
+        for process, said in ((copy, b"the copy was interrupted"), (execution, b"check before you start it again")):
             assert process.wait(20) == 5
             assert process.stderr is not None
             assert said in process.stderr.read()

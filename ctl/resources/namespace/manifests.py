@@ -25,7 +25,7 @@ def told(app: App, manifests: Iterable[NamespaceManifest]) -> None:
         metadata = each.metadata
         lost[metadata.name] = lost.get(metadata.name, False) or bool(metadata.labels or metadata.annotations)
     for name, more in lost.items():
-        line = f"namespace/{name} needs no making: it exists as soon as something is in it"
+        line = f"namespace/{name} does not need to be created: it exists while it holds a resource"
         app.note(line + ("; its labels and annotations are not kept" if more else ""))
 
 
@@ -40,8 +40,8 @@ def ended(app: App, manifests: Sequence[NamespaceManifest]) -> int:
             continue
         named = left[:_NAMED]
         more = f" and {len(left) - _NAMED} more" if len(left) > _NAMED else ""
-        app.note(f"error: namespace/{name} stays, for there is still {', '.join(named)}{more}")
-        app.note(f"hint: delete what is not needed: cloudlessctl -n {name} delete {' '.join(named)}")
+        app.note(f"error: namespace/{name} was not deleted: it still holds {', '.join(named)}{more}")
+        app.note(f"hint: to delete them: cloudlessctl -n {name} delete {' '.join(named)}")
         code = FailedPrecondition.exit_code
     return code
 

@@ -23,11 +23,11 @@ EXPLAINED_MAX: Final = 5
 
 def node_drained(app: App, name: str, *, timeout_ms: int) -> None:
     """Until a node that takes no new work runs no replica. Raises NotFound for what is no node, FailedPrecondition
-    where it takes new work, DeadlineExceeded as `node_empty`."""
+    where it is schedulable, DeadlineExceeded as `node_empty`."""
     node = exact_node(app, name).node
     if not (node.cordoned or node.draining):
         raise FailedPrecondition(
-            f"node/{name} is not being drained: it takes new work",
+            f"node/{name} is not being drained: it is schedulable",
             reason="NotDraining",
             remedy=f"drain it: `cloudlessctl drain {name}`",
         )
@@ -70,8 +70,8 @@ def node_empty(app: App, node: str, *, timeout_ms: int) -> dict[str, Key]:
             raise DeadlineExceeded(
                 f"{len(stay)} {'replica still runs' if len(stay) == 1 else 'replicas still run'} on {node}: {names}",
                 reason="NotDrained",
-                remedy=f"draining goes on; `cloudlessctl describe node {node}` shows them, "
-                f"`cloudlessctl uncordon {node}` ends it",
+                remedy=f"the drain continues; `cloudlessctl describe node {node}` shows them, "
+                f"`cloudlessctl uncordon {node}` cancels it",
             ) from None
     return left
 
@@ -110,5 +110,5 @@ def node_ready(app: App, name: str, *, timeout_ms: int) -> None:
         except DeadlineExceeded:
             raise DeadlineExceeded(
                 f"node/{name} is not ready: {state}",
-                remedy=f"`cloudlessctl get nodes` lists them, `cloudlessctl describe node {name}` tells more",
+                remedy=f"`cloudlessctl get nodes` lists them, `cloudlessctl describe node {name}` shows details",
             ) from None

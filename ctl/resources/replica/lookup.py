@@ -59,9 +59,9 @@ def one(app: App, word: str, *, verb: str) -> Any:
     running.sort(key=lambda r: field_word(r.status, "phase") != "Ready")
     if not running:
         raise FailedPrecondition(
-            f"{word}: none of its {len(found)} replicas runs",
+            f"{word}: none of its {len(found)} replicas is running",
             reason="ReplicaNotRunning",
-            remedy=f"`cloudlessctl describe {word if '/' in word else f'workload {word}'}` tells why",
+            remedy=f"`cloudlessctl describe {word if '/' in word else f'workload {word}'}` shows why",
         )
     return running[0]
 

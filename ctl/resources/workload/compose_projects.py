@@ -29,8 +29,8 @@ def check_projects(app: App, workloads: Sequence[Manifest], *, consequence: str)
             continue
         project = mine.metadata.labels[COMPOSE_PROJECT]
         raise Conflict(
-            f"{mine.file}:{mine.line}: workload/{name} in namespace {namespace} is of the Compose project {theirs!r}, "
-            f"not of {project!r}{consequence}",
+            f"{mine.file}:{mine.line}: workload/{name} in namespace {namespace} belongs to the Compose project "
+            f"{theirs!r}, not {project!r}{consequence}",
             reason="OtherProject",
             remedy=f"give each project a namespace of its own, such as -n {project}",
         )

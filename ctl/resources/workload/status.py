@@ -60,7 +60,7 @@ def failure(workload: Any, *, since_generation: int = 0, of_runs: bool = False) 
             return FailedPrecondition(
                 f"workload/{name} failed: {workload.status.message or f'run {run.number} failed'}",
                 reason="RunFailed",
-                remedy=f"`cloudlessctl logs workload/{name}` shows what it printed; `cloudlessctl run {name}` tries it "
+                remedy=f"`cloudlessctl logs workload/{name}` shows its output; `cloudlessctl run {name}` tries it "
                 "again",
             )
         return None
@@ -77,7 +77,8 @@ def _rollout_failure(workload: Any, since_generation: int) -> CloudlessError | N
         return FailedPrecondition(
             f"the rollout of workload/{name} failed{why}",
             reason="RolloutFailed",
-            remedy=f"`cloudlessctl describe workload {name}` tells more; `cloudlessctl rollout undo {name}` goes back",
+            remedy=f"`cloudlessctl describe workload {name}` shows details; "
+            f"`cloudlessctl rollout undo {name}` rolls it back",
         )
     goes_on = progress.stable_generation != progress.generation
     later = bool(since_generation) and workload.generation > since_generation

@@ -114,7 +114,7 @@ def _summary(left: Collection[Key], latest: dict[Key, Any]) -> str:
 
 
 def _gone(name: str) -> CloudlessError:
-    return NotFound(f"workload {name!r} was deleted meanwhile", reason="WorkloadNotFound")
+    return NotFound(f"workload {name!r} was deleted while waiting", reason="WorkloadNotFound")
 
 
 def _late(app: App, left: Collection[Key], latest: dict[Key, Any], timeout_ms: int) -> CloudlessError:
@@ -153,9 +153,9 @@ def _late(app: App, left: Collection[Key], latest: dict[Key, Any], timeout_ms: i
     more = f"\n  and {len(left) - EXPLAINED_MAX} more" if len(left) > EXPLAINED_MAX else ""
     message = f"not available after {span(timeout_ms)}:\n  " + "\n  ".join(reasons) + more
     name = sorted(left)[0][1]
-    remedy = f"`cloudlessctl describe workload {name}` tells more; it goes on being tried"
+    remedy = f"`cloudlessctl describe workload {name}` shows details; the coordinator keeps trying"
     if words:
-        remedy = f"it goes on with {', '.join(words)}"
+        remedy = f"continue it with {', '.join(words)}"
     if not placed:
         return Unplaceable(message, reason="Unplaceable", remedy=remedy)
     return DeadlineExceeded(message, reason="NotAvailable", remedy=remedy)
@@ -204,7 +204,7 @@ def gone(app: App, key: Key, *, timeout_ms: int) -> None:
             raise DeadlineExceeded(
                 f"workload/{name} is not gone yet{still}",
                 reason="NotGone",
-                remedy="it goes on being removed; a node that is away removes its replicas when it returns"
+                remedy="removal continues; an unreachable node removes its replicas when it reconnects"
                 if deleting
-                else f"nobody has deleted it: `cloudlessctl delete workload {name}` does",
+                else f"it has not been deleted: run `cloudlessctl delete workload {name}`",
             ) from None

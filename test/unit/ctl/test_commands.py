@@ -113,7 +113,7 @@ def test_jsonpath_sorting_and_selecting(ctl: Ctl, fabric: FakeControl) -> None:
     assert ctl("get", "nodes", "--sort-by", "{.node.zone}", "-o", "name").out == "node/n2\nnode/n1\n"
     unsorted = ctl("get", "nodes", "--sort-by", "zone", "-o", "name")
     assert (unsorted.code, unsorted.out) == (0, "node/n1\nnode/n2\n")
-    assert unsorted.err == "warning: not sorted, for no node has zone; `-o json` shows what they have\n"
+    assert unsorted.err == "warning: not sorted, because no node has zone; `-o json` shows their fields\n"
 
 
 def test_lists_are_read_page_by_page(ctl: Ctl, fabric: FakeControl) -> None:
@@ -155,7 +155,7 @@ def test_several_types_are_one_answer(ctl: Ctl, fabric: FakeControl) -> None:
         assert len(items) == len(documents) == (3 if len(what) == 1 else 2)
         assert ctl("get", *what, "-o", "jsonpath={.items[0].metadata.name}").out == "web\n"
     refused = ctl("get", "workloads,nodes", "-w")
-    assert (refused.code, refused.err) == (2, "error: -w watches one type\nhint: give one alone\n")
+    assert (refused.code, refused.err) == (2, "error: -w watches one type\nhint: give a single type\n")
 
 
 # describe
@@ -292,7 +292,7 @@ def test_waiting_ends_with_the_reason_why_nothing_fits(ctl: Ctl, control: FakeCo
     outcome = ctl("apply", "-f", "-", "--wait", "--timeout", "300ms", stdin=WEB.encode())
     assert outcome.code == 4
     assert "replica/web-00000: Pending (Unplaceable): no node fits: insufficient cpu on 3 nodes" in outcome.err
-    assert "hint: `cloudlessctl describe workload web` tells more" in outcome.err
+    assert "hint: `cloudlessctl describe workload web` shows details" in outcome.err
 
 
 def test_waiting_for_what_starts_slowly_times_out_with_6(ctl: Ctl, fabric: FakeControl) -> None:
@@ -482,7 +482,7 @@ def test_exec_needs_a_running_replica(ctl: Ctl, fabric: FakeControl) -> None:
     outcome = ctl("exec", "workload/web", "--", "true")
     assert outcome.code == 1
     assert outcome.err == (
-        "error: workload/web: none of its 2 replicas runs\nhint: `cloudlessctl describe workload/web` tells why\n"
+        "error: workload/web: none of its 2 replicas is running\nhint: `cloudlessctl describe workload/web` shows why\n"
     )
 
 
@@ -716,7 +716,7 @@ def test_a_refusal_is_4_with_the_server_s_words(ctl: Ctl, fabric: FakeControl) -
         (["describe", "node/"], "error: 'node/' is not of the form TYPE/NAME"),
         (["logs"], "error: name a replica or workload/NAME"),
         (["scale", "web"], "error: Missing option '--replicas'."),
-        (["apply"], "error: no manifest is named"),
+        (["apply"], "error: no manifest was given"),
         (["apply", "-f", "/nonexistent.yaml"], "error: /nonexistent.yaml does not exist"),
         (["get", "nodes", "--request-timeout", "soon"], "error: --request-timeout: 'soon' is not a duration"),
         (["delete", "workload"], "error: 'workload': a name is missing"),

@@ -109,7 +109,7 @@ def test_a_node_that_takes_new_work_is_not_drained(ctl: Ctl, fabric: FakeControl
     outcome = ctl("wait", "node/laptop-9", "--for", "drained")
     assert (outcome.code, outcome.out) == (1, "")
     assert outcome.err == (
-        "error: node/laptop-9 is not being drained: it takes new work\nhint: drain it: `cloudlessctl drain laptop-9`\n"
+        "error: node/laptop-9 is not being drained: it is schedulable\nhint: drain it: `cloudlessctl drain laptop-9`\n"
     )
     assert ctl("drain", "laptop-9", "--no-wait").code == 0
     assert ctl("wait", "node/laptop-9", "--for", "drained").out == "node/laptop-9 is drained\n"
@@ -133,7 +133,7 @@ def test_a_node_that_has_not_joined_may_be_waited_for(ctl: Ctl, fabric: FakeCont
     assert (
         late.err
         == "error: node/lap is not ready: no node of this name has joined\nhint: `cloudlessctl get nodes` lists them, "
-        "`cloudlessctl describe node lap` tells more\n"
+        "`cloudlessctl describe node lap` shows details\n"
     )
 
 
@@ -231,7 +231,7 @@ def test_a_folder_of_kustomize_is_said_to_be_one(
     (folder / "web.yaml").write_text(WEB)
     (folder / name).write_text("resources: [web.yaml]\nnamePrefix: a-\n")
     expected = (
-        f"error: {folder} is a folder of Kustomize, which makes its manifests\n"
+        f"error: {folder} is a Kustomize directory and must be built first\n"
         f"hint: kubectl kustomize '{folder}' | cloudlessctl {command} -f -\n"
     )
     for words in ([str(folder)], [str(folder / name)], [str(folder.parent), "-R"]):
@@ -244,6 +244,6 @@ def test_manifests_of_the_web_are_fetched_by_another_program(ctl: Ctl) -> None:
     outcome = ctl("apply", "-f", "https://example.com/a b.yaml")
     assert (outcome.code, outcome.err) == (
         2,
-        "error: manifests are read from files, folders and stdin, not from the web\n"
+        "error: manifests are read from files, directories and stdin, not from URLs\n"
         "hint: curl -fsSL 'https://example.com/a b.yaml' | cloudlessctl apply -f -\n",
     )

@@ -76,7 +76,7 @@ def test_a_read_of_an_older_state_than_one_before() -> None:
         (DiskFull("nothing was accepted"), FAILED, FAILED),
         (Unavailable("nobody leads", reason="NoLeader"), FAILED, FAILED),
         (Unavailable("Socket closed"), UNKNOWN, FAILED),
-        (DeadlineExceeded("late", remedy="whether it was done is not known"), UNKNOWN, UNKNOWN),
+        (DeadlineExceeded("late", remedy="it is not known whether the write was applied"), UNKNOWN, UNKNOWN),
     ],
 )
 def test_what_an_error_says_of_a_write(error: CloudlessError, outcome: Outcome, to_a_person: Outcome) -> None:

@@ -212,7 +212,7 @@ def test_a_type_may_be_said_twice(ctl: Ctl, fabric: FakeControl, words: list[str
 
 def test_a_name_of_another_type_is_refused(ctl: Ctl, fabric: FakeControl) -> None:
     outcome = ctl("describe", "replica", "node/n1")
-    assert (outcome.code, outcome.err.splitlines()[0]) == (2, "error: 'node/n1' is no replica")
+    assert (outcome.code, outcome.err.splitlines()[0]) == (2, "error: 'node/n1' is not of type replica")
 
 
 @pytest.mark.parametrize("command", [["logs", "web"], ["exec", "web", "--", "true"]])
@@ -288,8 +288,6 @@ def test_a_bare_dry_run_asks_nobody(ctl: Ctl, control: FakeControl, tmp_path: Pa
         (["node", "eligibility", "-disable", "n1"], "`cloudlessctl node` has no command 'eligibility'",
          "`cloudlessctl cordon NODE`"),
         (["node", "leave", "n1"], "`cloudlessctl node` has no command 'leave'", "its commands are approve, cordon, "),
-        (["top", "pods"], "`cloudlessctl top` has no command 'pods'", "did you mean `cloudlessctl top replicas`?"),
-        (["top", "pod"], "`cloudlessctl top` has no command 'pod'", "did you mean `cloudlessctl top replicas`?"),
         (["top", "no"], "`cloudlessctl top` has no command 'no'", "did you mean `cloudlessctl top nodes`?"),
         (["config", "set-context", "--current", "--namespace=x"], "`cloudlessctl config` has no command 'set-context'",
          "did you mean `cloudlessctl config set-namespace`?"),

@@ -168,7 +168,7 @@ def test_what_may_have_been_done_is_not_given_up_as_never_sent(control: FakeCont
     control.fail("CreateToken", Unavailable("failed to connect to all addresses"), times=1000)
     with pytest.raises(DeadlineExceeded) as late:
         create(client)
-    assert "whether it was done is not known" in late.value.remedy
+    assert "it is not known whether the write was applied" in late.value.remedy
     assert len(control.tokens) == 2
     client.close()
 
@@ -178,7 +178,7 @@ def test_a_repeat_that_is_refused_says_nothing_about_the_first_time(control: Fak
     control.fail("CreateToken", ResourceExhausted("too many calls at once", remedy="try again in a moment"))
     with pytest.raises(Unavailable, match="too many calls at once") as refused:
         create(client)
-    assert "whether it was done is not known" in refused.value.remedy
+    assert "it is not known whether the write was applied" in refused.value.remedy
     assert len(control.tokens) == 1
     control.fail("CreateToken", ResourceExhausted("too many calls at once"))
     with pytest.raises(ResourceExhausted):

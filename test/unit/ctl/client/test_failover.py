@@ -229,7 +229,7 @@ def test_a_program_that_was_cut_before_it_said_anything_may_still_run(one: FakeC
     with pytest.raises(Unavailable) as cut:
         list(messages)
     over.set()
-    assert (cut.value.reason, "look before you start it again" in cut.value.remedy) == ("StreamBroken", True)
+    assert (cut.value.reason, "check before you start it again" in cut.value.remedy) == ("StreamBroken", True)
 
 
 def test_a_program_that_nobody_heard_of_does_not_run(clients: list[Client]) -> None:
@@ -333,7 +333,7 @@ def test_an_exec_whose_coordinator_falls_says_that_the_program_may_still_run(cli
             next(messages)
         forever.set()
     assert caught.value.reason == "StreamBroken"
-    assert "may still run" in caught.value.remedy
+    assert "may still be running" in caught.value.remedy
 
 
 class HungUp(grpc.RpcError):

@@ -93,7 +93,7 @@ def test_changes_that_are_refused_are_kept(ctl: Ctl, fabric: FakeControl, tmp_pa
     kept.unlink()
     editor(ctl, tmp_path, "text = text.replace('name: web', 'name: other', 1)")
     renamed = ctl("edit", "workload/web")
-    assert "this is not workload/web any more" in renamed.err
+    assert "the manifest no longer describes workload/web" in renamed.err
     Path(next(line.split()[-1] for line in renamed.err.splitlines() if "your changes are in" in line)).unlink()
     assert fabric.workloads["default", "web"].spec.replicas == 2
 
@@ -107,7 +107,7 @@ def test_what_was_added_to_the_text_is_not_passed_over(
     editor(ctl, tmp_path, f"text = text.replace('replicas: 2', 'replicas: 5') + {more!r}")
     refused = ctl("edit", "workload/web")
     assert refused.code == 2
-    assert f"there is more here than workload/web: {kind.lower()}/n1" in refused.err
+    assert f"the file has other resources besides workload/web: {kind.lower()}/n1" in refused.err
     Path(next(line.split()[-1] for line in refused.err.splitlines() if "your changes are in" in line)).unlink()
     assert fabric.workloads["default", "web"].spec.replicas == 2
 

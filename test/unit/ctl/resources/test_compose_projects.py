@@ -28,7 +28,7 @@ def test_the_workload_of_another_project_is_left_alone(control: FakeControl, ctl
     assert (outcome.code, outcome.out) == (1, "")
     done = "deleted" if words == ["delete"] else "applied"
     assert outcome.err == (
-        "error: stdin:3: workload/db in namespace default is of the Compose project 'shop', not of 'wiki'; "
+        "error: stdin:3: workload/db in namespace default belongs to the Compose project 'shop', not 'wiki'; "
         f"nothing was {done}\nhint: give each project a namespace of its own, such as -n wiki\n"
     )
     assert images(control) == {"default/db": "postgres:16"}

@@ -240,14 +240,14 @@ def test_who_waits_in_vain_for_somebody_is_told_what_to_say(
     late = ctl("wait", "workload/web", "--for", "available", "--timeout", "300ms")
     assert late.code == 6
     assert "workload/web: 2 of 2 ready, 1 of generation 2; it waits\n" in late.err
-    assert late.err.endswith(f"hint: it goes on with `cloudlessctl rollout {command} web`\n")
+    assert late.err.endswith(f"hint: continue it with `cloudlessctl rollout {command} web`\n")
 
 
 def test_who_waits_for_the_end_of_what_nobody_deleted_is_told_so(ctl: Ctl, control: FakeControl) -> None:
     assert ctl("apply", "-f", "-", stdin=WEB.encode()).code == 0
     late = ctl("wait", "workload/web", "--for", "deleted", "--timeout", "300ms")
     assert late.code == 6
-    assert late.err.endswith("hint: nobody has deleted it: `cloudlessctl delete workload web` does\n")
+    assert late.err.endswith("hint: it has not been deleted: run `cloudlessctl delete workload web`\n")
 
 
 def test_a_workload_that_is_scaled_down_is_waited_for_until_the_surplus_stops(ctl: Ctl, control: FakeControl) -> None:

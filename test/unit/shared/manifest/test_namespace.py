@@ -14,7 +14,7 @@ from cloudless.testing.fake_control import FakeControl
 
 OURS = "apiVersion: cloudless.dev/v1\nkind: Namespace\n"
 THEIRS = "apiVersion: v1\nkind: Namespace\n"
-NOTE = "namespace/team needs no making: it exists as soon as something is in it"
+NOTE = "namespace/team does not need to be created: it exists while it holds a resource"
 WEB = """\
 apiVersion: cloudless.dev/v1
 kind: Workload
@@ -77,7 +77,7 @@ def test_a_file_without_a_document_is_an_error(ctl: Ctl) -> None:
     empty = ctl("apply", "-f", "-", stdin=b"# nothing yet\n")
     assert (empty.code, empty.err) == (
         2,
-        "error: there is no manifest in -\nhint: write one: `cloudlessctl explain` shows what it has\n",
+        "error: there is no manifest in -\nhint: `cloudlessctl explain` lists the fields of a manifest\n",
     )
 
 
