@@ -14,15 +14,16 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli.typer_internals import BaseCommand, Context, HelpFormatter
 from cloudless.ctl.cli.words import with_implied_values
+from cloudless.resources import KINDS
 
 PROGRAM: Final = "cloudlessctl"
 
 # Name, location and one line of help, so that `--help` imports nothing.
 TOP: Final[Mapping[str, tuple[str, str]]] = {
-    "apply": ("apply:apply", "Create or update workloads, services, policies and secrets from manifests."),
+    "apply": ("apply:apply", "Create or update resources from manifests."),
     "get": ("get:get", "List resources, or show them by name."),
     "describe": ("describe:describe", "Show the details and status of resources."),
-    "edit": ("edit:edit", "Edit a workload, service or policy in your editor."),
+    "edit": ("edit:edit", "Edit a resource in your editor."),
     "label": ("label:label", "Set and remove labels."),
     "delete": ("delete:delete", "Delete resources by name, by label or from manifests."),
     "scale": ("scale:scale", "Set a workload's number of replicas."),
@@ -47,8 +48,7 @@ TOP: Final[Mapping[str, tuple[str, str]]] = {
     "network": ("network.command:network", "Inspect the network between nodes."),
     "workload": ("workload:workload", "Manage workloads."),
     "replica": ("replica:replica", "Inspect replicas."),
-    "policy": ("policy:policy", "Manage policies and test manifests against them."),
-    "secret": ("secret:secret", "Manage secrets and their master key."),
+    **{k.singular: (f"{k.singular}:{k.singular}", k.command_help) for k in KINDS if k.command_help},
     "image": ("image.command:image", "Manage images on nodes."),
     "doctor": ("doctor.command:doctor", "Diagnose problems in the fabric and suggest fixes."),
     "dev": ("dev:dev", "Run a local fabric for development."),
