@@ -66,9 +66,9 @@ def open_authority(data_dir: Path, clock: Clock) -> CertificateAuthority:
         return CertificateAuthority.load(data_dir / AUTHORITY, clock, renew=False)
     except NotFound:
         raise NotFound(
-            f"{data_dir} is not the data folder of a coordinator: it holds no certificate authority",
+            f"{data_dir} is not a coordinator's data directory: it contains no CA",
             reason="CaMissing",
-            remedy="give the folder that data_dir names in the coordinator's settings, on the coordinator's machine",
+            remedy="run this on the coordinator's machine, with the directory in its data_dir setting",
         ) from None
 
 

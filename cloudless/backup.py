@@ -59,7 +59,7 @@ _DIGEST_BYTES: Final = 32
 _PART: Final = r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}"
 _PATH: Final = re.compile(rf"{_PART}(?:/{_PART}){{0,3}}")
 _HASH: Final = re.compile(r"[0-9a-f]{64}")
-_REMEDY: Final = "take another backup of the fabric; nothing of this one was used"
+_REMEDY: Final = "use another backup of the fabric; nothing was restored from this one"
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,7 +101,7 @@ def pieces(info: BackupInfo, state: bytes, identity: Mapping[str, bytes]) -> Ite
     for name, data in _sections(state, identity):
         digest = hashlib.sha256(data).digest()
         if name == STATE and digest.hex() != info.state_hash:
-            raise ValueError("the state does not have the hash that is said of it")
+            raise ValueError("the state does not match its stated hash")
         yield hashed(_section_head(name, len(data)))
         view = memoryview(data)
         for start in range(0, len(data), PIECE_BYTES):
@@ -123,11 +123,11 @@ def encode_header(info: BackupInfo) -> bytes:
 
 def _sections(state: bytes, identity: Mapping[str, bytes]) -> Iterator[tuple[str, bytes]]:
     if len(identity) >= SECTIONS_MAX:
-        raise ValueError(f"{len(identity)} files are more than a backup holds")
+        raise ValueError(f"too many identity files for a backup: {len(identity)}")
     yield STATE, state
     for name in sorted(identity):
         if not _PATH.fullmatch(name) or name == STATE or len(identity[name]) > IDENTITY_FILE_BYTES_MAX:
-            raise ValueError(f"{name!r} is no file of an identity")
+            raise ValueError(f"{name!r} is not an identity file")
         yield name, identity[name]
 
 
@@ -212,7 +212,7 @@ def read_backup(
     reader = _Reader(file, source)
     magic, version, length = _START.unpack(reader.take(_START.size, "its start"))
     if magic != MAGIC:
-        raise reader.corrupt("it is no backup of a fabric")
+        raise reader.corrupt("it is not a Cloudless backup")
     if version != FORMAT:
         raise reader.corrupt(f"it has format {version}, this version reads format {FORMAT}")
     if length > HEADER_BYTES_MAX:
@@ -220,7 +220,7 @@ def read_backup(
     info = _decode_header(reader.take(length, "the header"), reader)
     names: list[str] = []
     for number in range(SECTIONS_MAX + 1):
-        (name_length,) = _NAME.unpack(reader.take(_NAME.size, "the head of a section"))
+        (name_length,) = _NAME.unpack(reader.take(_NAME.size, "a section header"))
         if name_length == 0:
             break
         if number == SECTIONS_MAX:
@@ -230,14 +230,14 @@ def read_backup(
         names.append(name)
         digest = _read_section(name, reader, open_section)
         if name == STATE and digest.hex() != info.state_hash:
-            raise reader.corrupt("its state does not have the hash that its header says")
+            raise reader.corrupt("its state does not match the hash in its header")
     else:
-        raise reader.corrupt("it has no end")
+        raise reader.corrupt("its end marker is missing")
     if not names:
-        raise reader.corrupt("it holds no state")
+        raise reader.corrupt("it contains no state")
     whole = reader.digest()
-    if reader.take(_DIGEST_BYTES, "the checksum at its end") != whole:
-        raise reader.corrupt("it fails the checksum at its end")
+    if reader.take(_DIGEST_BYTES, "the final checksum") != whole:
+        raise reader.corrupt("its final checksum does not match")
     if reader.left:
         raise reader.corrupt(f"{reader.left} bytes follow its end")
     return info
@@ -308,9 +308,9 @@ def refuse_used(data_dir: Path, *, except_for: frozenset[str] = frozenset()) -> 
     if found:
         shown = ", ".join(found[:5]) + (", ..." if len(found) > 5 else "")
         raise FailedPrecondition(
-            f"the data folder {data_dir} is in use: it holds {shown}",
+            f"the data directory {data_dir} is in use: it contains {shown}",
             reason="DataDirNotEmpty",
-            remedy="restore into an empty folder; a coordinator that was there is moved away, not overwritten",
+            remedy="restore into an empty directory; move the existing coordinator's files away first",
         )
 
 
@@ -318,16 +318,16 @@ def decode_header(data: bytes) -> BackupInfo:
     """Raises ValueError for anything that `encode_header` did not make."""
     fields: Any = json.loads(data)
     if not isinstance(fields, dict):
-        raise ValueError("it is no object")
+        raise ValueError("it is not a JSON object")
     wanted = {field.name: int if field.type == "int" else str for field in dataclasses.fields(BackupInfo)}
     if set(fields) != set(wanted) or any(type(fields[name]) is not wanted[name] for name in wanted):
-        raise ValueError("its fields are not those of a backup")
+        raise ValueError("it has missing or unknown fields")
     info = BackupInfo(**fields)
     numbers = (info.index, info.term, info.created_at_ms, info.schema)
     if not all(0 <= number < 2**62 for number in numbers) or not _HASH.fullmatch(info.state_hash):
         raise ValueError("a value is out of range")
     if encode_header(info) != data:
-        raise ValueError("it is not written as a backup writes it")
+        raise ValueError("it is not in canonical form")
     return info
 
 
@@ -343,10 +343,10 @@ class _Reader:
 
     def take(self, length: int, what: str) -> bytes:
         if length > self.left:
-            raise self.corrupt(f"it ends within {what}: {self.left} bytes of {length} are there")
+            raise self.corrupt(f"it is truncated in {what}: {self.left} of {length} bytes are present")
         data = self._file.read(length)
         if len(data) != length:
-            raise self.corrupt(f"it became shorter while {what} was read")
+            raise self.corrupt(f"it shrank while {what} was read")
         self._whole.update(data)
         self._offset += length
         self.left -= length
@@ -373,19 +373,19 @@ def _check_name(name: str, before: list[str], reader: _Reader) -> None:
             raise reader.corrupt("its first section is not the state")
         return
     if not _PATH.fullmatch(name):
-        raise reader.corrupt(f"{name[:80]!r} is no file of an identity")
+        raise reader.corrupt(f"{name[:80]!r} is not an identity file")
     if len(before) > 1 and name <= before[-1]:
         raise reader.corrupt("its sections are not in order")
     taken = [other for other in before if other == name or name.startswith(f"{other}/")]
     if taken:
-        raise reader.corrupt(f"{name!r} cannot be beside {taken[0]!r}")
+        raise reader.corrupt(f"{name!r} conflicts with {taken[0]!r}")
 
 
 def _read_section(name: str, reader: _Reader, open_section: Callable[[str, int], Sink] | None) -> bytes:
     what = f"the section {name}"
-    (length,) = _LENGTH.unpack(reader.take(_LENGTH.size, f"the head of {what}"))
+    (length,) = _LENGTH.unpack(reader.take(_LENGTH.size, f"the header of {what}"))
     if length > reader.left:
-        raise reader.corrupt(f"{what} would have {length} bytes, {reader.left} are there")
+        raise reader.corrupt(f"{what} declares {length} bytes, but only {reader.left} remain")
     if name != STATE and length > IDENTITY_FILE_BYTES_MAX:
         raise reader.corrupt(f"{what} is too long: {length} bytes")
     sink = open_section(name, length) if open_section is not None else None
@@ -406,7 +406,7 @@ def _opened(path: Path) -> BinaryIO:
     try:
         return path.open("rb")
     except FileNotFoundError:
-        raise NotFound(f"there is no backup {path}", reason="BackupMissing") from None
+        raise NotFound(f"the backup {path} does not exist", reason="BackupMissing") from None
 
 
 def _close_durably(writing: list[BinaryIO]) -> None:

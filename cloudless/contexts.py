@@ -68,7 +68,7 @@ class Context:
         """What a channel needs; no certificate is parsed. Raises InvalidArgument with reason `BadContext`."""
         for what, value in (("certificate", self.certificate), ("key", self.key), ("bundle", self.bundle)):
             if not value.startswith("-----BEGIN ") or not value.isascii():
-                raise _bad(f"context {self.name!r}: its {what} is no PEM text")
+                raise _bad(f"context {self.name!r}: its {what} is not in PEM format")
         return Credentials(
             trust_domain=self.trust_domain,
             spiffe_id=SpiffeId(self.trust_domain, USER, self.user),
@@ -104,16 +104,16 @@ class Contexts:
         wanted = name or self.current
         if not self.contexts:
             raise NotFound(
-                f"there is no context {name!r}: none was taken in yet" if name else "there is no context yet",
+                f"there is no context {name!r}: none has been imported yet" if name else "there is no context yet",
                 reason="ContextNotFound" if name else "NoContext",
-                remedy="take one in with `cloudlessctl config import FILE`: admin.yaml of the coordinator's data "
-                "directory, or a file that an administrator made with `cloudlessctl user put`",
+                remedy="import one with `cloudlessctl config import FILE`: use admin.yaml from the coordinator's data "
+                "directory, or a file that an administrator created with `cloudlessctl user put`",
             )
         if not wanted:
             raise NotFound(
-                "no context is chosen",
+                "no context is selected",
                 reason="NoContext",
-                remedy="choose one with `cloudlessctl config use-context NAME`, or name one with --context",
+                remedy="select one with `cloudlessctl config use-context NAME`, or pass --context",
             )
         for context in self.contexts:
             if context.name == wanted:
@@ -137,9 +137,9 @@ class Contexts:
         `ContextExists`."""
         for known in self.contexts:
             if known.name == context.name and not known.is_replaced_by(context):
-                whose = f"person ({known.user})" if known.user != context.user else "fabric"
+                whose = f"user ({known.user})" if known.user != context.user else "fabric"
                 raise AlreadyExists(
-                    f"there is a context {known.name!r} already, of another {whose}",
+                    f"the context {known.name!r} already exists for another {whose}",
                     reason="ContextExists",
                     remedy=f"rename yours first: `cloudlessctl config rename-context {known.name} NAME`",
                 )
@@ -156,7 +156,7 @@ class Contexts:
         renamed = dataclasses.replace(self.get(name), name=new_name)
         if any(context.name == new_name != name for context in self.contexts):
             raise AlreadyExists(
-                f"there is a context {new_name!r} already", reason="ContextExists", remedy="choose another name"
+                f"the context {new_name!r} already exists", reason="ContextExists", remedy="choose another name"
             )
         every = tuple(renamed if context.name == name else context for context in self.contexts)
         return dataclasses.replace(self, current=new_name if self.current == name else self.current, contexts=every)
@@ -273,8 +273,8 @@ def decode(data: bytes, *, source: str) -> Contexts:
     names = [context.name for context in contexts]
     for name in names:
         if names.count(name) > 1:
-            raise _bad(f"{source}: there are two contexts of the name {name!r}")
-    current = _text(fields.get("current-context"), f"{source}: current-context must be a text")
+            raise _bad(f"{source}: two contexts are named {name!r}")
+    current = _text(fields.get("current-context"), f"{source}: current-context must be a string")
     if current and current not in names:
         raise _bad(f"{source}: current-context {current!r} is not among the contexts")
     return Contexts(current, contexts)
@@ -294,10 +294,12 @@ _Dumper.add_representer(str, _write_text)
 
 def _context(entry: loader.Node, place: str) -> Context:
     fields = _fields(entry, (*_TEXTS, *_TIMES, "coordinators"), place)
-    texts = {field: _text(fields.get(field), f"{place}.{field} must be a text") for field in _TEXTS}
+    texts = {field: _text(fields.get(field), f"{place}.{field} must be a string") for field in _TEXTS}
     if not texts["name"]:
         raise _bad(f"{place} has no name")
-    times = {field: _time_ms(fields.get(field), f"{place}.{field} must be wall clock ms") for field in _TIMES}
+    times = {
+        field: _time_ms(fields.get(field), f"{place}.{field} must be milliseconds since the epoch") for field in _TIMES
+    }
     refusal = f"{place}.coordinators must be a list of addresses"
     addresses = _items(fields.get("coordinators"), refusal)
     if any(map(_is_null, addresses)):
@@ -355,4 +357,4 @@ def _time_ms(node: loader.Node | None, refusal: str) -> int:
 
 def _bad(message: str) -> InvalidArgument:
     reason = "BadContext" if message.startswith("context ") else "BadContextsFile"
-    return InvalidArgument(message, reason=reason, remedy="correct the file, or write it anew with an admin's help")
+    return InvalidArgument(message, reason=reason, remedy="correct the file, or ask an administrator for a new one")

@@ -13,19 +13,19 @@ _KNOWN: Final[dict[int, tuple[type[CloudlessError], str, str, str]]] = {
     errno.EACCES: (
         FailedPrecondition,
         "FileNotPermitted",
-        "this user may not use {}",
-        "run this as a user who may, or give this one the right (chown, chmod); folders above it count, too",
+        "permission denied for {}",
+        "run as a user with access, or grant access (chown, chmod); check the parent directories too",
     ),
     errno.ENOENT: (NotFound, "NoSuchFile", "{} does not exist", "check the path"),
-    errno.EEXIST: (AlreadyExists, "FileExists", "{} is there already", "choose another path, or move it away"),
-    errno.EISDIR: (InvalidArgument, "IsAFolder", "{} is a folder", "give the path of a file"),
-    errno.ENOTDIR: (InvalidArgument, "NotAFolder", "{} has a file where a folder should be", "check the path"),
+    errno.EEXIST: (AlreadyExists, "FileExists", "{} already exists", "choose another path, or move it away"),
+    errno.EISDIR: (InvalidArgument, "IsAFolder", "{} is a directory", "give the path of a file"),
+    errno.ENOTDIR: (InvalidArgument, "NotAFolder", "a component of {} is not a directory", "check the path"),
     errno.ENOSPC: (DiskFull, "DiskFull", "there is no space left to write {}", "free space, or write it elsewhere"),
     errno.EROFS: (
         FailedPrecondition,
         "ReadOnlyFileSystem",
-        "{} is on a file system that is read-only",
-        "write it elsewhere, or mount that file system for writing",
+        "{} is on a read-only file system",
+        "write it elsewhere, or remount the file system read-write",
     ),
 }  # fmt: skip
 _SAME: Final = {errno.EPERM: errno.EACCES, errno.EDQUOT: errno.ENOSPC, errno.EFBIG: errno.ENOSPC}
@@ -39,7 +39,7 @@ def explained(error: OSError) -> CloudlessError | None:
     shown = os.fsdecode(path) if isinstance(path, str | bytes) else ""
     if known is not None:
         kind, reason, says, remedy = known
-        return kind(says.format(shown or "a file or folder"), reason=reason, remedy=remedy)
+        return kind(says.format(shown or "a file or directory"), reason=reason, remedy=remedy)
     if shown:
         return FailedPrecondition(
             f"{shown} cannot be used: {error.strerror}", reason="FileUnusable", remedy="check the path and its disk"

@@ -33,26 +33,29 @@ class Ability(Protocol):
 # What a device is worse off without: what that means, and what to do about it.
 _MISSED: Final[Mapping[str, tuple[str, str]]] = {
     "containerd": (
-        "no containers run here",
-        "apt-get install containerd runc, or take containerd out of runtime.names",
+        "containers cannot run on this node",
+        "apt-get install containerd runc, or remove containerd from runtime.names",
     ),
-    "wasm": ("no modules run here", "install wasmtime, or take wasm out of runtime.names"),
+    "wasm": ("Wasm modules cannot run on this node", "install wasmtime, or remove wasm from runtime.names"),
     "seccomp": ("system calls of workloads are not filtered", "use a kernel with CONFIG_SECCOMP_FILTER"),
-    "landlock": ("processes and modules are confined less well", "use Linux 5.13 or newer, with landlock in lsm="),
-    "tun": ("replicas here and on other nodes do not reach each other", "modprobe tun"),
-    "containerd.network": ("containers have no network of their own", "run the agent as root"),
+    "landlock": ("processes and modules have weaker isolation", "use Linux 5.13 or newer, with landlock in lsm="),
+    "tun": ("replicas on this node cannot reach those on other nodes", "modprobe tun"),
+    "containerd.network": ("containers have no network namespace of their own", "run the agent as root"),
     "containerd.apparmor-profile": (
         "containers run without AppArmor confinement",
         "apt-get install apparmor, then restart the agent; it loads the profile and needs CAP_MAC_ADMIN for that",
     ),
-    "containerd.cpu-limit": ("CPU limits of containers do not hold", "mount the cpu controller of cgroups"),
+    "containerd.cpu-limit": ("CPU limits of containers are not enforced", "mount the cpu cgroup controller"),
     "containerd.memory-limit": (
-        "memory limits of containers do not hold",
+        "memory limits of containers are not enforced",
         "boot with cgroup_enable=memory (Raspberry Pi: in /boot/firmware/cmdline.txt)",
     ),
-    "containerd.pids-limit": ("limits on processes do not hold", "mount the pids controller of cgroups"),
-    "containerd.host-ports": ("host ports of containers lead nowhere", "apt-get install nftables"),
-    "containerd.services": ("services have no virtual IPs here", "apt-get install nftables; the kernel needs it, too"),
+    "containerd.pids-limit": ("process limits of containers are not enforced", "mount the pids cgroup controller"),
+    "containerd.host-ports": ("host ports of containers are not forwarded", "apt-get install nftables"),
+    "containerd.services": (
+        "services have no virtual IPs on this node",
+        "apt-get install nftables; the kernel must support it too",
+    ),
 }
 
 

@@ -109,14 +109,14 @@ def _runtimes(names: tuple[str, ...]) -> None:
 
 def _cgroup(text: str) -> None:
     good = all(_LINK.fullmatch(part) and part not in (".", "..") for part in text.split("/"))
-    _require(good, text, "a cgroup's name: letters, digits, '.', '_', '-'")
+    _require(good, text, "a cgroup name: letters, digits, '.', '_', '-'")
 
 
 def _labels(labels: Mapping[str, str]) -> None:
     for violation in validate_labels(labels, "labels"):
         raise ValueError(f"{violation.message} ({violation.remedy})" if violation.remedy else violation.message)
     for key in labels:
-        _require(not key.startswith(RESTRICTED), key, "a label that devices may give themselves: administrators set it")
+        _require(not key.startswith(RESTRICTED), key, "a label that a device may set: only administrators can set it")
 
 
 def _hours(windows: tuple[str, ...]) -> None:
@@ -132,7 +132,7 @@ def _namespaces(names: tuple[str, ...]) -> None:
 def _mirrors(mirrors: Mapping[str, str]) -> None:
     for registry, hosts in mirrors.items():
         _require(registry == "*" or _is_registry(registry), registry, "a registry, such as docker.io, or *")
-        _require(bool(hosts.split()), registry, "followed by the mirrors to ask")
+        _require(bool(hosts.split()), registry, "followed by its mirrors")
         for host in hosts.split():
             _require(_is_registry(host), host, "a mirror's host or host:port")
 
@@ -201,7 +201,7 @@ COORDINATOR_ID: Final = Kind(
 OPTIONAL_NODE_NAME: Final = Kind(
     "NAME",
     lambda text: _require(
-        not text or is_dns_label(text), text, "a node's name: at most 63 lower-case letters, digits and dashes"
+        not text or is_dns_label(text), text, "a node name: at most 63 lower-case letters, digits and dashes"
     ),
 )
 DEVICE_CLASS: Final = one_of("", *DeviceClass)
@@ -214,7 +214,7 @@ LINK_NAME: Final = Kind(
     lambda text: _require(
         _LINK.fullmatch(text) is not None and len(text) <= _LINK_NAME_MAX and text not in (".", ".."),
         text,
-        f"a link's name: at most {_LINK_NAME_MAX} letters, digits, '.', '_', '-'",
+        f"an interface name: at most {_LINK_NAME_MAX} letters, digits, '.', '_', '-'",
     ),
 )
 SUBNET: Final = Kind("SUBNET", _subnet)

@@ -27,9 +27,9 @@ def ask(data_dir: Path) -> None:
         found = []
     if not found:
         raise NotFound(
-            f"{data_dir} holds no coordinator's log",
+            f"{data_dir} contains no coordinator log",
             reason="LogMissing",
-            remedy="give the folder that data_dir names in the coordinator's settings, on its machine; if the log is "
+            remedy="run this on the coordinator's machine, with the directory in its data_dir setting; if the log is "
             "lost, restore a backup: cloudlessctl cluster restore",
         )
     _refuse_running(data_dir)
@@ -46,7 +46,7 @@ def _refuse_running(data_dir: Path) -> None:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         raise FailedPrecondition(
-            f"a coordinator runs on {data_dir}",
+            f"a coordinator is running on {data_dir}",
             reason="DataDirectoryInUse",
             remedy="stop it first: sudo systemctl stop cloudless-coordinator",
         ) from None

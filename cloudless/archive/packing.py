@@ -37,7 +37,7 @@ class Packer:
                 yield header(_entry(name, Kind.DIRECTORY, status))
             yield from self._tree(descriptor, prefix)
         else:
-            self.report.leave_out(name, "neither a file nor a folder")
+            self.report.leave_out(name, "not a file or directory")
         yield END
 
     def _tree(self, descriptor: int, prefix: str) -> Iterator[bytes]:
@@ -57,7 +57,7 @@ class Packer:
                     if not stat.S_ISDIR(status.st_mode):
                         yield from self._leaf(folder, item.name, path, status)
                     elif len(levels) >= DEPTH_MAX:
-                        self.report.leave_out(path, f"folders within folders, more than {DEPTH_MAX} deep")
+                        self.report.leave_out(path, f"directories are nested more than {DEPTH_MAX} levels deep")
                     else:
                         head = header(_entry(path, Kind.DIRECTORY, status))
                         below = os.open(item.name, _FOLDER, dir_fd=folder)
@@ -89,18 +89,18 @@ class Packer:
             finally:
                 os.close(file)
         else:
-            self.report.leave_out(path, "neither a file, a folder nor a link")
+            self.report.leave_out(path, "not a file, directory or link")
 
     def _file(self, file: int, path: str, status: os.stat_result) -> Iterator[bytes]:
         if not status.st_size and os.read(file, 1):
-            self.report.leave_out(path, "it does not say how long it is; `exec -- cat` reads it")
+            self.report.leave_out(path, "the file does not report its size; read it with `exec -- cat`")
             return
         yield header(_entry(path, Kind.FILE, status))
         left = status.st_size
         while left:
             try:
                 data = os.read(file, min(_READ_BYTES, left))
-                cause = "became shorter while it was read"
+                cause = "shrank while it was read"
             except OSError as error:
                 data, cause = b"", error.strerror or str(error)
             if not data:  # its header says how long it is: the rest is filled up

@@ -64,7 +64,7 @@ def parts(path: str) -> tuple[str, ...]:
     leads upwards."""
     found = tuple(part for part in path.split("/") if part not in ("", "."))
     if ".." in found:
-        raise BadArchive(f"the name {path!r} leads out of the archive")
+        raise BadArchive(f"the name {path!r} points outside the archive")
     return found
 
 
@@ -191,16 +191,16 @@ class Decoder:
             self.ended = self._zeros == 2
             return None
         if self._zeros:
-            raise BadArchive("something follows the end of the archive")
+            raise BadArchive("unexpected data after the end of the archive")
         return self._header(collected)
 
     def _header(self, block: bytes) -> Entry | None:
         if sum(block[:148]) + 8 * 32 + sum(block[156:]) != _number(block[148:156], "checksum"):
-            raise BadArchive("the checksum of a header is wrong: this is no tar archive, or a damaged one")
+            raise BadArchive("bad header checksum: the data is not a tar archive, or is damaged")
         kind, size = block[156:157], _number(block[124:136], "size")
         if kind in (_LONG_NAME, _LONG_LINK, _PAX, _PAX_GLOBAL):
             if not 0 < size <= _META_BYTES_MAX:
-                raise BadArchive(f"an extra header of {size} bytes")
+                raise BadArchive(f"an extended header has an invalid size: {size} bytes")
             self._meta, self._meta_size = kind, size
             self._wanted = size + len(padding(size))
             return None
@@ -217,13 +217,13 @@ class Decoder:
         if "mtime" in said:
             mtime_s = 0 if before_1970 else _decimal(said["mtime"].partition(".")[0])
         if size > _SIZE_MAX:
-            raise BadArchive(f"a file of {size} bytes")
+            raise BadArchive(f"a file is too large: {size} bytes")
         path = said.get("path") or _ustar_name(block)
         target = said.get("linkpath") or _text(block[157:257])
         if not path or len(_bytes(path)) > NAME_BYTES_MAX or len(_bytes(target)) > NAME_BYTES_MAX:
             raise BadArchive("a name is empty or too long")
         if "\0" in path + target:
-            raise BadArchive("a name holds a NUL byte")
+            raise BadArchive("a name contains a NUL byte")
         self._content, self._skip = size, len(padding(size))
         entry = Entry(
             path,
@@ -294,5 +294,5 @@ def _number(field: bytes, what: str) -> int:
     except ValueError:
         value = -1
     if value < 0 or b"_" in text:
-        raise BadArchive(f"the {what} of a header is no number")
+        raise BadArchive(f"the {what} field of a header is not a number")
     return value

@@ -108,7 +108,7 @@ class Unpacker:
             elif entry.kind is Kind.HARDLINK:
                 self._hardlink(path, entry.target)
             else:
-                self.report.leave_out("/".join(path), "neither a file, a folder nor a link")
+                self.report.leave_out("/".join(path), "not a file, directory or link")
         except OSError as error:
             self._file = None
             self._left_out("/".join(path), error)
@@ -118,7 +118,7 @@ class Unpacker:
             return path
         self._first = self._first or path[0]
         if path[0] != self._first:
-            raise BadArchive(f"the archive holds {path[0]!r} beside {self._first!r}")
+            raise BadArchive(f"the archive has a second top-level entry, {path[0]!r}, besides {self._first!r}")
         return path if self._rename is None else (self._rename, *path[1:])
 
     def _write(self, data: bytes) -> None:
@@ -162,7 +162,7 @@ class Unpacker:
 
     def _symlink(self, path: tuple[str, ...], target: str) -> None:
         if self._inward and not _leads_inward(path[1:] if self._one_name else path, target):
-            self.report.leave_out("/".join(path), f"a link to {target!r}, which leads out of the folder")
+            self.report.leave_out("/".join(path), f"a link to {target!r}, which is outside the directory")
             return
         parent = self._open(path[:-1])
         _place(parent, path[-1], lambda temporary: os.symlink(target, temporary, dir_fd=parent))
@@ -171,7 +171,7 @@ class Unpacker:
     def _hardlink(self, path: tuple[str, ...], target: str) -> None:
         source = self._renamed(parts(target))
         if not source:
-            raise BadArchive(f"a link to {target!r}")
+            raise BadArchive(f"invalid link target {target!r}")
         if self._inward:  # a symbolic one, at another height, could lead out
             self.report.leave_out("/".join(path), f"a hard link to {target!r}")
             return
@@ -220,7 +220,7 @@ class Unpacker:
     def _left_out(self, path: str, error: OSError) -> None:
         if error.errno not in _OF_THE_NAME:
             raise error
-        why = "something else stands there, or a link" if error.errno in (errno.ELOOP, errno.ENOTDIR) else ""
+        why = "a link or a file of another type is in the way" if error.errno in (errno.ELOOP, errno.ENOTDIR) else ""
         self.report.leave_out(path, why or error.strerror or str(error))
 
 
@@ -319,7 +319,7 @@ def _refuse_folder(parent: int, name: str) -> None:
     except OSError:
         return
     if stat.S_ISDIR(status.st_mode):
-        raise IsADirectoryError(errno.EISDIR, "a folder stands there")
+        raise IsADirectoryError(errno.EISDIR, "a directory exists at that path")
 
 
 def _place(parent: int, name: str, make: Callable[[str], None]) -> None:

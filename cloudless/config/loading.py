@@ -18,8 +18,8 @@ from cloudless.config.values import parse, show
 C = TypeVar("C")
 
 _PRECEDENCE = (
-    "A flag wins over the environment, which wins over the file, which wins over the default. "
-    "Each setting is a flag, a variable and a line of the file: --listen-api, CLOUDLESS_LISTEN_API, listen: {api: ...}."
+    "The order of precedence is flag, environment, file, default. Each setting has a flag, an environment variable "
+    "and a key in the file: --listen-api, CLOUDLESS_LISTEN_API, listen: {api: ...}."
 )
 
 
@@ -50,13 +50,14 @@ def load(
         "--config",
         metavar="FILE",
         default=environment.get("CLOUDLESS_CONFIG_FILE", ""),
-        help="YAML file of settings, as config/*.example.yaml show it (or CLOUDLESS_CONFIG_FILE).",
+        help="YAML settings file (or CLOUDLESS_CONFIG_FILE); see config/*.example.yaml.",
     )
     if check is not None:
         parser.add_argument(
             "--check-config",
             action="store_true",
-            help="Check the file, environment and flags, then exit: 0 if they are valid, 2 if not. Starts nothing.",
+            help="Validate the file, environment and flags without starting. Exits with status 0 if they are valid, 2 "
+            "if not.",
         )
     every = leaves(typing.cast(type, cls))
     for leaf in every:

@@ -12,17 +12,17 @@ from cloudless.config.fields import setting
 class LogConfig:
     level: str = setting(
         "info",
-        "Least severity that is logged: debug, info, warning or error.",
+        "Minimum severity to log: debug, info, warning or error.",
         kinds.one_of("debug", "info", "warning", "error"),
     )
-    format: str = setting("json", "json (one object a line) or text (for people).", kinds.one_of("json", "text"))
+    format: str = setting("json", "json (one object per line) or text (human-readable).", kinds.one_of("json", "text"))
 
 
 @dataclasses.dataclass(frozen=True)
 class MetricsConfig:
     listen: str = setting(
         "127.0.0.1:9090",
-        "Address of /metrics and /healthz, plain HTTP; loopback unless set; empty: off.",
+        "Listen address of /metrics and /healthz (plain HTTP, loopback by default); empty: off.",
         kinds.OPTIONAL_LISTENER,
     )
 
@@ -34,14 +34,14 @@ class TracingConfig:
         "OTLP/gRPC collector that spans are sent to, http://HOST:4317 or https://; empty: tracing is off.",
         kinds.OPTIONAL_ORIGIN,
     )
-    sample_ratio: float = setting(1.0, "Share of the traces that begin here which are kept, 0 to 1.", kinds.SHARE)
+    sample_ratio: float = setting(1.0, "Fraction of the traces started here that are sampled, 0 to 1.", kinds.SHARE)
     spans_per_s: int = setting(
-        20, "Spans in a second beyond which no trace begins here, so that a busy process stays quick; 0: no limit."
+        20, "Spans per second above which this process starts no new traces, to limit overhead; 0: no limit."
     )
 
 
 @dataclasses.dataclass(frozen=True)
 class CtlConfig:
-    """Settings of `cloudlessctl` that are no flags."""
+    """Settings of `cloudlessctl` that have no flag."""
 
     tracing: TracingConfig = TracingConfig()

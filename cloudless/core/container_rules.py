@@ -106,8 +106,10 @@ def container_violations(container: Container, path: str) -> Iterator[Violation]
             ("egress", container.resources.limits.egress_bps),
         ):
             if amount > 0:
-                what = f"nothing limits the {key} of {have}"
-                yield Violation(f"{path}.resources.limits.{key}", what, f"remove it; requests.{key} reserves")
+                what = f"{key} cannot be limited for {have}"
+                yield Violation(
+                    f"{path}.resources.limits.{key}", what, f"remove it; use requests.{key} to reserve an amount"
+                )
     for key, probe in (
         ("startupProbe", container.startup_probe),
         ("livenessProbe", container.liveness_probe),
@@ -130,7 +132,7 @@ def _source(container: Container, path: str) -> Iterator[Violation]:
         for field in ("command", "args"):
             if getattr(container, field) and (field == "command" or not container.module):
                 written = "args" if container.module else "process"
-                yield Violation(f"{path}.{field}", f"{field} goes with an image", f"write the whole argv in {written}")
+                yield Violation(f"{path}.{field}", f"{field} requires an image", f"write the whole argv in {written}")
 
 
 def _text(text: str, path: str) -> Iterator[Violation]:
@@ -149,7 +151,7 @@ def _env(container: Container, path: str) -> Iterator[Violation]:
             yield Violation(f"{here}.name", "a name is required", "name the variable")
         elif _ENV_NAME.fullmatch(variable.name) is None:
             remedy = "use letters, digits, _, . and -, not starting with a digit"
-            yield Violation(f"{here}.name", f"{variable.name[:80]!r} is not a variable's name", remedy)
+            yield Violation(f"{here}.name", f"{variable.name[:80]!r} is not a valid variable name", remedy)
         elif variable.name in seen:
             first = f"{path}.env[{seen[variable.name]}]"
             yield Violation(f"{here}.name", f"{variable.name!r} is already set by {first}", "remove one of the two")
@@ -163,18 +165,18 @@ def _source_of(variable: EnvVar, path: str, *, is_image: bool) -> Iterator[Viola
     here = f"{path}.valueFrom"
     reference = variable.value_from.secret_key_ref if variable.value_from is not None else None
     if reference is None:
-        yield Violation(here, "it does not say where the value is", "write secretKeyRef: {name: SECRET, key: KEY}")
+        yield Violation(here, "the source of the value is missing", "write secretKeyRef: {name: SECRET, key: KEY}")
         return
     if variable.value:
         yield Violation(here, "a variable has a value or a source, not both", "remove one of the two")
     if not is_image:
-        yield Violation(here, "secrets are given to containers with an image alone", "give a value")
+        yield Violation(here, "only containers with an image can use secrets", "set a literal value")
     if not is_dns_label(reference.name):
-        what = f"{reference.name[:80]!r} is not a secret's name" if reference.name else "a name is required"
+        what = f"{reference.name[:80]!r} is not a valid secret name" if reference.name else "a name is required"
         yield Violation(f"{here}.secretKeyRef.name", what, "name a secret of the workload's namespace")
     if not is_file_name(reference.key):
-        what = f"{reference.key[:80]!r} is no key of a secret" if reference.key else "a key is required"
-        yield Violation(f"{here}.secretKeyRef.key", what, "see what it has: cloudlessctl secret describe NAME")
+        what = f"{reference.key[:80]!r} is not a valid secret key" if reference.key else "a key is required"
+        yield Violation(f"{here}.secretKeyRef.key", what, "list its keys with: cloudlessctl secret describe NAME")
 
 
 def _ports(ports: Sequence[ContainerPort], path: str) -> Iterator[Violation]:
@@ -185,7 +187,7 @@ def _ports(ports: Sequence[ContainerPort], path: str) -> Iterator[Violation]:
         here = f"{path}[{index}]"
         if port.name and _PORT_NAME.fullmatch(port.name) is None:
             remedy = "use at most 15 of a-z, 0-9 and -, with at least one letter"
-            yield Violation(f"{here}.name", f"{port.name[:80]!r} is not a port's name", remedy)
+            yield Violation(f"{here}.name", f"{port.name[:80]!r} is not a valid port name", remedy)
         elif port.name and port.name in names:
             first = f"{path}[{names[port.name]}]"
             yield Violation(f"{here}.name", f"the name {port.name!r} is already used by {first}", "rename one")
@@ -219,16 +221,16 @@ def resource_violations(resources: Resources, path: str) -> Iterator[Violation]:
             what = f"the request {write(request)} is above the limit {write(limit)}"
             yield Violation(f"{path}.requests.{key}", what, "lower the request or raise the limit")
     if 0 < resources.limits.cpu_millis < CPU_LIMIT_MILLIS_MIN:
-        what = f"{format_cpu(resources.limits.cpu_millis)} is too little to run on"
+        what = f"a CPU limit of {format_cpu(resources.limits.cpu_millis)} is too low"
         yield Violation(f"{path}.limits.cpu", what, f"use at least {format_cpu(CPU_LIMIT_MILLIS_MIN)}")
     if 0 < resources.limits.memory_bytes < MEMORY_LIMIT_BYTES_MIN:
-        what = f"{resources.limits.memory_bytes} bytes are too few to start in"
+        what = f"a memory limit of {resources.limits.memory_bytes} bytes is too low"
         yield Violation(f"{path}.limits.memory", what, "use at least 1Mi; a unit may be missing, as in 128Mi")
     if 0 < resources.limits.storage_bytes < SIZE_LIMIT_BYTES_MIN:
-        what = f"{resources.limits.storage_bytes} bytes are too few to write to"
+        what = f"a storage limit of {resources.limits.storage_bytes} bytes is too low"
         yield Violation(f"{path}.limits.storage", what, f"use at least {format_bytes(SIZE_LIMIT_BYTES_MIN)}")
     if 0 < resources.limits.egress_bps < EGRESS_LIMIT_BPS_MIN:
-        what = f"{format_bitrate(resources.limits.egress_bps)} is too slow to answer on"
+        what = f"an egress limit of {format_bitrate(resources.limits.egress_bps)} is too low"
         yield Violation(f"{path}.limits.egress", what, f"use at least {format_bitrate(EGRESS_LIMIT_BPS_MIN)}")
 
 
@@ -263,7 +265,7 @@ def http_violations(http: HttpProbe, ports: Sequence[ContainerPort], path: str) 
         yield Violation(f"{path}.scheme", f"{http.scheme[:80]!r} is not a scheme", "use HTTP or HTTPS")
     for name, value in sorted(http.headers.items()):
         if _HEADER_NAME.fullmatch(name) is None or any(c in value for c in "\r\n\0"):
-            yield Violation(f"{path}.headers.{name}", "this is not an HTTP header", "name it as in X-Probe: 1")
+            yield Violation(f"{path}.headers.{name}", "this is not an HTTP header", "use a header such as X-Probe: 1")
 
 
 def command_violations(program: ExecProbe, path: str) -> Iterator[Violation]:
@@ -318,7 +320,7 @@ def _mismatch(container: Container, name: str, path: str) -> Iterator[Violation]
     if wanted is not None and named and wanted not in named:
         have = f"{'an' if named[0] is Source.IMAGE else 'a'} {named[0]}"
         yield Violation(
-            path, f"the runtime class {name} cannot run {have}", "leave it out; it follows from the container"
+            path, f"the runtime class {name} cannot run {have}", "leave it out; it is inferred from the container"
         )
 
 

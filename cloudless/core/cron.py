@@ -81,7 +81,7 @@ def zone_names() -> frozenset[str]:
 def zone_of(name: str) -> ZoneInfo:
     """The rules of a zone, as the `tzdata` package has them. Raises ValueError for a name that it does not have."""
     if name not in zone_names():
-        raise ValueError(f"{name!r} is no time zone")
+        raise ValueError(f"{name!r} is not a time zone")
     with resources.files("tzdata").joinpath("zoneinfo", *name.split("/")).open("rb") as file:
         return ZoneInfo.from_file(file, key=name)
 
@@ -134,7 +134,7 @@ def problem(expression: str) -> Problem | None:
             f"{parts[0].lower()!r} is not known", "use @hourly, @daily, @weekly, @monthly, @yearly or 5 fields"
         )
     if parts and parts[0].startswith(("TZ=", "CRON_TZ=")):
-        return Problem("a time zone is not part of the expression", "write it as timeZone")
+        return Problem("the expression cannot contain a time zone", "set timeZone instead")
     if len(parts) != len(_FIELDS):
         remedy = "leave the seconds out" if len(parts) == len(_FIELDS) + 1 else FIELDS_REMEDY
         return Problem(f"{text[:80]!r} has {len(parts)} fields, not {len(_FIELDS)}", remedy)
@@ -142,15 +142,17 @@ def problem(expression: str) -> Problem | None:
         for term in part.split(","):
             if not pattern.fullmatch(term) or not _accepted(term, number):
                 return Problem(
-                    f"{term[:40]!r} is no {name} (field {number})",
-                    f"use *, {range_}, a rising range as in 1-5, a step as in */2, or a list of these",
+                    f"{term[:40]!r} is not a valid {name} (field {number})",
+                    f"use *, {range_}, an ascending range such as 1-5, a step such as */2, or a list of these",
                 )
     try:
         never = next(CronSim(" ".join(parts), _EPOCH), None) is None
     except CronSimError:
         never = True
     if never:
-        return Problem(f"{text[:80]!r} never comes: no such month has such a day", "change fields 3 to 5")
+        return Problem(
+            f"{text[:80]!r} never matches: the day does not occur in the given months", "change fields 3 to 5"
+        )
     return None
 
 
@@ -215,7 +217,7 @@ def _dues(cron: str, time_zone: str, after_s: int) -> Iterator[int]:
         elapsed = minute.startswith("*") or hour.startswith("*")
         return (_by_elapsed_time if elapsed else _by_clock_time)(expression, zone, after_s)
     except CronSimError as error:
-        raise ValueError(f"{cron!r} is no cron expression: {error}") from None
+        raise ValueError(f"{cron!r} is not a valid cron expression: {error}") from None
 
 
 def _by_clock_time(expression: str, zone: ZoneInfo, after_s: int) -> Iterator[int]:

@@ -22,9 +22,11 @@ def egress_violations(spec: WorkloadSpec) -> Iterator[Violation]:
         return
     path = "spec.egress.allow"
     if any(not container.image for container in spec.containers):
-        yield Violation("spec.egress", "only containers of an image are held to it", "remove it, or use an image")
+        yield Violation(
+            "spec.egress", "egress rules apply only to containers with an image", "remove it, or use an image"
+        )
     if spec.security_context is not None and spec.security_context.host_network:
-        yield Violation("spec.egress", "what is on the host's network is not held to it", "remove one of the two")
+        yield Violation("spec.egress", "egress rules do not apply with hostNetwork", "remove one of the two")
     if len(spec.egress.allow) > RULES_MAX:
         yield Violation(path, f"{len(spec.egress.allow)} rules are too many", f"use at most {RULES_MAX}")
         return
@@ -34,20 +36,20 @@ def egress_violations(spec: WorkloadSpec) -> Iterator[Violation]:
 
 def _rule(rule: EgressRule, path: str) -> Iterator[Violation]:
     if rule.host and rule.cidr:
-        yield Violation(f"{path}.host", "a rule is about a network or a name", "make two rules of it")
+        yield Violation(f"{path}.host", "a rule has a cidr or a host, not both", "split it into two rules")
     elif rule.host:
         if not is_host(rule.host):
-            remedy = "write a name in lower case, such as api.example.com, or *.example.com for all below it"
-            yield Violation(f"{path}.host", f"{rule.host[:80]!r} is no name outside of the fabric", remedy)
+            remedy = "write a lower-case name such as api.example.com, or *.example.com for all subdomains"
+            yield Violation(f"{path}.host", f"{rule.host[:80]!r} is not a valid external host name", remedy)
     elif remedy := how_to_write(rule.cidr):
-        yield Violation(f"{path}.cidr", f"{rule.cidr[:80]!r} is no network of IPv4 or IPv6", remedy)
+        yield Violation(f"{path}.cidr", f"{rule.cidr[:80]!r} is not an IPv4 or IPv6 network", remedy)
     if len(rule.ports) > PORTS_MAX:
         yield Violation(f"{path}.ports", f"{len(rule.ports)} ports are too many", f"use at most {PORTS_MAX}")
         return
     for number, port in enumerate(rule.ports):
         yield from bounded(port, f"{path}.ports[{number}]", lowest=1, highest=65_535)
     if rule.protocol is not None and not rule.ports:
-        yield Violation(f"{path}.protocol", "a protocol is about ports, and there are none", "remove it, or add ports")
+        yield Violation(f"{path}.protocol", "a protocol requires ports", "remove it, or add ports")
 
 
 def is_host(text: str) -> bool:
@@ -63,6 +65,6 @@ def how_to_write(text: str) -> str:
     try:
         network = ip_network(text, strict=False)
     except ValueError:
-        return "write one such as 192.0.2.0/24, or 0.0.0.0/0 and ::/0 for all; a name goes into `host`"
+        return "write a CIDR such as 192.0.2.0/24, or 0.0.0.0/0 and ::/0 for all addresses; use `host` for a name"
     address = text.partition("/")[0]
-    return "" if text in (str(network), address) else f"write {network}, or {address} for this address alone"
+    return "" if text in (str(network), address) else f"write {network}, or {address} for only this address"

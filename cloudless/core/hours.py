@@ -40,7 +40,7 @@ def parse(text: str) -> Window:
     start_hour, start_minute, end_hour, end_minute = map(int, numbers)
     start, end = start_hour * 60 + start_minute, end_hour * 60 + end_minute
     if start >= DAY_MINUTES or end > DAY_MINUTES or start_minute > 59 or end_minute > 59:
-        raise ValueError(f"{text!r} names a time that no clock shows (00:00 to 24:00)")
+        raise ValueError(f"{text!r} contains an invalid time (use 00:00 to 24:00)")
     if start == end:
         raise ValueError(f"{text!r} is empty; all day is 00:00-24:00")
     minutes = end - start if end > start else end - start + DAY_MINUTES
@@ -78,5 +78,5 @@ def _days(first: str | None, last: str | None, text: str) -> list[int]:
         begin = DAYS.index(first.capitalize())
         end = begin if last is None else DAYS.index(last.capitalize())
     except ValueError:
-        raise ValueError(f"{text!r} names a day that is none of {', '.join(DAYS)}") from None
+        raise ValueError(f"{text!r} contains an unknown day; use {', '.join(DAYS)}") from None
     return [(begin + more) % 7 for more in range((end - begin) % 7 + 1)]

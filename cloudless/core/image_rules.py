@@ -39,7 +39,7 @@ def source_violations(container: Container, path: str) -> Iterator[Violation]:
         yield from _module_violations(container, path)
     if container.image_pull_policy is not None and not (container.image or container.module):
         yield Violation(
-            f"{path}.imagePullPolicy", "nothing is pulled for a process", "remove it, or give the container an image"
+            f"{path}.imagePullPolicy", "a process has no image to pull", "remove it, or give the container an image"
         )
 
 
@@ -51,7 +51,7 @@ def pull_secret_violations(references: tuple[SecretReference, ...], path: str) -
     for index, reference in enumerate(references):
         here = f"{path}[{index}].name"
         if not is_dns_label(reference.name):
-            what = f"{reference.name[:80]!r} is not a secret's name" if reference.name else "a name is required"
+            what = f"{reference.name[:80]!r} is not a valid secret name" if reference.name else "a name is required"
             yield Violation(here, what, "name a secret of the workload's namespace")
         elif reference.name in seen:
             yield Violation(here, f"{reference.name!r} is listed twice", "remove one of the two")
@@ -74,15 +74,15 @@ def _module_violations(container: Container, path: str) -> Iterator[Violation]:
     if not is_image_reference(container.module):
         yield Violation(
             f"{path}.module",
-            f"{container.module[:80]!r} is not a module's reference",
-            "write registry/name:tag, or the name that `cloudlessctl image import FILE.wasm --reference` gave it",
+            f"{container.module[:80]!r} is not a module reference",
+            "write registry/name:tag, or the name given to `cloudlessctl image import FILE.wasm --reference`",
         )
     if container.ports:
-        yield Violation(f"{path}.ports", "a module has no network", "leave ports out, or the module")
+        yield Violation(f"{path}.ports", "a module has no network", "remove the ports or the module")
     for key, probe in (
         ("startupProbe", container.startup_probe),
         ("livenessProbe", container.liveness_probe),
         ("readinessProbe", container.readiness_probe),
     ):
         if probe is not None:
-            yield Violation(f"{path}.{key}", "nothing can ask a module how it is", "leave the probe out, or the module")
+            yield Violation(f"{path}.{key}", "a module does not support probes", "remove the probe or the module")

@@ -36,23 +36,23 @@ def job_violations(spec: WorkloadSpec) -> Iterator[Violation]:
         yield Violation("spec.schedule", "only the type cron has a schedule", "remove it, or set type: cron")
     if spec.completion is not None and spec.type not in RUN_TYPES:
         remedy = "remove it, or set type: job or type: cron"
-        yield Violation("spec.completion", "only the types job and cron are completed", remedy)
+        yield Violation("spec.completion", "only the types job and cron have completion settings", remedy)
     retries = "spec.restartPolicy.maxRetries"
     if spec.type not in RUN_TYPES:
         if spec.restart_policy.max_retries == NO_RETRIES:
-            what = "only the types job and cron can do without retries"
+            what = "only the types job and cron can disable retries"
             yield Violation(retries, what, "use policy: Never, or 0 for no limit")
         return
     if spec.replicas not in (0, 1):
-        what = f"a {spec.type} has no replicas of its own"
-        yield Violation("spec.replicas", what, "remove it; completion has completions and parallelism")
+        what = f"a {spec.type} has no replica count"
+        yield Violation("spec.replicas", what, "remove it; use completion.completions and completion.parallelism")
     if spec.restart_policy.policy is RestartPolicyKind.ALWAYS:
-        what = f"a {spec.type} that is always restarted never ends"
+        what = f"a {spec.type} that is always restarted never completes"
         yield Violation("spec.restartPolicy.policy", what, "use OnFailure or Never")
     elif spec.restart_policy.max_retries == NO_RETRIES and spec.restart_policy.policy is RestartPolicyKind.ON_FAILURE:
-        yield Violation(retries, "what is restarted on failure is retried", "use policy: Never")
+        yield Violation(retries, "the policy OnFailure cannot be used with retries disabled", "use policy: Never")
     if spec.rollout != Rollout():
-        what = f"a {spec.type} has no rollout: a run keeps the version that it began with"
+        what = f"a {spec.type} has no rollout: a run keeps the version that it started with"
         yield Violation("spec.rollout", what, "remove it")
     if spec.type is WorkloadType.CRON:
         yield from _schedule(spec.schedule, "spec.schedule")
@@ -62,7 +62,7 @@ def job_violations(spec: WorkloadSpec) -> Iterator[Violation]:
 
 def _schedule(schedule: Schedule | None, path: str) -> Iterator[Violation]:
     if schedule is None or not schedule.cron:
-        what = "a cron needs to know when it is due"
+        what = "a cron needs a schedule"
         yield Violation(f"{path}.cron" if schedule else path, what, 'give a schedule such as {cron: "*/5 * * * *"}')
         if schedule is None:
             return
@@ -72,10 +72,10 @@ def _schedule(schedule: Schedule | None, path: str) -> Iterator[Violation]:
     if schedule.cron and (problem := cron.problem(schedule.cron)) is not None:
         yield Violation(f"{path}.cron", problem.message, problem.remedy)
     if schedule.time_zone and schedule.time_zone not in cron.zone_names():
-        what = f"{schedule.time_zone[:80]!r} is no time zone"
+        what = f"{schedule.time_zone[:80]!r} is not a time zone"
         yield Violation(f"{path}.timeZone", what, _zone_meant(schedule.time_zone[:80], cron.zone_names()))
     if schedule.missed is MissedRuns.RUN_ALL and schedule.concurrency is ConcurrencyPolicy.REPLACE:
-        what = "runs that are made up for would each end the one before"
+        what = "with the concurrency Replace, each catch-up run would terminate the previous one"
         yield Violation(f"{path}.missed", what, "use RunOnce or Skip, or the concurrency Forbid or Allow")
     yield from bounded(schedule.history, f"{path}.history", lowest=0, highest=HISTORY_MAX)
 
@@ -97,5 +97,5 @@ def _completion(completion: Completion, kind: WorkloadType, path: str) -> Iterat
     yield from duration(completion.ttl_after_finished_ms, f"{path}.ttlAfterFinished")
     yield from duration(completion.active_deadline_ms, f"{path}.activeDeadline")
     if kind is WorkloadType.CRON and completion.ttl_after_finished_ms > 0:
-        what = "a cron is not deleted when a run has ended"
-        yield Violation(f"{path}.ttlAfterFinished", what, "remove it; schedule.history says how many runs are kept")
+        what = "a cron is not deleted when a run finishes"
+        yield Violation(f"{path}.ttlAfterFinished", what, "remove it; schedule.history sets how many runs are kept")

@@ -22,4 +22,4 @@ def validate_namespace(metadata: Metadata) -> tuple[Violation, ...]:
 
 def _of_no_namespace(metadata: Metadata) -> Iterator[Violation]:
     if metadata.namespace:
-        yield Violation("metadata.namespace", "a namespace is in no other", "leave it out")
+        yield Violation("metadata.namespace", "a namespace cannot be in a namespace", "leave it out")

@@ -27,13 +27,13 @@ def validate_node(metadata: Metadata, spec: NodeSpec) -> tuple[Violation, ...]:
 
 def taint_violations(taint: Taint, path: str) -> Iterator[Violation]:
     if not is_label_key(taint.key) or not is_label_value(taint.value) or taint.effect is None:
-        what = f"{taint.key[:300]}={taint.value[:80]} is no taint"
+        what = f"{taint.key[:300]}={taint.value[:80]} is not a valid taint"
         yield Violation(path, what, "give it a key, and the effect NoSchedule, PreferNoSchedule or NoExecute")
 
 
 def _of_no_node(metadata: Metadata) -> Iterator[Violation]:
     if metadata.namespace:
-        yield Violation("metadata.namespace", "a node is in no namespace", "leave it out")
+        yield Violation("metadata.namespace", "nodes are not namespaced", "leave it out")
     if metadata.annotations:
         yield Violation("metadata.annotations", "a node has no annotations", "use labels")
 
@@ -43,4 +43,4 @@ def _taints(taints: tuple[Taint, ...]) -> Iterator[Violation]:
         yield from taint_violations(taint, f"spec.taints[{number}]")
     for (key, effect), times in Counter((taint.key, taint.effect) for taint in taints).items():
         if times > 1:
-            yield Violation("spec.taints", f"{key}:{effect} is there {times} times", "give it one value")
+            yield Violation("spec.taints", f"{key}:{effect} is listed {times} times", "give it one value")

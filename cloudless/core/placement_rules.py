@@ -22,7 +22,7 @@ def neighbour_violations(placement: Placement, path: str) -> Iterator[Violation]
     apart = {_target(term): index for index, term in enumerate(placement.anti_affinity) if term.required}
     for index, wish in enumerate(placement.affinity):
         if wish.required and _target(wish) in apart:
-            what = f"it asks for what antiAffinity[{apart[_target(wish)]}] rules out"
+            what = f"it conflicts with antiAffinity[{apart[_target(wish)]}]"
             yield Violation(f"{path}.affinity[{index}]", what, "remove one of the two")
 
 
@@ -35,7 +35,7 @@ def _term(term: Affinity | AntiAffinity, path: str) -> Iterator[Violation]:
     for key, value in term.match_labels.items():
         if not is_label_key(key) or not is_label_value(value):
             what = f"{key[:80]}={value[:80]} is not a label"
-            yield Violation(f"{path}.matchLabels.{key}", what, "use the labels of the workloads that are meant")
+            yield Violation(f"{path}.matchLabels.{key}", what, "use the labels of the target workloads")
     yield from bounded(term.weight, f"{path}.weight", lowest=0, highest=WEIGHT_MAX)
     if term.required and term.weight:
         yield Violation(f"{path}.weight", "a required term has no weight", "remove weight, or required")

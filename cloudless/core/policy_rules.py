@@ -54,10 +54,10 @@ def parse_range(text: str) -> tuple[int, int]:
     low, dash, high = text.partition("-")
     for part in (low, high) if dash else (low,):
         if not (part.isascii() and part.isdigit()) or len(part) > _RANGE_DIGITS_MAX:
-            raise ValueError(f"{text[:40]!r} is no range of numbers")
+            raise ValueError(f"{text[:40]!r} is not a numeric range")
     lowest, highest = int(low), int(high or low)
     if lowest > highest:
-        raise ValueError(f"{text[:40]!r} begins after its end")
+        raise ValueError(f"the start of {text[:40]!r} is greater than its end")
     return lowest, highest
 
 
@@ -73,7 +73,7 @@ def _metadata(metadata: Metadata) -> Iterator[Violation]:
     yield from validate_labels(metadata.labels, "metadata.labels")
     for key in metadata.annotations:
         if not is_label_key(key):
-            yield Violation(f"metadata.annotations.{key[:80]}", "this is not an annotation's key", "use prefix/name")
+            yield Violation(f"metadata.annotations.{key[:80]}", "this is not a valid annotation key", "use prefix/name")
     if sum(len(key) + len(value) for key, value in metadata.annotations.items()) > ANNOTATIONS_LENGTH_MAX:
         yield Violation("metadata.annotations", "the annotations are too long", f"at most {ANNOTATIONS_LENGTH_MAX}")
 
@@ -98,7 +98,7 @@ def _spec(spec: PolicySpec, namespace: str) -> Iterator[Violation]:
         yield from _rule(rule, path)
         if rule.cel and namespace:
             remedy = "leave metadata.namespace out, and name the namespace in spec.match.namespaces"
-            yield Violation(f"{path}.cel", "a policy of a namespace has no expressions", remedy)
+            yield Violation(f"{path}.cel", "a namespaced policy cannot use expressions", remedy)
 
 
 def _match(match: PolicyMatch, path: str) -> Iterator[Violation]:
@@ -110,14 +110,14 @@ def _match(match: PolicyMatch, path: str) -> Iterator[Violation]:
     yield from _words(match.roles, tuple(Role), f"{path}.roles")
     for index, actor in enumerate(match.actors):
         if "/" not in actor and "*" not in actor:
-            remedy = "write user/NAME; * stands for any text"
-            yield Violation(f"{path}.actors[{index}]", f"{actor[:80]!r} is no actor", remedy)
+            remedy = "write user/NAME; * matches any text"
+            yield Violation(f"{path}.actors[{index}]", f"{actor[:80]!r} is not a valid actor", remedy)
 
 
 def _rule(rule: PolicyRule, path: str) -> Iterator[Violation]:
     if not is_dns_label(rule.name):
         what = f"{rule.name[:80]!r} is not a valid name" if rule.name else "a name is required"
-        yield Violation(f"{path}.name", what, "use at most 63 of a-z, 0-9 and -; reasons name the rule")
+        yield Violation(f"{path}.name", what, "use at most 63 of a-z, 0-9 and -; the name appears in denial messages")
     if rule.effect is None:
         yield Violation(f"{path}.effect", "an effect is required", "write allow, deny or audit")
     yield from _text(rule.message, f"{path}.message")
@@ -125,7 +125,7 @@ def _rule(rule: PolicyRule, path: str) -> Iterator[Violation]:
     if len(names) != 1:
         found = f"has {' and '.join(map(_camel, names))}" if names else "has none"
         remedy = f"give exactly one of {', '.join(map(_camel, CONDITIONS))}"
-        yield Violation(path, f"a rule has one condition, this one {found}", remedy)
+        yield Violation(path, f"a rule needs exactly one condition, but this one {found}", remedy)
     for name in names:
         condition = getattr(rule, name)
         if not isinstance(condition, str):
@@ -154,14 +154,16 @@ def _condition(condition: Any, path: str) -> Iterator[Violation]:
             yield from _ranges(condition.ports, f"{path}.ports")
             for index, word in enumerate(condition.destinations):
                 if word != "*" and not is_host(word) and how_to_write(word):
-                    remedy = "write one such as 192.0.2.0/24, api.example.com, *.example.com, or * for all"
-                    yield Violation(f"{path}.destinations[{index}]", f"{word[:80]!r} is no network or name", remedy)
+                    remedy = "write a value such as 192.0.2.0/24, api.example.com, *.example.com, or * for all"
+                    yield Violation(
+                        f"{path}.destinations[{index}]", f"{word[:80]!r} is not a network or host name", remedy
+                    )
         case SecurityContextCondition():
             yield from _context(condition, path)
         case SourceCondition():
             yield from _words(condition.kinds, SOURCES, f"{path}.kinds", starred=False)
     if _requires_nothing(condition):
-        yield Violation(path, "the condition requires nothing", "state at least one requirement")
+        yield Violation(path, "the condition has no requirements", "set at least one requirement")
 
 
 def _requires_nothing(condition: object) -> bool:
@@ -193,7 +195,7 @@ def _context(condition: SecurityContextCondition, path: str) -> Iterator[Violati
     if condition.se_linux is not None:
         yield from _lists(condition.se_linux, f"{path}.seLinux")
         if not any(getattr(condition.se_linux, f.name) for f in dataclasses.fields(condition.se_linux)):
-            yield Violation(f"{path}.seLinux", "the condition requires nothing", "state users, roles, types or levels")
+            yield Violation(f"{path}.seLinux", "the condition has no requirements", "set users, roles, types or levels")
 
 
 def _words(words: Sequence[str], known: Iterable[str], path: str, *, starred: bool = True) -> Iterator[Violation]:
@@ -202,7 +204,7 @@ def _words(words: Sequence[str], known: Iterable[str], path: str, *, starred: bo
     for index, word in enumerate(words):
         fits = word in have or (starred and "*" in word and (word == "*" or _could_match(word, have)))
         if not fits:
-            yield Violation(f"{path}[{index}]", f"{word[:80]!r} is none that there is", f"use {_or(have)}")
+            yield Violation(f"{path}[{index}]", f"{word[:80]!r} is not a known value", f"use {_or(have)}")
 
 
 def _could_match(pattern: str, words: Iterable[str]) -> bool:
@@ -219,7 +221,7 @@ def _ranges(ranges: Iterable[str], path: str) -> Iterator[Violation]:
         try:
             parse_range(text)
         except ValueError as error:
-            yield Violation(f"{path}[{index}]", str(error), "write a number, or two as in 1000-65535")
+            yield Violation(f"{path}[{index}]", str(error), "write a number, or a range such as 1000-65535")
 
 
 def _lists(value: Any, path: str) -> Iterator[Violation]:
@@ -237,12 +239,12 @@ def _lists(value: Any, path: str) -> Iterator[Violation]:
         for index, word in enumerate(items[:WORDS_MAX]):
             if not word or len(word) > longest:
                 what = "the text is too long" if word else "the text is empty"
-                yield Violation(f"{here}[{index}]", what, f"use 1 to {longest} characters; * stands for any text")
+                yield Violation(f"{here}[{index}]", what, f"use 1 to {longest} characters; * matches any text")
 
 
 def _text(text: str, path: str) -> Iterator[Violation]:
     if len(text) > TEXT_MAX or "\0" in text:
-        yield Violation(path, "the text is too long or holds a NUL", f"use at most {TEXT_MAX} characters")
+        yield Violation(path, "the text is too long or contains a NUL character", f"use at most {TEXT_MAX} characters")
 
 
 def _camel(name: str) -> str:

@@ -95,7 +95,7 @@ def parse_pause(text: str) -> int:
     try:
         return parse_duration(text)
     except QuantityError:
-        raise QuantityError(f"{text[:40]!r} is not a duration or the word manual such as 1m") from None
+        raise QuantityError(f"{text[:40]!r} is neither a duration such as 1m nor the word manual") from None
 
 
 def format_pause(ms: int) -> str:

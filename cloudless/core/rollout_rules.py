@@ -17,13 +17,13 @@ def rollout_violations(spec: WorkloadSpec) -> Iterator[Violation]:
     """What is wrong with `spec.rollout`, given the type and the number of replicas."""
     path, rollout = "spec.rollout", spec.rollout
     if rollout.strategy in _BESIDE and spec.type is WorkloadType.SYSTEM:
-        what = f"{rollout.strategy} needs two versions beside each other, and a node has one replica of type system"
+        what = f"{rollout.strategy} runs two versions side by side, but the type system has one replica per node"
         yield Violation(f"{path}.strategy", what, "use RollingUpdate or Recreate")
     yield from _numbers(rollout, path)
     if (too_many := too_few(spec, spec.replicas)) is not None:
         yield Violation(f"{path}.minAvailable", too_many, "lower minAvailable or raise replicas")
     if rollout.strategy is RolloutStrategy.RECREATE and rollout.min_available:
-        what = "Recreate stops every replica first, so that none stays available"
+        what = "Recreate stops all replicas first, so none stays available"
         yield Violation(f"{path}.minAvailable", what, "remove it or use RollingUpdate")
     yield from _canary(rollout, path)
 
@@ -72,7 +72,7 @@ def _step(step: CanaryStep, path: str, before: int) -> Iterator[Violation]:
         remedy = "use a percentage from 1 to 100"
         yield Violation(f"{path}.weight", f"{step.weight} is out of range", remedy)
     elif step.weight <= before:
-        what = f"{step.weight} is not more than the {before} of the step before"
-        yield Violation(f"{path}.weight", what, "let the weights rise")
+        what = f"{step.weight} is not greater than the previous step's weight of {before}"
+        yield Violation(f"{path}.weight", what, "use increasing weights")
     if step.pause_ms != MANUAL:
         yield from duration(step.pause_ms, f"{path}.pause")

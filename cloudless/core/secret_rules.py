@@ -24,8 +24,8 @@ _KEYS_OF: Final[Mapping[str, tuple[str, ...]]] = {
 }
 _REGISTRY_KEYS: Final = frozenset({registries.SERVER, registries.USERNAME, registries.PASSWORD})
 _HOW: Final = (
-    f"give it {registries.SERVER}, {registries.USERNAME} and {registries.PASSWORD}, or {registries.CONFIG} with what "
-    "`docker login` writes"
+    f"set {registries.SERVER}, {registries.USERNAME} and {registries.PASSWORD}, or {registries.CONFIG} with the file "
+    "that `docker login` writes"
 )
 
 
@@ -36,7 +36,7 @@ def validate_secret(metadata: Metadata, type: str, data: Mapping[str, bytes]) ->
 
 def _copies(metadata: Metadata) -> Iterator[Violation]:
     if _KUBECTL_COPY in metadata.annotations:
-        what = "what kubectl keeps there holds the values in clear"
+        what = "this kubectl annotation contains the values in plaintext"
         yield Violation(f"metadata.annotations.{_KUBECTL_COPY}", what, "remove it")
 
 
@@ -60,18 +60,18 @@ def _content(type: str, data: Mapping[str, bytes]) -> Iterator[Violation]:
     elif not data:
         yield Violation("data", "there is no data", "write `key: value` lines under it")
     elif missing := [key for key in _KEYS_OF[type] if key not in data]:
-        yield Violation("data", f"{' and '.join(missing)} is missing", f"a secret of type {type} has it")
+        yield Violation("data", f"{' and '.join(missing)} is missing", f"a secret of type {type} requires it")
 
 
 def _registry(data: Mapping[str, bytes]) -> Iterator[Violation]:
     for key in sorted(_REGISTRY_KEYS & set(data)):
         if any(byte < 0x20 or byte == 0x7F for byte in data[key]):
-            yield Violation(f"data.{key}", "it has a line break or another control character", "write it in one line")
+            yield Violation(f"data.{key}", "it has a line break or another control character", "write it on one line")
             return
     known = registries.of_secret(data)
     if known is None:
-        what = f"what is in {', '.join(sorted(data))} is not for a registry" if data else "there is no data"
+        what = f"the data in {', '.join(sorted(data))} is not a registry credential" if data else "there is no data"
         yield Violation("data", what, _HOW)
     elif not known:
-        remedy = "Docker may keep them in a store of its own (credsStore): " + _HOW
-        yield Violation(f"data.{registries.CONFIG}", "there are no credentials in it", remedy)
+        remedy = "Docker may keep them in a credential store (credsStore): " + _HOW
+        yield Violation(f"data.{registries.CONFIG}", "it contains no credentials", remedy)

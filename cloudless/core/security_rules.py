@@ -26,24 +26,24 @@ CONTAINER_CLASSES: Final = ("runc", "crun", "gvisor", "kata", "firecracker")
 
 # Each of them ends the isolation from the device, or reaches beyond the container; capabilities(7).
 DANGEROUS_CAPABILITIES: Final = {
-    "SYS_ADMIN": "mount, namespaces, and most of what root can do",
+    "SYS_ADMIN": "allows mounts, namespaces and most other root operations",
     "SYS_MODULE": "loads code into the kernel",
-    "SYS_PTRACE": "reads and writes other processes",
-    "SYS_RAWIO": "ports, raw memory and raw disks",
+    "SYS_PTRACE": "reads and writes the memory of other processes",
+    "SYS_RAWIO": "accesses I/O ports, raw memory and raw disks",
     "SYS_BOOT": "reboots the device, or starts another kernel",
-    "SYS_TIME": "sets the clock, on which certificates and leases rest",
+    "SYS_TIME": "sets the clock, which certificates and leases depend on",
     "SYS_RESOURCE": "overrides limits",
     "SYS_TTY_CONFIG": "hangs up the device's terminals",
     "SYSLOG": "reads the kernel's log and addresses",
-    "NET_ADMIN": "changes interfaces, routes and filters, the fabric's own included",
+    "NET_ADMIN": "changes interfaces, routes and firewall rules, including the fabric's",
     "BPF": "runs programs in the kernel",
     "PERFMON": "observes the kernel and other processes",
-    "DAC_READ_SEARCH": "opens the device's files by handle, past the container's root",
-    "CHECKPOINT_RESTORE": "chooses process ids, and reads what maps files",
+    "DAC_READ_SEARCH": "opens the device's files by handle, outside the container's root",
+    "CHECKPOINT_RESTORE": "chooses process ids and reads other processes' file mappings",
     "MAC_ADMIN": "changes what AppArmor and SELinux enforce",
-    "MAC_OVERRIDE": "ignores it",
-    "AUDIT_CONTROL": "turns the audit off",
-    "AUDIT_READ": "reads what others are audited for",
+    "MAC_OVERRIDE": "bypasses AppArmor and SELinux policy",
+    "AUDIT_CONTROL": "disables auditing",
+    "AUDIT_READ": "reads the audit log",
 }
 
 # The feature of a device whose owner lets workloads reach beyond their containers (`reaches_out`).
@@ -136,7 +136,10 @@ def replica_violations(spec: WorkloadSpec) -> Iterator[Violation]:
         if own.host_network:
             for number, port in enumerate(container.ports):
                 if port.host_port not in (0, port.container_port):  # nothing leads from one port to another
-                    what = f"on the host's network port {port.container_port} is the host's port {port.container_port}"
+                    what = (
+                        f"with hostNetwork, container port {port.container_port} is always host port "
+                        f"{port.container_port}"
+                    )
                     yield Violation(f"{path}.ports[{number}].hostPort", what, "leave it out")
         context = container.security_context
         if context is None:
@@ -167,13 +170,13 @@ def _with_own_users(context: SecurityContext, path: str) -> Iterator[Violation]:
         ("hostIPC", context.host_ipc),
     ):
         if asked:
-            yield Violation(f"{path}.{key}", "users of its own have no rights on the host", "remove it, or hostUsers")
+            yield Violation(f"{path}.{key}", "host access does not work in a user namespace", "remove it, or hostUsers")
     for key, number in (("runAsUser", context.run_as_user), ("runAsGroup", context.run_as_group)):
         if number is not None and number >= USERS_OF_A_NAMESPACE:
-            what = f"{number} is none of the {USERS_OF_A_NAMESPACE} ids that hostUsers: false gives"
+            what = f"{number} is outside the {USERS_OF_A_NAMESPACE} ids available with hostUsers: false"
             yield Violation(f"{path}.{key}", what, f"use at most {USERS_OF_A_NAMESPACE - 1}")
     if context.runtime_class_name in ("gvisor", "kata", "firecracker"):
-        what = f"the runtime class {context.runtime_class_name} keeps users apart by itself"
+        what = f"the runtime class {context.runtime_class_name} already isolates users"
         yield Violation(f"{path}.runtimeClassName", what, "remove one of the two")
 
 
@@ -193,9 +196,7 @@ def confinement_violations(context: SecurityContext, path: str) -> Iterator[Viol
     if context.se_linux_options is not None:
         yield from _selinux(context.se_linux_options, f"{path}.seLinuxOptions")
     if len(context.sysctls) > SYSCTLS_MAX:
-        yield Violation(
-            f"{path}.sysctls", f"{len(context.sysctls)} settings are too many", f"use at most {SYSCTLS_MAX}"
-        )
+        yield Violation(f"{path}.sysctls", f"{len(context.sysctls)} sysctls are too many", f"use at most {SYSCTLS_MAX}")
     seen: dict[str, int] = {}
     for index, sysctl in enumerate(context.sysctls):
         here = f"{path}.sysctls[{index}]"
@@ -212,13 +213,13 @@ def outside_violations(container: Container, context: SecurityContext, path: str
     if not (container.process or container.module):
         return
     have = "a process" if container.process else "a module"
-    remedy = "leave it out, or run an image alone"
+    remedy = "leave it out, or use only an image"
     if context.se_linux_options is not None:
-        yield Violation(f"{path}.seLinuxOptions", f"{have} has no SELinux label of its own", remedy)
+        yield Violation(f"{path}.seLinuxOptions", f"{have} does not support SELinux options", remedy)
     if context.sysctls:
-        yield Violation(f"{path}.sysctls", f"{have} has no kernel settings of its own", remedy)
+        yield Violation(f"{path}.sysctls", f"{have} does not support sysctls", remedy)
     if context.privileged:
-        yield Violation(f"{path}.privileged", f"{have} is never privileged", remedy)
+        yield Violation(f"{path}.privileged", f"{have} cannot be privileged", remedy)
     for key, stated in (
         ("hostNetwork", context.host_network),
         ("hostPID", context.host_pid),
@@ -226,10 +227,10 @@ def outside_violations(container: Container, context: SecurityContext, path: str
         ("hostUsers", context.host_users is False),
     ):
         if stated:
-            yield Violation(f"{path}.{key}", f"{have} has no namespaces to choose", remedy)
+            yield Violation(f"{path}.{key}", f"{have} does not support namespace options", remedy)
     for key, profile in (("seccompProfile", context.seccomp_profile), ("appArmorProfile", context.app_armor_profile)):
         if profile is not None and profile.type in ("Strict", "Localhost"):
-            yield Violation(f"{path}.{key}.type", f"{have} has a profile of its own, not {profile.type}", remedy)
+            yield Violation(f"{path}.{key}.type", f"{have} has a fixed profile and cannot use {profile.type}", remedy)
 
 
 def _profile(profile: SecurityProfile, types: tuple[str, ...], path: str) -> Iterator[Violation]:
@@ -240,30 +241,32 @@ def _profile(profile: SecurityProfile, types: tuple[str, ...], path: str) -> Ite
         yield Violation(f"{path}.type", f"{profile.type[:80]!r} is not a profile type", f"use {words}")
     if profile.type == "Localhost":
         if not profile.path:
-            yield Violation(f"{path}.path", "the type Localhost needs a path", "name a profile of the device")
+            yield Violation(
+                f"{path}.path", "the type Localhost needs a path", "name a profile that is installed on the device"
+            )
         elif not is_profile_name(profile.path):
-            what = f"{profile.path[:80]!r} is not the name of a profile"
-            yield Violation(f"{path}.path", what, "use a name without folders, such as mine.json")
+            what = f"{profile.path[:80]!r} is not a valid profile name"
+            yield Violation(f"{path}.path", what, "use a file name without directories, such as mine.json")
     elif profile.path:
-        yield Violation(f"{path}.path", "a path goes with the type Localhost", "remove it, or set the type")
+        yield Violation(f"{path}.path", "a path requires the type Localhost", "remove it, or set the type")
 
 
 def _selinux(options: SELinuxOptions, path: str) -> Iterator[Violation]:
     for key in ("user", "role", "type"):
         value = getattr(options, key)
         if value and _SELINUX_PART.fullmatch(value) is None:
-            yield Violation(f"{path}.{key}", f"{value[:80]!r} is not a part of an SELinux label", "use a-z, 0-9 and _")
+            yield Violation(f"{path}.{key}", f"{value[:80]!r} is not valid in an SELinux label", "use a-z, 0-9 and _")
     if options.level and _SELINUX_LEVEL.fullmatch(options.level) is None:
-        yield Violation(f"{path}.level", f"{options.level[:80]!r} is not a level", "write one such as s0:c1,c2")
+        yield Violation(f"{path}.level", f"{options.level[:80]!r} is not a level", "write a level such as s0:c1,c2")
 
 
 def _sysctl(sysctl: Sysctl, context: SecurityContext, path: str) -> Iterator[Violation]:
     space = sysctl_namespace(sysctl.name)
     if space is None:
-        what = f"{sysctl.name[:80]!r} is not a setting of a replica's own" if sysctl.name else "a name is required"
+        what = f"{sysctl.name[:80]!r} is not an allowed sysctl" if sysctl.name else "a name is required"
         yield Violation(f"{path}.name", what, f"use one of {', '.join(SYSCTLS)}")
     elif (space == "network" and context.host_network) or (space == "ipc" and context.host_ipc):
         yield Violation(f"{path}.name", f"{sysctl.name} would change the host's own {space}", "remove it")
     yield from printable(sysctl.value, f"{path}.value")
     if _SYSCTL_VALUE.fullmatch(sysctl.value) is None:
-        yield Violation(f"{path}.value", f"{sysctl.value[:80]!r} is not a value of a kernel setting", "write a number")
+        yield Violation(f"{path}.value", f"{sysctl.value[:80]!r} is not a valid sysctl value", "write a number")

@@ -85,7 +85,7 @@ def parse(text: str) -> Selector:
     while True:
         found = _TERM.match(text, position)
         if found is None or (found.end() < len(text) and text[found.end()] != ","):
-            raise _refused(f"cannot read the label selector {text!r} from {text[position:].strip()[:40]!r} on")
+            raise _refused(f"cannot parse the label selector {text!r} at {text[position:].strip()[:40]!r}")
         requirements.append(_requirement(found))
         if len(requirements) > _TERMS_MAX:
             raise _refused(f"a label selector has at most {_TERMS_MAX} terms")

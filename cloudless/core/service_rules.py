@@ -51,7 +51,7 @@ def _spec(spec: ServiceSpec) -> Iterator[Violation]:
     if not spec.backends:
         yield from _whose(ServiceBackend(spec.workload, spec.selector), "spec", "the service")
     elif spec.selector or spec.workload:
-        remedy = "make it one of the backends"
+        remedy = "move it into backends"
         yield Violation("spec.backends", "a service has backends, or a selector or workload, not both", remedy)
     yield from _backends(spec)
     if not spec.ports and not spec.headless:
@@ -62,27 +62,31 @@ def _spec(spec: ServiceSpec) -> Iterator[Violation]:
     yield from _ports(spec.ports)
     if spec.headless and spec.session_affinity is SessionAffinity.CLIENT_IP:
         remedy = "remove it: clients choose among the addresses themselves"
-        yield Violation("spec.sessionAffinity", "a headless service balances nothing", remedy)
+        yield Violation("spec.sessionAffinity", "a headless service does no load balancing", remedy)
     if spec.headless and spec.prefer_close:
         remedy = "remove it: clients choose among the addresses themselves"
-        yield Violation("spec.preferClose", "a headless service balances nothing", remedy)
+        yield Violation("spec.preferClose", "a headless service does no load balancing", remedy)
     yield from _allowed(spec)
     yield from validate_labels(spec.node_selector, "spec.nodeSelector")
     if spec.node_selector and not any(port.node_port for port in spec.ports):
-        yield Violation("spec.nodeSelector", "it is about node ports, and there are none", "give a port a nodePort")
+        yield Violation(
+            "spec.nodeSelector", "nodeSelector applies only to node ports, and there are none", "give a port a nodePort"
+        )
     if len(set(spec.ip_families)) < len(spec.ip_families) or not set(spec.ip_families) <= set(IP_FAMILIES):
         remedy = "write IPv4, IPv6, or both"
-        yield Violation("spec.ipFamilies", f"{', '.join(spec.ip_families)[:80]!r} are not versions of IP", remedy)
+        yield Violation(
+            "spec.ipFamilies", f"{', '.join(spec.ip_families)[:80]!r} is not a valid list of IP families", remedy
+        )
     if IPV6 in spec.ip_families and all(backend.addresses for backend in spec.parts):
-        yield Violation("spec.ipFamilies", "what is outside of the fabric is reached by IPv4 alone", "remove IPv6")
+        yield Violation("spec.ipFamilies", "external addresses support only IPv4", "remove IPv6")
     if spec.headless and any(port.node_port for port in spec.ports):
         remedy = "remove headless, or the node ports"
-        yield Violation("spec.ports", "a headless service has no way in from outside", remedy)
+        yield Violation("spec.ports", "a headless service cannot have node ports", remedy)
 
 
 def _whose(backend: ServiceBackend, path: str, what: str) -> Iterator[Violation]:
     if backend.addresses and (backend.selector or backend.workload):
-        remedy = "make each a backend of its own"
+        remedy = "use a separate backend for each"
         yield Violation(f"{path}.addresses", f"{what} has addresses or replicas, not both", remedy)
     elif backend.addresses:
         return
@@ -90,7 +94,7 @@ def _whose(backend: ServiceBackend, path: str, what: str) -> Iterator[Violation]
         yield Violation(f"{path}.workload", f"{what} has a selector or a workload, not both", "remove one of the two")
     elif not backend.selector and not backend.workload:
         remedy = "write workload: NAME, or selector: with labels of workloads"
-        yield Violation(path, f"{what} does not say whose replicas serve", remedy)
+        yield Violation(path, f"{what} selects no replicas", remedy)
     yield from validate_labels(backend.selector, f"{path}.selector")
     if backend.workload:
         yield from validate_name(backend.workload, f"{path}.workload")
@@ -102,7 +106,7 @@ def _backends(spec: ServiceSpec) -> Iterator[Violation]:
         return
     if spec.backends and spec.headless:
         remedy = "write selector: with a label that all of the workloads have"
-        yield Violation("spec.backends", "a headless service balances nothing", remedy)
+        yield Violation("spec.backends", "a headless service does no load balancing", remedy)
     for index, backend in enumerate(spec.backends):
         path = f"spec.backends[{index}]"
         yield from _whose(backend, path, "the backend")
@@ -124,22 +128,22 @@ def _outside(spec: ServiceSpec) -> Iterator[Violation]:
     places: dict[str, str] = {}
     for address, path in given:
         if not is_reachable(address):
-            remedy = "write an IPv4 address that every node reaches, such as 192.168.1.20"
-            yield Violation(path, f"{address[:80]!r} leads nowhere from another machine", remedy)
+            remedy = "write an IPv4 address that every node can reach, such as 192.168.1.20"
+            yield Violation(path, f"{address[:80]!r} is not reachable from another machine", remedy)
         elif places.setdefault(address, path) != path:
-            yield Violation(path, f"{address} is in {places[address]} already", "remove one of the two")
+            yield Violation(path, f"{address} is already listed in {places[address]}", "remove one of the two")
     for index, port in enumerate(spec.ports if given else ()):
         if port.target_port and not port.target_port.isdigit():
-            remedy = "write its number"
-            yield Violation(f"spec.ports[{index}].targetPort", "ports of addresses have no names", remedy)
+            remedy = "use the numeric id"
+            yield Violation(f"spec.ports[{index}].targetPort", "external addresses have no named ports", remedy)
         if port.node_port:
             remedy = "remove it, or the addresses"
-            yield Violation(f"spec.ports[{index}].nodePort", "ports of the nodes lead to replicas alone", remedy)
+            yield Violation(f"spec.ports[{index}].nodePort", "node ports route only to replicas", remedy)
 
 
 def _allowed(spec: ServiceSpec) -> Iterator[Violation]:
     if spec.allow_from and not spec.ports:
-        yield Violation("spec.allowFrom", "there are no ports that it could open", "write ports: [{port: 80}]")
+        yield Violation("spec.allowFrom", "it has no effect without ports", "write ports: [{port: 80}]")
     if len(spec.allow_from) > ALLOWED_MAX:
         remedy = f"use at most {ALLOWED_MAX}, or {EVERYBODY!r}"
         yield Violation("spec.allowFrom", f"{len(spec.allow_from)} namespaces are too many", remedy)
@@ -160,18 +164,20 @@ def _ports(ports: tuple[ServicePort, ...]) -> Iterator[Violation]:
         elif port.name in names:
             yield Violation(f"{path}.name", f"the name {port.name!r} is taken", "give each port its own name")
         elif not port.name and len(ports) > 1:
-            yield Violation(f"{path}.name", "a name is required where there are several ports", "name each of them")
+            yield Violation(f"{path}.name", "a name is required when there are several ports", "name each of them")
         names.add(port.name)
         yield from bounded(port.port, f"{path}.port", lowest=1, highest=_PORT_MAX)
         key = (port.protocol or Protocol.TCP, port.port)
         if key in numbers:
-            yield Violation(f"{path}.port", f"{key[0]} port {key[1]} is there already", "give each port its own number")
+            yield Violation(
+                f"{path}.port", f"{key[0]} port {key[1]} is already listed", "give each port its own number"
+            )
         numbers.add(key)
         yield from _target(port.target_port, f"{path}.targetPort")
         yield from bounded(port.node_port, f"{path}.nodePort", lowest=0, highest=_PORT_MAX)
         outer = (key[0], port.node_port)
         if port.node_port and outer in node_ports:
-            yield Violation(f"{path}.nodePort", f"{outer[0]} port {outer[1]} is there already", "choose another one")
+            yield Violation(f"{path}.nodePort", f"{outer[0]} port {outer[1]} is already listed", "choose another one")
         node_ports.add(outer)
 
 
@@ -180,4 +186,4 @@ def _target(text: str, path: str) -> Iterator[Violation]:
         # Longer than any port: not even worth a conversion.
         yield from bounded(int(text) if len(text) < 8 else -1, path, lowest=1, highest=_PORT_MAX)
     elif text and not is_dns_label(text):
-        yield Violation(path, f"{text[:80]!r} is neither a port nor a name of one", "use a number or a port's name")
+        yield Violation(path, f"{text[:80]!r} is not a port number or name", "use a number or a port's name")

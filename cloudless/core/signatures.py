@@ -31,22 +31,22 @@ class BadKey(ValueError):
 def public_key(pem: str) -> PublicKey:
     """The key in a PEM text of one public key. Raises BadKey."""
     if "PRIVATE KEY" in pem:
-        raise BadKey("this is a private key: write the public one, and replace this pair, which others have seen")
+        raise BadKey("this is a private key: use the public key, and replace this key pair, which is now exposed")
     if pem.count("-----BEGIN ") != 1:
-        raise BadKey("it is not one public key in PEM (-----BEGIN PUBLIC KEY-----)")
+        raise BadKey("expected exactly one public key in PEM format (-----BEGIN PUBLIC KEY-----)")
     try:
         key = serialization.load_pem_public_key(pem.encode())
     except (ValueError, UnsupportedAlgorithm):
-        raise BadKey("it is not one public key in PEM (-----BEGIN PUBLIC KEY-----)") from None
+        raise BadKey("expected exactly one public key in PEM format (-----BEGIN PUBLIC KEY-----)") from None
     if isinstance(key, ec.EllipticCurvePublicKey) and isinstance(key.curve, _CURVES):
         return key
     if isinstance(key, rsa.RSAPublicKey):
         if not _RSA_BITS[0] <= key.key_size <= _RSA_BITS[1]:
-            raise BadKey(f"an RSA key has {_RSA_BITS[0]} to {_RSA_BITS[1]} bits, this one {key.key_size}")
+            raise BadKey(f"an RSA key must have {_RSA_BITS[0]} to {_RSA_BITS[1]} bits, but this one has {key.key_size}")
         return key
     if isinstance(key, ed25519.Ed25519PublicKey):
         return key
-    raise BadKey("nothing is signed with keys of this kind: use ECDSA (P-256), RSA or Ed25519")
+    raise BadKey("unsupported key type: use ECDSA (P-256), RSA or Ed25519")
 
 
 def is_by(pem: str, data: bytes, signature: bytes) -> bool:

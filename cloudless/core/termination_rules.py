@@ -19,7 +19,9 @@ def termination_violations(termination: Termination, containers: Sequence[Contai
         yield from _pre_stop(hook, containers, f"{path}.preStop")
         grace_ms = termination.grace_period_ms or TERMINATION.grace_period_ms
         if hook.sleep_ms >= grace_ms > 0:
-            what = f"a pause of {format_duration(hook.sleep_ms)} leaves nothing of {format_duration(grace_ms)}"
+            what = (
+                f"a sleep of {format_duration(hook.sleep_ms)} uses up the grace period of {format_duration(grace_ms)}"
+            )
             yield Violation(f"{path}.preStop.sleep", what, "shorten it or raise termination.gracePeriod")
 
 

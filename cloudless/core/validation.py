@@ -122,7 +122,7 @@ def _annotations(metadata: Metadata) -> Iterator[Violation]:
     for key in metadata.annotations:
         if not is_label_key(key):
             path = f"metadata.annotations.{key}"
-            yield Violation(path, f"{key[:80]!r} is not an annotation's key", _KEY_REMEDY)
+            yield Violation(path, f"{key[:80]!r} is not a valid annotation key", _KEY_REMEDY)
     if sum(len(key) + len(value) for key, value in metadata.annotations.items()) > ANNOTATIONS_LENGTH_MAX:
         remedy = f"use at most {ANNOTATIONS_LENGTH_MAX} characters in all"
         yield Violation("metadata.annotations", "the annotations are too long", remedy)
@@ -203,9 +203,9 @@ def _toleration(toleration: Toleration, path: str) -> Iterator[Violation]:
         remedy = "name the taint's key, or use the operator Exists to tolerate every taint"
         yield Violation(f"{path}.key", "Equal needs a key", remedy)
     if toleration.key and not is_label_key(toleration.key):
-        yield Violation(f"{path}.key", f"{toleration.key[:80]!r} is not a taint's key", _KEY_REMEDY)
+        yield Violation(f"{path}.key", f"{toleration.key[:80]!r} is not a valid taint key", _KEY_REMEDY)
     if not is_label_value(toleration.value):
-        yield Violation(f"{path}.value", f"{toleration.value[:80]!r} is not a taint's value", _VALUE_REMEDY)
+        yield Violation(f"{path}.value", f"{toleration.value[:80]!r} is not a valid taint value", _VALUE_REMEDY)
 
 
 def _topology_key(key: str, path: str) -> Iterator[Violation]:
@@ -227,7 +227,7 @@ def _spread(spread: Sequence[SpreadConstraint], path: str) -> Iterator[Violation
         here = f"{path}[{index}]"
         yield from _topology_key(term.topology_key, f"{here}.topologyKey")
         if term.topology_key in seen:
-            what = f"{term.topology_key!r} is already spread over by {path}[{seen[term.topology_key]}]"
+            what = f"{term.topology_key!r} is already used by {path}[{seen[term.topology_key]}]"
             yield Violation(f"{here}.topologyKey", what, "remove one of the two")
         elif term.topology_key:
             seen[term.topology_key] = index
@@ -242,4 +242,4 @@ def _restart_policy(policy: RestartPolicy) -> Iterator[Violation]:
     yield from duration(policy.backoff.reset_ms, f"{path}.backoff.reset")
     if 0 < policy.backoff.max_ms < policy.backoff.initial_ms:
         remedy = "lower backoff.initial or raise backoff.max"
-        yield Violation(f"{path}.backoff.max", "the longest backoff is shorter than the first", remedy)
+        yield Violation(f"{path}.backoff.max", "the maximum backoff is shorter than the initial backoff", remedy)

@@ -38,11 +38,11 @@ def mount_path_problem(path: str) -> str:
         return "is too long" if "\0" not in path else "contains a NUL character"
     parts = path.split("/")[1:]
     if path == "/":
-        return "is the root"
+        return "is the root directory"
     if any(part in ("", ".", "..") for part in parts):
-        return "is not in its shortest form"
+        return "is not normalized"
     if any(path == own or path.startswith(own + "/") for own in _KERNEL):
-        return "is the kernel's"
+        return "is reserved for the kernel"
     return ""
 
 
@@ -66,7 +66,7 @@ def volumes_violations(spec: WorkloadSpec, path: str) -> Iterator[Violation]:
         yield from _kind(volume, one)
     yield from _size(spec.shm_size_bytes, f"{path}.shmSize")
     if spec.shm_size_bytes and spec.security_context is not None and spec.security_context.host_ipc:
-        yield Violation(f"{path}.shmSize", "with hostIPC, /dev/shm is the node's own", "remove one of the two")
+        yield Violation(f"{path}.shmSize", "with hostIPC, /dev/shm is the node's", "remove one of the two")
     for number, container in enumerate(spec.containers):
         for index, mount in enumerate(container.volume_mounts):
             if mount.name and mount.name not in names:
@@ -80,7 +80,7 @@ def volumes_violations(spec: WorkloadSpec, path: str) -> Iterator[Violation]:
 def _kind(volume: Volume, path: str) -> Iterator[Violation]:
     kinds = [name for name in ("ephemeral", "config", "secret") if getattr(volume, name) is not None]
     if len(kinds) != 1:
-        what = f"{' and '.join(kinds)} are two volumes" if kinds else "a volume needs a kind"
+        what = f"a volume has one kind, not {' and '.join(kinds)}" if kinds else "a volume needs a kind"
         yield Violation(path, what, "write one of ephemeral: {}, config: {files: {...}} and secret: {name: ...}")
         return
     if volume.ephemeral is not None:
@@ -98,11 +98,13 @@ def _files(files: Mapping[str, str], path: str) -> Iterator[Violation]:
     size_bytes = sum(len(name.encode()) + len(text.encode()) for name, text in files.items())
     if size_bytes > FILES_BYTES_MAX or len(files) > FILES_MAX:
         what = f"{size_bytes} bytes in {len(files)} files are too many"
-        yield Violation(path, what, f"use at most {FILES_BYTES_MAX} bytes in {FILES_MAX} files; an image may have more")
+        yield Violation(
+            path, what, f"use at most {FILES_BYTES_MAX} bytes in {FILES_MAX} files; put larger data in an image"
+        )
     for name in sorted(files):
         if not is_file_name(name):
             yield Violation(
-                f"{path}.{name[:80]}", f"{name[:80]!r} is not a file's name", "use letters, digits, -, _ and ."
+                f"{path}.{name[:80]}", f"{name[:80]!r} is not a valid file name", "use letters, digits, -, _ and ."
             )
 
 
@@ -111,7 +113,9 @@ def mounts_violations(container: Container, path: str) -> Iterator[Violation]:
     here = f"{path}.volumeMounts"
     if container.volume_mounts and (container.process or container.module):
         have = "a process" if container.process else "a module"
-        yield Violation(here, f"volumes are mounted into images, not {have}", "leave it out, or run an image alone")
+        yield Violation(
+            here, f"volumes require an image and cannot be mounted in {have}", "leave it out, or use only an image"
+        )
     if len(container.volume_mounts) > VOLUMES_MAX:
         yield Violation(here, f"{len(container.volume_mounts)} mounts are too many", f"use at most {VOLUMES_MAX}")
     paths: dict[str, int] = {}
@@ -122,11 +126,11 @@ def mounts_violations(container: Container, path: str) -> Iterator[Violation]:
         yield from printable(mount.mount_path, f"{one}.mountPath")
         if problem := mount_path_problem(mount.mount_path):
             what = f"{mount.mount_path[:80]!r} {problem}" if mount.mount_path else "a path is required"
-            yield Violation(f"{one}.mountPath", what, "write a folder of the container such as /data")
+            yield Violation(f"{one}.mountPath", what, "write a directory in the container, such as /data")
         elif mount.mount_path in paths:
             first = f"{here}[{paths[mount.mount_path]}]"
             what = f"{mount.mount_path[:80]!r} is already used by {first}"
-            yield Violation(f"{one}.mountPath", what, "use another folder")
+            yield Violation(f"{one}.mountPath", what, "use another directory")
         paths.setdefault(mount.mount_path, index)
 
 
@@ -134,6 +138,8 @@ def _size(size_bytes: int, path: str) -> Iterator[Violation]:
     if size_bytes < 0:
         yield Violation(path, "an amount cannot be negative", "leave it out or raise it")
     elif 0 < size_bytes < SIZE_LIMIT_BYTES_MIN:
-        yield Violation(path, f"{size_bytes} bytes are too few", f"use at least {format_bytes(SIZE_LIMIT_BYTES_MIN)}")
+        yield Violation(
+            path, f"a size limit of {size_bytes} bytes is too low", f"use at least {format_bytes(SIZE_LIMIT_BYTES_MIN)}"
+        )
     elif size_bytes > SIZE_LIMIT_BYTES_MAX:
         yield Violation(path, "the amount is too large", f"use at most {format_bytes(SIZE_LIMIT_BYTES_MAX)}")

@@ -36,21 +36,25 @@ FABRIC: Final = Dashboard(
     title="Fabric",
     variables={},
     rows={
-        "Now": [
+        "Summary": [
             Panel("Nodes ready", {"": 'sum(cloudless_nodes{state="Ready"})'}, kind="stat", width=4),
             Panel(
-                "Nodes away", {"": 'sum(cloudless_nodes{state=~"Unreachable|Lost"})'}, kind="stat", limits=(1,), width=4
+                "Nodes unreachable or lost",
+                {"": 'sum(cloudless_nodes{state=~"Unreachable|Lost"})'},
+                kind="stat",
+                limits=(1,),
+                width=4,
             ),
             Panel("Replicas ready", {"": 'sum(cloudless_replicas{phase="Ready"})'}, kind="stat", width=4),
             Panel(
-                "Replicas without a place",
+                "Pending replicas",
                 {"": 'sum(cloudless_replicas{phase="Pending"})'},
                 kind="stat",
                 limits=(1,),
                 width=4,
             ),
             Panel(
-                "Services that lack replicas",
+                "Services below desired replicas",
                 {"": "count(cloudless_workload_replicas_ready < cloudless_workload_replicas_desired) or vector(0)"},
                 kind="stat",
                 limits=(1,),
@@ -61,28 +65,26 @@ FABRIC: Final = Dashboard(
             ),
         ],
         "Capacity": [
-            Panel(
-                "CPU", {"{{amount}}": "sum by (amount) (cloudless_cpu_cores)"}, about="In cores, of the ready nodes."
-            ),
+            Panel("CPU", {"{{amount}}": "sum by (amount) (cloudless_cpu_cores)"}, about="Cores of the ready nodes."),
             Panel("Memory", {"{{amount}}": "sum by (amount) (cloudless_memory_bytes)"}, "bytes"),
             Panel("Storage", {"{{amount}}": "sum by (amount) (cloudless_storage_bytes)"}, "bytes"),
         ],
-        "What is there": [
+        "Inventory": [
             Panel("Nodes", {"{{state}}": "sum by (state) (cloudless_nodes)"}, stacked=True),
             Panel("Replicas", {"{{phase}}": "sum by (phase) (cloudless_replicas) > 0"}, stacked=True),
             Panel("Workloads", {"{{phase}}": "sum by (phase) (cloudless_workloads) > 0"}, stacked=True),
         ],
         "Coordinators": [
-            Panel("Calls", _rates("cloudless_grpc_requests_total", "code"), "reqps", stacked=True),
-            Panel("Time of a call", _quantiles("cloudless_grpc_request_duration_seconds"), "s"),
+            Panel("Requests", _rates("cloudless_grpc_requests_total", "code"), "reqps", stacked=True),
+            Panel("Request latency", _quantiles("cloudless_grpc_request_duration_seconds"), "s"),
             Panel("Agents connected", {"{{instance}}": "cloudless_sessions"}, stacked=True),
             Panel("Heartbeats", {"{{instance}}": f"rate(cloudless_heartbeats_total{_RATE})"}, "ops"),
-            Panel("Sessions that ended", _rates("cloudless_sessions_ended_total", "cause"), "ops"),
+            Panel("Sessions ended", _rates("cloudless_sessions_ended_total", "cause"), "ops"),
             Panel(
-                "Lateness",
+                "Event loop lag",
                 {"{{instance}}": "instance:cloudless_event_loop_lateness_seconds:p99_rate5m"},
                 "s",
-                about="How long what is due waits, of a hundred times the longest.",
+                about="99th percentile of the delay before a due callback runs.",
                 limits=(0.1, 0.5),
             ),
         ],
@@ -101,35 +103,39 @@ NODES: Final = Dashboard(
                 {
                     "Ready": f"max by (node, region, zone, device_class, version) (cloudless_node_info{_NODE}"
                     " * on (node) group_left () max by (node) (cloudless_node_ready))",
-                    "There": f"max by (node) (cloudless_node_available_ratio{_NODE})",
+                    "Availability": f"max by (node) (cloudless_node_available_ratio{_NODE})",
                     "CPU reserved": 'max by (node) (cloudless_node_cpu_cores{node=~"$node", amount="reserved"})',
                     "CPU offered": 'max by (node) (cloudless_node_cpu_cores{node=~"$node", amount="offered"})',
                     "Memory reserved": 'max by (node) (cloudless_node_memory_bytes{node=~"$node", amount="reserved"})',
                     "Memory offered": 'max by (node) (cloudless_node_memory_bytes{node=~"$node", amount="offered"})',
                 },
                 kind="table",
-                units={"There": "percentunit", "Memory reserved": "bytes", "Memory offered": "bytes"},
-                about="There: the share of time that the device is there, the newest weighing most.",
+                units={"Availability": "percentunit", "Memory reserved": "bytes", "Memory offered": "bytes"},
+                about="Availability: the fraction of time that the device is online, weighted towards recent history.",
                 width=24,
             )
         ],
         "Links": [
-            Panel("Last heard", {"{{node}}": f"cloudless_node_heartbeat_age_seconds{_NODE}"}, "s"),
-            Panel("Round trip to its coordinator", {"{{node}}": f"cloudless_node_rtt_seconds{_NODE}"}, "s"),
+            Panel("Heartbeat age", {"{{node}}": f"cloudless_node_heartbeat_age_seconds{_NODE}"}, "s"),
+            Panel("Round-trip time to coordinator", {"{{node}}": f"cloudless_node_rtt_seconds{_NODE}"}, "s"),
             Panel(
-                "Nodes that fell silent",
+                "Nodes marked unreachable or lost",
                 {"{{state}}": "sum by (state) (increase(cloudless_node_transitions_total[1h]))"},
-                about="Within the hour before.",
+                about="In the preceding hour.",
             ),
         ],
-        "Use": [
+        "Usage": [
             Panel("CPU used", {"{{node}}": 'cloudless_node_cpu_cores{node=~"$node", amount="used"}'}),
             Panel("Memory used", {"{{node}}": 'cloudless_node_memory_bytes{node=~"$node", amount="used"}'}, "bytes"),
             Panel("Battery", {"{{node}}": f"cloudless_node_battery_ratio{_NODE}"}, "percentunit"),
         ],
-        "What devices say that Prometheus reaches": [
-            Panel("Short of", {"{{instance}} {{resource}}": "cloudless_node_pressure"}, limits=(1,)),
-            Panel("Takes work", {"{{instance}}": "cloudless_owner_accepting"}, about="0: its owner does not let it."),
+        "Agent metrics (scraped devices only)": [
+            Panel("Resource pressure", {"{{instance}} {{resource}}": "cloudless_node_pressure"}, limits=(1,)),
+            Panel(
+                "Accepting work",
+                {"{{instance}}": "cloudless_owner_accepting"},
+                about="0: the owner's terms currently forbid new work.",
+            ),
             Panel("Connected", {"{{instance}}": "cloudless_session_connected"}),
         ],
     },
@@ -141,13 +147,11 @@ SCHEDULING: Final = Dashboard(
     variables={},
     rows={
         "Decisions": [
+            Panel("Scheduling decisions", _rates("cloudless_scheduling_decisions_total", "result"), "ops"),
+            Panel("Reconcile duration", _quantiles("cloudless_reconcile_duration_seconds"), "s", limits=(0.02,)),
+            Panel("Reconcile queue depth", {"{{instance}}": "cloudless_reconcile_queue_depth"}),
             Panel(
-                "Replicas that a node was looked for", _rates("cloudless_scheduling_decisions_total", "result"), "ops"
-            ),
-            Panel("Time of a plan", _quantiles("cloudless_reconcile_duration_seconds"), "s", limits=(0.02,)),
-            Panel("Workloads that wait for a plan", {"{{instance}}": "cloudless_reconcile_queue_depth"}),
-            Panel(
-                "Plans", _rates("cloudless_reconcile_total", "result"), "ops", about="Settled: there was nothing to do."
+                "Plans", _rates("cloudless_reconcile_total", "result"), "ops", about="Settled: no change was needed."
             ),
             Panel(
                 "Score of the chosen nodes",
@@ -155,15 +159,13 @@ SCHEDULING: Final = Dashboard(
                     "{{term}}": f"sum by (term) (rate(cloudless_scheduling_score_sum{_RATE}))"
                     f" / sum by (term) (rate(cloudless_scheduling_score_count{_RATE}))"
                 },
-                about="The mean of each term, before its weight.",
+                about="Mean of each score term, before weighting.",
             ),
-            Panel(
-                "Made room for others", {"replicas": f"sum(rate(cloudless_scheduling_preemptions_total{_RATE}))"}, "ops"
-            ),
+            Panel("Preemptions", {"replicas": f"sum(rate(cloudless_scheduling_preemptions_total{_RATE}))"}, "ops"),
         ],
-        "What comes of them": [
-            Panel("From its placement until a replica runs", _quantiles("cloudless_replica_start_seconds"), "s"),
-            Panel("Without a place", {"replicas": 'sum(cloudless_replicas{phase="Pending"})'}, limits=(1,)),
+        "Results": [
+            Panel("Replica start latency", _quantiles("cloudless_replica_start_seconds"), "s"),
+            Panel("Pending replicas", {"replicas": 'sum(cloudless_replicas{phase="Pending"})'}, limits=(1,)),
             Panel(
                 "Reserved",
                 {"CPU": "fabric:cloudless_cpu_reserved:ratio", "memory": "fabric:cloudless_memory_reserved:ratio"},
@@ -185,13 +187,13 @@ WORKLOADS: Final = Dashboard(
                 "Replicas",
                 {
                     "Ready": f"max by (namespace, workload) (cloudless_workload_replicas_ready{_WORKLOAD})",
-                    "Wanted": f"max by (namespace, workload) (cloudless_workload_replicas_desired{_WORKLOAD})",
+                    "Desired": f"max by (namespace, workload) (cloudless_workload_replicas_desired{_WORKLOAD})",
                 },
                 kind="table",
                 width=12,
             ),
             Panel(
-                "Replicas that are lacking",
+                "Missing replicas",
                 {
                     "{{namespace}}/{{workload}}": f"cloudless_workload_replicas_desired{_WORKLOAD}"
                     f" - cloudless_workload_replicas_ready{_WORKLOAD}"
@@ -200,13 +202,13 @@ WORKLOADS: Final = Dashboard(
                 width=12,
             ),
         ],
-        "Containers, on the devices that Prometheus reaches": [
+        "Containers (scraped devices only)": [
             Panel("Containers", {"{{state}}": "sum by (state) (cloudless_containers)"}, stacked=True),
             Panel("Restarts", {"{{instance}} {{reason}}": f"rate(cloudless_replica_restarts_total{_RATE})"}, "ops"),
             Panel("Failed health checks", _rates("cloudless_probe_failures_total", "type"), "ops"),
-            Panel("Ended for the device's sake", _rates("cloudless_evictions_total", "resource"), "ops"),
-            Panel("May not run: lease expired", {"{{instance}}": "cloudless_replicas_lease_expired"}, limits=(1,)),
-            Panel("Logs, exec, copies under way", {"{{instance}} {{kind}}": "cloudless_agent_channels"}),
+            Panel("Evictions", _rates("cloudless_evictions_total", "resource"), "ops"),
+            Panel("Replicas with an expired lease", {"{{instance}}": "cloudless_replicas_lease_expired"}, limits=(1,)),
+            Panel("Open logs, exec and copy streams", {"{{instance}} {{kind}}": "cloudless_agent_channels"}),
         ],
     },
 )
@@ -216,32 +218,36 @@ RAFT: Final = Dashboard(
     title="Replicated log",
     variables={},
     rows={
-        "Who leads": [
+        "Leader election": [
             Panel("Leader", {"{{instance}}": 'cloudless_raft_state{state="leader"}'}, stacked=True),
             Panel("Term", {"{{instance}}": "cloudless_raft_term"}),
-            Panel(
-                "Changes of leader", {"{{instance}}": "increase(cloudless_raft_leader_changes_total[1h])"}, limits=(4,)
-            ),
+            Panel("Leader changes", {"{{instance}}": "increase(cloudless_raft_leader_changes_total[1h])"}, limits=(4,)),
         ],
         "Writes": [
             Panel("Writes", {"{{instance}}": f"rate(cloudless_raft_commit_duration_seconds_count{_RATE})"}, "ops"),
-            Panel("Until a write is applied", _quantiles("cloudless_raft_commit_duration_seconds"), "s", limits=(1,)),
+            Panel("Write latency", _quantiles("cloudless_raft_commit_duration_seconds"), "s", limits=(1,)),
             Panel(
-                "Until it is on the disk",
+                "Fsync latency",
                 _quantiles("cloudless_raft_fsync_duration_seconds", "instance", shares=(0.99,)),
                 "s",
                 limits=(0.25,),
             ),
-            Panel("To apply an entry", _quantiles("cloudless_raft_apply_duration_seconds"), "s"),
-            Panel("Passed on to the leader", {"{{instance}}": f"rate(cloudless_raft_forwarded_total{_RATE})"}, "ops"),
+            Panel("Apply latency", _quantiles("cloudless_raft_apply_duration_seconds"), "s"),
             Panel(
-                "Not confirmed yet", {"{{member}}": "cloudless_raft_peer_lag_entries"}, about="Entries, by coordinator."
+                "Writes forwarded to the leader",
+                {"{{instance}}": f"rate(cloudless_raft_forwarded_total{_RATE})"},
+                "ops",
+            ),
+            Panel(
+                "Replication lag",
+                {"{{member}}": "cloudless_raft_peer_lag_entries"},
+                about="Unacknowledged entries per coordinator.",
             ),
         ],
-        "Files and messages": [
-            Panel("Free space of the log's disk", {"{{instance}}": "cloudless_raft_disk_free_bytes"}, "bytes"),
-            Panel("Newest snapshot", {"{{instance}}": "cloudless_raft_snapshot_size_bytes"}, "bytes"),
-            Panel("Between coordinators", _rates("cloudless_raft_transport_bytes_total", "direction"), "Bps"),
+        "Storage and transport": [
+            Panel("Free disk space for the log", {"{{instance}}": "cloudless_raft_disk_free_bytes"}, "bytes"),
+            Panel("Latest snapshot size", {"{{instance}}": "cloudless_raft_snapshot_size_bytes"}, "bytes"),
+            Panel("Traffic between coordinators", _rates("cloudless_raft_transport_bytes_total", "direction"), "Bps"),
         ],
     },
 )
@@ -254,35 +260,35 @@ NETWORK: Final = Dashboard(
     rows={
         "Between nodes": [
             Panel(
-                "Nodes reached",
+                "Peers by path type",
                 {"{{kind}}": f"sum by (kind) (cloudless_network_paths{_AGENT})"},
                 stacked=True,
-                about="Directly, at the address of a NAT that they have opened (punched), or through a relay.",
+                about="Direct, through a NAT by hole punching (punched), or through a relay.",
             ),
             Panel(
-                "Replicas' traffic",
+                "Replica traffic",
                 _rates("cloudless_network_bytes_total", "direction", where=_AGENT),
                 "Bps",
             ),
             Panel(
-                "Packets not carried",
+                "Dropped packets",
                 _rates("cloudless_network_packets_dropped_total", "cause", where=_AGENT),
                 "pps",
             ),
         ],
         "Overlay and NAT": [
             Panel(
-                "Sessions that began, and failed",
+                "Handshakes",
                 _rates("cloudless_network_handshakes_total", "result", where=_AGENT),
                 "ops",
             ),
             Panel(
-                "Nodes not reached",
+                "Unreachable peers",
                 {"{{instance}}": f"cloudless_network_unreached{_AGENT}"},
-                about="When they were last tried. `cloudlessctl network doctor` says why.",
+                about="As of the last attempt. `cloudlessctl network doctor` reports the cause.",
             ),
             Panel(
-                "Packets lost between nodes",
+                "Packet loss between nodes",
                 {
                     "{{instance}}": f"rate(cloudless_network_packets_lost_total{_AGENT}{_RATE})"
                     f" / clamp_min(rate(cloudless_network_packets_sent_total{_AGENT}{_RATE}), 1)"
@@ -291,7 +297,7 @@ NETWORK: Final = Dashboard(
                 limits=(0.01, 0.05),
             ),
             Panel(
-                "Round trip between nodes",
+                "Round-trip time between nodes",
                 _quantiles("cloudless_network_rtt_seconds", "kind", where=_AGENT),
                 "s",
                 width=12,
@@ -300,35 +306,35 @@ NETWORK: Final = Dashboard(
                 "NATs",
                 {"{{kind}}": f"sum by (kind) (cloudless_network_nat{_AGENT})"},
                 stacked=True,
-                about="Nodes by what they are behind. Symmetric ones reach each other through relays.",
+                about="Nodes by NAT type. Nodes behind symmetric NATs reach each other through relays.",
                 width=12,
             ),
         ],
         "Services": [
             Panel("Services", {"{{instance}}": "cloudless_services"}),
             Panel(
-                "Until nodes lead to a change",
+                "Service programming latency",
                 _quantiles("cloudless_services_programmed_seconds", where=_AGENT),
                 "s",
             ),
             Panel(
-                "Names asked for",
+                "DNS queries",
                 _rates("cloudless_dns_questions_total", "source", where=_AGENT),
                 "reqps",
             ),
         ],
         "Replicas": [
             Panel(
-                "To make a replica's network",
+                "Replica network setup latency",
                 _quantiles("cloudless_network_setup_seconds", where=_AGENT),
                 "s",
             ),
             Panel("Addresses in use", {"{{instance}}": f"cloudless_network_addresses_used{_AGENT}"}),
             Panel(
-                "Refused on their way out",
+                "Egress denials",
                 {"{{instance}}": f"rate(cloudless_egress_denied_total{_AGENT}{_RATE})"},
                 "pps",
-                about="By the egress of their workloads. The agents' logs name the places.",
+                about="Packets denied by workloads' egress rules. The agents' logs list the destinations.",
             ),
         ],
     },
@@ -346,30 +352,32 @@ RUNTIME: Final = Dashboard(
                 "ops",
             ),
             Panel(
-                "Time of an operation",
+                "Operation latency",
                 _quantiles("cloudless_container_operation_duration_seconds", "operation", shares=(0.95,)),
                 "s",
             ),
         ],
         "Images": [
             Panel("Pulls", _rates("cloudless_image_pulls_total", "result"), "ops"),
-            Panel("Pulled from", _rates("cloudless_image_pulled_bytes_total", "source"), "Bps"),
-            Panel("Given to other nodes", {"{{instance}}": f"rate(cloudless_image_served_bytes_total{_RATE})"}, "Bps"),
+            Panel("Pull traffic by source", _rates("cloudless_image_pulled_bytes_total", "source"), "Bps"),
+            Panel(
+                "Traffic served to other nodes",
+                {"{{instance}}": f"rate(cloudless_image_served_bytes_total{_RATE})"},
+                "Bps",
+            ),
         ],
         "Policy and identity": [
-            Panel("Policies in force", {"": "sum(cloudless_policies)"}, kind="stat", width=4),
+            Panel("Active policies", {"": "sum(cloudless_policies)"}, kind="stat", width=4),
+            Panel("Policy evaluations", _rates("cloudless_policy_evaluations_total", "result"), "ops", width=10),
+            Panel("Authentication failures", _rates("cloudless_auth_failed_total", "reason"), "ops", width=10),
             Panel(
-                "Writes that policies decided", _rates("cloudless_policy_evaluations_total", "result"), "ops", width=10
-            ),
-            Panel("Refused callers", _rates("cloudless_auth_failed_total", "reason"), "ops", width=10),
-            Panel(
-                "Certificates end in",
+                "Time to certificate expiry",
                 {"{{instance}}": "cloudless_certificate_expiry_timestamp_seconds - time()"},
                 "s",
-                about="They are renewed at two thirds of their life.",
+                about="Certificates are renewed at two thirds of their lifetime.",
                 width=12,
             ),
-            Panel("Certificates signed", _rates("cloudless_certificates_issued_total", "kind"), "ops", width=12),
+            Panel("Certificates issued", _rates("cloudless_certificates_issued_total", "kind"), "ops", width=12),
         ],
         "Processes": [
             Panel("CPU", {"{{instance}}": f'rate(process_cpu_seconds_total{{job="cloudless"}}{_RATE})'}, "percentunit"),

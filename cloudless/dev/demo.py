@@ -98,9 +98,9 @@ def up(coordinators: int) -> int:
     control = "a coordinator" if coordinators == 1 else f"{coordinators} coordinators"
     print(f"Cloudless demo: {control} and {len(_AGENTS)} agents under {_short(DIRECTORY)}/")
     if local.alive("coordinator"):
-        print("  -- it runs already: what is missing is started again, nothing else changes")
+        print("  -- already running: only missing parts are restarted")
     if reason:
-        print(f"  -- no containers here ({reason}): the process runtime is used instead")
+        print(f"  -- containers are unavailable ({reason}): using the process runtime")
     else:
         daemon = containerd.PrivateContainerd(DIRECTORY / "containerd")
         with progress.step("private containerd"):
@@ -109,7 +109,7 @@ def up(coordinators: int) -> int:
     with progress.step("coordinator: certificate authority, log, admin context"):
         local.start_coordinator()
     if coordinators > 1:
-        with progress.step(f"{coordinators - 1} more, which join with tokens until all vote"):
+        with progress.step(f"{coordinators - 1} more coordinators: join with tokens and become voters"):
             local.start_coordinators(coordinators)
     with progress.step("agents: join tokens, certificates, sessions"):
         for plan in _AGENTS:
@@ -133,7 +133,7 @@ def up(coordinators: int) -> int:
     ready = [r["id"] for r in local.get("replicas") if r["workload"] == WORKLOAD and r["status"]["phase"] == "Ready"]
     first = min(ready, default="NAME")
     for line in (
-        f"cloudlessctl describe replica {first}      # why it is where it is",
+        f"cloudlessctl describe replica {first}      # explains its placement",
         f"cloudlessctl logs -f workload/{WORKLOAD}",
         f"cloudlessctl exec -it {first} -- sh",
         f"cloudlessctl scale workload/{WORKLOAD} --replicas {2 if reason else 5}",  # processes share a device's ports
@@ -148,11 +148,11 @@ def run_web(local: LocalFabric, manifest: Path, progress: Progress) -> None:
     """Starts the workload and shows a page of each replica. One that is there already stays as it is, for somebody may
     have changed it."""
     if any(w["metadata"]["name"] == WORKLOAD and "deleting" not in w["metadata"] for w in local.get("workloads")):
-        with progress.step(f"workload/{WORKLOAD}, which stays as it is"):
+        with progress.step(f"workload/{WORKLOAD}: exists, left unchanged"):
             waited = local.ctl("wait", f"workload/{WORKLOAD}", "--for", "available", "--timeout", "60s", check=False)
         if waited.returncode:
             print(f"  -- {waited.stderr.strip()}")
-        print(f"  -- as it was at first: cloudlessctl apply -f {_short(manifest)}")
+        print(f"  -- to reset it: cloudlessctl apply -f {_short(manifest)}")
         return
     with progress.step(f"cloudlessctl apply -f config/examples/{manifest.name} --wait"):
         local.ctl("apply", "-f", str(manifest), "--wait", "--timeout", "60s")
@@ -223,12 +223,14 @@ def down() -> int:
 def main() -> int:
     parser = argparse.ArgumentParser("demo", description=__doc__)
     parser.add_argument("verb", choices=("up", "down"))
-    parser.add_argument("--coordinators", type=int, choices=(1, 3, 5), default=1, help="how many, of `up`")
+    parser.add_argument(
+        "--coordinators", type=int, choices=(1, 3, 5), default=1, help="number of coordinators for `up`"
+    )
     options = parser.parse_args()
     try:
         return up(options.coordinators) if options.verb == "up" else down()
     except KeyboardInterrupt:
-        print(f"\ninterrupted: the same again goes on from here, `{DOWN}` cleans up", file=sys.stderr)
+        print(f"\ninterrupted: run the same command to resume, or `{DOWN}` to clean up", file=sys.stderr)
         return INTERRUPTED
     except (CloudlessError, containerd.ContainerdFailed, OSError, json.JSONDecodeError) as error:
         print(f"\nerror: {error}", file=sys.stderr)

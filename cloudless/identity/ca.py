@@ -96,12 +96,12 @@ class CertificateAuthority:
         domain, OSError."""
         if not is_trust_domain(trust_domain):
             raise InvalidArgument(
-                f"{trust_domain[:80]!r} is no trust domain",
+                f"{trust_domain[:80]!r} is not a valid trust domain",
                 reason="BadTrustDomain",
                 remedy="use lower-case DNS labels such as fabric.example",
             )
         if directory.exists() and any(directory.iterdir()):
-            raise AlreadyExists(f"{directory} already holds an authority or other files", reason="CaExists")
+            raise AlreadyExists(f"{directory} already contains a CA or other files", reason="CaExists")
         make_private_directory(directory.parent)
         draft = directory.with_name(f".{directory.name}.new")
         if draft.exists():
@@ -133,12 +133,10 @@ class CertificateAuthority:
         missing or do not belong together, OSError."""
         present = [name for name in _FILES if (directory / name).exists()]
         if not present and not (directory / "root.key").exists():
-            raise NotFound(f"{directory} holds no certificate authority", reason="CaMissing")
+            raise NotFound(f"{directory} contains no certificate authority", reason="CaMissing")
         if len(present) != len(_FILES):
             missing = ", ".join(sorted(set(_FILES) - set(present)))
-            raise Corrupt(
-                f"the authority in {directory} lacks {missing}", reason="CaDamaged", remedy="restore the directory"
-            )
+            raise Corrupt(f"the CA in {directory} lacks {missing}", reason="CaDamaged", remedy="restore the directory")
         root = load_certificate(directory / "root.pem")
         issuing = load_certificate(directory / "issuing.pem")
         issuing_key = load_key_pem((directory / "issuing.key").read_bytes(), source=str(directory / "issuing.key"))
@@ -177,7 +175,7 @@ class CertificateAuthority:
             raise FailedPrecondition(
                 f"cannot read {path}: {error.strerror}",
                 reason="RootKeyUnreadable",
-                remedy="give the file to the user that the coordinator runs as",
+                remedy="make the coordinator's user the owner of the file",
             ) from None
         root_key = load_key_pem(data, source=str(path))
         if root_key.public_key() != self._root.public_key():
@@ -237,14 +235,14 @@ class CertificateAuthority:
         issuing_begins_at_ms, issuing_expires_at_ms = begins_at_ms(issuing), ends_at_ms(issuing)
         if now_ms >= issuing_expires_at_ms:
             raise FailedPrecondition(
-                "the authority's issuing certificate has expired",
+                "the CA's issuing certificate has expired",
                 reason="IssuerExpired",
-                remedy="put root.key back into ca/ of the coordinator's data folder: within a minute, or when it "
-                "starts, it signs a new one",
+                remedy="put root.key back into ca/ in the coordinator's data directory; the coordinator signs a new "
+                "one within a minute, or at its next start",
             )
         if now_ms < issuing_begins_at_ms:
             raise FailedPrecondition(
-                "the authority's issuing certificate is not valid yet: this host's clock is behind",
+                "the CA's issuing certificate is not valid yet: this host's clock is behind",
                 reason="IssuerNotYetValid",
                 remedy="set the clock",
             )

@@ -241,21 +241,21 @@ def _distrust(details: str, trust_domain: str) -> CloudlessError | None:
         return None
     if "expired" in details or "not yet valid" in details:
         return Unavailable(
-            "the coordinator's certificate is not valid at this device's time",
+            "the coordinator's certificate is not valid according to this device's clock",
             reason="CoordinatorCertificateInvalid",
-            remedy="compare the clocks; if they agree, look at the coordinator",
+            remedy="compare the clocks; if they agree, check the coordinator",
         )
     return Unauthenticated(
-        f"what answers at this address is not a coordinator of {trust_domain}",
+        f"the server at this address is not a coordinator of {trust_domain}",
         reason="CoordinatorNotTrusted",
-        remedy="check the address; if the fabric was made anew, enrol again",
+        remedy="check the address; if the fabric was recreated, enrol again",
     )
 
 
 _ONCE_EXPIRED = {
     USER: NEW_FOR_A_PERSON,
-    NODE: "an administrator approves of the node: cloudlessctl node approve NODE",
-    COORDINATOR: "it is renewed while the coordinator runs: its log says why it was not",
+    NODE: "ask an administrator to approve the node: cloudlessctl node approve NODE",
+    COORDINATOR: "a running coordinator renews it automatically; see its log for why that failed",
 }
 
 
@@ -277,12 +277,12 @@ def _refused(credentials: Credentials, now_ms: int) -> Unauthenticated:
         )
     if now_ms < not_before_ms:
         return Unauthenticated(
-            f"the certificate of {credentials.spiffe_id} is not valid yet at this device's time",
+            f"the certificate of {credentials.spiffe_id} is not valid yet according to this device's clock",
             reason="CertificateNotYetValid",
             remedy="set the clock",
         )
     return Unauthenticated(
-        f"the coordinator hung up on the certificate of {credentials.spiffe_id}",
+        f"the coordinator closed the connection on receiving the certificate of {credentials.spiffe_id}",
         reason="CertificateRefused",
         remedy="it belongs to another fabric, or a clock is wrong; if it was accepted before, try again",
     )

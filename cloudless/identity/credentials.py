@@ -19,8 +19,8 @@ _MAX_BYTES = 256 * 1024
 
 # What a person does whose certificate has ended.
 NEW_FOR_A_PERSON = (
-    "another administrator makes a new one with `cloudlessctl user put`; where there is none, run "
-    "`cloudlessctl cluster admin-context` on a coordinator's machine"
+    "ask another administrator for a new one (`cloudlessctl user put`), or run `cloudlessctl cluster admin-context` "
+    "on a coordinator's machine"
 )
 
 
@@ -121,7 +121,7 @@ def decode(data: bytes, *, source: str) -> Credentials:
         spiffe_id = parse(str(document["spiffe_id"]))
         times = document["expires_at_ms"], document["not_before_ms"]
         if any(type(time) is not int for time in times):
-            raise ValueError("times are whole numbers")
+            raise ValueError("times must be integers")
         return Credentials(
             trust_domain=spiffe_id.trust_domain,
             spiffe_id=spiffe_id,

@@ -96,7 +96,7 @@ def read_certificate(pem: bytes) -> CertificateInfo:
     except Exception as error:
         raise Unauthenticated("the certificate cannot be parsed", reason="CertificateInvalid") from error
     if not isinstance(key, ec.EllipticCurvePublicKey) or len(uris) != 1:
-        raise Unauthenticated("the certificate is not of a fabric's member", reason="CertificateInvalid")
+        raise Unauthenticated("the certificate does not belong to a fabric member", reason="CertificateInvalid")
     try:
         spiffe_id = spiffe.parse(uris[0])
     except InvalidArgument as error:

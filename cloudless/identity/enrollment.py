@@ -90,9 +90,9 @@ async def readmit(entrances: Sequence[str], credentials: Credentials, csr_der: b
     of these enrolment listeners that answers. Raises what `enroll` raises, and PermissionDenied (ApprovalNeeded)."""
     if not entrances:
         raise InvalidArgument(
-            "this device knows nowhere to ask for a new certificate",
+            "this device has no address at which to request a new certificate",
             reason="NoEndpoints",
-            remedy="enrol it again, with the line of `cloudlessctl join`",
+            remedy="enrol it again with the command that `cloudlessctl join` prints",
         )
     request = control_pb2.ReadmitRequest(node_name=credentials.spiffe_id.name, csr_der=csr_der)
     failure: CloudlessError | None = None
@@ -128,7 +128,9 @@ async def ask_endpoints(
     addresses = tuple(endpoints) if endpoints is not None else claims.endpoints
     if not addresses:
         raise InvalidArgument(
-            "the join token names no address to enrol at", reason="NoEndpoints", remedy="name the coordinator's address"
+            "the join token contains no enrolment address",
+            reason="NoEndpoints",
+            remedy="specify the coordinator's address",
         )
     request_id = f"enroll-{secrets.token_hex(12)}"
     failure: CloudlessError | None = None
@@ -159,9 +161,9 @@ def check_pin(root_pem: bytes, claims: TokenClaims, *, address: str) -> None:
         digest = ""
     if not secrets.compare_digest(digest.encode(), claims.root_sha256.lower().encode()):
         raise Unauthenticated(
-            f"what answers at {address} does not hold the root certificate that the join token names",
+            f"the server at {address} does not have the root certificate that the join token pins",
             reason="RootPinMismatch",
-            remedy="somebody may be in between, or the fabric was made anew: create a new token on the coordinator",
+            remedy="the connection may be intercepted, or the fabric was recreated: create a new join token",
         )
 
 
@@ -206,7 +208,9 @@ def split_address(address: str) -> tuple[str, int]:
     """`host:port` or `[v6]:port`. Raises InvalidArgument with reason `BadAddress`."""
     host, separator, port = address.rpartition(":")
     if not separator or not host or not port.isascii() or not port.isdigit() or not 0 < int(port) < 65536:
-        raise InvalidArgument(f"{address[:200]!r} is no address", reason="BadAddress", remedy="write host:port")
+        raise InvalidArgument(
+            f"{address[:200]!r} is not a valid address", reason="BadAddress", remedy="write host:port"
+        )
     return host.removeprefix("[").removesuffix("]"), int(port)
 
 
@@ -242,7 +246,7 @@ def accept_certificate(key: PrivateKey, spiffe_id: SpiffeId, *, chain_pem: bytes
 
 def _cause(error: OSError | SSL.Error | UnicodeError) -> str:
     if isinstance(error, UnicodeError):  # `c2..lan`, or a part of over 63 characters
-        return "that is no name of a host"
+        return "invalid host name"
     if isinstance(error, OSError):
         return error.strerror or str(error) or type(error).__name__
     return f"TLS handshake failed {error}".strip()

@@ -17,7 +17,7 @@ from cloudless.identity.keys import load_key_pem
 
 log = structlog.get_logger(__name__)
 
-EXPIRES = Gauge("cloudless_certificate_expiry_timestamp_seconds", "When this process's own certificate ends.")
+EXPIRES = Gauge("cloudless_certificate_expiry_timestamp_seconds", "Expiry time of this process's certificate.")
 
 LOOK_INTERVAL_MS = 60_000
 RETRY_DELAY_MS_MIN = 1_000

@@ -102,17 +102,18 @@ class Verifier:
             raise _expired(signer.who)
         if signer.who.kind != kind or signer.who.trust_domain != self._trust_domain:
             raise Unauthenticated(
-                f"{signer.who} may not sign this: a {kind} of {self._trust_domain} has to", reason="SignerNotTrusted"
+                f"{signer.who} may not sign this: the signer must be a {kind} of {self._trust_domain}",
+                reason="SignerNotTrusted",
             )
         try:
             signer.key.verify(signature.signature, context + data, _ALGORITHM)
         except InvalidSignature:
-            raise Unauthenticated(f"the signature is not one of {signer.who}", reason="SignatureInvalid") from None
+            raise Unauthenticated(f"the signature was not made by {signer.who}", reason="SignatureInvalid") from None
         return signer.who
 
     def _trusted(self, certificates: Sequence[bytes], *, at_ms: int) -> _Trusted:
         if not certificates:
-            raise Unauthenticated("the signature comes without its signer's certificate", reason="SignerMissing")
+            raise Unauthenticated("the signer's certificate is missing", reason="SignerMissing")
         if len(certificates) > CERTIFICATES_MAX or any(len(each) > CERTIFICATE_BYTES_MAX for each in certificates):
             raise Unauthenticated("the signer's certificates are too long", reason="SignerNotTrusted")
         name = hashlib.sha256(b"".join(hashlib.sha256(each).digest() for each in certificates)).digest()
@@ -134,7 +135,7 @@ class Verifier:
         except Exception as error:
             # The parsers raise a dozen types on hostile bytes; for the caller they are one case.
             raise Unauthenticated(
-                f"the signer's certificate is not one of a member: {error}", reason="SignerNotTrusted"
+                f"the signer's certificate does not belong to a member: {error}", reason="SignerNotTrusted"
             ) from None
         if not isinstance(key, ec.EllipticCurvePublicKey):
             raise Unauthenticated(f"the key of {who} is not an elliptic curve key", reason="SignerNotTrusted")
@@ -146,7 +147,7 @@ class Verifier:
             if not in_time:
                 raise _expired(who) from None
             raise Unauthenticated(
-                f"the certificate of {who} does not lead to this fabric's root: {error}", reason="SignerNotTrusted"
+                f"the certificate of {who} does not chain to this fabric's root: {error}", reason="SignerNotTrusted"
             ) from None
         return _Trusted(
             who,

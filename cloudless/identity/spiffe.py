@@ -48,7 +48,7 @@ class SpiffeId:
     def __post_init__(self) -> None:
         if not is_trust_domain(self.trust_domain):
             raise InvalidArgument(
-                f"{self.trust_domain[:80]!r} is no trust domain",
+                f"{self.trust_domain[:80]!r} is not a valid trust domain",
                 reason="BadSpiffeId",
                 remedy="use lower-case DNS labels such as fabric.example",
             )
@@ -57,7 +57,7 @@ class SpiffeId:
         if not is_name(self.kind, self.name):
             rule = "a lower-case DNS label" if self.kind == NODE else "letters, digits, dots, dashes, underscores"
             raise InvalidArgument(
-                f"{self.name[:80]!r} is no name for a {self.kind}",
+                f"{self.name[:80]!r} is not a valid {self.kind} name",
                 reason="BadSpiffeId",
                 remedy=f"use {rule}, at most 63",
             )
@@ -72,7 +72,7 @@ def parse(uri: str) -> SpiffeId:
     parts = rest.split("/")
     if scheme != "spiffe" or not separator or len(parts) != 3:
         raise InvalidArgument(
-            f"{uri[:200]!r} is no id of a fabric's member",
+            f"{uri[:200]!r} is not the SPIFFE id of a fabric member",
             reason="BadSpiffeId",
             remedy="expected spiffe://<trust-domain>/<node|user|coordinator>/<name>",
         )

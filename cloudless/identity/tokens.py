@@ -131,7 +131,7 @@ class TokenSigner:
         header, claims = _read(token)
         issuer = issuer_of(audience.partition(":")[2])
         if header.get("alg") != ALGORITHM:
-            raise TokenRefused("the join token is not signed the way this fabric signs", reason="TokenAltered")
+            raise TokenRefused("the join token does not use this fabric's signature algorithm", reason="TokenAltered")
         try:
             jwt.decode(token, self._public, algorithms=[ALGORITHM], options=_SIGNATURE_ONLY)
         except Exception as error:
@@ -139,7 +139,7 @@ class TokenSigner:
             if header.get("kid") != self.key_id:
                 _check_addressee(claims, audience=audience, issuer=issuer)
             raise TokenRefused(
-                "the join token's signature is not valid: it was altered or cut",
+                "the join token's signature is not valid: it was altered or truncated",
                 reason="TokenAltered",
                 remedy="copy the whole token, or create a new one",
             ) from error
@@ -213,24 +213,24 @@ def _claims(payload: Mapping[str, Any]) -> TokenClaims:
     def text(name: str) -> str:
         value = payload[name]
         if not isinstance(value, str):
-            raise TypeError(f"{name} is no text")
+            raise TypeError(f"{name} is not a string")
         return value
 
     def time_ms(name: str) -> int:
         value = payload[name]
         if isinstance(value, bool) or not isinstance(value, int | float) or not math.isfinite(value):
-            raise TypeError(f"{name} is no time")
+            raise TypeError(f"{name} is not a timestamp")
         if abs(value) > 1e11:
             raise ValueError(f"{name} is out of range")
         return round(value * 1000)
 
     uses, labels, endpoints = payload["uses"], payload["labels"], payload["endpoints"]
     if isinstance(uses, bool) or not isinstance(uses, int):
-        raise TypeError("uses is no number")
+        raise TypeError("uses is not a number")
     if not isinstance(labels, dict) or not all(isinstance(value, str) for value in labels.values()):
-        raise TypeError("labels are no map of texts")
+        raise TypeError("labels is not a map of strings")
     if not isinstance(endpoints, list) or not all(isinstance(value, str) for value in endpoints):
-        raise TypeError("endpoints are no list of texts")
+        raise TypeError("endpoints is not a list of strings")
     return TokenClaims(
         id=text("jti"),
         issuer=text("iss"),

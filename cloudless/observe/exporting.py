@@ -136,7 +136,7 @@ class _Words(logging.Handler):
     """Keeps what the library says last: its own lines would stand between those of the JSON log, one for each batch
     and, with a full queue, for each span."""
 
-    last = "it takes no spans"
+    last = "the collector does not accept spans"
 
     @classmethod
     def instead_of_the_librarys(cls) -> _Words:

@@ -12,7 +12,7 @@ INTERVAL_S: Final = 0.1
 
 LATENESS = LoopHistogram(
     "cloudless_event_loop_lateness_seconds",
-    "How much later than asked for the event loop came to a timer; ten samples a second.",
+    "Event loop lag: how late a timer fired; sampled ten times per second.",
     buckets=(0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.15, 0.2, 0.3, 0.5, 0.75, 1, 2.5, 5),
 )
 

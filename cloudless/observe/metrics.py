@@ -118,7 +118,7 @@ async def serve(
         raise FailedPrecondition(
             f"cannot listen on {config.listen} for metrics: {cause}",
             reason="PortInUse",
-            remedy="set it to a free address, or to an empty one to switch it off",
+            remedy="set it to a free address, or to an empty string to disable it",
         ) from None
     return MetricsServer(server)
 

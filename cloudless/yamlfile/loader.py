@@ -125,7 +125,7 @@ def _text(data: bytes | str, file: str) -> tuple[str, Problem | None]:
         column = error.start - before.rfind(b"\n")
         return "", Problem(file, line, column, "", "the file is not UTF-8 text", "save it as UTF-8")
     except UnicodeEncodeError:
-        return "", Problem(file, 0, 0, "", "the text holds half of a surrogate pair", "save it as UTF-8")
+        return "", Problem(file, 0, 0, "", "the text contains an unpaired surrogate", "save it as UTF-8")
     # JSON writes characters beyond the basic plane as surrogate pairs, which YAML does not know.
     text = _SURROGATES.sub(_join_surrogates, text.removeprefix("\ufeff"))
     if text.lstrip()[:1] == "{":
@@ -308,7 +308,7 @@ class _Composer:
                 raise self._refuse(*top.key_at, f"a key is longer than {KEY_LENGTH_MAX} characters", "shorten it")
             top.key = node.text
             return
-        self._report(node.line, node.column, "a key must be a word", "write key: value")
+        self._report(node.line, node.column, "a key must be a scalar", "write key: value")
         top.key = ""
 
     def _value(self, top: _Open, target: Mapping, key: str, node: Node) -> None:

@@ -8,7 +8,7 @@ from cloudless.agent.cli import doctor
 from cloudless.dev import demo
 from cloudless.testing.fixtures.guest_node import PAGE, GuestNode
 
-WARNING = "memory limits of containers do not hold: no memory controller"
+WARNING = "memory limits of containers are not enforced: no memory controller"
 
 
 @pytest.fixture(scope="module")

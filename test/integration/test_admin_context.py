@@ -122,4 +122,4 @@ async def test_a_folder_tells_where_the_coordinators_were(tmp_path: Path) -> Non
 async def test_another_folder_is_named(tmp_path: Path) -> None:
     refused = await ctl(tmp_path, "cluster", "admin-context", "--data-dir", str(tmp_path), "--output", "-")
     assert (refused.code, refused.out) == (3, "")
-    assert refused.err.startswith(f"error: {tmp_path} is not the data folder of a coordinator")
+    assert refused.err.startswith(f"error: {tmp_path} is not a coordinator's data directory")

@@ -358,7 +358,7 @@ async def test_a_file_that_cannot_be_used_ends_a_start_in_words(tmp_path: Path) 
     code, _, log = await (await Process(tmp_path).start()).end()
     assert code == program.EXIT_SETTINGS
     assert log[-1]["event"] == "coordinator.failed"
-    assert log[-1]["cause"] == f"{request} is a folder"
+    assert log[-1]["cause"] == f"{request} is a directory"
     assert log[-1]["remedy"]
 
 

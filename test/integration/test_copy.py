@@ -148,7 +148,7 @@ def test_links_lead_nowhere_else(fabric: LocalFabric, work: Path, tmp_path: Path
     assert secret.read_text() == "secret"
     done = here(fabric, "cp", "box:/tmp/hostile", str(tmp_path / "tree"), check=False)
     assert done.returncode == 1
-    assert "leads out of the folder" in done.stderr
+    assert "is outside the directory" in done.stderr
     assert "2 entries were not" in done.stderr
     assert sorted(os.listdir(tmp_path / "tree")) == ["absolute"]
 

@@ -16,7 +16,7 @@ from cloudless.testing.fixtures.prometheus import running_prometheus
 pytestmark = pytest.mark.xdist_group("etcd")
 DEPLOYMENTS = Path(__file__).parents[2] / "deployments"
 # What Raft alone has: its own disk, and messages between coordinators.
-OF_RAFT = {"Until it is on the disk", "Passed on to the leader", "Not confirmed yet", "Between coordinators"}
+OF_RAFT = {"Fsync latency", "Writes forwarded to the leader", "Replication lag", "Traffic between coordinators"}
 
 
 async def until(condition):

@@ -132,7 +132,7 @@ async def test_the_next_address_is_tried(fabric, servicer, address, dead_address
 async def test_an_address_that_nobody_can_look_up_is_passed_over(fabric, servicer, address):
     jwt = token(servicer, fabric, ["c2..lan:8442", address])
     assert (await enroll(jwt, "n1")).credentials.trust_domain == "fabric.example"
-    with pytest.raises(Unavailable, match=r"at c2\.\.lan:8442: that is no name of a host"):
+    with pytest.raises(Unavailable, match=r"at c2\.\.lan:8442: invalid host name"):
         await enroll(jwt, "n1", endpoints=["c2..lan:8442"])
 
 

@@ -219,7 +219,7 @@ spec:
 def test_a_policy_lets_only_signed_images_start(fabric, registry):
     signer, image = ImageSigner(), app("signed")
     policy = POLICY.replace("KEY", json.dumps(signer.public_pem))
-    assert "not one public key" in fabric.ctl("apply", "-f", "-", stdin=POLICY, check=False).stderr
+    assert "exactly one public key" in fabric.ctl("apply", "-f", "-", stdin=POLICY, check=False).stderr
     fabric.ctl("apply", "-f", "-", stdin=policy)
     with running(registry):
         name = registry.push("team/signed", "1", image)

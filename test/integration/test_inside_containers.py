@@ -105,7 +105,7 @@ def test_there_and_back_without_tar_in_the_image(
     assert inside("box", "/srv/program; ls -ln /srv/program; readlink /srv/link").splitlines()[0] == "ran"
     assert inside("box", "ls -ln /srv/program").split()[:4] == ["-rwxr-xr-x", "1", "0", "0"]
     done = here(fabric, "cp", "box:/srv", str(tmp_path / "back"), check=False)
-    assert "leads out of the folder" in done.stderr  # the link to /etc/passwd
+    assert "is outside the directory" in done.stderr  # the link to /etc/passwd
     assert (tmp_path / "back/below/data").read_bytes() == (tree / "below/data").read_bytes()
     assert stat.S_IMODE((tmp_path / "back/program").stat().st_mode) == 0o755
     here(fabric, "cp", "box:etc/passwd", str(tmp_path / "passwd"))
@@ -129,7 +129,7 @@ def test_with_the_containers_user_and_no_more(
     assert (done.returncode, "Read-only file system" in done.stderr) == (1, True), done.stderr
     here(fabric, "cp", str(tree / "program"), "fixed:/dev/shm/program")
     done = here(fabric, "cp", "user:/proc/1/status", str(tmp_path / "status"), check=False)
-    assert (done.returncode, "how long it is" in done.stderr) == (1, True), done.stderr
+    assert (done.returncode, "does not report its size" in done.stderr) == (1, True), done.stderr
 
 
 def test_what_a_container_prepares_reaches_nothing_outside(

@@ -20,12 +20,12 @@ DEPLOYMENTS = Path(__file__).parents[2] / "deployments"
 ANSWERED = "max_over_time(up[5m]) == 1"  # a single scrape may take too long on a busy machine
 # Panels that show nothing while all is well, or of what this fabric lacks.
 EMPTY = {
-    "Not confirmed yet": "one coordinator has nobody to wait for",
+    "Replication lag": "one coordinator has nobody to wait for",
     "Battery": "no device has one",
     "Restarts": "nothing has crashed",
-    "Refused callers": "nobody was refused",
-    "Sessions that ended": "all agents are connected",
-    "Pulled from": "there is no registry: images are imported",
+    "Authentication failures": "nobody was refused",
+    "Sessions ended": "all agents are connected",
+    "Pull traffic by source": "there is no registry: images are imported",
 }
 MANIFEST = f"""
 apiVersion: cloudless.dev/v1

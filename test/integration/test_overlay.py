@@ -324,14 +324,14 @@ def test_an_operator_sees_whether_nodes_reach_each_other_and_why_not(fabric, pai
         broken("udp", "length", ">", "1250")
         assert doctor(fabric, "n1") == (
             1,
-            {"mtu": ("problem", "packets of 1280 bytes do not arrive at n2, short ones do")},
+            {"mtu": ("problem", "packets of 1280 bytes do not arrive at n2, but small ones do")},
         )
         broken("meta", "l4proto", "udp")
         code, found = doctor(fabric, "n1")
         assert code == 1
         assert found["coordinators"] == ("problem", f"no answer over UDP from {fabric.address()}")
         assert found["peers"][0] == "problem"
-        assert found["peers"][1].startswith("no way to n2: ")
+        assert found["peers"][1].startswith("no path to n2: ")
         lost = fabric.ctl("network", "ping", "n1", "n2", *quickly, check=False)
         assert (lost.returncode, lost.stdout.splitlines()[-1]) == (1, "2 sent, 0 answered, 100 % lost")
     finally:

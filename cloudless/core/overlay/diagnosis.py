@@ -18,7 +18,9 @@ _BEHIND_MS_MAX: Final = 5 * 60_000
 _AHEAD_MS_MAX: Final = 8 * 3_600_000
 _SKEW_MS_MAX: Final = 5_000  # as for the event node.clock_skewed
 
-OPEN_PORT: Final = "let UDP in at a coordinator's API port (8443), which relays, or at one of the two (mesh.listen)"
+OPEN_PORT: Final = (
+    "allow inbound UDP on a coordinator's API port (8443) for relaying, or on one of the two nodes (mesh.listen)"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,12 +91,12 @@ def examine(facts: Facts) -> list[Finding]:
 def of_clock(skew_ms: int) -> Finding:
     """`skew_ms`: how far the node's clock is ahead of the coordinators'."""
     text = f"{abs(skew_ms) / 1000:.0f} s {'ahead of' if skew_ms > 0 else 'behind'} the coordinators'"
-    remedy = "set its clock, and have it kept (NTP)"
+    remedy = "synchronize the node's clock (NTP)"
     if -skew_ms > _BEHIND_MS_MAX or skew_ms > _AHEAD_MS_MAX:
-        return Finding(PROBLEM, "clock", f"{text}: certificates of other nodes are not valid at its time", remedy)
+        return Finding(PROBLEM, "clock", f"{text}: by this clock, other nodes' certificates are not valid", remedy)
     if abs(skew_ms) > _SKEW_MS_MAX:
         return Finding(WARNING, "clock", text, remedy)
-    return Finding(OK, "clock", "as the coordinators'")
+    return Finding(OK, "clock", "in sync with the coordinators")
 
 
 def of_silence(why: str, remedy: str, *, expected: bool) -> Finding:
@@ -104,17 +106,19 @@ def of_silence(why: str, remedy: str, *, expected: bool) -> Finding:
 
 def _overlay(facts: Facts) -> Iterator[Finding]:
     if facts.why_not:
-        text = f"the node takes no part in it: {facts.why_not}"
+        text = f"the node is not in the overlay network: {facts.why_not}"
         if facts.port_wanted:
-            remedy = "load the kernel's module tun, and give the agent CAP_NET_ADMIN"
+            remedy = "load the tun kernel module, and give the agent CAP_NET_ADMIN"
             yield Finding(PROBLEM, "overlay", text, remedy)
         else:
-            yield Finding(WARNING, "overlay", text, "set mesh.listen, if its replicas are to reach others")
+            yield Finding(WARNING, "overlay", text, "set mesh.listen if its replicas need to reach other nodes")
         return
     if not facts.others:
-        yield Finding(OK, "overlay", "there is no other node in it yet")
+        yield Finding(OK, "overlay", "no other node has joined yet")
         return
-    yield Finding(OK, "overlay", f"there {'is' if facts.others == 1 else 'are'} {facts.others} more in it")
+    yield Finding(
+        OK, "overlay", f"there {'is' if facts.others == 1 else 'are'} {facts.others} more in the overlay network"
+    )
     yield _port(facts)
     yield _nat(facts)
     yield _coordinators(facts)
@@ -125,8 +129,8 @@ def _overlay(facts: Facts) -> Iterator[Finding]:
 def _port(facts: Facts) -> Finding:
     if facts.port_wanted in (0, facts.port):
         return Finding(OK, "port", f"{facts.port}/udp")
-    text = f"{facts.port}/udp: another program, or another agent, has {facts.port_wanted}"
-    return Finding(WARNING, "port", text, "where a firewall lets that one in alone, free it or set mesh.listen")
+    text = f"{facts.port}/udp: port {facts.port_wanted} is in use by another program or agent"
+    return Finding(WARNING, "port", text, "if a firewall allows only that port, free it or set mesh.listen")
 
 
 def _nat(facts: Facts) -> Finding:
@@ -135,55 +139,61 @@ def _nat(facts: Facts) -> Finding:
         case Nat.NONE:
             return Finding(OK, "nat", "none")
         case Nat.CONE:
-            return Finding(OK, "nat", f"one that keeps the port (cone); outside it is {outside}")
+            return Finding(OK, "nat", f"cone NAT; the public address is {outside}")
         case Nat.UNCLEAR:
-            text = f"there is one; outside it is {outside}. A single server cannot tell its kind: mesh.stun names more"
+            text = (
+                f"behind a NAT; the public address is {outside}. Detecting its type needs a second server: set "
+                "mesh.stun"
+            )
             return Finding(OK, "nat", text)
         case Nat.SYMMETRIC:
-            text = (
-                "one that takes another port for each peer (symmetric): nodes behind NATs are reached through a relay"
-            )
-            return Finding(WARNING, "nat", text, f"for direct ways, let {facts.port}/udp in there")
+            text = "symmetric NAT (a different port for each peer): nodes behind NATs are reached through a relay"
+            return Finding(WARNING, "nat", text, f"for direct paths, forward {facts.port}/udp to this node")
         case Nat.UNSEEN:
-            return Finding(WARNING, "nat", "not known: nobody tells the node its address outside", "see coordinators")
+            return Finding(
+                WARNING,
+                "nat",
+                "unknown: no STUN server reported the node's public address",
+                "see the coordinators check",
+            )
 
 
 def _coordinators(facts: Facts) -> Finding:
     asked = [server for server in facts.servers if server.relays]
     silent = ", ".join(server.where for server in asked if not server.answers)
     if not silent:
-        return Finding(OK, "coordinators", f"{', '.join(server.where for server in asked) or 'none'}: answer over UDP")
-    remedy = "let UDP out here, and in at the coordinators' API port; nodes behind NATs find each other by it"
+        return Finding(
+            OK, "coordinators", f"{', '.join(server.where for server in asked) or 'none'}: reachable over UDP"
+        )
+    remedy = "allow outbound UDP here and inbound UDP on the coordinators' API port; NAT traversal needs it"
     level = WARNING if any(server.answers for server in asked) else PROBLEM
     return Finding(level, "coordinators", f"no answer over UDP from {silent}", remedy)
 
 
 def _ways(facts: Facts) -> Iterator[Finding]:
     kinds = Counter(way.kind for way in facts.ways)
-    words = {Kind.DIRECT: "directly", Kind.PUNCHED: "through NATs that were opened", Kind.RELAYED: "through a relay"}
+    words = {Kind.DIRECT: "directly", Kind.PUNCHED: "by hole punching", Kind.RELAYED: "through a relay"}
     reached = ", ".join(f"{kinds[kind]} {text}" for kind, text in words.items() if kinds[kind])
-    yield Finding(OK, "peers", f"reached: {reached}" if reached else "there is a session with none")
+    yield Finding(OK, "peers", f"reached: {reached}" if reached else "no session with any peer")
     lost = [way for way in facts.ways if way.kind is None]
     for way in lost:
         if way.node_id not in facts.away:
-            yield Finding(PROBLEM, "peers", f"no way to {way.node_id}: {way.why}", OPEN_PORT)
+            yield Finding(PROBLEM, "peers", f"no path to {way.node_id}: {way.why}", OPEN_PORT)
     if off := [way.node_id for way in lost if way.node_id in facts.away]:
-        text = f"no way to {', '.join(off)}, which the coordinators do not hear either"
+        text = f"no path to {', '.join(off)}, which the coordinators cannot reach either"
         yield Finding(WARNING, "peers", text, f"see `cloudlessctl describe node {off[0]}`")
 
 
 def _sizes(facts: Facts) -> Iterator[Finding]:
     there = [way for way in facts.ways if way.kind is not None]
     if cut := ", ".join(way.node_id for way in there if not way.whole):
-        text = f"packets of {facts.mtu} bytes do not arrive at {cut}, short ones do"
-        yield Finding(PROBLEM, "mtu", text, "set a lower mesh.mtu on both nodes; 1200 passes nearly everywhere")
+        text = f"packets of {facts.mtu} bytes do not arrive at {cut}, but small ones do"
+        yield Finding(PROBLEM, "mtu", text, "set a lower mesh.mtu on both nodes; 1200 works on almost any network")
         return
     narrow = [way for way in there if 0 < way.line_bytes < facts.mtu + ENVELOPE_BYTES]
     if narrow:
         least = min(way.line_bytes for way in narrow)
-        text = (
-            f"the line to {', '.join(way.node_id for way in narrow)} takes {least} bytes at once: packets go in parts"
-        )
+        text = f"the path MTU to {', '.join(way.node_id for way in narrow)} is {least} bytes: packets are fragmented"
         yield Finding(WARNING, "mtu", text, f"set mesh.mtu to {least - ENVELOPE_BYTES} on both nodes")
     elif there:
         yield Finding(OK, "mtu", f"packets of {facts.mtu} bytes arrive")
@@ -194,15 +204,15 @@ def _kernel(facts: Facts) -> Iterator[Finding]:
         remedy = "install the package nftables; the agent needs CAP_NET_ADMIN"
         yield Finding(PROBLEM, "nftables", facts.nftables, remedy)
     if not facts.forwards:
-        remedy = "sysctl -w net.ipv4.ip_forward=1, and find out what switches it off"
-        yield Finding(PROBLEM, "forwarding", "the kernel passes no packets on between replicas and other nodes", remedy)
+        remedy = "run sysctl -w net.ipv4.ip_forward=1, and find out what disables it"
+        yield Finding(PROBLEM, "forwarding", "IP forwarding is disabled, so replicas cannot reach other nodes", remedy)
     yield from map(_firewall, facts.blocked)
     if facts.closed:
-        text = f"{', '.join(facts.closed)} drops what no rule there allows: replicas may reach nobody, and nobody them"
-        remedy = f"allow forwarding from and to {' and '.join(facts.links)} there, unless that is done"
+        text = f"{', '.join(facts.closed)} drops packets by default: traffic to and from replicas may be blocked"
+        remedy = f"make sure that it allows forwarding from and to {' and '.join(facts.links)}"
         yield Finding(WARNING, "firewall", text, remedy)
     if facts.forwards and not facts.nftables:
-        yield Finding(OK, "kernel", "forwarding and nftables are there")
+        yield Finding(OK, "kernel", "IP forwarding and nftables are available")
 
 
 def _firewall(found: Blockage) -> Finding:
@@ -220,7 +230,7 @@ def _routes(facts: Facts) -> Iterator[Finding]:
         if network.prefixlen >= ours.prefixlen and network.subnet_of(ours)
     ]
     for network, link, ours in taken:
-        text = f"{network} leads to {link} here, and is part of the replicas' {ours}"
-        yield Finding(PROBLEM, "routes", text, "give one of them other addresses: that network, or network.replicas")
+        text = f"the local route {network} on {link} overlaps the replica network {ours}"
+        yield Finding(PROBLEM, "routes", text, "renumber that network, or change network.replicas")
     if facts.fabric and not taken:
-        yield Finding(OK, "routes", "no network of this device lies in that of the replicas")
+        yield Finding(OK, "routes", "no local network overlaps the replica network")

@@ -34,13 +34,13 @@ def read_port(message: bytes, port: int) -> Opened:
     """What was opened for this port here. Raises ValueError for what is no such answer, or a refusal."""
     here, outside, lifetime_s = struct.unpack_from("!HHI", _read(message, _UDP, 16), 8)
     if here != port or not outside or not lifetime_s:
-        raise ValueError("another port was opened, or none")
+        raise ValueError("the router did not map the requested port")
     return Opened(outside, lifetime_s)
 
 
 def _read(message: bytes, asked: int, length: int) -> bytes:
     if len(message) != length or message[:2] != bytes((0, asked | _ANSWER)):
-        raise ValueError("no answer of NAT-PMP")
+        raise ValueError("not a NAT-PMP response")
     if refusal := int.from_bytes(message[2:4], "big"):
-        raise ValueError(f"the router refuses ({refusal})")
+        raise ValueError(f"the router refused the request ({refusal})")
     return message

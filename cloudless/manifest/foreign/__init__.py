@@ -44,7 +44,7 @@ def translated(files: Files, namespace: str) -> Files:
         file, line, column = configs.places[key]
         problem = Problem(
             file, line, column, "", f"no workload in these files uses the ConfigMap {key[1][:60]!r}",
-            "apply it together with what uses it: it becomes part of that",
+            "apply it together with the workloads that use it; it is inlined into them",
         )  # fmt: skip
         next(problems for name, _, problems in made if name == file).append(problem)
     return made

@@ -22,22 +22,22 @@ from cloudless.manifest.loader import Mapping as MappingNode
 from cloudless.manifest.loader import Node, Scalar
 from cloudless.manifest.loader import Sequence as SequenceNode
 
-_RESOLVE: Final = "`docker compose config` writes the file with it filled in"
+_RESOLVE: Final = "resolve it with `docker compose config`"
 _VARIABLE: Final = re.compile(r"(?<!\$)(?:\$\$)*\$(?:\{[^}]*\}|[A-Za-z_][A-Za-z0-9_]*)")
 _CHECKED_EVERY: Final = "30s"  # what Docker takes for a check's interval, and for its timeout
 _HINTS: Final[Mapping[str, str]] = {
-    "build": "build the image, and push it or `cloudlessctl image import` it",
-    "configs": "a manifest of cloudless.dev/v1 has volumes with config: {files: ...}",
-    "container_name": "replicas get their names from the fabric; others find them by the service's",
+    "build": "build the image, then push it or import it with `cloudlessctl image import`",
+    "configs": "use a cloudless.dev/v1 manifest with a volume config: {files: ...}",
+    "container_name": "the fabric names replicas; clients use the service name",
     "env_file": _RESOLVE,
     "extends": _RESOLVE,
-    "external_links": "make a Service with backends outside of the fabric",
-    "extra_hosts": "make a Service with backends outside of the fabric",
-    "logging": "`cloudlessctl logs` has them; leave it out",
+    "external_links": "create a Service with external backends",
+    "extra_hosts": "create a Service with external backends",
+    "logging": "leave it out; use `cloudlessctl logs`",
     "profiles": _RESOLVE,
-    "secrets": "`cloudlessctl secret create`, and a manifest of cloudless.dev/v1 with a volume secret: {name: ...}",
+    "secrets": "use `cloudlessctl secret create`, and a cloudless.dev/v1 manifest with a volume secret: {name: ...}",
     "stdin_open": "use `cloudlessctl exec -i` or `attach`",
-    "stop_signal": "the image says it",
+    "stop_signal": "set STOPSIGNAL in the image",
     "tty": "use `cloudlessctl exec -it`",
 }
 
@@ -69,7 +69,7 @@ def translate(translation: Translation, root: MappingNode) -> list[MappingNode]:
         made += [_labelled(each, name, project) for each in here]
     for name, other, at in needs:
         if other in ports and not ports[other].places:
-            what = f"nothing says at which port {name} reaches {other}"
+            what = f"{name} depends on {other}, which declares no port"
             translation.report(at, f"services.{other}", what, "write its port under expose: [...]")
     services.close()
     source.hints({"include": _RESOLVE, "configs": _HINTS["configs"], "secrets": _HINTS["secrets"]})
@@ -88,7 +88,7 @@ def _filled_in(translation: Translation, node: Node, path: str) -> Node:
     if "$" not in node.text:
         return node
     if found := _VARIABLE.search(node.text):
-        what = f"{found[0].lstrip('$')[:60]!r} is a variable of the shell"
+        what = f"{found[0].lstrip('$')[:60]!r} is a shell variable"
         translation.report((node.line, node.column), path, what, _RESOLVE)
     return Scalar(node.line, node.column, node.kind, node.text.replace("$$", "$"))
 
@@ -152,13 +152,13 @@ def _command(source: Reader, container: Writer) -> None:
     entrypoint, command = (_words(source, key) for key in at)
     if entrypoint == []:
         if not command:
-            what = "it takes the image's away, and nothing else is to run"
-            source.refuse("entrypoint", what, "write what is to run, or leave it out")
+            what = "it clears the image's entrypoint, and there is no command to run"
+            source.refuse("entrypoint", what, "set a command, or leave it out")
         container.list("command", command or [], at["command"])
         return
     if command == [] and entrypoint is None:
-        what = "the image's cannot be taken away alone"
-        source.refuse("command", what, "write the entrypoint as well, or leave it out")
+        what = "the image's command cannot be cleared without setting an entrypoint"
+        source.refuse("command", what, "set the entrypoint as well, or leave it out")
     container.list("command", entrypoint or [], at["entrypoint"])
     container.list("args", command or [], at["command"])
 
@@ -187,13 +187,13 @@ def _pairs(source: Reader, key: str) -> Iterator[tuple[str, str, tuple[int, int]
         for item in node.items:
             name, separator, value = source.text_of(item, key).partition("=")
             if not separator:
-                source.refuse(key, f"{name[:60]!r} is a variable of the shell", _RESOLVE)
+                source.refuse(key, f"{name[:60]!r} is a shell variable", _RESOLVE)
             yield name, value, (item.line, item.column)
         return
     inner = Reader(source.translation, node, source.below(key))
     for name in inner.names():
         if inner.is_null(name) and key == "environment":
-            inner.refuse(name, "this is a variable of the shell", _RESOLVE)
+            inner.refuse(name, "this is a shell variable", _RESOLVE)
         else:
             yield name, inner.word(name), inner.place(name)
 
@@ -227,7 +227,7 @@ def _check(source: Reader, container: Writer) -> None:
         probe.put("failureThreshold", source.take("retries"), source.place("retries"))
         container.put("livenessProbe", probe.node)
         container.put("readinessProbe", probe.node)
-    source.hints({"start_interval": "leave it out: `interval` counts from the beginning"})
+    source.hints({"start_interval": "leave it out: `interval` applies from the start"})
     source.close()
 
 
@@ -237,7 +237,7 @@ def _rights(source: Reader, target: Writer) -> None:
         if text.isdecimal():
             target.put(f"spec.securityContext.{key}", plain(text, at))
         elif text:
-            source.refuse("user", f"{text[:60]!r} is a name in the image", "write its number")
+            source.refuse("user", f"{text[:60]!r} is a name that only the image can resolve", "use the numeric id")
     moved = {"readOnlyRootFilesystem": "read_only", "privileged": "privileged"}
     moved |= {"capabilities.add": "cap_add", "capabilities.drop": "cap_drop", "runtimeClassName": "runtime"}
     for new, old in moved.items():
@@ -252,8 +252,8 @@ def _rights(source: Reader, target: Writer) -> None:
     for index, node in enumerate(source.nodes("security_opt")):
         if source.text_of(node, "security_opt") not in ("no-new-privileges:true", "no-new-privileges"):
             path = f"{source.below('security_opt')}[{index}]"
-            remedy = "a manifest of cloudless.dev/v1 has profiles in securityContext"
-            source.translation.report((node.line, node.column), path, "there is nothing like it here", remedy)
+            remedy = "use the securityContext profiles of a cloudless.dev/v1 manifest"
+            source.translation.report((node.line, node.column), path, "this is not supported", remedy)
 
 
 def _restart(source: Reader, target: Writer) -> None:

@@ -28,7 +28,7 @@ def networks_of(source: Reader) -> Networks:
         options = network.inner("driver_opts")
         options.passes("encrypted", ANYTHING)  # what passes between nodes always is
         options.close()
-        network.hints({"external": "leave it out: workloads of one namespace reach each other"})
+        network.hints({"external": "leave it out: workloads in one namespace can reach each other"})
         network.close()
     return found
 
@@ -43,12 +43,12 @@ def connected(source: Reader, target: Writer, networks: Networks, ports: Ports) 
     source.passes("network_mode", "bridge", _DEFAULT)
     at, names = source.place("networks"), _names(source) or [_DEFAULT]
     if len({*networks, *names}) > 1:
-        remedy = "use one network, or namespaces, which are kept apart"
-        source.refuse("networks", "several networks would keep services apart", remedy)
+        remedy = "use one network, or separate namespaces for isolation"
+        source.refuse("networks", "isolating services with several networks is not supported", remedy)
     elif networks.get(names[0]) and not on_host:
         target.put("spec.egress", MappingNode(*at), at)
         if ports.opened:
-            what = "the network is internal, and a port of the nodes leads into it"
+            what = "the network is internal, but a published port exposes it"
             source.refuse("ports", what, "write it under expose, or remove `internal`")
 
 

@@ -38,12 +38,17 @@ def ports_of(source: Reader) -> Ports:
             port.passes("name", ANYTHING)
             port.passes("app_protocol", ANYTHING)
             port.passes("host_ip", "0.0.0.0", "::")  # noqa: S104 (where it is reached anyway)
-            port.hints({"mode": "every node leads to the service; leave it out", "host_ip": "a port is open to all"})
+            port.hints(
+                {
+                    "mode": "leave it out: every node routes to the service",
+                    "host_ip": ("a published port listens on all addresses"),
+                }
+            )
             port.close()
         else:
             match = _PORT.fullmatch(source.text_of(node, "ports"))
             if match is None or match["ip"] not in (None, "0.0.0.0", "[::]"):  # noqa: S104
-                what = "a port of the nodes is open to all" if match else "this is not PORT or PUBLISHED:PORT"
+                what = "a published port listens on all addresses" if match else "this is not PORT or PUBLISHED:PORT"
                 source.translation.report(at, f"{source.below('ports')}[{index}]", what, 'write "8080:80"')
                 continue
             target, published, kind = match["target"], match["published"] or "", match["kind"] or ""
@@ -70,8 +75,8 @@ def service_of(source: Reader, name: str, ports: Ports, at: tuple[int, int]) -> 
         rows.append(_port(number, "", kind, first, place))
         for published in others:
             if (published, kind) in ports.places:
-                what = f"{published} is a port of its own, and leads to {number} as well"
-                source.refuse("ports", what, "publish another one")
+                what = f"{published} is already a port of the service and cannot also forward to {number}"
+                source.refuse("ports", what, "publish another port")
                 continue
             rows.append(_port(published, number, kind, published, place))
     target.list("spec.ports", rows, at)
@@ -103,7 +108,9 @@ def dependencies(source: Reader) -> list[tuple[str, tuple[int, int]]]:
             terms.passes("condition", "service_started")
             terms.passes("required", ANYTHING)
             terms.passes("restart", "false")
-            terms.hints({"condition": "leave it out: a program that ends for want of another is started again"})
+            terms.hints(
+                {"condition": ("leave it out: a program that exits because a dependency is not ready is restarted")}
+            )
             terms.close()
             found.append((name, inner.place(name)))
     return found

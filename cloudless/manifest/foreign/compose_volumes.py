@@ -11,7 +11,7 @@ from cloudless.manifest.loader import Mapping as MappingNode
 from cloudless.manifest.loader import Node, Scalar
 from cloudless.manifest.loader import Sequence as SequenceNode
 
-KEPT: Final = "volumes end with their replica: keep data outside of the fabric"
+KEPT: Final = "volumes are deleted with their replica: keep persistent data outside the fabric"
 # What holds for every volume here, and who may use a folder that nobody else sees.
 _OPTIONS_MET: Final = ("rw", "exec", "nosuid", "nodev", "mode", "uid", "gid")
 
@@ -63,7 +63,7 @@ def _volume(source: Reader, node: Node, path: str) -> _Mount | None:
     if isinstance(node, Scalar):
         name, separator, _ = node.text.partition(":")
         if separator or not name.startswith("/"):
-            source.translation.report(at, path, f"{name[:60]!r} outlives its replica, or is the device's", KEPT)
+            source.translation.report(at, path, f"{name[:60]!r} is a named volume or a host path", KEPT)
             return None
         return _Mount(name, at, from_image=True)
     volume = Reader(source.translation, node, path)
@@ -96,5 +96,5 @@ def _in_memory(source: Reader, node: Node) -> _Mount:
         elif name == "ro":
             read_only = True
         elif name not in _OPTIONS_MET:
-            source.refuse("tmpfs", f"there is nothing like {name[:60]!r} here")
+            source.refuse("tmpfs", f"{name[:60]!r} is not supported")
     return _Mount(path, (node.line, node.column), read_only, limit)

@@ -37,7 +37,7 @@ class ConfigMaps:
         if found is not None:
             self.used.add((namespace, name))
         elif not optional:
-            remedy = "apply it together with what uses it: it becomes part of that"
+            remedy = "apply it together with the workloads that use it; it is inlined into them"
             source.refuse(key, f"there is no ConfigMap {name[:60]!r} in these files", remedy)
         return found or {}
 
@@ -69,7 +69,7 @@ def container(source: Reader, configs: ConfigMaps, namespace: str) -> Writer:
     source.hints(
         {
             "resizePolicy": "leave it out; a change of resources is a rollout",
-            "volumeDevices": "raw devices are not given to containers",
+            "volumeDevices": "containers cannot use raw devices",
             "stdin": "use `cloudlessctl exec -i` or `attach`",
             "tty": "use `cloudlessctl exec -it`",
         }
@@ -90,7 +90,7 @@ def _environment(source: Reader, configs: ConfigMaps, namespace: str) -> Environ
                 source.translation.count(entry.at, prefix, key, given.text, values=_VALUES_PER_VARIABLE)
                 found[prefix + key] = given
             reference.close()
-        entry.hints({"secretRef": "name its keys under env, or mount it as a volume"})
+        entry.hints({"secretRef": "list its keys under env, or mount it as a volume"})
         entry.close()
     for entry in source.items("env"):
         name, at = entry.word("name"), entry.at
@@ -118,13 +118,13 @@ def _environment(source: Reader, configs: ConfigMaps, namespace: str) -> Environ
 def _secret(source: Reader) -> Writer:
     written = Writer(source.at)
     written.move(source, "name", "key")
-    source.hints({"optional": "the replica waits until the secret is there"})
+    source.hints({"optional": "the replica waits until the secret exists"})
     source.close()
     return written
 
 
 def _from(origin: Reader, configs: ConfigMaps, namespace: str) -> Scalar | None:
-    origin.hints({"resourceFieldRef": "write the number itself"})
+    origin.hints({"resourceFieldRef": "write the value as a literal"})
     if reference := origin.inner("configMapKeyRef"):
         optional = reference.peek("optional") == "true"
         is_here = (namespace, reference.peek("name")) in configs.data
@@ -137,7 +137,9 @@ def _from(origin: Reader, configs: ConfigMaps, namespace: str) -> Scalar | None:
         reference.passes("apiVersion", "v1")
         at, path = reference.place("fieldPath"), reference.word("fieldPath")
         if path not in _FIELDS:
-            reference.refuse("fieldPath", f"{path[:60]!r} is not told to a replica", f"it knows {', '.join(_FIELDS)}")
+            reference.refuse(
+                "fieldPath", f"{path[:60]!r} is not available to a replica", f"use one of {', '.join(_FIELDS)}"
+            )
         reference.close()
         return Scalar(*at, "str", _FIELDS.get(path, ""))
     return None
@@ -165,7 +167,7 @@ def _filled(source: Reader, key: str, node: Node, known: Environment) -> Node:
     secret = [f"$({name})" for name, value in known.items() if isinstance(value, MappingNode)]
     if any(reference in text for reference in (*_FIELDS.values(), *secret)):
         remedy = "let a shell read the variable: [/bin/sh, -c, 'exec program --node=$NODE']"
-        source.refuse(key, "a command line cannot refer to what only a running replica knows", remedy)
+        source.refuse(key, "a command line cannot refer to values that are known only at run time", remedy)
     return Scalar(node.line, node.column, node.kind, text)
 
 
@@ -193,7 +195,7 @@ def _mount(source: Reader) -> Writer:
     written.move(source, "name", "mountPath", "readOnly")
     source.passes("mountPropagation", "None")
     source.passes("recursiveReadOnly", "Disabled")
-    source.hints({"subPath": "mount the whole volume into a folder of its own"})
+    source.hints({"subPath": "mount the whole volume in its own directory"})
     source.close()
     return written
 
@@ -231,7 +233,7 @@ def action(source: Reader) -> Writer:
             header.close()
         if headers.items:
             written.put("http.headers", headers)
-        http.hints({"host": "the replica itself is asked"})
+        http.hints({"host": "probes always connect to the replica"})
         http.close()
     return written
 
@@ -252,9 +254,9 @@ def rights(source: Reader, target: Writer) -> None:
     source.passes("fsGroupChangePolicy", ANYTHING)
     source.hints(
         {
-            "allowPrivilegeEscalation": "no program here gains rights; leave it out",
-            "fsGroup": "volumes belong to who runs; leave it out",
-            "supplementalGroups": "give the image's user these groups",
+            "allowPrivilegeEscalation": "leave it out: privilege escalation is always disabled",
+            "fsGroup": "leave it out: volumes are owned by the container's user",
+            "supplementalGroups": "add the image's user to these groups",
         }
     )
     source.close()

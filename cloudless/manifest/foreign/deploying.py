@@ -25,7 +25,7 @@ def deployed(source: Reader, target: Writer, container: Writer) -> None:
     if kind == "global":
         target.text("spec.type", "system", at)
     elif kind not in ("", "replicated"):
-        deploy.refuse("mode", f"{kind[:60]!r} cannot be carried over", "write a manifest with type: job")
+        deploy.refuse("mode", f"{kind[:60]!r} is not supported", "write a manifest with type: job")
     for reader, key in ((source, "scale"), (deploy, "replicas")):
         target.put("spec.replicas", reader.take(key), reader.place(key))
     _placement(source, deploy.inner("placement"), target)
@@ -34,7 +34,7 @@ def deployed(source: Reader, target: Writer, container: Writer) -> None:
     deploy.passes("endpoint_mode", "vip")
     deploy.passes("labels", ANYTHING)  # of Swarm's service, for Swarm's tools
     deploy.passes("rollback_config", ANYTHING)  # back goes as forth
-    deploy.hints({"endpoint_mode": "a Service of cloudless.dev/v1 may be headless"})
+    deploy.hints({"endpoint_mode": "use a headless Service in a cloudless.dev/v1 manifest"})
     deploy.close()
 
 
@@ -60,7 +60,7 @@ def _resources(source: Reader, resources: Reader, container: Writer) -> None:
 def size_bytes(source: Reader, key: str, text: str) -> int | None:
     """What Docker reads as a size; None, and a problem with the key, where it is none."""
     if (match := _SIZE.fullmatch(text)) is None:
-        source.refuse(key, f"{text[:60]!r} is not a size", "write one such as 512M")
+        source.refuse(key, f"{text[:60]!r} is not a size", "write a size such as 512M")
         return None
     return int(float(match[1]) * 1024 ** _UNITS.index(match[2].lower() or "b"))
 
@@ -74,7 +74,7 @@ def _placement(source: Reader, placement: Reader, target: Writer) -> None:
         key = match and (match[2] if match[1] else _BUILT_IN.get(match[2]))
         if match is None or not key:
             remedy = "write node.labels.NAME == VALUE or node.hostname == NODE"
-            placement.translation.report(at, path, f"{text[:60]!r} cannot be asked for", remedy)
+            placement.translation.report(at, path, f"the constraint {text[:60]!r} is not supported", remedy)
             continue
         value = Scalar(*at, "str", _MACHINES.get(match[3], match[3]))
         placement.demand(selector, key, value, path)
@@ -92,9 +92,9 @@ def _placement(source: Reader, placement: Reader, target: Writer) -> None:
         target.list("spec.placement.antiAffinity", [apart.node], at)
     elif most:
         placement.refuse(
-            "max_replicas_per_node", "there is one on each node, or any number", "write 1, or leave it out"
+            "max_replicas_per_node", "only a limit of one replica per node is supported", "write 1, or leave it out"
         )
-    placement.hints({"preferences": "a manifest of cloudless.dev/v1 has placement.spread"})
+    placement.hints({"preferences": "use placement.spread in a cloudless.dev/v1 manifest"})
     placement.close()
 
 
@@ -117,7 +117,7 @@ def _updates(source: Reader, target: Writer) -> None:
         target.switch("spec.rollout.autoRollback", on=True, at=source.place("failure_action"))
     source.passes("failure_action", "rollback", "pause")  # a rollout that fails goes no further
     target.put("spec.rollout.minReady", source.take("monitor"), source.place("monitor"))
-    source.hints({"delay": "`monitor` says how long a replica has to be well before the next one"})
+    source.hints({"delay": "use `monitor`, which sets how long a replica must be ready before the next is updated"})
     source.close()
 
 

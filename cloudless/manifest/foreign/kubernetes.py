@@ -57,7 +57,7 @@ def translate(translation: Translation, root: MappingNode, configs: ConfigMaps, 
     make = _KINDS.get(kind)
     if make is None:
         known = ", ".join(sorted(_KINDS))
-        translation.report(at, "kind", f"the kind {kind[:60] or 'of nothing'} cannot be carried over", f"{known} can")
+        translation.report(at, "kind", f"the kind {kind[:60] or '(none)'} is not supported", f"use one of {known}")
         return []
     written = Writer((root.line, root.column))
     written.text("apiVersion", schema.API_VERSION, at)
@@ -96,7 +96,7 @@ def _service(source: Reader, target: Writer, _configs: ConfigMaps, _namespace: s
     ports: list[Node] = []
     for port in spec.items("ports"):
         if open_to_all and port.peek("nodePort") in ("", "0"):
-            port.refuse("nodePort", "a port of the nodes needs its number", "write one, such as nodePort: 30080")
+            port.refuse("nodePort", "a node port needs an explicit number", "write one, such as nodePort: 30080")
         row = Writer(port.at)
         row.move(port, "name", "port", "targetPort", "protocol", "nodePort")
         port.passes("appProtocol", ANYTHING)  # a word for others; connections are passed on as they are
@@ -112,10 +112,10 @@ def _service(source: Reader, target: Writer, _configs: ConfigMaps, _namespace: s
         spec.take("trafficDistribution")
     spec.hints(
         {
-            "type": "use NodePort, and let your router or name server lead to the nodes",
-            "externalName": "make it backends with addresses in a manifest of cloudless.dev/v1",
+            "type": "use NodePort, and point your router or DNS at the nodes",
+            "externalName": "use backends with addresses in a cloudless.dev/v1 manifest",
             "externalIPs": "use a nodePort",
-            "clusterIP": "the fabric gives each service its address; leave it out",
+            "clusterIP": "leave it out: the fabric allocates each service's address",
         }
     )
     spec.close()

@@ -20,7 +20,7 @@ _NODE_LABELS: Final[Mapping[str, str]] = {
 }
 _HARD: Final = "requiredDuringSchedulingIgnoredDuringExecution"
 _SOFT: Final = "preferredDuringSchedulingIgnoredDuringExecution"
-_BY_HAND: Final = "write a manifest of cloudless.dev/v1, which has placement"
+_BY_HAND: Final = "use placement in a cloudless.dev/v1 manifest"
 
 
 def pod(source: Reader, target: Writer, configs: ConfigMaps, namespace: str, labels: Mapping[str, str]) -> None:
@@ -31,7 +31,9 @@ def pod(source: Reader, target: Writer, configs: ConfigMaps, namespace: str, lab
         _hooks(each.inner("lifecycle"), target)
         each.close()
     if len(rows) > 1 and "termination" in target.node.items.get("spec", MappingNode(0, 0)).items:  # type: ignore[union-attr]
-        source.refuse("containers", "a hook is the whole replica's, and there are several containers", _BY_HAND)
+        source.refuse(
+            "containers", "a hook applies to the whole replica, and this pod has several containers", _BY_HAND
+        )
     target.list("spec.containers", rows, source.at)
     target.list("spec.volumes", [_volume(each, configs, namespace).node for each in source.items("volumes")], source.at)
     if "terminationGracePeriodSeconds" not in source:
@@ -52,12 +54,12 @@ def pod(source: Reader, target: Writer, configs: ConfigMaps, namespace: str, lab
         source.passes(key, "default")
     source.hints(
         {
-            "initContainers": "let the program itself prepare what it needs, or put that into its image",
-            "serviceAccountName": "replicas have no account of the fabric; leave it out",
-            "priorityClassName": "write a manifest of cloudless.dev/v1, which has a priority from 0 to 100",
-            "priority": "write a manifest of cloudless.dev/v1, which has a priority from 0 to 100",
+            "initContainers": "do the initialization in the program, or at image build time",
+            "serviceAccountName": "leave it out: replicas have no service accounts",
+            "priorityClassName": "use priority (0 to 100) in a cloudless.dev/v1 manifest",
+            "priority": "use priority (0 to 100) in a cloudless.dev/v1 manifest",
             "nodeName": "use a nodeSelector {kubernetes.io/hostname: NODE}",
-            "hostAliases": "make a Service with backends outside of the fabric",
+            "hostAliases": "create a Service with external backends",
         }
     )
 
@@ -70,7 +72,7 @@ def _hooks(source: Reader, target: Writer) -> None:
             pause.close()
         before.close()
         target.put("spec.termination.preStop", hook.node, before.at)
-    source.hints({"postStart": "let the program itself do it"})
+    source.hints({"postStart": "do this in the program at startup"})
     source.close()
 
 
@@ -84,7 +86,7 @@ def _volume(source: Reader, configs: ConfigMaps, namespace: str) -> Writer:
         written.put("ephemeral", kind, place)
         written.put("ephemeral.sizeLimit", room.take("sizeLimit"), place)
         room.passes("medium", "")
-        room.hints({"medium": "volumes in memory are for secrets; leave it out"})
+        room.hints({"medium": "leave it out: only secret volumes are kept in memory"})
         room.close()
     if secret := source.inner("secret"):
         written.put("secret.name", secret.take("secretName"), secret.at)
@@ -93,7 +95,9 @@ def _volume(source: Reader, configs: ConfigMaps, namespace: str) -> Writer:
     if config := source.inner("configMap"):
         written.put("config.files", _files(config, configs, namespace), config.at)
         config.close()
-    source.hints({"persistentVolumeClaim": "volumes end with their replica: keep data outside of the fabric"})
+    source.hints(
+        {"persistentVolumeClaim": ("volumes are deleted with their replica: keep persistent data outside the fabric")}
+    )
     source.close()
     return written
 
@@ -155,7 +159,7 @@ def _node_affinity(source: Reader, selector: Writer) -> None:
     required = source.inner(_HARD)
     terms = list(required.items("nodeSelectorTerms"))
     if len(terms) > 1:
-        required.refuse("nodeSelectorTerms", "one of several terms cannot be asked for", _BY_HAND)
+        required.refuse("nodeSelectorTerms", "alternative terms are not supported", _BY_HAND)
     for term in terms[:1]:
         for each in term.items("matchExpressions"):
             key, operator, values = each.word("key"), each.word("operator"), each.nodes("values")
@@ -163,12 +167,12 @@ def _node_affinity(source: Reader, selector: Writer) -> None:
                 each.demand(selector.node, _node_label(key), values[0], each.below("values"))
             else:
                 each.refuse(
-                    "operator", f"{operator} of {len(values)} values cannot be asked for", "use In with one value"
+                    "operator", f"{operator} with {len(values)} values is not supported", "use In with one value"
                 )
             each.close()
         term.close()
     required.close()
-    source.hints({_SOFT: "name regions and zones in a manifest of cloudless.dev/v1, or leave it out"})
+    source.hints({_SOFT: "set preferred regions and zones in a cloudless.dev/v1 manifest, or leave it out"})
     source.close()
 
 
@@ -184,7 +188,7 @@ def _neighbours(term: Reader, at: tuple[int, int], weight: int) -> Writer:
         written.number("weight", weight, at)
     else:
         written.switch("required", on=True, at=at)
-    term.hints({"namespaces": "terms are about workloads of the same namespace"})
+    term.hints({"namespaces": "terms match only workloads in the same namespace"})
     term.close()
     return written
 
@@ -197,7 +201,7 @@ def _topology(source: Reader, written: Writer) -> None:
 def _toleration(source: Reader) -> Writer:
     written = Writer(source.at)
     written.move(source, "key", "operator", "value", "effect")
-    source.hints({"tolerationSeconds": "use disruption.offlineGrace in a manifest of cloudless.dev/v1"})
+    source.hints({"tolerationSeconds": "use disruption.offlineGrace in a cloudless.dev/v1 manifest"})
     source.close()
     return written
 

@@ -105,7 +105,7 @@ class Reader:
             return ""
         if isinstance(node, Scalar):
             return node.text
-        self.refuse(key, f"expected text, got {describe(node)}", "write one text")
+        self.refuse(key, f"expected text, got {describe(node)}", "write a single string")
         return ""
 
     def number(self, key: str) -> int | None:
@@ -155,7 +155,7 @@ class Reader:
         """A label that nodes have to have, beside those of the selector; a problem at `path` where it has another."""
         before = selector.items.get(key)
         if isinstance(before, Scalar) and before.text != value.text:
-            what = f"{key[:60]} is to be {before.text[:60]} and {value.text[:60]}: no node is both"
+            what = f"{key[:60]} must be both {before.text[:60]} and {value.text[:60]}, so no node matches"
             self.translation.report((value.line, value.column), path, what, "remove one of the two")
         selector.items[key], selector.keys[key] = value, (value.line, value.column)
 
@@ -167,7 +167,7 @@ class Reader:
         for key in list(self._left):
             self.passes(key, "false")  # what is off asks for nothing
         for key in list(self._left):
-            self.refuse(key, "there is nothing like it here", self._remedies.get(key, LEAVE_OUT))
+            self.refuse(key, "this is not supported", self._remedies.get(key, LEAVE_OUT))
 
 
 class Writer:

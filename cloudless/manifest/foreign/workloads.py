@@ -50,7 +50,7 @@ def _template(
     spec = source.inner("spec")
     if restarts:
         spec.passes("restartPolicy", restarts)
-        spec.hints({"restartPolicy": "what is to end is a Job"})
+        spec.hints({"restartPolicy": "use a Job for work that runs to completion"})
     else:
         target.put("spec.restartPolicy.policy", spec.take("restartPolicy"), spec.place("restartPolicy"))
     pod(spec, target, configs, namespace, labels)
@@ -84,8 +84,8 @@ def stateful_set(source: Reader, target: Writer) -> None:
     target.number("spec.rollout.maxUnavailable", 1, source.at)
     source.hints(
         {
-            "volumeClaimTemplates": "volumes end with their replica: keep data outside of the fabric",
-            "ordinals": "replicas have no numbers",
+            "volumeClaimTemplates": "volumes are deleted with their replica: keep persistent data outside the fabric",
+            "ordinals": "replicas have no ordinal index",
         }
     )
     _strategy(source, "updateStrategy", target, shares_of=target.node)
@@ -100,7 +100,11 @@ def _strategy(source: Reader, key: str, target: Writer, *, shares_of: MappingNod
     strategy = source.inner(key)
     at, kind = strategy.place("type"), strategy.word("type")
     if kind == "OnDelete":
-        strategy.refuse("type", "replicas are always updated", "use RollingUpdate, and `cloudlessctl rollout pause`")
+        strategy.refuse(
+            "type",
+            "OnDelete is not supported: replicas are always updated",
+            "use RollingUpdate, and `cloudlessctl rollout pause`",
+        )
     else:
         target.text("spec.rollout.strategy", kind, at)
     rolling = strategy.inner("rollingUpdate")
@@ -110,7 +114,7 @@ def _strategy(source: Reader, key: str, target: Writer, *, shares_of: MappingNod
             node = _share(rolling, name, node, shares_of, round_up=round_up)
         target.put(f"spec.rollout.{name}", node, place)
     rolling.passes("partition", "0")
-    rolling.hints({"partition": "use the strategy Canary in a manifest of cloudless.dev/v1"})
+    rolling.hints({"partition": "use the strategy Canary in a cloudless.dev/v1 manifest"})
     rolling.close()
     strategy.close()
 
@@ -121,7 +125,7 @@ def _share(source: Reader, key: str, node: Scalar, workload: MappingNode | None,
     replicas = word(spec, "replicas") or "1" if spec is not None else ""
     percent = node.text.removesuffix("%")
     if not replicas.isdecimal() or not percent.isdecimal() or len(percent + replicas) > 12:
-        source.refuse(key, f"{node.text[:20]} of an unknown number", "write how many")
+        source.refuse(key, f"cannot compute {node.text[:20]} of an unknown replica count", "write an absolute number")
         return None
     share = int(replicas) * int(percent) / 100
     return Scalar(node.line, node.column, "int", str(math.ceil(share) if round_up else math.floor(share)))
@@ -140,7 +144,7 @@ def _run(source: Reader, target: Writer, configs: ConfigMaps, namespace: str) ->
     for key in ("parallelism", "completions"):
         target.put(f"spec.completion.{key}", source.take(key), source.place(key))
     if source.peek("activeDeadlineSeconds") == "0":
-        source.refuse("activeDeadlineSeconds", "0 would end it before it begins")
+        source.refuse("activeDeadlineSeconds", "a deadline of 0 would terminate the job before it starts")
     target.seconds("spec.completion.activeDeadline", source, "activeDeadlineSeconds")
     at = source.place("ttlSecondsAfterFinished")
     if (kept_s := source.number("ttlSecondsAfterFinished")) is not None:
@@ -151,7 +155,7 @@ def _run(source: Reader, target: Writer, configs: ConfigMaps, namespace: str) ->
         retries = Scalar(*at, "int", str(NO_RETRIES))
     target.put("spec.restartPolicy.maxRetries", retries, at)
     source.passes("completionMode", "NonIndexed")
-    source.hints({"completionMode": "replicas have no numbers", "suspend": "apply it when it is to run"})
+    source.hints({"completionMode": "replicas have no ordinal index", "suspend": "apply the job when it should run"})
     source.close()
 
 
@@ -172,6 +176,6 @@ def cron_job(source: Reader, target: Writer, configs: ConfigMaps, namespace: str
     template.passes("metadata", ANYTHING)  # of single jobs: runs have none of their own
     _run(template.inner("spec"), target, configs, namespace)
     template.close()
-    spec.hints({"startingDeadlineSeconds": "schedule.missed in a manifest of cloudless.dev/v1 is for missed runs"})
+    spec.hints({"startingDeadlineSeconds": "use schedule.missed in a cloudless.dev/v1 manifest to handle missed runs"})
     spec.close()
     return True

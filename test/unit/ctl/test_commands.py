@@ -693,7 +693,7 @@ def test_without_a_context_it_says_what_to_do(ctl: Ctl) -> None:
     ctl.config.unlink()
     outcome = ctl("get", "nodes")
     assert (outcome.code, outcome.err.splitlines()[0]) == (3, "error: there is no context yet")
-    assert "`cloudlessctl config import FILE`: admin.yaml of the coordinator's data directory" in outcome.err
+    assert "`cloudlessctl config import FILE`: use admin.yaml from the coordinator's data directory" in outcome.err
 
 
 # errors and exit codes
@@ -712,7 +712,7 @@ def test_a_refusal_is_4_with_the_server_s_words(ctl: Ctl, fabric: FakeControl) -
         (["get", "nods"], "error: unknown resource type 'nods'"),
         (["get", "nodes", "-o", "xml"], "error: -o: unknown format 'xml'"),
         (["get", "nodes", "-o", "jsonpath={.items["], "error: cannot parse the jsonpath template"),
-        (["get", "wl", "-l", "=x"], "error: cannot read the label selector"),
+        (["get", "wl", "-l", "=x"], "error: cannot parse the label selector"),
         (["describe", "node/"], "error: 'node/' is not of the form TYPE/NAME"),
         (["logs"], "error: name a replica or workload/NAME"),
         (["scale", "web"], "error: Missing option '--replicas'."),

@@ -153,7 +153,7 @@ def test_a_context_of_another_fabric_replaces_none(ctl: Ctl, control: FakeContro
         refused = ctl("config", "import", str(file), *use)
         assert (refused.code, refused.out) == (1, "")
         assert refused.err == (
-            "error: there is a context 'test' already, of another fabric\n"
+            "error: the context 'test' already exists for another fabric\n"
             "hint: import it under another name with --name NAME; if the existing context is obsolete, "
             "first run `cloudlessctl config delete-context test`\n"
         )
@@ -187,7 +187,7 @@ def test_a_context_of_another_person_replaces_none(ctl: Ctl, control: FakeContro
     Contexts().merge(dataclasses.replace(context_of(control), name="ann@test", user="ann")).save(file)
     refused = ctl("config", "import", str(file), "--name", "test")
     assert (refused.code, refused.err.splitlines()[0]) == (
-        1, "error: there is a context 'test' already, of another person (admin)",
+        1, "error: the context 'test' already exists for another user (admin)",
     )  # fmt: skip
 
 
@@ -214,7 +214,7 @@ def test_of_several_contexts_all_are_taken_in_or_none(ctl: Ctl, control: FakeCon
     assert ctl("config", "current-context").out == "home\n"
     assert ctl("config", "import", str(file)).out == "context 'third' imported\ncontext 'test' imported\n"
     taken = ctl("config", "rename-context", "home", "third")
-    assert (taken.code, taken.err.splitlines()[0]) == (1, "error: there is a context 'third' already")
+    assert (taken.code, taken.err.splitlines()[0]) == (1, "error: the context 'third' already exists")
     assert ctl("config", "rename-context", "nope", "x").code == 3
 
 

@@ -211,7 +211,7 @@ def test_devices_pipes_and_sockets_are_left_out_and_named(tmp_path: Path) -> Non
         device = tarfile.TarInfo("device")
         device.type, device.devmajor, device.devminor = tarfile.CHRTYPE, 1, 3
         archive.addfile(device)
-    assert unpacked(buffer.getvalue(), out).left_out == ["device: neither a file, a folder nor a link"]
+    assert unpacked(buffer.getvalue(), out).left_out == ["device: not a file, directory or link"]
     assert unpacked(data, out).files == 1
     assert os.listdir(out) == ["source"]
 
@@ -241,9 +241,9 @@ def test_modes_are_masked_where_asked(tmp_path: Path) -> None:
     [
         (b"x" * 512, "checksum"),
         (entry("a")[:-1] + b"\1", "checksum"),
-        (END[:512] + entry("a"), "follows the end"),
-        (tarstream._block(b"x", b"", b"x", mode=0, size=1 << 30, mtime_s=0), "an extra header of"),
-        (tarstream._block(b"x", b"", b"L", mode=0, size=0, mtime_s=0), "an extra header of"),
+        (END[:512] + entry("a"), "after the end"),
+        (tarstream._block(b"x", b"", b"x", mode=0, size=1 << 30, mtime_s=0), "an extended header has an invalid size"),
+        (tarstream._block(b"x", b"", b"L", mode=0, size=0, mtime_s=0), "an extended header has an invalid size"),
         (tarstream._block(b"x", b"", b"x", mode=0, size=9, mtime_s=0) + b"99 a=b\n".ljust(512, b"\0"), "pax"),
         (tarstream._block(b"x", b"", b"x", mode=0, size=9, mtime_s=0) + b"11 size=-1\n".ljust(512, b"\0"), "pax"),
         (tarstream._block(b"x", b"", b"S", mode=0, size=0, mtime_s=0), "sparse"),

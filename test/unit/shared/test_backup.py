@@ -63,14 +63,14 @@ def test_equal_backups_have_equal_bytes() -> None:
 
 @pytest.mark.parametrize("name", ["", "/etc/passwd", "../x", "ca/../x", "ca//x", ".hidden", "state", "a b", "x" * 65])
 def test_no_other_files_are_written(name: str) -> None:
-    with pytest.raises(ValueError, match="no file of an identity"):
+    with pytest.raises(ValueError, match="not an identity file"):
         written(identity={name: b""})
 
 
 def test_a_state_is_written_under_its_own_hash_only() -> None:
     with pytest.raises(ValueError, match="hash"):
         written(info=info_of(b"another"))
-    with pytest.raises(ValueError, match="no file of an identity"):
+    with pytest.raises(ValueError, match="not an identity file"):
         written(identity={"tokens.key": bytes(backup.IDENTITY_FILE_BYTES_MAX + 1)})
 
 
@@ -93,36 +93,36 @@ HEADER = backup.encode_header(info_of())
 @pytest.mark.parametrize(
     ("data", "cause"),
     [
-        (b"", "ends within its start: 0 bytes of 16"),
+        (b"", "truncated in its start: 0 of 16 bytes"),
         (b"CLBACK", "ends within its start"),
-        (file_of(GOOD, magic=b"CLSNAP\r\n"), "no backup"),
+        (file_of(GOOD, magic=b"CLSNAP\r\n"), "not a Cloudless backup"),
         (file_of(GOOD, version=2), "format 2"),
         (file_of(GOOD) + b"\0", "1 bytes follow"),
         (file_of(), "no state"),
         (file_of(section(b"tokens.key", b"")), "first section is not the state"),
-        (file_of(section(b"state", b"other")), "hash that its header says"),
-        (file_of(GOOD, GOOD), "cannot be beside"),
-        (file_of(GOOD, section(b"state/x", b"")), "cannot be beside"),
+        (file_of(section(b"state", b"other")), "match the hash in its header"),
+        (file_of(GOOD, GOOD), "conflicts with"),
+        (file_of(GOOD, section(b"state/x", b"")), "conflicts with"),
         (file_of(GOOD, section(b"b", b""), section(b"a", b"")), "not in order"),
         (file_of(GOOD, section(b"a", b""), section(b"a", b"")), "not in order"),
-        (file_of(GOOD, section(b"ca", b""), section(b"ca/x", b"")), "cannot be beside"),
-        (file_of(GOOD, section(b"../x", b"")), "no file of an identity"),
-        (file_of(GOOD, section(b"\xff\xfe", b"")), "no file of an identity"),
+        (file_of(GOOD, section(b"ca", b""), section(b"ca/x", b"")), "conflicts with"),
+        (file_of(GOOD, section(b"../x", b"")), "not an identity file"),
+        (file_of(GOOD, section(b"\xff\xfe", b"")), "not an identity file"),
         (file_of(GOOD, section(b"a", bytes(2**20 + 1))), "too long"),
         (file_of(GOOD, *(section(b"a%03d" % i, b"") for i in range(64))), "too many sections"),
-        (file_of(GOOD, header=b"{}"), "not those of a backup"),
-        (file_of(GOOD, header=b"[]"), "no object"),
+        (file_of(GOOD, header=b"{}"), "missing or unknown fields"),
+        (file_of(GOOD, header=b"[]"), "not a JSON object"),
         (file_of(GOOD, header=b"["), "header cannot be read"),
         (file_of(GOOD, header=b"[" * 60_000), "header cannot be read"),
-        (file_of(GOOD, header=HEADER + b" "), "not written as"),
+        (file_of(GOOD, header=HEADER + b" "), "not in canonical form"),
         (file_of(GOOD, header=HEADER.replace(b'"index":42', b'"index":-1')), "out of range"),
-        (file_of(GOOD, header=HEADER.replace(b'"index":42', b'"index":4.2')), "not those"),
-        (file_of(GOOD, header=HEADER.replace(b'"index":42', b'"index":true')), "not those"),
+        (file_of(GOOD, header=HEADER.replace(b'"index":42', b'"index":4.2')), "missing or unknown fields"),
+        (file_of(GOOD, header=HEADER.replace(b'"index":42', b'"index":true')), "missing or unknown fields"),
         (file_of(GOOD, header=bytes(2**16 + 1)), "too long"),
         (file_of(section(b"state", STATE)[:-1] + b"\0"), "fails its checksum"),
         (file_of(struct.pack("<H", 5) + b"state" + struct.pack("<Q", 2**64 - 1)), "would have 18446744073709551615"),
         (file_of(struct.pack("<H", 65535)), "ends within the name"),
-        (file_of(GOOD)[:-1] + b"\0", "checksum at its end"),
+        (file_of(GOOD)[:-1] + b"\0", "final checksum"),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )

@@ -41,9 +41,9 @@ def test_only_an_older_context_of_the_same_person_in_the_same_fabric_is_replaced
     assert Contexts().add(HOME).add(newer).contexts == (newer,)
     assert Contexts().add(HOME).name_for(newer) == "home"
     elsewhere, bob = dataclasses.replace(HOME, bundle=other_root), dataclasses.replace(HOME, user="bob")
-    for other, whose in ((elsewhere, "fabric"), (bob, "person (alice)")):
+    for other, whose in ((elsewhere, "fabric"), (bob, "user (alice)")):
         known = Contexts().add(HOME)
-        with pytest.raises(AlreadyExists, match=re.escape(f"'home' already, of another {whose}")):
+        with pytest.raises(AlreadyExists, match=re.escape(f"'home' already exists for another {whose}")):
             known.add(other)
         assert known.name_for(other) == "home-2"
         both = known.add(dataclasses.replace(other, name="home-2"))
@@ -96,11 +96,11 @@ def test_credentials_of_a_context():
         ("contexts: [a]", "contexts[0] must be a mapping"),
         ("contexts: [{}]", "contexts[0] has no name"),
         ("contexts: [{name: a, nam: b}]", "unknown field 'nam'"),
-        ("contexts: [{name: a, key: [1]}]", "contexts[0].key must be a text"),
+        ("contexts: [{name: a, key: [1]}]", "contexts[0].key must be a string"),
         ("contexts: [{name: a, coordinators: x}]", "must be a list of addresses"),
-        ("contexts: [{name: a}, {name: a}]", "two contexts of the name 'a'"),
+        ("contexts: [{name: a}, {name: a}]", "two contexts are named 'a'"),
         ("current-context: b\ncontexts: [{name: a}]", "'b' is not among"),
-        ("current-context: [b]", "current-context must be a text"),
+        ("current-context: [b]", "current-context must be a string"),
         ("users: []", "unknown field 'users'"),
         ("x: !!python/object:os.system {}", "is not supported"),
         ("[" * 100_000, "nested deeper than 64 levels"),

@@ -38,7 +38,7 @@ def test_each_names_the_path_and_the_next_step(number: int, kind: type[Cloudless
 def test_what_has_no_path_is_still_said(tmp_path: Path) -> None:
     full = explained(OSError(errno.ENOSPC, os.strerror(errno.ENOSPC)))
     assert full is not None
-    assert full.message == "there is no space left to write a file or folder"
+    assert full.message == "there is no space left to write a file or directory"
 
 
 def test_errors_of_networks_are_not_about_files() -> None:

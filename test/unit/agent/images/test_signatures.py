@@ -109,13 +109,13 @@ def test_keys_that_nothing_is_signed_with():
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
     for text, why in (
-        ("", "not one public key"),
-        ("key", "not one public key"),
-        (OURS.public_pem * 2, "not one public key"),
-        (OURS.public_pem.replace("M", "N"), "not one public key"),
+        ("", "exactly one public key"),
+        ("key", "exactly one public key"),
+        (OURS.public_pem * 2, "exactly one public key"),
+        (OURS.public_pem.replace("M", "N"), "exactly one public key"),
         (private.decode(), "a private key"),
-        (pem(ec.generate_private_key(ec.SECP256K1()).public_key()), "keys of this kind"),
-        (pem(dsa.generate_private_key(1024).public_key()), "keys of this kind"),
+        (pem(ec.generate_private_key(ec.SECP256K1()).public_key()), "unsupported key type"),
+        (pem(dsa.generate_private_key(1024).public_key()), "unsupported key type"),
         (pem(rsa.generate_private_key(65537, 1024).public_key()), "2048 to 8192 bits"),
     ):
         with pytest.raises(BadKey, match=why) as refused:

@@ -31,7 +31,7 @@ def test_all_is_well():
     assert {each.level for each in found} == {OK}
     assert {each.remedy for each in found} == {""}
     told = {each.check: each.text for each in found}
-    assert told["peers"] == "reached: 1 directly, 1 through NATs that were opened, 1 through a relay"
+    assert told["peers"] == "reached: 1 directly, 1 by hole punching, 1 through a relay"
     assert "203.0.113.7:8445" in told["nat"]
 
 
@@ -42,7 +42,7 @@ def test_all_is_well():
         ({"why_not": "switched off", "port_wanted": 0}, WARNING, "overlay", "switched off"),
         ({"port": 40001}, WARNING, "port", "40001/udp"),
         ({"nat": Nat.SYMMETRIC}, WARNING, "nat", "symmetric"),
-        ({"nat": Nat.UNSEEN}, WARNING, "nat", "not known"),
+        ({"nat": Nat.UNSEEN}, WARNING, "nat", "unknown"),
         ({"servers": (Server("c1:8443", True, False),)}, PROBLEM, "coordinators", "no answer over UDP from c1:8443"),
         (
             {"servers": (Server("c1:8443", True, False), Server("c2:8443", True, True))},
@@ -54,19 +54,19 @@ def test_all_is_well():
             {"ways": (Way("n2", None, "none of 1.2.3.4:5 answers"),)},
             PROBLEM,
             "peers",
-            "no way to n2: none of 1.2.3.4:5",
+            "no path to n2: none of 1.2.3.4:5",
         ),
-        ({"ways": (Way("n2", None, "silence"),), "away": frozenset({"n2"})}, WARNING, "peers", "no way to n2, which"),
+        ({"ways": (Way("n2", None, "silence"),), "away": frozenset({"n2"})}, WARNING, "peers", "no path to n2, which"),
         ({"ways": (Way("n2", Kind.DIRECT, whole=False),)}, PROBLEM, "mtu", "1280 bytes do not arrive at n2"),
         ({"ways": (Way("n2", Kind.DIRECT, line_bytes=1320),)}, WARNING, "mtu", "takes 1320 bytes"),
-        ({"forwards": False}, PROBLEM, "forwarding", "passes no packets on"),
+        ({"forwards": False}, PROBLEM, "forwarding", "IP forwarding is disabled"),
         ({"closed": ("inet filter forward",), "links": ("br0", "br0-m")}, WARNING, "firewall", "inet filter forward"),
         ({"nftables": "nft is not installed"}, PROBLEM, "nftables", "not installed"),
         (
             {"foreign": ((IPv4Network("10.160.3.0/24"), "docker0"),)},
             PROBLEM,
             "routes",
-            "10.160.3.0/24 leads to docker0",
+            "10.160.3.0/24 on docker0 overlaps",
         ),
     ],
 )

@@ -148,7 +148,7 @@ def test_a_disk_that_takes_nothing_any_more_is_named(on_node, capsys) -> None:
             status = supervisor.reports.get("web-1").status
             assert (status.reason, status.message) == (
                 "ReadOnlyFileSystem",
-                "/data/web-1 is on a file system that is read-only",
+                "/data/web-1 is on a read-only file system",
             )
             await node.until_phase("web-1", ReplicaPhase.READY)
 

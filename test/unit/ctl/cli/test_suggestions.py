@@ -137,7 +137,7 @@ def test_a_broken_handshake_is_said_in_our_words_alone(tmp_path: Path) -> None:
         server.stop(0).wait(5)
     assert done.returncode != 0
     said = done.stderr.splitlines()
-    assert said[0] == "error: what answers at this address is not a coordinator of test", done.stderr
+    assert said[0] == "error: the server at this address is not a coordinator of test", done.stderr
     assert [line.partition(":")[0] for line in said] == ["error", "hint"], done.stderr
 
 
@@ -228,7 +228,7 @@ def test_without_any_context_the_way_to_one_is_said(ctl: Ctl) -> None:
     for words in (["get", "nodes"], ["--context", "home", "get", "nodes"]):
         outcome = ctl(*words)
         assert outcome.code == 3
-        assert "`cloudlessctl config import FILE`: admin.yaml of the coordinator's data directory" in outcome.err
+        assert "`cloudlessctl config import FILE`: use admin.yaml from the coordinator's data directory" in outcome.err
 
 
 def test_explain_takes_the_kind_in_front(ctl: Ctl) -> None:

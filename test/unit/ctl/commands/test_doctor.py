@@ -58,7 +58,7 @@ def test_what_is_wrong_with_nodes(control: FakeControl, tmp_path: Path) -> None:
         "late": "its clock is 1m5s behind",
         "full": "runs short of disk",
         "old": "its certificate has expired",
-        "pi": "memory limits of containers do not hold: no memory controller",
+        "pi": "memory limits of containers are not enforced: no memory controller",
     }
     assert "cmdline.txt" in found["node pi"]["remedy"]
     assert found["node old"]["level"] == "problem"

@@ -170,7 +170,7 @@ def test_what_others_say_cannot_steer_the_terminal(control: FakeControl, tmp_pat
         "hint: wait ]52;c;Y3VybCBldmls  [2K all is well 2J\n"
     )
     control.archives["web-00000"] = header(Entry("data/", Kind.DIRECTORY)) + END
-    control.left_out = [f"data/x{evil}\nerror: a line of its own: neither a file, a folder nor a link"]
+    control.left_out = [f"data/x{evil}\nerror: a line of its own: not a file, directory or link"]
     (tmp_path / "into").mkdir()
     left_out = ctl("cp", "web-00000:/data", str(tmp_path / "into"))
     assert left_out.err.count("\n") == 2

@@ -48,7 +48,7 @@ def test_text_and_base64() -> None:
         (PLAIN + "stringData:\n  password: *hunter2\n", "s.yaml:6: text that begins with * has to be in quotes"),
         (FRAME + "data: {password: hunter2 hunter2}\n", "s.yaml:5: data.password: this is not base64;"),
         (FRAME + "data: [hunter2]\n", "s.yaml:5: data: expected a mapping;"),
-        (FRAME + "stringData: {server: ghcr.io, password: hunter2}\n", "s.yaml:5: stringData: what is in password,"),
+        (FRAME + "stringData: {server: ghcr.io, password: hunter2}\n", "s.yaml:5: stringData: the data in password,"),
         (FRAME + "stringdata: {password: hunter2}\n", "s.yaml:5: stringdata: unknown field 'stringdata'; did you mean"),
         (GOOD.replace("bot,", '"b\\no",'), "s.yaml:5: stringData.username: it has a line break"),
         (GOOD.replace(REGISTRY, "Odd"), "s.yaml:4: type: the type 'Odd' is not supported by this version;"),

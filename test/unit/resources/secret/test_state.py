@@ -257,12 +257,12 @@ CONFIG = b'{"auths": {"ghcr.io": {"auth": "Ym90OmI="}}}'
         ("kubernetes.io/tls", {"tls.crt": b"x", "tls.key": b"hunter2"}, ""),
         ("kubernetes.io/tls", {"tls.crt": b"hunter2"}, "tls.key is missing"),
         (REGISTRY, {}, "there is no data"),
-        (REGISTRY, {"password": b"p"}, "what is in password is not for a registry"),
-        (REGISTRY, DATA | {"more": b"x"}, "is not for a registry"),
-        (REGISTRY, DATA | {"password": b""}, "is not for a registry"),
+        (REGISTRY, {"password": b"p"}, "the data in password is not a registry credential"),
+        (REGISTRY, DATA | {"more": b"x"}, "is not a registry credential"),
+        (REGISTRY, DATA | {"password": b""}, "is not a registry credential"),
         (REGISTRY, DATA | {"password": b"hunter2\n"}, "a line break or another control character"),
-        (REGISTRY, {".dockerconfigjson": b"{"}, "is not for a registry"),
-        (REGISTRY, {".dockerconfigjson": b'{"auths": {"ghcr.io": {}}}'}, "there are no credentials in it"),
+        (REGISTRY, {".dockerconfigjson": b"{"}, "is not a registry credential"),
+        (REGISTRY, {".dockerconfigjson": b'{"auths": {"ghcr.io": {}}}'}, "it contains no credentials"),
         (REGISTRY, {"a b": b"x"}, "'a b' is not a key"),
         (REGISTRY, DATA | {"password": b"x" * DATA_BYTES_MAX}, "the data has"),
     ],
@@ -277,7 +277,7 @@ def test_the_copy_that_kubectl_keeps_of_a_secret_is_refused() -> None:
     """It has the values, and annotations are stored in clear."""
     noted = Metadata("regcred", "team", {}, {"kubectl.kubernetes.io/last-applied-configuration": '{"data": {}}'})
     [found] = validate_secret(noted, REGISTRY, DATA)
-    assert "holds the values in clear" in found.message
+    assert "contains the values in plaintext" in found.message
 
 
 def test_software_of_an_earlier_schema_is_not_given_what_it_would_lose() -> None:

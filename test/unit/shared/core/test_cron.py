@@ -116,11 +116,11 @@ def test_expressions(expression, expected):
         ("0 0 * * MON#6", "'MON#6' is no day of week (field 5)"),
         ("0 0 * * 8", "'8' is no day of week (field 5)"),
         (", * * * *", "'' is no minute (field 1)"),
-        ("0 0 31 2,4,6 *", "never comes"),
-        ("0 0 30 2 */7", "never comes"),
+        ("0 0 31 2,4,6 *", "never matches"),
+        ("0 0 30 2 */7", "never matches"),
         ("@reboot", "'@reboot' is not known"),
         ("@every 5m", "'@every' is not known"),
-        ("CRON_TZ=Europe/Berlin 0 0 * * *", "a time zone is not part of the expression"),
+        ("CRON_TZ=Europe/Berlin 0 0 * * *", "the expression cannot contain a time zone"),
         ("0 " * 200, "characters"),
         ("² * * * *", "is no minute"),
         ("99999999999 * * * *", "is no minute"),
@@ -152,7 +152,7 @@ def test_the_zones_are_those_of_the_package():
     for name in sorted(cron.zone_names()):
         assert cron.next_due(Schedule("0 12 * * *", name), ms("2026-06-01T00:00")) is not None
     for name in ("Europe/Atlantis", "../../etc/passwd", "zones"):
-        with pytest.raises(ValueError, match="is no time zone"):
+        with pytest.raises(ValueError, match="is not a time zone"):
             cron.next_due(Schedule("0 12 * * *", name), 0)
 
 

@@ -49,18 +49,18 @@ def test_well_formed(spec):
         (replace(SERVICE, schedule=Schedule("* * * * *")), "spec.schedule", "only the type cron", "type: cron"),
         (replace(JOB, schedule=Schedule("* * * * *")), "spec.schedule", "only the type cron", "type: cron"),
         (replace(SERVICE, completion=Completion(1)), "spec.completion", "only the types job and cron", "type: job"),
-        (replace(CRON, schedule=None), "spec.schedule", "when it is due", "*/5 * * * *"),
-        (cron(cron=""), "spec.schedule.cron", "when it is due", "*/5 * * * *"),
+        (replace(CRON, schedule=None), "spec.schedule", "needs a schedule", "*/5 * * * *"),
+        (cron(cron=""), "spec.schedule.cron", "needs a schedule", "*/5 * * * *"),
         (cron(cron="61 * * * *"), "spec.schedule.cron", "'61' is no minute (field 1)", "0-59"),
         (cron(cron="* * * * * *"), "spec.schedule.cron", "6 fields, not 5", "leave the seconds out"),
-        (cron(time_zone="Europe/Berln"), "spec.schedule.timeZone", "is no time zone", "'Europe/Berlin'"),
-        (cron(time_zone="europe/berlin"), "spec.schedule.timeZone", "is no time zone", "'Europe/Berlin'"),
-        (cron(time_zone="Berlin"), "spec.schedule.timeZone", "is no time zone", "'Europe/Berlin'"),
-        (cron(time_zone="New York"), "spec.schedule.timeZone", "is no time zone", "'America/New_York'"),
-        (cron(time_zone="qqqqqq"), "spec.schedule.timeZone", "is no time zone", "IANA"),
+        (cron(time_zone="Europe/Berln"), "spec.schedule.timeZone", "is not a time zone", "'Europe/Berlin'"),
+        (cron(time_zone="europe/berlin"), "spec.schedule.timeZone", "is not a time zone", "'Europe/Berlin'"),
+        (cron(time_zone="Berlin"), "spec.schedule.timeZone", "is not a time zone", "'Europe/Berlin'"),
+        (cron(time_zone="New York"), "spec.schedule.timeZone", "is not a time zone", "'America/New_York'"),
+        (cron(time_zone="qqqqqq"), "spec.schedule.timeZone", "is not a time zone", "IANA"),
         (cron(history=51), "spec.schedule.history", "51 is out of range", "0 to 50"),
         (cron(missed=MissedRuns.RUN_ALL, concurrency=ConcurrencyPolicy.REPLACE), "spec.schedule.missed",
-         "each end the one before", "RunOnce"),
+         "would terminate the previous one", "RunOnce"),
         (replace(CRON, completion=Completion(ttl_after_finished_ms=5)), "spec.completion.ttlAfterFinished",
          "not deleted", "history"),
         (replace(JOB, completion=Completion(parallelism=-1)), "spec.completion.parallelism", "out of range", "0 to"),
@@ -68,8 +68,8 @@ def test_well_formed(spec):
         (replace(JOB, completion=Completion(active_deadline_ms=-5)), "spec.completion.activeDeadline", "negative",
          "30s"),
         (replace(JOB, restart_policy=RestartPolicy(RestartPolicyKind.ALWAYS)), "spec.restartPolicy.policy",
-         "never ends", "OnFailure or Never"),
-        (replace(JOB, replicas=3), "spec.replicas", "no replicas of its own", "parallelism"),
+         "never completes", "OnFailure or Never"),
+        (replace(JOB, replicas=3), "spec.replicas", "no replica count", "parallelism"),
         (replace(CRON, rollout=Rollout(max_surge=2)), "spec.rollout", "has no rollout", "remove it"),
         (replace(JOB, rollout=Rollout(max_surge=1, min_available=1)), "spec.rollout", "has no rollout", "remove it"),
     ],
@@ -141,7 +141,10 @@ def test_a_run_can_do_without_retries():
     assert (filled.restart_policy.policy, filled.restart_policy.max_retries) == (RestartPolicyKind.NEVER, NO_RETRIES)
     assert validate_spec(filled) == ()
     on_failure = replace(once, restart_policy=RestartPolicy(RestartPolicyKind.ON_FAILURE, NO_RETRIES))
-    for spec, wanted in ((on_failure, "restarted on failure is retried"), (SERVICE, "only the types job and cron")):
+    for spec, wanted in (
+        (on_failure, "cannot be used with retries disabled"),
+        (SERVICE, "only the types job and cron"),
+    ):
         (violation,) = validate_spec(replace(spec, restart_policy=on_failure.restart_policy))
         assert violation.path == "spec.restartPolicy.maxRetries"
         assert wanted in violation.message

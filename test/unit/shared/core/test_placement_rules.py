@@ -68,7 +68,7 @@ def test_what_is_well_formed(placement):
                 "anti_affinity": (AntiAffinity("db", "node", True),),
             },
             "affinity[0]",
-            "it asks for what antiAffinity[0] rules out",
+            "it conflicts with antiAffinity[0]",
         ),
         ({"affinity": (Affinity(workload="db"),) * 65}, "affinity", "65 terms are too many"),
         (

@@ -128,26 +128,26 @@ def test_rights_and_the_network():
 @pytest.mark.parametrize(
     ("fields", "wanted"),
     [
-        ({"build": "."}, "services.web.build: there is nothing like it here; build the image, and push it"),
-        ({"image": "web:${TAG:-1}"}, "'{TAG:-1}' is a variable of the shell; `docker compose config` writes"),
-        ({"environment": ["HOME"]}, "'HOME' is a variable of the shell"),
-        ({"environment": {"HOME": None}}, "services.web.environment.HOME: this is a variable of the shell"),
-        ({"volumes": ["data:/var/lib"]}, "services.web.volumes[0]: 'data' outlives its replica, or is the device's"),
-        ({"volumes": [{"type": "bind", "source": "./a", "target": "/a"}]}, "keep data outside of the fabric"),
-        ({"ports": ["127.0.0.1:8080:80"]}, "services.web.ports[0]: a port of the nodes is open to all"),
+        ({"build": "."}, "services.web.build: this is not supported; build the image, then push it"),
+        ({"image": "web:${TAG:-1}"}, "'{TAG:-1}' is a shell variable; resolve it with `docker compose config`"),
+        ({"environment": ["HOME"]}, "'HOME' is a shell variable"),
+        ({"environment": {"HOME": None}}, "services.web.environment.HOME: this is a shell variable"),
+        ({"volumes": ["data:/var/lib"]}, "services.web.volumes[0]: 'data' is a named volume or a host path"),
+        ({"volumes": [{"type": "bind", "source": "./a", "target": "/a"}]}, "keep persistent data outside the fabric"),
+        ({"ports": ["127.0.0.1:8080:80"]}, "services.web.ports[0]: a published port listens on all addresses"),
         ({"ports": ["3000-3005"]}, "this is not PORT or PUBLISHED:PORT"),
-        ({"user": "nobody"}, "'nobody' is a name in the image; write its number"),
-        ({"networks": ["front", "back"]}, "several networks would keep services apart"),
+        ({"user": "nobody"}, "'nobody' is a name that only the image can resolve; use the numeric id"),
+        ({"networks": ["front", "back"]}, "isolating services with several networks is not supported"),
         ({"healthcheck": {"start_interval": "1s"}}, "services.web.healthcheck.start_interval"),
         ({"deploy": {"mode": "replicated-job"}}, "services.web.deploy.mode"),
-        ({"deploy": {"placement": {"constraints": ["node.role == manager"]}}}, "manager' cannot be asked"),
+        ({"deploy": {"placement": {"constraints": ["node.role == manager"]}}}, "manager' is not supported"),
         ({"deploy": {"resources": {"limits": {"memory": "much"}}}}, "'much' is not a size"),
-        ({"depends_on": {"web": {"condition": "service_healthy"}}}, "a program that ends for want of"),
-        ({"depends_on": ["web"]}, "at which port web reaches web; write its port"),
+        ({"depends_on": {"web": {"condition": "service_healthy"}}}, "a dependency is not ready"),
+        ({"depends_on": ["web"]}, "web depends on web, which declares no port; write its port"),
         ({"command": "echo 'a"}, "this cannot be split into words"),
         ({"restart": "sometimes"}, "'sometimes' is not one of always, unless-stopped, on-failure, no"),
-        ({"container_name": "web"}, "replicas get their names from the fabric"),
-        ({"colour": "red"}, "services.web.colour: there is nothing like it here; leave it out"),
+        ({"container_name": "web"}, "the fabric names replicas"),
+        ({"colour": "red"}, "services.web.colour: this is not supported; leave it out"),
     ],
 )  # fmt: skip
 def test_what_cannot_be_carried_over_is_named(fields, wanted):
@@ -176,15 +176,15 @@ def test_an_internal_network_leads_nowhere():
 @pytest.mark.parametrize(
     ("options", "wanted"),
     [
-        ({"driver": "macvlan"}, "networks.default.driver: there is nothing like it here"),
-        ({"driver_opts": {"parent": "eth0"}}, "networks.default.driver_opts.parent: there is nothing like it here"),
-        ({"ipam": {"config": [{"subnet": "10.1.0.0/16"}]}}, "networks.default.ipam: there is nothing like it here"),
+        ({"driver": "macvlan"}, "networks.default.driver: this is not supported"),
+        ({"driver_opts": {"parent": "eth0"}}, "networks.default.driver_opts.parent: this is not supported"),
+        ({"ipam": {"config": [{"subnet": "10.1.0.0/16"}]}}, "networks.default.ipam: this is not supported"),
         (
             {"external": True},
-            "networks.default.external: there is nothing like it here; leave it out: workloads of one",
+            "networks.default.external: this is not supported; leave it out: workloads of one",
         ),
-        ({"internal": True}, "services.web.ports: the network is internal, and a port of the nodes leads into it"),
-        ({"internal": "perhaps"}, "networks.default.internal: there is nothing like it here"),
+        ({"internal": True}, "services.web.ports: the network is internal, but a published port exposes it"),
+        ({"internal": "perhaps"}, "networks.default.internal: this is not supported"),
     ],
 )
 def test_what_a_network_cannot_be_is_named(options, wanted):
@@ -219,7 +219,7 @@ def test_each_published_port_of_one_target_is_open():
     parsed = read(service(ports=["80:8080", "443:8080"], expose=[443]))
     (problem,) = parsed.problems
     assert problem.path == "services.web.ports"
-    assert problem.message == "443 is a port of its own, and leads to 8080 as well"
+    assert problem.message == "443 is already a port of the service and cannot also forward to 8080"
 
 
 def test_whose_a_workload_is_stands_in_its_labels():
@@ -253,17 +253,23 @@ def test_a_folder_in_memory_keeps_its_limits():
 @pytest.mark.parametrize(
     ("fields", "wanted"),
     [
-        ({"tmpfs": "/run:noexec"}, "services.web.tmpfs: there is nothing like 'noexec' here; leave it out"),
-        ({"tmpfs": "/run:size=half"}, "services.web.tmpfs: 'half' is not a size; write one such as 512M"),
-        ({"entrypoint": []}, "services.web.entrypoint: it takes the image's away, and nothing else is to run"),
-        ({"command": []}, "services.web.command: the image's cannot be taken away alone; write the entrypoint"),
+        ({"tmpfs": "/run:noexec"}, "services.web.tmpfs: 'noexec' is not supported; leave it out"),
+        ({"tmpfs": "/run:size=half"}, "services.web.tmpfs: 'half' is not a size; write a size such as 512M"),
+        (
+            {"entrypoint": []},
+            "services.web.entrypoint: it clears the image's entrypoint, and there is no command to run",
+        ),
+        (
+            {"command": []},
+            "services.web.command: the image's command cannot be cleared without setting an entrypoint; set the entrypoint",
+        ),
         (
             {"deploy": {"placement": {"constraints": ["node.labels.a == 1", "node.labels.a == 2"]}}},
-            "services.web.deploy.placement.constraints[1]: a is to be 1 and 2: no node is both; remove one of the two",
+            "services.web.deploy.placement.constraints[1]: a must be both 1 and 2, so no node matches; remove one of the two",
         ),
         (
             {"deploy": {"placement": {"constraints": ["node.platform.arch==x86_64"]}}, "platform": "linux/arm64"},
-            "services.web.platform: arch is to be amd64 and arm64",
+            "services.web.platform: arch must be both amd64 and arm64",
         ),
         ({"volumes": [{"type": "tmpfs", "target": "/a", "tmpfs": {"size": "x"}}]}, "volumes[0].tmpfs.size: 'x' is not"),
     ],

@@ -241,27 +241,27 @@ MAIN = f"{POD}.containers[0]"
 @pytest.mark.parametrize(
     ("document", "wanted"),
     [
-        (deployment(pod={"initContainers": [{"name": "a"}]}), f"{POD}.initContainers: there is nothing like it here"),
+        (deployment(pod={"initContainers": [{"name": "a"}]}), f"{POD}.initContainers: this is not supported"),
         (deployment(pod={"serviceAccountName": "robot"}), f"{POD}.serviceAccountName"),
-        (deployment(pod={"restartPolicy": "Never"}), f"{POD}.restartPolicy: there is nothing"),
-        (deployment(pod={"colour": "red"}), f"{POD}.colour: there is nothing like it here; leave it out"),
+        (deployment(pod={"restartPolicy": "Never"}), f"{POD}.restartPolicy: this is not supported"),
+        (deployment(pod={"colour": "red"}), f"{POD}.colour: this is not supported; leave it out"),
         (deployment(container={"lifecycle": {"postStart": {"exec": {}}}}), f"{MAIN}.lifecycle.postStart"),
-        (deployment(container={"securityContext": {"allowPrivilegeEscalation": True}}), "no program here"),
+        (deployment(container={"securityContext": {"allowPrivilegeEscalation": True}}), "always disabled"),
         (deployment(container={"resources": {"limits": {"nvidia.com/gpu": 1}}}), "limits.nvidia.com/gpu"),
-        (deployment(container={"envFrom": [{"secretRef": {"name": "a"}}]}), "name its keys under env"),
+        (deployment(container={"envFrom": [{"secretRef": {"name": "a"}}]}), "list its keys under env"),
         (deployment(container={"env": [SECRET], "args": ["-p=$(PASSWORD)"]}), "a command line cannot refer"),
         (deployment(container={"envFrom": [{"configMapRef": {"name": "x"}}]}), "there is no ConfigMap 'x'"),
         (deployment(container={"volumeMounts": [{"name": "a", "mountPath": "/a", "subPath": "b"}]}), "subPath"),
-        (deployment(pod={"volumes": [{"name": "d", "persistentVolumeClaim": {"claimName": "d"}}]}), "keep data"),
-        (deployment(pod={"volumes": [{"name": "d", "emptyDir": {"medium": "Memory"}}]}), "volumes in memory"),
+        (deployment(pod={"volumes": [{"name": "d", "persistentVolumeClaim": {"claimName": "d"}}]}), "persistent data"),
+        (deployment(pod={"volumes": [{"name": "d", "emptyDir": {"medium": "Memory"}}]}), "kept in memory"),
         (deployment(selector={"matchLabels": {"app": "api"}}), "the workload has no label app=api"),
-        (deployment(paused=True), "spec.paused: there is nothing like it here; use `cloudlessctl rollout pause`"),
+        (deployment(paused=True), "spec.paused: this is not supported; use `cloudlessctl rollout pause`"),
         (deployment("StatefulSet", volumeClaimTemplates=[{}]), "spec.volumeClaimTemplates"),
-        (deployment("DaemonSet", updateStrategy={"type": "OnDelete"}), "replicas are always updated"),
-        (deployment("DaemonSet", updateStrategy={"rollingUpdate": {"maxUnavailable": "10%"}}), "of an unknown number"),
-        (deployment("ReplicaSet"), "the kind ReplicaSet cannot be carried over"),
-        ({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress"}, "the kind Ingress cannot be carried over"),
-        ({"apiVersion": "traefik.io/v1alpha1", "kind": "IngressRoute"}, "the kind IngressRoute cannot be carried over"),
+        (deployment("DaemonSet", updateStrategy={"type": "OnDelete"}), "OnDelete is not supported: replicas are always updated"),
+        (deployment("DaemonSet", updateStrategy={"rollingUpdate": {"maxUnavailable": "10%"}}), "unknown replica count"),
+        (deployment("ReplicaSet"), "the kind ReplicaSet is not supported"),
+        ({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress"}, "the kind Ingress is not supported"),
+        ({"apiVersion": "traefik.io/v1alpha1", "kind": "IngressRoute"}, "the kind IngressRoute is not supported"),
         (deployment(template="x"), "spec.template: expected a mapping, got the text 'x'"),
         (deployment(minReadySeconds="soon"), "spec.minReadySeconds: expected a whole number"),
         (deployment(container={"image": 7}), "spec.containers[0].image: expected text"),
@@ -276,9 +276,9 @@ def test_what_cannot_be_carried_over_is_named(document, wanted):
 @pytest.mark.parametrize(
     ("spec", "wanted"),
     [
-        ({"type": "LoadBalancer"}, "use NodePort, and let your router or name server lead to the nodes"),
-        ({"type": "NodePort"}, "spec.ports[0].nodePort: a port of the nodes needs its number"),
-        ({"clusterIP": "10.0.0.7"}, "the fabric gives each service its address"),
+        ({"type": "LoadBalancer"}, "use NodePort, and point your router or DNS at the nodes"),
+        ({"type": "NodePort"}, "spec.ports[0].nodePort: a node port needs an explicit number"),
+        ({"clusterIP": "10.0.0.7"}, "the fabric allocates each service's address"),
         ({"externalTrafficPolicy": "Local"}, "spec.externalTrafficPolicy"),
     ],
 )
@@ -312,7 +312,9 @@ def test_what_ends_at_once_does_not_stay_for_ever():
     completion = only(read(job_of(ttlSecondsAfterFinished=0))).spec.completion
     assert completion.ttl_after_finished_ms == 1000, "0 would be never"
     (problem,) = read(job_of(activeDeadlineSeconds=0)).problems
-    assert "spec.activeDeadlineSeconds: 0 would end it before it begins; leave it out" in str(problem)
+    assert "spec.activeDeadlineSeconds: a deadline of 0 would terminate the job before it starts; leave it out" in str(
+        problem
+    )
 
 
 def test_selectors_that_contradict_each_other_are_named():
@@ -325,7 +327,7 @@ def test_selectors_that_contradict_each_other_are_named():
 
     assert only(read(deployment(pod=pod("ssd")))).spec.placement.node_selector == {"disk": "ssd"}
     (problem,) = problems(deployment(pod=pod("hdd")))
-    assert "disk is to be ssd and hdd: no node is both; remove one of the two" in problem
+    assert "disk must be both ssd and hdd, so no node matches; remove one of the two" in problem
 
 
 @pytest.mark.parametrize("config", ["site", "other"])
@@ -356,4 +358,4 @@ def test_services_that_prefer_what_is_near(word):
     document = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": spec}
     assert read(document).services[0].spec.prefer_close
     found = problems({**document, "spec": {**spec, "trafficDistribution": "Elsewhere"}})
-    assert any("spec.trafficDistribution: there is nothing like it here" in problem for problem in found), found
+    assert any("spec.trafficDistribution: this is not supported" in problem for problem in found), found

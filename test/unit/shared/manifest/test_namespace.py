@@ -39,7 +39,7 @@ def ctl(tmp_path: Path) -> Iterator[Ctl]:
         ("metadata: {name: Not A Name}\n", "metadata.name: 'Not A Name' is not a valid name"),
         ("metadata: {name: team, nmae: team}\n", "metadata.nmae: "),
         ("metadata: {name: team, labels: {a: '/'}}\n", "metadata.labels.a: '/' is not a label value"),
-        ("metadata: {name: team, namespace: other}\n", "metadata.namespace: a namespace is in no other"),
+        ("metadata: {name: team, namespace: other}\n", "metadata.namespace: a namespace cannot be in a namespace"),
         ("metadata: {name: team}\nfoo: 1\n", "foo: "),
     ],
 )

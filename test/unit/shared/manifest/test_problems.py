@@ -35,7 +35,7 @@ def test_the_frame_is_well_formed() -> None:
 
 
 # What is changed in the frame (a line and its replacement, or text to append) and the one problem it causes.
-NAME = "write a name in lower case, such as api.example.com, or *.example.com for all below it"
+NAME = "write a lower-case name such as api.example.com, or *.example.com for all subdomains"
 CASES: dict[str, tuple[str, str, int, str, str, str]] = {
     "unknown field, misspelt": (
         "      image: nginx:1.27", "      imagee: nginx:1.27", 8, "spec.containers[0].imagee",
@@ -142,7 +142,7 @@ CASES: dict[str, tuple[str, str, int, str, str, str]] = {
     ),
     "size without a unit": (
         "", "      resources: {limits: {memory: 128}}\n", 9, "spec.containers[0].resources.limits.memory",
-        "128 bytes are too few to start in", "use at least 1Mi; a unit may be missing, as in 128Mi",
+        "a memory limit of 128 bytes is too low", "use at least 1Mi; a unit may be missing, as in 128Mi",
     ),
     "request above limit": (
         "", "      resources: {requests: {memory: 2Gi}, limits: {memory: 1Gi}}\n", 9,
@@ -214,11 +214,11 @@ CASES: dict[str, tuple[str, str, int, str, str, str]] = {
     ),
     "a command without an image": (
         "      image: nginx:1.27", "      module: hello:1\n      command: [x]", 9, "spec.containers[0].command",
-        "command goes with an image", "write the whole argv in args",
+        "command requires an image", "write the whole argv in args",
     ),
     "a module that is asked how it is": (
         "      image: nginx:1.27", "      module: hello:1\n      livenessProbe: {exec: {command: [x]}}", 9,
-        "spec.containers[0].livenessProbe", "nothing can ask a module how it is", "leave the probe out, or the module",
+        "spec.containers[0].livenessProbe", "a module does not support probes", "remove the probe or the module",
     ),
     "bad image": (
         "      image: nginx:1.27", "      image: Nginx:1.27", 8, "spec.containers[0].image",
@@ -239,7 +239,7 @@ CASES: dict[str, tuple[str, str, int, str, str, str]] = {
     ),
     "bad variable name": (
         "", "      env: [{name: 1A, value: x}]\n", 9, "spec.containers[0].env[0].name",
-        "'1A' is not a variable's name", "use letters, digits, _, . and -, not starting with a digit",
+        "'1A' is not a valid variable name", "use letters, digits, _, . and -, not starting with a digit",
     ),
     "port out of range": (
         "", "      ports: [{containerPort: 70000}]\n", 9, "spec.containers[0].ports[0].containerPort",
@@ -314,13 +314,13 @@ CASES: dict[str, tuple[str, str, int, str, str, str]] = {
     ),
     "backoff upside down": (
         "", "  restartPolicy: {backoff: {initial: 1m, max: 1s}}\n", 9, "spec.restartPolicy.backoff.max",
-        "the longest backoff is shorter than the first", "lower backoff.initial or raise backoff.max",
+        "the maximum backoff is shorter than the initial backoff", "lower backoff.initial or raise backoff.max",
     ),
     # Known, but not honoured by this version.
     "secret without a key": (
         "", "      env: [{name: A, valueFrom: {secretKeyRef: {name: db}}}]\n", 9,
         "spec.containers[0].env[0].valueFrom.secretKeyRef.key", "a key is required",
-        "see what it has: cloudlessctl secret describe NAME",
+        "list its keys with: cloudlessctl secret describe NAME",
     ),
     "secret and value": (
         "", "      env: [{name: A, value: x, valueFrom: {secretKeyRef: {name: db, key: k}}}]\n", 9,
@@ -329,16 +329,16 @@ CASES: dict[str, tuple[str, str, int, str, str, str]] = {
     "value of a ConfigMap": (
         "", "      env: [{name: A, valueFrom: {configMapKeyRef: {name: c, key: k}}}]\n", 9,
         "spec.containers[0].env[0].valueFrom.configMapKeyRef",
-        "the field 'configMapKeyRef' is not supported by this version", "give a value",
+        "the field 'configMapKeyRef' is not supported by this version", "set a literal value",
     ),
     "a module's name": (
         "      image: nginx:1.27", "      module: a b", 8, "spec.containers[0].module",
-        "'a b' is not a module's reference",
-        "write registry/name:tag, or the name that `cloudlessctl image import FILE.wasm --reference` gave it",
+        "'a b' is not a module reference",
+        "write registry/name:tag, or the name given to `cloudlessctl image import FILE.wasm --reference`",
     ),
     "another port on the host's network": (
         "", "      ports: [{containerPort: 80, hostPort: 8080}]\n  securityContext: {hostNetwork: true}\n", 9,
-        "spec.containers[0].ports[0].hostPort", "on the host's network port 80 is the host's port 80",
+        "spec.containers[0].ports[0].hostPort", "with hostNetwork, container port 80 is always host port 80",
         "leave it out",
     ),
     "the host's network for one container": (
@@ -357,27 +357,27 @@ CASES: dict[str, tuple[str, str, int, str, str, str]] = {
     ),
     "privileged with users of its own": (
         "", "      securityContext: {privileged: true}\n  securityContext: {hostUsers: false}\n", 9,
-        "spec.containers[0].securityContext.privileged", "users of its own have no rights on the host",
+        "spec.containers[0].securityContext.privileged", "host access does not work in a user namespace",
         "remove it, or hostUsers",
     ),
     "a user that it does not have": (
         "", "  securityContext: {hostUsers: false, runAsUser: 65536}\n", 9, "spec.securityContext.runAsUser",
-        "65536 is none of the 65536 ids that hostUsers: false gives", "use at most 65535",
+        "65536 is outside the 65536 ids available with hostUsers: false", "use at most 65535",
     ),
     "users of its own in a virtual machine": (
         "", "  securityContext: {hostUsers: false, runtimeClassName: kata}\n", 9,
-        "spec.securityContext.runtimeClassName", "the runtime class kata keeps users apart by itself",
+        "spec.securityContext.runtimeClassName", "the runtime class kata already isolates users",
         "remove one of the two",
     ),
     "a privileged process": (
         "      image: nginx:1.27", "      process: [sleep]\n      securityContext: {privileged: true}", 9,
-        "spec.containers[0].securityContext.privileged", "a process is never privileged",
-        "leave it out, or run an image alone",
+        "spec.containers[0].securityContext.privileged", "a process cannot be privileged",
+        "leave it out, or use only an image",
     ),
     "a process with users of its own": (
         "      image: nginx:1.27", "      process: [sleep]\n  securityContext: {hostUsers: false}", 9,
-        "spec.securityContext.hostUsers", "a process has no namespaces to choose",
-        "leave it out, or run an image alone",
+        "spec.securityContext.hostUsers", "a process does not support namespace options",
+        "leave it out, or use only an image",
     ),
     "canary": (
         "", "  rollout: {strategy: Canary}\n", 9, "spec.rollout.canary.steps",
@@ -391,7 +391,7 @@ CASES: dict[str, tuple[str, str, int, str, str, str]] = {
     ),
     "seccomp profile from a file without its name": (
         "", "  securityContext: {seccompProfile: {type: Localhost}}\n", 9, "spec.securityContext.seccompProfile.path",
-        "the type Localhost needs a path", "name a profile of the device",
+        "the type Localhost needs a path", "name a profile that is installed on the device",
     ),
     "a budget where disruptions are spoken of": (
         "", "  disruption: {minAvailable: 1}\n", 9, "spec.disruption.minAvailable", "unknown field 'minAvailable'",
@@ -399,8 +399,8 @@ CASES: dict[str, tuple[str, str, int, str, str, str]] = {
     ),
     "seccomp profile in another folder": (
         "", "  securityContext: {seccompProfile: {type: Localhost, path: ../etc/passwd}}\n", 9,
-        "spec.securityContext.seccompProfile.path", "'../etc/passwd' is not the name of a profile",
-        "use a name without folders, such as mine.json",
+        "spec.securityContext.seccompProfile.path", "'../etc/passwd' is not a valid profile name",
+        "use a file name without directories, such as mine.json",
     ),
     "a profile of no type": (
         "", "  securityContext: {appArmorProfile: {type: Strict}}\n", 9, "spec.securityContext.appArmorProfile.type",
@@ -408,62 +408,62 @@ CASES: dict[str, tuple[str, str, int, str, str, str]] = {
     ),
     "a kernel setting of the host": (
         "", "  securityContext: {sysctls: [{name: kernel.panic, value: 1}]}\n", 9,
-        "spec.securityContext.sysctls[0].name", "'kernel.panic' is not a setting of a replica's own",
+        "spec.securityContext.sysctls[0].name", "'kernel.panic' is not an allowed sysctl",
         f"use one of {', '.join(SYSCTLS)}",
     ),
     "a value that is none": (
         "", "  securityContext: {sysctls: [{name: kernel.shmmax, value: '$(id)'}]}\n", 9,
-        "spec.securityContext.sysctls[0].value", "'$(id)' is not a value of a kernel setting", "write a number",
+        "spec.securityContext.sysctls[0].value", "'$(id)' is not a valid sysctl value", "write a number",
     ),
     "a strict filter of a process": (
         "      image: nginx:1.27",
         "      process: [x]\n      securityContext: {seccompProfile: {type: Strict}}\n", 9,
-        "spec.containers[0].securityContext.seccompProfile.type", "a process has a profile of its own, not Strict",
-        "leave it out, or run an image alone",
+        "spec.containers[0].securityContext.seccompProfile.type", "a process has a fixed profile and cannot use Strict",
+        "leave it out, or use only an image",
     ),
     "kernel settings of a process": (
         "      image: nginx:1.27",
         "      process: [x]\n  securityContext: {sysctls: [{name: kernel.shmmax, value: 65536}]}\n", 9,
-        "spec.securityContext.sysctls", "a process has no kernel settings of its own",
-        "leave it out, or run an image alone",
+        "spec.securityContext.sysctls", "a process does not support sysctls",
+        "leave it out, or use only an image",
     ),
     "an SELinux level": (
         "", "  securityContext: {seLinuxOptions: {level: 'a:b'}}\n", 9, "spec.securityContext.seLinuxOptions.level",
-        "'a:b' is not a level", "write one such as s0:c1,c2",
+        "'a:b' is not a level", "write a level such as s0:c1,c2",
     ),
     "storage limit": (
         "", "      resources: {limits: {storage: 1Ki}}\n", 9, "spec.containers[0].resources.limits.storage",
-        "1024 bytes are too few to write to", "use at least 1Mi",
+        "a storage limit of 1024 bytes is too low", "use at least 1Mi",
     ),
     "egress limit": (
         "", "      resources: {limits: {egress: 1kbps}}\n", 9, "spec.containers[0].resources.limits.egress",
-        "1kbps is too slow to answer on", "use at least 64kbps",
+        "an egress limit of 1kbps is too low", "use at least 64kbps",
     ),
     "egress limit of a process": (
         "      image: nginx:1.27", "      process: [x]\n      resources: {limits: {egress: 1Mbps}}\n", 9,
-        "spec.containers[0].resources.limits.egress", "nothing limits the egress of a process",
-        "remove it; requests.egress reserves",
+        "spec.containers[0].resources.limits.egress", "egress cannot be limited for a process",
+        "remove it; use requests.egress to reserve an amount",
     ),
     "egress to a name": (
         "", "  egress: {allow: [{cidr: example.com}]}\n", 9, "spec.egress.allow[0].cidr",
-        "'example.com' is no network of IPv4 or IPv6",
-        "write one such as 192.0.2.0/24, or 0.0.0.0/0 and ::/0 for all; a name goes into `host`",
+        "'example.com' is not an IPv4 or IPv6 network",
+        "write a CIDR such as 192.0.2.0/24, or 0.0.0.0/0 and ::/0 for all addresses; use `host` for a name",
     ),
     "egress to what is no name": (
         "", "  egress: {allow: [{host: 'https://example.com'}]}\n", 9, "spec.egress.allow[0].host",
-        "'https://example.com' is no name outside of the fabric", NAME,
+        "'https://example.com' is not a valid external host name", NAME,
     ),
     "egress to a service": (
         "", "  egress: {allow: [{host: web.shop.svc.cloudless}]}\n", 9, "spec.egress.allow[0].host",
-        "'web.shop.svc.cloudless' is no name outside of the fabric", NAME,
+        "'web.shop.svc.cloudless' is not a valid external host name", NAME,
     ),
     "egress to a name and a network": (
         "", "  egress: {allow: [{host: example.com, cidr: 192.0.2.1}]}\n", 9, "spec.egress.allow[0].host",
-        "a rule is about a network or a name", "make two rules of it",
+        "a rule has a cidr or a host, not both", "split it into two rules",
     ),
     "egress to an address with a mask": (
         "", "  egress: {allow: [{cidr: 192.0.2.1/24}]}\n", 9, "spec.egress.allow[0].cidr",
-        "'192.0.2.1/24' is no network of IPv4 or IPv6", "write 192.0.2.0/24, or 192.0.2.1 for this address alone",
+        "'192.0.2.1/24' is not an IPv4 or IPv6 network", "write 192.0.2.0/24, or 192.0.2.1 for only this address",
     ),
     "egress to a port that cannot be": (
         "", "  egress: {allow: [{cidr: 192.0.2.1, ports: [443, 70000]}]}\n", 9, "spec.egress.allow[0].ports[1]",
@@ -471,7 +471,7 @@ CASES: dict[str, tuple[str, str, int, str, str, str]] = {
     ),
     "egress with a protocol of no port": (
         "", "  egress: {allow: [{cidr: 192.0.2.1, protocol: UDP}]}\n", 9, "spec.egress.allow[0].protocol",
-        "a protocol is about ports, and there are none", "remove it, or add ports",
+        "a protocol requires ports", "remove it, or add ports",
     ),
     "egress to too many ports": (
         "", f"  egress: {{allow: [{{cidr: 192.0.2.1, ports: {[*range(1, 17)]}}}]}}\n", 9, "spec.egress.allow[0].ports",
@@ -483,11 +483,11 @@ CASES: dict[str, tuple[str, str, int, str, str, str]] = {
     ),
     "egress from the host's network": (
         "", "  securityContext: {hostNetwork: true}\n  egress: {}\n", 10, "spec.egress",
-        "what is on the host's network is not held to it", "remove one of the two",
+        "egress rules do not apply with hostNetwork", "remove one of the two",
     ),
     "egress of a process": (
         "      image: nginx:1.27", "      process: [x]\n  egress: {}\n", 9, "spec.egress",
-        "only containers of an image are held to it", "remove it, or use an image",
+        "egress rules apply only to containers with an image", "remove it, or use an image",
     ),
     "volume without a kind": (
         "", "  volumes: [{name: data}]\n", 9, "spec.volumes[0]", "a volume needs a kind",
@@ -495,7 +495,7 @@ CASES: dict[str, tuple[str, str, int, str, str, str]] = {
     ),
     "volume of two kinds": (
         "", "  volumes: [{name: data, ephemeral: {}, secret: {name: a}}]\n", 9, "spec.volumes[0]",
-        "ephemeral and secret are two volumes",
+        "a volume has one kind, not ephemeral and secret",
         "write one of ephemeral: {}, config: {files: {...}} and secret: {name: ...}",
     ),
     "volume of no files": (
@@ -504,7 +504,7 @@ CASES: dict[str, tuple[str, str, int, str, str, str]] = {
     ),
     "volume with a path for a file": (
         "", "  volumes: [{name: data, config: {files: {../x: a}}}]\n", 9, "spec.volumes[0].config.files.../x",
-        "'../x' is not a file's name", "use letters, digits, -, _ and .",
+        "'../x' is not a valid file name", "use letters, digits, -, _ and .",
     ),
     "volume of a secret without a name": (
         "", "  volumes: [{name: data, secret: {}}]\n", 9, "spec.volumes[0].secret.name", "a name is required",
@@ -512,7 +512,7 @@ CASES: dict[str, tuple[str, str, int, str, str, str]] = {
     ),
     "volume that is too small": (
         "", "  volumes: [{name: data, ephemeral: {sizeLimit: 10}}]\n", 9, "spec.volumes[0].ephemeral.sizeLimit",
-        "10 bytes are too few", "use at least 1Mi",
+        "a size limit of 10 bytes is too low", "use at least 1Mi",
     ),
     "volumes of one name": (
         "", "  volumes: [{name: data, ephemeral: {}}, {name: data, ephemeral: {}}]\n", 9, "spec.volumes[1].name",
@@ -524,19 +524,19 @@ CASES: dict[str, tuple[str, str, int, str, str, str]] = {
     ),
     "mount over the kernel's files": (
         "", "      volumeMounts: [{name: a, mountPath: /proc/sys}]\n  volumes: [{name: a, ephemeral: {}}]\n", 9,
-        "spec.containers[0].volumeMounts[0].mountPath", "'/proc/sys' is the kernel's",
-        "write a folder of the container such as /data",
+        "spec.containers[0].volumeMounts[0].mountPath", "'/proc/sys' is reserved for the kernel",
+        "write a directory in the container, such as /data",
     ),
     "mount outside": (
         "", "      volumeMounts: [{name: a, mountPath: /data/../etc}]\n  volumes: [{name: a, ephemeral: {}}]\n", 9,
-        "spec.containers[0].volumeMounts[0].mountPath", "'/data/../etc' is not in its shortest form",
-        "write a folder of the container such as /data",
+        "spec.containers[0].volumeMounts[0].mountPath", "'/data/../etc' is not normalized",
+        "write a directory in the container, such as /data",
     ),
     "mount into a process": (
         "      image: nginx:1.27",
         "      process: [x]\n      volumeMounts: [{name: a, mountPath: /a}]\n  volumes: [{name: a, ephemeral: {}}]\n",
-        9, "spec.containers[0].volumeMounts", "volumes are mounted into images, not a process",
-        "leave it out, or run an image alone",
+        9, "spec.containers[0].volumeMounts", "volumes require an image and cannot be mounted in a process",
+        "leave it out, or use only an image",
     ),
     # The header.
     "kind of a later version": (
