@@ -1,5 +1,5 @@
-# One workload for all kinds of devices: a container where there is containerd, a WebAssembly module on a phone, a plain
-# process elsewhere. Each replica runs as the first of the three that its device can.
+# One workload for all device types: a container on nodes with containerd, a WebAssembly module on a phone, and a plain
+# process elsewhere. Each replica uses the first of the three that its device supports.
 #
 #   cloudlessctl image import hello.wasm --reference hello:1
 #   cloudlessctl apply -f config/examples/any-device.yaml

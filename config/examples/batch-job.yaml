@@ -1,4 +1,4 @@
-# Eight pieces of work, three at a time; tried again where they fail, deleted an hour after the end.
+# A job of eight completions, three in parallel. Failures are retried; the job is deleted an hour after it finishes.
 #
 #   cloudlessctl apply -f config/examples/batch-job.yaml
 #   cloudlessctl wait workload/batch --for complete

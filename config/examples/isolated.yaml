@@ -1,7 +1,6 @@
-# A replica that may do little: a strict filter of system calls, no capability, users that are nobody's on the device
-# (Linux 5.19), nothing written but to its volume, limits of memory, processes, disk and what it sends, and nobody outside
-# of the fabric to connect to.
-# `cloudlessctl explain workload.spec.securityContext` has the rest.
+# A hardened replica: a strict seccomp profile, no capabilities, a user namespace (Linux 5.19), a read-only root file
+# system, limits on memory, processes, disk and egress bandwidth, and no connections to hosts outside the fabric. See
+# `cloudlessctl explain workload.spec.securityContext` for the other options.
 apiVersion: cloudless.dev/v1
 kind: Workload
 metadata:

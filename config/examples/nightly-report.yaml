@@ -1,5 +1,5 @@
-# Every night at half past two in Berlin, whatever the clocks do there: on the night without a half past two it runs at
-# the change, on the night with two of them once. A run that was missed while everything was off is made up for, once.
+# Runs every night at 02:30 Berlin time. When daylight saving time skips 02:30, it runs at the clock change; when 02:30
+# occurs twice, it runs once. If runs were missed while the fabric was down, one catch-up run starts.
 #
 #   cloudlessctl apply -f config/examples/nightly-report.yaml
 #   cloudlessctl describe workload nightly-report

@@ -1,4 +1,4 @@
-# One replica on each matching node (type: system), on nodes that are tainted, too.
+# One replica on each matching node (type: system), including tainted nodes.
 apiVersion: cloudless.dev/v1
 kind: Workload
 metadata:

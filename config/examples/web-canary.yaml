@@ -1,5 +1,5 @@
-# A careful rollout: a tenth of the replicas first, then half of them until somebody promotes the rest. Change the image
-# and apply again to see it.
+# A canary rollout: 10% of the replicas first, then 50% until the rollout is promoted manually. Change the image and apply
+# again to start it.
 #
 #   cloudlessctl apply -f config/examples/web-canary.yaml --wait
 #   cloudlessctl rollout status workload/web-canary

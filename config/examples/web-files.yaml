@@ -1,4 +1,4 @@
-# Configuration and a certificate as files of a container. The certificate comes from a secret, and no disk has it in clear:
+# Mounts configuration and a certificate as files. The certificate comes from a secret and is never on disk in plaintext.
 #
 #   cloudlessctl secret create tls web-tls --cert fullchain.pem --key privkey.pem
 #   cloudlessctl apply -f config/examples/web-files.yaml

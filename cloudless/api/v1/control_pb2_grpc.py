@@ -63,15 +63,15 @@ class EnrollmentServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def Readmit(self, request, context):
-        """A new certificate for a known node whose last one has expired, for the same key, once an administrator has approved
-        of it: by a join token for just this name, which is used up.
+        """Issues a new certificate, for the same key, to a known node whose certificate has expired. Requires an
+        administrator's approval in the form of a join token for exactly this node name, which the call consumes.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def JoinCoordinator(self, request, context):
-        """Admits a coordinator; it then fetches the rest with its certificate (MemberService).
+        """Admits a coordinator, which then uses its certificate to fetch the fabric's identity (MemberService).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -432,21 +432,22 @@ class NodeServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def GetPath(self, request, context):
-        """How one node reaches another, tried now.
+        """Probes and returns the network path from one node to another.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Ping(self, request, context):
-        """Messages from one node to another, or connections to a service or a replica: an answer for each.
+        """Sends probes from one node to another, or opens connections to a service or a replica. Streams one result per
+        probe.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DiagnoseNetwork(self, request, context):
-        """What each node finds when it looks at its part of the network between nodes, by id.
+        """Runs the overlay network checks on each node and returns the findings, ordered by node id.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -856,7 +857,7 @@ class WorkloadServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def ApplyWorkloads(self, request, context):
-        """Creates or updates many; says of each what changed.
+        """Creates or updates several workloads and reports the change to each.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -899,7 +900,7 @@ class WorkloadServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def ControlRollout(self, request, context):
-        """Pause, resume, promote or undo.
+        """Pauses, resumes, promotes or undoes a rollout.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -912,7 +913,7 @@ class WorkloadServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def StartRun(self, request, context):
-        """A run of a job or cron, now.
+        """Starts a run of a job or cron immediately.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -956,21 +957,22 @@ class WorkloadServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def PortForward(self, request_iterator, context):
-        """One TCP connection to a port of a replica.
+        """Forwards one TCP connection to a port of a replica.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Copy(self, request_iterator, context):
-        """Files into a container or out of it, as a tar stream.
+        """Copies files into or out of a container as a tar stream.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetUsage(self, request, context):
-        """What the containers of replicas use now, asked of their nodes. Partial: names the nodes that did not answer.
+        """Queries nodes for the current resource usage of replicas' containers. The result may be partial; it names the nodes
+        that did not respond.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -1710,14 +1712,14 @@ class ImageServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def PullImage(self, request, context):
-        """Has a node pull an image from its registry. Answers how far it is from time to time, and last the image.
+        """Makes a node pull an image from its registry. Streams progress updates, followed by the image.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def PruneImages(self, request, context):
-        """Removes from a node what nothing there uses and nothing pins.
+        """Removes the unused, unpinned images from a node.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -1925,14 +1927,14 @@ class UserServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def WhoAmI(self, request, context):
-        """Who the caller is, and what it may do.
+        """Returns the caller's identity and permissions.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RenewUserCertificate(self, request, context):
-        """A fresh certificate for the calling person.
+        """Issues a new certificate for the calling user.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -2278,7 +2280,7 @@ class ClusterServiceServicer(object):
     """Missing associated documentation comment in .proto file."""
 
     def GetStatus(self, request, context):
-        """Of the asked coordinator, from its own state: answered without a leader too.
+        """Returns the status of the called coordinator from its local state. Works without a leader.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -2291,7 +2293,7 @@ class ClusterServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def AddCoordinator(self, request, context):
-        """A join token for one new coordinator.
+        """Creates a join token for one new coordinator.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -2316,7 +2318,8 @@ class ClusterServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def Backup(self, request, context):
-        """One consistent, checksummed file (cloudless.backup), keys included: whoever has it can be this fabric.
+        """Streams one consistent, checksummed backup file (cloudless.backup). It includes the keys, so its holder can
+        impersonate the fabric.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -2562,8 +2565,8 @@ class ClusterService(object):
 
 
 class PlanningServiceStub(object):
-    """What the scheduler thinks and would do. Nothing here changes anything; all of it is computed by the code that decides,
-    on a snapshot of the state.
+    """Explains and previews scheduling decisions. All methods are read-only and run the real scheduler on a snapshot of the
+    state.
     """
 
     def __init__(self, channel):
@@ -2590,26 +2593,27 @@ class PlanningServiceStub(object):
 
 
 class PlanningServiceServicer(object):
-    """What the scheduler thinks and would do. Nothing here changes anything; all of it is computed by the code that decides,
-    on a snapshot of the state.
+    """Explains and previews scheduling decisions. All methods are read-only and run the real scheduler on a snapshot of the
+    state.
     """
 
     def ExplainPlacement(self, request, context):
-        """Why a replica is where it is, or nowhere: every filter, every term, and what would make it fit.
+        """Explains why a replica is on its node or is pending: every filter, every score term, and the changes that would
+        make it fit.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def PlanWorkloads(self, request, context):
-        """What an apply of these manifests would do.
+        """Previews the effects of applying these manifests.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Simulate(self, request, context):
-        """What would happen if nodes went away, at a time.
+        """Predicts the effects of losing nodes at a given time.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -2642,8 +2646,8 @@ def add_PlanningServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class PlanningService(object):
-    """What the scheduler thinks and would do. Nothing here changes anything; all of it is computed by the code that decides,
-    on a snapshot of the state.
+    """Explains and previews scheduling decisions. All methods are read-only and run the real scheduler on a snapshot of the
+    state.
     """
 
     @staticmethod

@@ -65,7 +65,7 @@ class DiscoveryServiceServicer(object):
     """Missing associated documentation comment in .proto file."""
 
     def PutService(self, request, context):
-        """Creates or replaces a service. Its virtual IP stays the same for its life.
+        """Creates or replaces a service. Its virtual IP does not change during its lifetime.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -84,7 +84,7 @@ class DiscoveryServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def WatchServices(self, request, context):
-        """The services, then each change of one or of its endpoints.
+        """Streams the current services, then each change to a service or its endpoints.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

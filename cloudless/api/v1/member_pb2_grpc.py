@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class MemberServiceStub(object):
-    """Callers are coordinators that the fabric has admitted and not removed.
+    """Callers must be current coordinators of the fabric.
     """
 
     def __init__(self, channel):
@@ -58,11 +58,11 @@ class MemberServiceStub(object):
 
 
 class MemberServiceServicer(object):
-    """Callers are coordinators that the fabric has admitted and not removed.
+    """Callers must be current coordinators of the fabric.
     """
 
     def FetchIdentity(self, request, context):
-        """What every coordinator holds and no log may: the authority and the key of join tokens.
+        """Returns the secrets that every coordinator holds outside the log: the CA and the signing key of join tokens.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -76,15 +76,15 @@ class MemberServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def Observe(self, request, context):
-        """What the agents connected to the answering coordinator say, once per heartbeat interval, for as long as asked; who
-        connects or leaves in between is told at once.
+        """Streams the status reports of the agents connected to the called coordinator, once per heartbeat interval. Connects
+        and disconnects are reported immediately.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RelayChannel(self, request_iterator, context):
-        """A channel to a node that is connected to the answering coordinator: frames as in SessionService.Channel.
+        """Relays a channel to a node connected to the called coordinator. Frames are as in SessionService.Channel.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -122,7 +122,7 @@ def add_MemberServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class MemberService(object):
-    """Callers are coordinators that the fabric has admitted and not removed.
+    """Callers must be current coordinators of the fabric.
     """
 
     @staticmethod

@@ -67,7 +67,7 @@ class PolicyServiceServicer(object):
     """
 
     def PutPolicy(self, request, context):
-        """Creates or replaces a policy. One without a namespace is of the whole fabric.
+        """Creates or replaces a policy. A policy without a namespace applies to the whole fabric.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -92,7 +92,7 @@ class PolicyServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def TestPolicies(self, request, context):
-        """What the policies would say of workloads, were they written now. Changes nothing.
+        """Evaluates the policies against workloads as if they were written now. Read-only.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

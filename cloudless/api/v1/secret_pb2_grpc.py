@@ -90,7 +90,7 @@ class SecretServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def RotateMasterKey(self, request, context):
-        """Wraps the data keys of all secrets with a new master key. What they encrypt stays as it is.
+        """Wraps the data keys of all secrets with a new master key. The values are not re-encrypted.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -75,42 +75,42 @@ class SessionServiceServicer(object):
     """Missing associated documentation comment in .proto file."""
 
     def Connect(self, request_iterator, context):
-        """One per agent. The node's id comes from its certificate.
+        """Opens the agent's session, one per agent. The node's id comes from its certificate.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Channel(self, request_iterator, context):
-        """One per logs, exec or import stream: the agent dials it when told to by OpenChannel.
+        """Carries one logs, exec or import stream. The agent opens it on receiving OpenChannel.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RenewCertificate(self, request, context):
-        """A fresh certificate for the caller's own id, for the same or a new key.
+        """Issues a new certificate for the caller's own id, for the same key or a new one.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetPullCredentials(self, request, context):
-        """What registries may be shown for a workload that is assigned to the caller. Kept in memory only.
+        """Returns the registry credentials of a workload assigned to the caller, which keeps them only in memory.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetSecretData(self, request, context):
-        """A secret that something assigned to the caller has as a volume.
+        """Returns the data of a secret that a replica assigned to the caller uses.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def FetchBlob(self, request_iterator, context):
-        """A blob of an image (manifest, config or layer) from another node that has it, by its digest. Only of images that the
+        """Fetches an image blob (manifest, config or layer) by digest from another node. Allowed only for images that the
         caller was assigned or told to pull.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -118,8 +118,8 @@ class SessionServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def ReachReplica(self, request_iterator, context):
-        """A TCP connection to a replica on another node, for a replica of the caller's that may connect there. For nodes that
-        have no way to others.
+        """Opens a TCP connection to a replica on another node, on behalf of a replica of the caller that may connect to it.
+        Used by nodes that have no network path to other nodes.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

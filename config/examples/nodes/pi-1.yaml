@@ -1,5 +1,4 @@
-# What people know of a device and it cannot say itself. The node has joined already; labels and taints that are not named
-# here stay as they are.
+# Sets labels and taints on a node that has already joined. Labels and taints that are not listed here are unchanged.
 #
 #   cloudlessctl apply -f config/examples/nodes/pi-1.yaml
 apiVersion: cloudless.dev/v1

@@ -1,5 +1,5 @@
-# On a node that has an image already, a workload starts from it, also one whose credentials would not get it. Where
-# tenants share nodes and must not run each other's private images, the registry has to be asked at each start.
+# A workload can start from an image cached on its node even if its credentials could not pull that image. If tenants
+# share nodes and must not run each other's private images, every start has to check with the registry.
 apiVersion: cloudless.dev/v1
 kind: Policy
 metadata: {name: always-ask-the-registry}

@@ -1,5 +1,5 @@
-# What no other rule can say, in the Common Expression Language (cel.dev). The rule is about what the expression is true
-# for; one that has no answer, as for a label that is missing, denies: ask with has() or `in` first.
+# Custom conditions in the Common Expression Language (cel.dev). A rule matches when its expression is true. An expression
+# that fails, for example on a missing label, denies the write: test with has() or `in` first.
 apiVersion: cloudless.dev/v1
 kind: Policy
 metadata: {name: expressions}

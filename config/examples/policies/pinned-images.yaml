@@ -1,4 +1,4 @@
-# In production an image is pinned by its digest, or at least not `latest`; elsewhere it is only reported.
+# In production, images must be pinned by digest or at least not use `latest`; elsewhere violations are only audited.
 apiVersion: cloudless.dev/v1
 kind: Policy
 metadata: {name: pinned-images}

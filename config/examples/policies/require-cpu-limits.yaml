@@ -1,4 +1,4 @@
-# CPU time is shared by requests; where that is not enough, limits are asked for, and bounded.
+# CPU time is shared in proportion to requests. This policy also requires CPU limits and caps them.
 apiVersion: cloudless.dev/v1
 kind: Policy
 metadata: {name: require-cpu-limits}

@@ -1,4 +1,4 @@
-# The strictest that most programs still run under; the shape of Kubernetes' "restricted" Pod Security Standard.
+# The strictest policy that most programs run under, modelled on Kubernetes' "restricted" Pod Security Standard.
 apiVersion: cloudless.dev/v1
 kind: Policy
 metadata: {name: restricted}

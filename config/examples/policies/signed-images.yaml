@@ -1,5 +1,5 @@
-# What runs in production was signed with the release key. Nodes verify it before an image starts; docs/policy.md says how
-# to sign. The key is an example: put the text of your own cosign.pub in its place.
+# Production images must be signed with the release key. Nodes verify the signature before an image starts; docs/policy.md
+# explains signing. The key is an example: replace it with the contents of your cosign.pub.
 apiVersion: cloudless.dev/v1
 kind: Policy
 metadata: {name: signed-images}

@@ -1,4 +1,4 @@
-# A policy of one namespace: written by its own administrators, it can narrow what the fabric allows, never widen it.
+# A namespaced policy, written by the namespace's administrators. It can narrow fabric-wide policies but not widen them.
 apiVersion: cloudless.dev/v1
 kind: Policy
 metadata: {name: quota, namespace: shop}

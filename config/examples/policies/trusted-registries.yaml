@@ -1,4 +1,4 @@
-# Images come from these registries alone. Whatever no allow rule of type registries accepts is denied.
+# Allows images only from these registries. An image that matches no `registries` allow rule is denied.
 apiVersion: cloudless.dev/v1
 kind: Policy
 metadata: {name: trusted-registries}

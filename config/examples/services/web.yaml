@@ -1,4 +1,4 @@
-# A name and an address that stay: web.default.svc.cloudless leads to every ready replica of the workloads with app=web.
+# A stable name and address: web.default.svc.cloudless routes to every ready replica of the workloads with app=web.
 apiVersion: cloudless.dev/v1
 kind: Service
 metadata:
