@@ -15,42 +15,49 @@ from cloudless.manifest.documents import CLASSES
 
 DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
     **{cls: docs for document in CLASSES.values() for cls, docs in document.spec_docs.items()},
-    NodeSpec: {"taints": "What keeps replicas away that do not tolerate it; taints that are not named here stay."},
+    NodeSpec: {
+        "taints": ("Taints, which repel replicas that do not tolerate them. Taints not listed here are unchanged.")
+    },
     Taint: {
         "key": "Name of the taint.",
-        "value": "Its value, which a toleration may ask for.",
-        "effect": "NoSchedule keeps new replicas away, NoExecute also those that run; PreferNoSchedule ranks it lower.",
+        "value": "Value of the taint, which a toleration may match.",
+        "effect": (
+            "NoSchedule blocks new replicas, NoExecute also evicts running ones, and PreferNoSchedule lowers the "
+            "node's score."
+        ),
     },
     spec.Metadata: {
         "name": "Name within the namespace: at most 63 of a-z, 0-9 and -.",
-        "namespace": "Namespace that the workload lives in.",
+        "namespace": "Namespace of the workload.",
         "labels": "Labels to select workloads by.",
-        "annotations": "Notes for people and programs; the fabric reads cloudless.dev/change-cause and "
-        "cloudless.dev/rebalance.",
+        "annotations": "Free-form metadata; the fabric reads cloudless.dev/change-cause and cloudless.dev/rebalance.",
     },
     spec.WorkloadSpec: {
-        "type": "service keeps a number of replicas running, system one on each matching node; job and cron end.",
-        "replicas": "How many replicas a service has, 0 to 10000.",
-        "priority": "Importance, 0 to 100; preemption needs a difference of at least 10.",
-        "containers": "What a replica runs: one or more containers that share its network.",
+        "type": (
+            "service keeps a number of replicas running, and system one on each matching node; job and cron run to "
+            "completion."
+        ),
+        "replicas": "Number of replicas of a service, 0 to 10000.",
+        "priority": "Scheduling priority, 0 to 100; preemption needs a difference of at least 10.",
+        "containers": "The containers of a replica: one or more, which share its network.",
         "shm_size_bytes": "Size of /dev/shm, which the containers of a replica share; 64Mi when left out.",
-        "placement": "Where replicas may and should run.",
-        "restart_policy": "What happens when a container ends.",
+        "placement": "Placement constraints and preferences.",
+        "restart_policy": "Whether and when a container is restarted after it exits.",
         "rollout": "How replicas are replaced when the spec changes.",
-        "disruption": "What happens while a node is away.",
+        "disruption": "Failover behaviour while a node is unreachable.",
         "termination": "How a replica is stopped.",
-        "security_context": "What containers may do; a container's own context overrides it.",
+        "security_context": "Security settings of all containers; a container's own context overrides them.",
         "schedule": "When a workload of type cron runs.",
-        "completion": "What a run of type job or cron is.",
-        "volumes": "What containers of a replica mount.",
+        "completion": "Completions, parallelism and deadlines of a job or cron run.",
+        "volumes": "Volumes that the containers of a replica can mount.",
         "image_pull_secrets": "Secrets with credentials for the registries of its images.",
-        "egress": "Where its replicas may connect to outside of the fabric; anywhere when left out.",
+        "egress": "Allowed destinations outside the fabric; unrestricted when left out.",
     },
-    spec.Egress: {"allow": "Networks and names that they may connect to; none for nowhere."},
+    spec.Egress: {"allow": "Allowed networks and host names; an empty list denies all."},
     spec.EgressRule: {
         "cidr": "A network, such as 192.0.2.0/24 or 2001:db8::/32.",
-        "host": "Instead of a network, a name such as api.example.com, or *.example.com for all below it.",
-        "ports": "Ports there; all of them, and every protocol, when left out.",
+        "host": "A host name instead of a network, such as api.example.com, or *.example.com for all subdomains.",
+        "ports": "Destination ports; all ports and protocols when left out.",
         "protocol": "TCP or UDP; both when left out.",
     },
     spec.SecretReference: {"name": "Name of a secret in the workload's namespace."},
@@ -61,159 +68,176 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "command": "Replaces the image's entrypoint.",
         "init": "Whether an init runs as process 1, to forward signals and reap orphaned processes.",
         "args": "Replaces the image's arguments.",
-        "working_dir": "Directory to start in; the image's own by default.",
+        "working_dir": "Working directory; the image's by default.",
         "env": "Environment variables.",
-        "ports": "Ports that it listens on.",
-        "resources": "What it reserves, and what it may use at most.",
+        "ports": "Ports that the container listens on.",
+        "resources": "Resource requests and limits.",
         "startup_probe": "Until it succeeds, the other probes wait; when it fails, the container restarts.",
         "liveness_probe": "When it fails, the container restarts.",
         "readiness_probe": "While it fails, the replica is not ready.",
-        "security_context": "What this container may do, over the workload's context.",
-        "image_pull_policy": "When the registry is asked for the image: Always, IfNotPresent or Never. By default "
-        "Always for :latest and for a name without a tag or digest, else IfNotPresent. What is there starts while the "
-        "registry is away.",
-        "module": "WebAssembly module, by the name that it was imported under. A container may name an image, a module "
-        "and a process: it runs as the first of them that its device can.",
-        "volume_mounts": "Where volumes are seen.",
+        "security_context": "Security settings of this container, which override the workload's.",
+        "image_pull_policy": (
+            "When to pull the image: Always, IfNotPresent or Never. The default is Always for :latest and for a name "
+            "without a tag or digest, otherwise IfNotPresent. A cached image is used if the registry is unreachable."
+        ),
+        "module": (
+            "WebAssembly module, by the name that it was imported under. A container may name an image, a module and "
+            "a process; it uses the first of them that its device supports."
+        ),
+        "volume_mounts": "Volumes to mount in the container.",
     },
     spec.EnvVar: {
         "name": "Name of the variable.",
         "value": "Its value.",
-        "value_from": "Where its value is, instead.",
+        "value_from": "Source of the value, instead of a literal value.",
     },
-    spec.ValueSource: {"secret_key_ref": "In a secret; the value is in memory alone on the node."},
-    spec.SecretKeyReference: {"name": "Name of a secret of the workload's namespace.", "key": "Which of its values."},
+    spec.ValueSource: {"secret_key_ref": "A key of a secret; the node keeps the value only in memory."},
+    spec.SecretKeyReference: {"name": "Name of a secret of the workload's namespace.", "key": "Key within the secret."},
     spec.ContainerPort: {
         "name": "Name that probes may use: at most 15 of a-z, 0-9 and -.",
         "container_port": "Number, 1 to 65535.",
         "protocol": "TCP or UDP.",
-        "host_port": "Port of the node that leads here; 0 for none.",
+        "host_port": "Port of the node that forwards to this port; 0 for none.",
     },
     spec.Resources: {
-        "requests": "What the replica reserves on its node; a limit without a request reserves the limit.",
-        "limits": "What the container may use at most.",
+        "requests": "Resources reserved on the node; a request defaults to the limit if only that is set.",
+        "limits": "Maximum resources that the container may use.",
     },
     spec.ResourceAmounts: {
         "cpu_millis": "CPU time.",
         "memory_bytes": "Memory; above its limit a container is killed. The limit is twice the request by default.",
-        "storage_bytes": "Disk space; as a limit, of what the container writes to its own file system.",
+        "storage_bytes": "Disk space; the limit applies to the container's writable layer.",
         "egress_bps": "Outgoing traffic; containers of a replica share the sum of their limits.",
         "pids": "Processes and threads.",
     },
     spec.Probe: {
-        "http": "Asks for a page; 200 to 399 is a success.",
-        "tcp": "Opens a connection.",
+        "http": "Sends an HTTP GET request; status 200 to 399 is a success.",
+        "tcp": "Opens a TCP connection.",
         "exec": "Runs a command in the container; exit code 0 is a success.",
-        "grpc": "Asks the gRPC health service.",
+        "grpc": "Calls the gRPC health service.",
         "initial_delay_ms": "Time from the start to the first probe.",
         "period_ms": "Time between probes.",
-        "timeout_ms": "A probe that takes longer has failed.",
-        "success_threshold": "Successes in a row that make it good.",
-        "failure_threshold": "Failures in a row that make it bad.",
+        "timeout_ms": "Time after which a probe attempt fails.",
+        "success_threshold": "Consecutive successes after which the probe passes.",
+        "failure_threshold": "Consecutive failures after which the probe fails.",
     },
     spec.HttpProbe: {
-        "path": "Path to ask for, starting with /.",
+        "path": "Request path, starting with /.",
         "port": "Number or name of the port.",
         "scheme": "HTTP or HTTPS.",
         "headers": "Headers to send.",
     },
     spec.TcpProbe: {"port": "Number or name of the port."},
     spec.ExecProbe: {"command": "Program and arguments."},
-    spec.GrpcProbe: {"port": "Number or name of the port.", "service": "Service to ask about; empty for the server."},
+    spec.GrpcProbe: {"port": "Number or name of the port.", "service": "Service to check; empty for the whole server."},
     spec.Placement: {
         "regions": "Preferred regions, best first.",
         "zones": "Preferred zones, best first.",
         "required": "Whether other regions and zones are ruled out.",
         "node_selector": "Labels that a node must have.",
         "require_limits": "Whether to rule out nodes that cannot enforce CPU, memory and process limits.",
-        "tolerations": "Taints that do not keep replicas away.",
-        "affinity": "Workloads to be near to.",
-        "anti_affinity": "Workloads to stay away from.",
-        "spread": "Labels to spread replicas over.",
+        "tolerations": "Taints that the replicas tolerate.",
+        "affinity": "Workloads to place replicas near.",
+        "anti_affinity": "Workloads to place replicas away from.",
+        "spread": "Topology spread constraints.",
     },
     spec.Toleration: {
         "key": "The taint's key; empty, with Exists, for every taint.",
-        "operator": "Equal compares the value; Exists takes any.",
+        "operator": "Equal compares the value; Exists matches any value.",
         "value": "The taint's value.",
         "effect": "The taint's effect; every effect when left out.",
     },
     spec.Affinity: {
-        "workload": "Workload to be near to; the workload itself when neither it nor labels are given.",
-        "match_labels": "Labels of the workloads to be near to.",
-        "topology_key": "What must be the same: node, zone, region or a node label.",
-        "required": "Whether other places are ruled out instead of ranked lower.",
-        "weight": "How much it counts where it is not required, 1 to 100; 100 outweighs all else.",
+        "workload": "Workload to place replicas near; this workload when neither a name nor labels are given.",
+        "match_labels": "Labels of the workloads to place replicas near.",
+        "topology_key": "Topology domain to share: node, zone, region or a node label.",
+        "required": "Whether other nodes are excluded instead of ranked lower.",
+        "weight": "Weight of a term that is not required, 1 to 100; 100 outweighs all other preferences.",
     },
     spec.AntiAffinity: {
-        "workload": "Workload to stay away from; the workload itself when neither it nor labels are given.",
-        "match_labels": "Labels of the workloads to stay away from.",
-        "weight": "How much it counts where it is not required, 1 to 100; 100 outweighs all else.",
-        "topology_key": "What must differ: node, zone, region or a node label.",
-        "required": "Whether it rules nodes out instead of ranking them lower.",
+        "workload": "Workload to avoid; this workload when neither a name nor labels are given.",
+        "match_labels": "Labels of the workloads to avoid.",
+        "weight": "Weight of a term that is not required, 1 to 100; 100 outweighs all other preferences.",
+        "topology_key": "Topology domain that must differ: node, zone, region or a node label.",
+        "required": "Whether conflicting nodes are excluded instead of ranked lower.",
     },
     spec.SpreadConstraint: {
-        "topology_key": "What to spread over: node, zone, region or a node label.",
-        "max_skew": "How far the fullest and the emptiest may differ, in replicas.",
-        "required": "Whether a node that would exceed it is no candidate, instead of a worse one.",
+        "topology_key": "Topology domain to spread over: node, zone, region or a node label.",
+        "max_skew": "Maximum difference in replica count between any two domains.",
+        "required": "Whether nodes that would exceed maxSkew are excluded instead of ranked lower.",
     },
     spec.RestartPolicy: {
         "policy": "Always, OnFailure (exit code not 0) or Never.",
-        "max_retries": "Restarts after which a replica has failed, 0 for no limit. For a job or cron: failures that a "
-        "run survives, 6 unless stated, -1 for none.",
+        "max_retries": (
+            "Restarts after which a replica fails; 0 for no limit. For a job or cron: failures that a run tolerates, "
+            "6 by default, -1 for none."
+        ),
         "backoff": "Time between restarts.",
     },
     spec.Backoff: {
         "initial_ms": "Time before the first restart; it doubles with each one.",
         "max_ms": "Longest time between restarts.",
-        "reset_ms": "Time of running well after which the backoff starts anew.",
+        "reset_ms": "Time without a failure after which the backoff is reset.",
     },
     spec.Rollout: {
-        "strategy": "RollingUpdate replaces replicas a few at a time; Recreate stops all of them first; Canary goes by "
-        "steps; BlueGreen starts a whole new set beside the old one and waits for `rollout promote`.",
-        "max_surge": "Replicas above the wanted number meanwhile.",
-        "max_unavailable": "Replicas below the wanted number meanwhile.",
-        "min_available": "Ready replicas that a rollout or drain never goes below.",
-        "min_ready_ms": "Time for which a new replica must be ready before it counts.",
-        "progress_deadline_ms": "Time without a further available replica after which a rollout has failed; pauses do "
-        "not count.",
-        "auto_rollback": "Whether a failed rollout goes back to the last version that was complete.",
+        "strategy": (
+            "RollingUpdate replaces replicas a few at a time; Recreate stops all of them first; Canary proceeds in "
+            "steps; BlueGreen starts a complete new set next to the old one and waits for `rollout promote`."
+        ),
+        "max_surge": "Maximum replicas above the desired count during a rollout.",
+        "max_unavailable": "Maximum replicas below the desired count during a rollout.",
+        "min_available": "Minimum number of ready replicas during a rollout or drain.",
+        "min_ready_ms": "Time for which a new replica must be ready before it counts as available.",
+        "progress_deadline_ms": (
+            "A rollout fails if no further replica becomes available within this time; pauses do not count."
+        ),
+        "auto_rollback": "Whether a failed rollout reverts to the last fully rolled out version.",
         "canary": "Steps of the strategy Canary; after the last one all replicas are replaced.",
     },
-    spec.Canary: {"steps": "How many replicas are new, and for how long, before the next step."},
+    spec.Canary: {"steps": "The steps, each with a share of new replicas and a pause."},
     spec.CanaryStep: {
-        "weight": "Percent of the replicas that are new, rounded up; weights rise from step to step.",
-        "pause_ms": "Time before the next step once they are available, or manual: until `rollout promote`.",
+        "weight": "Percentage of replicas that run the new version, rounded up; weights must increase.",
+        "pause_ms": "Pause after the step's replicas are available, or manual to wait for `rollout promote`.",
     },
     spec.Disruption: {
-        "offline_grace_ms": "Time for which a node may be away before its replicas are replaced. auto, the "
-        "default for services, is 1.5s for a stable node, and 30s or more for a node that is new, shut down "
-        "gracefully, has a record of short absences or is part of a mass disconnect.",
-        "on_reconnect": "Which copy stays when a node returns whose replica was replaced.",
-        "lease_duration_ms": "Time for which a node without a coordinator keeps its replicas running, and starts them "
-        "again after a reboot; they stop when it is over.",
+        "offline_grace_ms": (
+            "How long a node may be unreachable before its replicas are replaced. auto, the default for services, is "
+            "1.5s for a stable node, and 30s or more for a node that is new, shut down gracefully, has a record of "
+            "short absences or is part of a mass disconnect."
+        ),
+        "on_reconnect": "Which replica is kept when a node reconnects after its replica was replaced.",
+        "lease_duration_ms": (
+            "How long a node without coordinator contact keeps its replicas running and restarts them after a reboot; "
+            "they stop when the lease expires."
+        ),
     },
     spec.Termination: {
-        "grace_period_ms": "Time between the request to stop (SIGTERM) and being killed.",
-        "pre_stop": "What happens before the request to stop, while no new traffic comes; part of the grace period.",
+        "grace_period_ms": "Time between SIGTERM and SIGKILL.",
+        "pre_stop": (
+            "Hook that runs before SIGTERM, while the replica gets no new traffic; it counts towards the grace period."
+        ),
     },
     spec.PreStop: {
-        "exec": "Runs a command in each container that runs.",
-        "http": "Asks the container with this port for a page.",
-        "sleep_ms": "Waits for so long; shorter than the grace period.",
+        "exec": "Runs a command in each running container.",
+        "http": "Sends an HTTP GET request to the container that has this port.",
+        "sleep_ms": "Time to sleep; must be shorter than the grace period.",
     },
     spec.Schedule: {
         "cron": "Minute, hour, day of month, month, day of week, as in */5 * * * *; or @hourly, @daily, @weekly.",
         "time_zone": "Time zone of the IANA database; UTC when left out.",
-        "concurrency": "While one runs, the next starts beside it (Allow), is left out (Forbid) or ends it (Replace).",
-        "missed": "What becomes of runs that were due while nothing could start them: Skip, RunOnce or RunAll.",
-        "history": "Finished runs that are kept.",
-        "suspend": "Whether it is on hold.",
+        "concurrency": (
+            "If a run is still active, the next one starts anyway (Allow), is skipped (Forbid) or replaces it "
+            "(Replace)."
+        ),
+        "missed": "How missed runs are handled: Skip, RunOnce or RunAll.",
+        "history": "Number of finished runs to keep.",
+        "suspend": "Whether the schedule is suspended.",
     },
     spec.Completion: {
-        "parallelism": "Replicas at the same time.",
+        "parallelism": "Maximum replicas that run in parallel.",
         "completions": "Replicas that must succeed.",
-        "ttl_after_finished_ms": "Time after its end after which it is deleted; never when left out.",
-        "active_deadline_ms": "Time after which a run has failed; none when left out.",
+        "ttl_after_finished_ms": "Time after finishing at which the job is deleted; never when left out.",
+        "active_deadline_ms": "Time after which a run fails; no deadline when left out.",
     },
     spec.SecurityContext: {
         "run_as_non_root": "Refuse to run as user 0.",
@@ -221,24 +245,26 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "run_as_group": "Group id to run as.",
         "read_only_root_filesystem": "Mount the container's root read-only.",
         "capabilities": "Linux capabilities; a short safe list by default.",
-        "privileged": "All rights on the host and its devices, where policies and the device's owner agree.",
-        "host_network": "Use the host's network; each port is the host's. For the whole workload.",
-        "seccomp_profile": "System calls that are allowed; RuntimeDefault when left out.",
-        "app_armor_profile": "AppArmor profile; when named, only devices that have it are used.",
+        "privileged": "Full access to the host and its devices, if policies and the device's owner allow it.",
+        "host_network": (
+            "Use the host's network namespace, so every port is a host port. Applies to the whole workload."
+        ),
+        "seccomp_profile": "Seccomp profile; RuntimeDefault when left out.",
+        "app_armor_profile": "AppArmor profile; if set, only devices that have it are used.",
         "runtime_class_name": "runc, crun, gvisor, kata, firecracker or process; runc for images when left out.",
-        "host_pid": "See the host's processes.",
-        "host_ipc": "Use the host's shared memory and message queues.",
-        "se_linux_options": "SELinux label; when named, only devices that have SELinux are used.",
-        "host_users": "False: the replica has users of its own, so that its root is nobody on the host.",
-        "sysctls": "Kernel settings of the replica's own namespaces; those of the network hold for all its containers.",
+        "host_pid": "Use the host's PID namespace.",
+        "host_ipc": "Use the host's IPC namespace (shared memory and message queues).",
+        "se_linux_options": "SELinux label; if set, only devices that have SELinux are used.",
+        "host_users": "False runs the replica in a user namespace, so its root user is unprivileged on the host.",
+        "sysctls": "Namespaced kernel parameters; network parameters apply to all containers of the replica.",
     },
     spec.Capabilities: {
-        "drop": "Capabilities to take away, or ALL.",
-        "add": "Capabilities to give, such as NET_BIND_SERVICE.",
+        "drop": "Capabilities to drop, or ALL.",
+        "add": "Capabilities to add, such as NET_BIND_SERVICE.",
     },
     spec.SecurityProfile: {
-        "type": "RuntimeDefault, Localhost or Unconfined; of seccomp also Strict.",
-        "path": "With Localhost: the name of a profile that the device's owner put there.",
+        "type": "RuntimeDefault, Localhost or Unconfined; for seccomp also Strict.",
+        "path": "With Localhost: the name of a profile that the device's owner has installed.",
     },
     spec.SELinuxOptions: {
         "user": "User of the SELinux label.",
@@ -246,22 +272,22 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "type": "Type of the label.",
         "level": "Level of the label.",
     },
-    spec.Sysctl: {"name": "Kernel setting of the replica's own namespaces.", "value": "Its value."},
+    spec.Sysctl: {"name": "Name of a namespaced kernel parameter.", "value": "Its value."},
     spec.Volume: {
         "name": "Name that mounts refer to.",
-        "ephemeral": "A folder of the replica's own: empty at first, gone with it.",
-        "config": "Files that are written here.",
+        "ephemeral": "A directory that starts empty and is deleted with the replica.",
+        "config": "Files whose contents are given in the manifest.",
         "secret": "A file for each key of a secret, in memory and never on the node's disk.",
     },
-    spec.ConfigVolume: {"files": "Their texts by name: `nginx.conf: |` and what is in it."},
+    spec.ConfigVolume: {"files": "File contents by name, as in `nginx.conf: |` followed by the text."},
     spec.SecretVolume: {"name": "Name of a secret of the workload's namespace."},
     spec.EphemeralVolume: {
-        "size_limit_bytes": "Most that it may hold; as much as the device has when left out.",
+        "size_limit_bytes": "Maximum size; limited only by the device's disk when left out.",
         "from_image": "Whether it starts as a copy of the image's directory at its mount path.",
     },
     spec.VolumeMount: {
         "name": "Name of one of the workload's volumes.",
-        "mount_path": "Where the container sees it.",
-        "read_only": "Whether the container may only read it.",
+        "mount_path": "Mount path in the container.",
+        "read_only": "Whether the mount is read-only.",
     },
 }

@@ -31,7 +31,7 @@ class Manifest(Document):
     spec: WorkloadSpec
 
     kind = WORKLOAD
-    field_docs = {"metadata": "Names the workload.", "spec": "What to run, how many, and where."}
+    field_docs = {"metadata": "Names the workload.", "spec": "The desired containers, replica count and placement."}
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,8 +42,10 @@ class NodeManifest(Document):
 
     kind = NODE
     field_docs = {
-        "metadata": "Names a node, which has joined already, and gives it labels; those not named here stay.",
-        "spec": "What keeps replicas away.",
+        "metadata": (
+            "Names a node that has already joined, and sets labels on it. Labels not listed here are unchanged."
+        ),
+        "spec": "The node's taints.",
     }
     affects_placement = True
 
@@ -58,7 +60,11 @@ class NamespaceManifest(Document):
     spec: NamespaceSpec
 
     kind = NAMESPACE
-    field_docs = {"metadata": "Names the namespace. It needs no making: it exists as soon as something is in it."}
+    field_docs = {
+        "metadata": (
+            "Names the namespace. It does not have to be created: it exists as soon as it contains a resource."
+        )
+    }
 
     def violations(self) -> Iterable[Violation]:
         return validate_namespace(self.metadata)

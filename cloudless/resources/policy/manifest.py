@@ -21,8 +21,8 @@ class PolicyManifest(Document):
 
     kind = registered("Policy")
     field_docs = {
-        "metadata": "Names the policy; without a namespace it is of the whole fabric.",
-        "spec": "Which workloads it is about, and what it says of them.",
+        "metadata": "Names the policy; without a namespace it applies to the whole fabric.",
+        "spec": "The workloads that the policy applies to, and its rules.",
     }
     spec_docs = POLICY_DOCS
     affects_placement = True

@@ -22,10 +22,10 @@ DATA: Final = "data"
 TEXTS: Final = "stringData"
 FIELDS: Final[Mapping[str, str]] = {
     "metadata": "Names the secret.",
-    "type": "What it is for: kubernetes.io/dockerconfigjson for registries, kubernetes.io/tls, or Opaque (default).",
-    TEXTS: "Its values as text; for a registry server, username and password, or .dockerconfigjson as `docker login` "
-    "writes it.",
-    DATA: "The same in base64; what stringData says wins.",
+    "type": "Secret type: kubernetes.io/dockerconfigjson for registries, kubernetes.io/tls, or Opaque (default).",
+    TEXTS: "Values as text. For a registry: server, username and password, or a .dockerconfigjson written by "
+    "`docker login`.",
+    DATA: "Values in base64; stringData takes precedence.",
 }
 
 

@@ -9,28 +9,34 @@ from cloudless.core import service
 
 SERVICE_DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
     service.ServiceSpec: {
-        "selector": "Labels of the workloads whose replicas serve; in the service's namespace.",
-        "workload": "Name of the workload whose replicas serve, in place of a selector.",
-        "ports": "What the service listens on; a headless one needs none.",
-        "session_affinity": "ClientIP leads a client to the same replica, for as long as the same ones are ready.",
-        "prefer_close": "Whether replicas on the client's node come first, then those in its zone, then in its region.",
-        "node_selector": "Labels of the nodes that have the node ports; all nodes when left out.",
-        "headless": "Whether the name gives the addresses of all ready replicas, in place of a virtual IP.",
-        "ip_families": "Versions of IP that its names have addresses of: IPv4, IPv6 or both. IPv4 when left out.",
-        "backends": "Workloads or addresses that share what comes by weight, in place of a selector or a workload.",
+        "selector": "Labels of the workloads in the service's namespace whose replicas receive its traffic.",
+        "workload": "Name of the workload whose replicas receive the traffic, instead of a selector.",
+        "ports": "Ports of the service; optional for a headless service.",
+        "session_affinity": (
+            "ClientIP routes a client to the same replica while the set of ready replicas is unchanged."
+        ),
+        "prefer_close": "Whether to prefer replicas on the client's node, then in its zone, then in its region.",
+        "node_selector": "Labels of the nodes that open the node ports; all nodes when left out.",
+        "headless": "Whether the name resolves to the addresses of all ready replicas instead of a virtual IP.",
+        "ip_families": "IP families of the service's DNS records: IPv4, IPv6 or both. IPv4 when left out.",
+        "backends": "Workloads or addresses that share the traffic by weight, instead of a selector or a workload.",
         "allow_from": 'Other namespaces whose replicas may connect to the ports; "*" for all. None when left out.',
     },
     service.ServiceBackend: {
-        "workload": "Name of the workload whose replicas these are.",
-        "selector": "Labels of the workloads whose replicas these are, in place of a name.",
-        "addresses": "IPv4 addresses outside of the fabric, in place of replicas.",
-        "weight": "Their share of what comes, in proportion to the others; 1 when left out, 0 for nothing.",
+        "workload": "Name of the backend's workload.",
+        "selector": "Labels of the backend's workloads, instead of a name.",
+        "addresses": "IPv4 addresses outside the fabric, instead of replicas.",
+        "weight": "Relative share of the traffic; 1 when left out, 0 for none.",
     },
     service.ServicePort: {
-        "name": "Name of the port, for SRV records; required where there are several.",
+        "name": "Name of the port, for SRV records; required when there are several.",
         "port": "Port of the virtual IP.",
-        "target_port": "Port of the replicas: a number, or the name of a container's port; the same when left out.",
+        "target_port": (
+            "Port of the replicas: a number, or the name of a container's port; equal to port when left out."
+        ),
         "protocol": "TCP or UDP; TCP when left out.",
-        "node_port": "Port of the nodes' own addresses that leads here as well, for clients outside of the fabric.",
+        "node_port": (
+            "Port on the nodes' own addresses that also forwards to this port, for clients outside the fabric."
+        ),
     },
 }

@@ -20,8 +20,8 @@ class ServiceManifest(Document):
 
     kind = registered("Service")
     field_docs = {
-        "metadata": "Names the service: it is NAME.NAMESPACE.svc.cloudless.",
-        "spec": "Whose replicas serve, and on which ports.",
+        "metadata": "Names the service; its DNS name is NAME.NAMESPACE.svc.cloudless.",
+        "spec": "The service's backends and ports.",
     }
     spec_docs = SERVICE_DOCS
 

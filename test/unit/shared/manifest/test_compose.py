@@ -261,11 +261,13 @@ def test_a_folder_in_memory_keeps_its_limits():
         ),
         (
             {"command": []},
-            "services.web.command: the image's command cannot be cleared without setting an entrypoint; set the entrypoint",
+            "services.web.command: the image's command cannot be cleared without setting an entrypoint; "
+            "set the entrypoint",
         ),
         (
             {"deploy": {"placement": {"constraints": ["node.labels.a == 1", "node.labels.a == 2"]}}},
-            "services.web.deploy.placement.constraints[1]: a must be both 1 and 2, so no node matches; remove one of the two",
+            "services.web.deploy.placement.constraints[1]: a must be both 1 and 2, so no node matches; "
+            "remove one of the two",
         ),
         (
             {"deploy": {"placement": {"constraints": ["node.platform.arch==x86_64"]}}, "platform": "linux/arm64"},

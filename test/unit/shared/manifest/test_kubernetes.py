@@ -257,7 +257,7 @@ MAIN = f"{POD}.containers[0]"
         (deployment(selector={"matchLabels": {"app": "api"}}), "the workload has no label app=api"),
         (deployment(paused=True), "spec.paused: this is not supported; use `cloudlessctl rollout pause`"),
         (deployment("StatefulSet", volumeClaimTemplates=[{}]), "spec.volumeClaimTemplates"),
-        (deployment("DaemonSet", updateStrategy={"type": "OnDelete"}), "OnDelete is not supported: replicas are always updated"),
+        (deployment("DaemonSet", updateStrategy={"type": "OnDelete"}), "replicas are always updated"),
         (deployment("DaemonSet", updateStrategy={"rollingUpdate": {"maxUnavailable": "10%"}}), "unknown replica count"),
         (deployment("ReplicaSet"), "the kind ReplicaSet is not supported"),
         ({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress"}, "the kind Ingress is not supported"),
