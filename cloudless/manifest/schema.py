@@ -65,7 +65,7 @@ UNSUPPORTED: Final[Mapping[type, Mapping[str, str]]] = {
         "unschedulable": "use cloudlessctl cordon",
     },
     ValueSource: {
-        "configMapKeyRef": "give a value",
+        "configMapKeyRef": "set a literal value",
         "fieldRef": "use $(CLOUDLESS_REPLICA), $(CLOUDLESS_NAMESPACE) or $(CLOUDLESS_NODE) in a value",
     },
 }

@@ -1,4 +1,5 @@
-# Sets labels and taints on a node that has already joined. Labels and taints that are not listed here are unchanged.
+# Sets labels and taints on a node that has already joined.
+# Labels and taints that are not listed here are unchanged.
 #
 #   cloudlessctl apply -f config/examples/nodes/pi-1.yaml
 apiVersion: cloudless.dev/v1

@@ -58,7 +58,7 @@ def test_all_is_well():
         ),
         ({"ways": (Way("n2", None, "silence"),), "away": frozenset({"n2"})}, WARNING, "peers", "no path to n2, which"),
         ({"ways": (Way("n2", Kind.DIRECT, whole=False),)}, PROBLEM, "mtu", "1280 bytes do not arrive at n2"),
-        ({"ways": (Way("n2", Kind.DIRECT, line_bytes=1320),)}, WARNING, "mtu", "takes 1320 bytes"),
+        ({"ways": (Way("n2", Kind.DIRECT, line_bytes=1320),)}, WARNING, "mtu", "is 1320 bytes"),
         ({"forwards": False}, PROBLEM, "forwarding", "IP forwarding is disabled"),
         ({"closed": ("inet filter forward",), "links": ("br0", "br0-m")}, WARNING, "firewall", "inet filter forward"),
         ({"nftables": "nft is not installed"}, PROBLEM, "nftables", "not installed"),

@@ -45,11 +45,11 @@ HEAD = "apiVersion: cloudless.dev/v1\nkind: Service\nmetadata: {name: web}\nspec
         ),
         (
             "  backends: [{addresses: [db.example.com]}]\n  ports: [{port: 80}]\n",
-            "spec.backends[0].addresses[0]: 'db.example.com' leads nowhere",
+            "spec.backends[0].addresses[0]: 'db.example.com' is not reachable",
         ),
         (
             "  backends: [{addresses: [10.0.0.7]}, {addresses: [10.0.0.7]}]\n  ports: [{port: 80}]\n",
-            "spec.backends[1].addresses[0]: 10.0.0.7 is in spec.backends[0].addresses[0] already",
+            "spec.backends[1].addresses[0]: 10.0.0.7 is already listed in spec.backends[0].addresses[0]",
         ),
         (
             "  backends: [{addresses: [10.0.0.7]}]\n  ports: [{port: 80, targetPort: http}]\n",

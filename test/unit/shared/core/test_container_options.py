@@ -36,7 +36,7 @@ def test_an_anonymous_volume_is_filled_from_the_image_and_a_tmpfs_is_not():
 
 @pytest.mark.parametrize(
     ("fields", "words"),
-    [({"shm_size": "big"}, "'big' is not a size"), ({"shm_size": "1g", "ipc": "host"}, "/dev/shm is the node's own")],
+    [({"shm_size": "big"}, "'big' is not a size"), ({"shm_size": "1g", "ipc": "host"}, "/dev/shm is the node's")],
 )
 def test_a_size_that_cannot_be_honoured_is_refused(fields, words):
     (problem,) = compose(**fields).problems

@@ -51,7 +51,7 @@ def test_well_formed(spec):
         (replace(SERVICE, completion=Completion(1)), "spec.completion", "only the types job and cron", "type: job"),
         (replace(CRON, schedule=None), "spec.schedule", "needs a schedule", "*/5 * * * *"),
         (cron(cron=""), "spec.schedule.cron", "needs a schedule", "*/5 * * * *"),
-        (cron(cron="61 * * * *"), "spec.schedule.cron", "'61' is no minute (field 1)", "0-59"),
+        (cron(cron="61 * * * *"), "spec.schedule.cron", "'61' is not a valid minute (field 1)", "0-59"),
         (cron(cron="* * * * * *"), "spec.schedule.cron", "6 fields, not 5", "leave the seconds out"),
         (cron(time_zone="Europe/Berln"), "spec.schedule.timeZone", "is not a time zone", "'Europe/Berlin'"),
         (cron(time_zone="europe/berlin"), "spec.schedule.timeZone", "is not a time zone", "'Europe/Berlin'"),
@@ -131,7 +131,7 @@ def test_a_manifest_that_is_wrong_names_the_line():
     found = [str(p) for p in parse([Source("backup.yaml", text)]).problems]
     assert len(found) == 2
     assert all(":9" in line for line in found), found
-    assert "'25' is no hour (field 2)" in found[0]
+    assert "'25' is not a valid hour (field 2)" in found[0]
     assert "did you mean 'Europe/Berlin'?" in found[1]
 
 

@@ -181,7 +181,7 @@ def test_an_internal_network_leads_nowhere():
         ({"ipam": {"config": [{"subnet": "10.1.0.0/16"}]}}, "networks.default.ipam: this is not supported"),
         (
             {"external": True},
-            "networks.default.external: this is not supported; leave it out: workloads of one",
+            "networks.default.external: this is not supported; leave it out: workloads in one",
         ),
         ({"internal": True}, "services.web.ports: the network is internal, but a published port exposes it"),
         ({"internal": "perhaps"}, "networks.default.internal: this is not supported"),

@@ -110,6 +110,6 @@ def test_explain_says_what_it_is(ctl: Ctl) -> None:
         shown = ctl("explain", word)
         assert shown.code == 0
         assert "kind: Namespace\n" in shown.out
-        assert "it exists as soon as something is in it" in shown.out
+        assert "it exists as soon as it contains a resource" in shown.out
     assert "labels  <map" in ctl("explain", "namespace.metadata").out
     assert "did you mean" not in ctl("explain", "namespace.spec").err
