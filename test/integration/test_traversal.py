@@ -21,7 +21,7 @@ def nat(fabric, name):
     """What a node says of the NAT before it."""
     found = json.loads(fabric.ctl("network", "doctor", name, "-o", "json", check=False).stdout)
     (text,) = (each["text"] for each in found if each["check"] == "nat")
-    return re.search(r"none|cone|symmetric|not known|$", text)[0]
+    return re.search(r"none|cone|symmetric|unknown|$", text)[0]
 
 
 def test_every_pair_finds_the_best_way(tmp_path):
