@@ -19,7 +19,7 @@ _KNOWN: Final[dict[int, tuple[type[CloudlessError], str, str, str]]] = {
     errno.ENOENT: (NotFound, "NoSuchFile", "{} does not exist", "check the path"),
     errno.EEXIST: (AlreadyExists, "FileExists", "{} already exists", "choose another path, or move it away"),
     errno.EISDIR: (InvalidArgument, "IsAFolder", "{} is a directory", "give the path of a file"),
-    errno.ENOTDIR: (InvalidArgument, "NotAFolder", "a component of {} is not a directory", "check the path"),
+    errno.ENOTDIR: (InvalidArgument, "NotAFolder", "{} has a parent that is not a directory", "check the path"),
     errno.ENOSPC: (DiskFull, "DiskFull", "there is no space left to write {}", "free space, or write it elsewhere"),
     errno.EROFS: (
         FailedPrecondition,
