@@ -1,7 +1,7 @@
-"""The network as far as it is knowledge: which node has which subnet, which replica has which address, where services
-lead. Nodes have the real copies of what coordinators say of it; packets there are none.
+"""Simulates the network's control plane: node subnets, replica addresses and service endpoints.
 
-`unreachable` says whether connections would arrive: from each node, at each service.
+Nodes hold real copies of the coordinators' network state, but no packets are sent. `unreachable` reports whether
+connections from each node to each service would succeed.
 """
 
 from __future__ import annotations
