@@ -65,7 +65,7 @@ async def test_an_owner_whose_certificate_has_ended_comes_in_again(tmp_path: Pat
     assert "# not tried, for no coordinator answers" in shown.err
     assert stat.S_IMODE(made.stat().st_mode) == 0o600
     assert {path: path.stat().st_mtime_ns for path in data.rglob("*")} == before, "the folder stays as it is"
-    assert (await ctl(tmp_path, *command)).err.startswith(f"error: {made} is there already\n")
+    assert (await ctl(tmp_path, *command)).err.startswith(f"error: {made} already exists\n")
 
     async with running_coordinator(tmp_path, listen__api=api):
         old = await ctl(tmp_path, "--config", str(data / "admin.yaml"), "user", "whoami")
