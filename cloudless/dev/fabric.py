@@ -32,6 +32,7 @@ from cloudless.identity.channel import error_from_rpc, open_sync_channel
 FIRST = "c1"
 
 _POLL_S = 0.02
+_POLL_S_MAX = 0.1
 _CALL_S = 5.0
 
 
@@ -199,7 +200,7 @@ class LocalFabric:
         self.spawn_coordinator(coordinator_id, settings=settings)
         data = self.coordinator_data(coordinator_id)
         listening = data / "listen.json"
-        self.wait_for(listening.exists, what=f"{name} to listen", timeout_s=timeout_s, process=name)
+        self.wait_for(listening.exists, what=f"{name} to listen", timeout_s=timeout_s, process=name, poll_s=_POLL_S)
         if not self.context_file.exists():
             self.ctl("config", "import", str(data / "admin.yaml"))
 
@@ -437,12 +438,14 @@ class LocalFabric:
         what: str,
         timeout_s: float,
         process: str = "",
-        poll_s: float = _POLL_S,
+        poll_s: float | None = None,
         retry: tuple[type[Exception], ...] = (),
     ) -> Any:
         """The first true answer of `condition`; one that raises an error of `retry` gave none. Raises DeadlineExceeded,
-        or at once FailedPrecondition with the end of the log when `process` has ended meanwhile."""
-        deadline = time.monotonic() + timeout_s
+        or at once FailedPrecondition with the end of the log when `process` has ended meanwhile. Polling backs off
+        unless `poll_s` is given: give it when the wait is measured."""
+        began = time.monotonic()
+        deadline = began + timeout_s
         last: Exception | None = None
         while True:
             try:
@@ -457,7 +460,7 @@ class LocalFabric:
             if time.monotonic() > deadline:
                 said = f" ({last})" if last is not None else ""
                 raise DeadlineExceeded(f"gave up waiting for {what} after {timeout_s:.0f} s{said}")
-            time.sleep(poll_s)
+            time.sleep(poll_s or min(_POLL_S + (time.monotonic() - began) / 5, _POLL_S_MAX))
 
     def ready_nodes(self) -> list[str]:
         try:

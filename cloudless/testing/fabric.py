@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+import io
+import subprocess
+import sys
+import threading
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from unittest import mock
 
 from cloudless.dev import containerd
 from cloudless.dev.fabric import AgentPlan, Hosts, LocalFabric
 from cloudless.dev.image import build_image, build_web_image
+from cloudless.testing.ctl import here
 from cloudless.testing.missing import missing
 
 WEB = "cloudless.local/web:demo"
@@ -18,6 +24,21 @@ CONTAINER_NODES = tuple(
     AgentPlan(name=f"n{i}", index=i, zone=f"z{i}", settings={"owner-share": "0.3", "runtime-log-kept-hours": "0"})
     for i in (1, 2, 3)
 )
+
+
+class InProcessCtlFabric(LocalFabric):
+    """Runs cloudlessctl command lines in the test's process, because starting the program costs far more CPU than
+    most commands do. Such a command does not see the test's environment variables, and it reaches the coordinator
+    within milliseconds: a test must wait explicitly for anything asynchronous."""
+
+    in_process = True  # False: start the program
+
+    def ctl(self, *arguments: str, check: bool = True, stdin: str | None = None) -> subprocess.CompletedProcess[str]:
+        # All threads share sys.stdout, and `exec -i` reads a file descriptor.
+        if not self.in_process or threading.current_thread() is not threading.main_thread() or "-i" in arguments:
+            return super().ctl(*arguments, check=check, stdin=stdin)
+        with mock.patch.object(sys, "stdin", io.TextIOWrapper(io.BytesIO((stdin or "").encode()))):
+            return here(self, *arguments, check=check)
 
 
 def require_containerd() -> None:
@@ -39,9 +60,10 @@ def running_fabric(
     hosts: Hosts | None = None,
     agent_hosts: Hosts | None = None,
     isolated: bool = False,
+    in_process_ctl: bool = False,
 ) -> Iterator[LocalFabric]:
     """Coordinators and agents as real processes, ready; everything is removed at the end. `isolated`: no agent finds
-    another's images in containerd."""
+    another's images in containerd. `in_process_ctl`: see `InProcessCtlFabric`; the set-up always runs that way."""
     with ExitStack() as stack:
         address, snapshotter = "", "overlayfs"
         if with_containerd:
@@ -50,7 +72,7 @@ def running_fabric(
             daemon.start()
             address = daemon.address
             snapshotter = "overlayfs" if containerd.overlay_possible(directory) else "native"
-        local = LocalFabric(
+        local = InProcessCtlFabric(
             directory,
             tag=tag,
             subnet_prefix=subnet_prefix,
@@ -62,13 +84,15 @@ def running_fabric(
         )
         stack.callback(lambda: local.stop_together([local.coordinator_process(each) for each in local.coordinators()]))
         local.start_coordinators(coordinators)
-        for plan in agents:
-            if with_containerd:
+        if with_containerd:
+            for plan in agents:
                 stack.callback(local.purge_agent, plan)
-            stack.callback(local.stop, f"agent-{plan.name}")
+        stack.callback(local.stop_together, [f"agent-{plan.name}" for plan in agents])
+        for plan in agents:
             local.start_agent(plan)
         names = {plan.name for plan in agents}
         local.wait_for(lambda: names <= set(local.ready_nodes()), what=f"{len(names)} ready nodes", timeout_s=40)
+        local.in_process = in_process_ctl
         yield local
 
 
@@ -78,7 +102,9 @@ def containers_fabric(directory: Path) -> Iterator[LocalFabric]:
     require_containerd()
     # Virtual IPs of its own: the node itself would reach those of another fabric on this machine.
     settings = {"network-services": "10.193.64.0/24", "metrics-listen-tls": "127.0.0.1:0"}
-    with running_fabric(directory, tag="cltest", agents=CONTAINER_NODES, coordinator_settings=settings) as local:
+    with running_fabric(
+        directory, tag="cltest", agents=CONTAINER_NODES, coordinator_settings=settings, in_process_ctl=True
+    ) as local:
         web, box = local.directory / "web.tar", local.directory / "box.tar"
         build_web_image(web, WEB, www={"index.html": b"hello from a replica\n"})
         build_image(box, BOX, cmd=["/bin/sh"])

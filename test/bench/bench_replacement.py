@@ -46,7 +46,9 @@ def replacement_s(fabric: LocalFabric, node: str, replicas: int) -> float:
     began = time.monotonic()
     os.kill(pid, signal.SIGSTOP)
     try:
-        fabric.wait_for(lambda: sum(at != node for at in ready(fabric)) == replicas, what="a replacement", timeout_s=90)
+        fabric.wait_for(
+            lambda: sum(at != node for at in ready(fabric)) == replicas, what="a replacement", timeout_s=90, poll_s=0.02
+        )
         return time.monotonic() - began
     finally:
         os.kill(pid, signal.SIGCONT)

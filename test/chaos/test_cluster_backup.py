@@ -54,6 +54,7 @@ def fabric(tmp_path):
         subnet_prefix="10.208",
         with_containerd=False,
         coordinators=3,
+        in_process_ctl=True,
     ) as running:
         yield running
 

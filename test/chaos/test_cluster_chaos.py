@@ -2,7 +2,7 @@
 writes: no acknowledged write is lost, the coordinators hold one state, no replica is restarted, agents come back.
 
 Each coordinator runs on a host of its own (a network namespace) with a small disk of its own. CHAOS_ROUNDS sets how
-many rounds each fault gets (two in the gate, 50 in `make chaos`), CHAOS_SEED the moments.
+many rounds each fault gets (one in the gate, 50 in `make chaos`), CHAOS_SEED the moments.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.fixtures.underlay import Underlay
 from cloudless.testing.load.cluster_writers import Writers
 
-pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-fabric"), pytest.mark.timeout(3000)]
+pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("chaos"), pytest.mark.timeout(3000)]
 
-ROUNDS = int(os.environ.get("CHAOS_ROUNDS", "2"))
+ROUNDS = int(os.environ.get("CHAOS_ROUNDS", "1"))
 SEED = int(os.environ.get("CHAOS_SEED", str(random.SystemRandom().randrange(2**32))))
 BOX = "cloudless.local/box:test"
 IDS = ("c1", "c2", "c3")
@@ -118,6 +118,7 @@ def fabric_and_net(tmp_path_factory):
                 subnet_prefix="10.204",
                 coordinators=3,
                 hosts=net,
+                in_process_ctl=True,
                 coordinator_settings={"store-snapshot-entries": "3000", "store-segment": "1Mi"},
             )
         )

@@ -7,15 +7,15 @@ import signal
 
 import pytest
 
-from cloudless.dev.fabric import LocalFabric
 from cloudless.errors import FailedPrecondition
+from cloudless.testing.fabric import InProcessCtlFabric
 
 pytestmark = pytest.mark.timeout(120)
 
 
 @pytest.fixture
 def fabric(tmp_path):
-    local = LocalFabric(tmp_path, tag="cldisk")
+    local = InProcessCtlFabric(tmp_path, tag="cldisk")
     yield local
     local.stop("coordinator", number=signal.SIGKILL)
 

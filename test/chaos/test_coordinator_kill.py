@@ -21,7 +21,7 @@ from cloudless.dev.image import build_image
 from cloudless.identity.channel import open_sync_channel
 from cloudless.testing.fabric import require_containerd, running_fabric
 
-pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-fabric"), pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("chaos"), pytest.mark.timeout(1200)]
 
 ROUNDS = int(os.environ.get("CHAOS_ROUNDS", "4"))
 SEED = int(os.environ.get("CHAOS_SEED", str(random.SystemRandom().randrange(2**32))))
@@ -94,7 +94,9 @@ def test_no_acknowledged_write_is_lost(tmp_path):
     print(f"CHAOS_SEED={SEED}")
     rng = random.Random(SEED)
     settings = {"store-snapshot-entries": "1000000", "store-segment": "64Ki"}
-    with running_fabric(tmp_path, tag="clkill", agents=[PLAN], coordinator_settings=settings) as fabric:
+    with running_fabric(
+        tmp_path, tag="clkill", agents=[PLAN], subnet_prefix="10.172", coordinator_settings=settings
+    ) as fabric:
         archive = tmp_path / "box.tar"
         build_image(archive, BOX, cmd=["/bin/sh"])
         fabric.ctl("image", "import", str(archive))

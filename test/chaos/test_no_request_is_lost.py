@@ -26,7 +26,7 @@ from cloudless.identity.channel import open_sync_channel
 from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.fixtures.underlay import Underlay
 
-pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-fabric"), pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("chaos"), pytest.mark.timeout(300)]
 
 BOX = "cloudless.local/box:test"
 NODES = ("n1", "n2", "n3", "n4")

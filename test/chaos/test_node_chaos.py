@@ -28,7 +28,7 @@ from cloudless.dev.processes import ProcessId, with_arguments
 from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.fixtures.underlay import Underlay
 
-pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-fabric"), pytest.mark.timeout(3000)]
+pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("chaos"), pytest.mark.timeout(3000)]
 
 ROUNDS = int(os.environ.get("CHAOS_ROUNDS", "1"))
 SEED = int(os.environ.get("CHAOS_SEED", str(random.SystemRandom().randrange(2**32))))
@@ -39,6 +39,7 @@ TAG = "clnode"
 PLANS = [AgentPlan(name=name, index=at, settings={"owner-share": "0.15"}) for at, name in enumerate(NODES, 1)]
 REPLICAS = 4
 LOSS_P50_S, LOSS_P95_S, JOIN_P95_S = 3.0, 6.0, 1.0
+POLL_S = 0.02 if ROUNDS >= 10 else None  # fast polling is costly, and needed only for the percentiles
 # `hasty` is replaced as soon as its device is known to be away; `patient` waits for it. Both are killed again and
 # again, and shall not wait for longer each time.
 MANIFEST = """\
@@ -84,7 +85,7 @@ class Devices:
     def until(self, condition: Callable[[], Any], what: str, timeout_s: float = 60.0) -> float:
         """Seconds until it holds."""
         began = time.monotonic()
-        self.fabric.wait_for(condition, what=f"{what} (seed {SEED})", timeout_s=timeout_s)
+        self.fabric.wait_for(condition, what=f"{what} (seed {SEED})", timeout_s=timeout_s, poll_s=POLL_S)
         return time.monotonic() - began
 
     def settled(self) -> None:

@@ -30,7 +30,7 @@ spec:
 @pytest.fixture(scope="module")
 def fabric(tmp_path_factory: pytest.TempPathFactory):
     directory = tmp_path_factory.mktemp("fabric")
-    with running_fabric(directory, tag="tadopt", agents=[PLAN], with_containerd=False) as fabric:
+    with running_fabric(directory, tag="tadopt", agents=[PLAN], with_containerd=False, in_process_ctl=True) as fabric:
         (directory / "count.yaml").write_text(MANIFEST)
         fabric.ctl("apply", "-f", str(directory / "count.yaml"), "--wait", "--timeout", "60s")
         yield fabric
@@ -69,6 +69,7 @@ def test_a_killed_agent_adopts_and_the_log_is_whole(fabric: LocalFabric) -> None
     for _ in range(2):
         fabric.kill("agent-n1")
         time.sleep(0.5)  # output that is written while nobody watches
+        fabric.wait_for(lambda: not fabric.ready_nodes(), what="the node to be unready", timeout_s=30)
         fabric.start_agent(PLAN)
         fabric.wait_for(lambda: "n1" in fabric.ready_nodes(), what="the node", timeout_s=30, process="agent-n1")
     assert shells(fabric) == pids

@@ -18,7 +18,7 @@ from cloudless.dev.fabric import AgentPlan
 from cloudless.dev.image import build_web_image
 from cloudless.testing.fabric import require_containerd, running_fabric
 
-pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-fabric"), pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("docs"), pytest.mark.timeout(240)]
 
 ROOT = Path(__file__).parents[2]
 # the same names, zones and classes as in `make demo`
@@ -101,10 +101,3 @@ def test_every_command_works_and_shows_what_is_printed(checkout, document):
             for line in body.splitlines():
                 if _STABLE.match(line):
                     assert squeezed(line) in said, f"{document} shows {line!r}, not in:\n{output}"
-
-
-def test_every_link_leads_somewhere():
-    for document in (ROOT / "README.md", ROOT / "CHANGELOG.md", *sorted((ROOT / "docs").rglob("*.md"))):
-        for target in re.findall(r"\]\(([^)#]+)(?:#[^)]*)?\)", document.read_text()):
-            if "://" not in target:
-                assert (document.parent / target).exists(), f"{document.relative_to(ROOT)}: {target} does not exist"

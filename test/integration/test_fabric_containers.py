@@ -411,6 +411,7 @@ spec:
         assert reads() == "a = 1;correct-horse-battery"
         fabric.ctl("rollout", "restart", "files")
         fabric.ctl("rollout", "status", "files", "--timeout", "60s")
+        fabric.wait_for(lambda: len(replicas_of(fabric, "files")) == 1, what="the old replica to go", timeout_s=30)
         assert reads() == "a = 1;staple"
         assert holding(b"correct-horse", fabric.directory, beside="secrets") == []
     finally:

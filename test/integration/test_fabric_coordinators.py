@@ -14,6 +14,7 @@ from cloudless.api.v1 import control_pb2
 from cloudless.coordinator.main import EXIT_REMOVED
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import FailedPrecondition
+from cloudless.testing.fabric import InProcessCtlFabric
 
 pytestmark = pytest.mark.timeout(120)
 
@@ -22,7 +23,7 @@ AGENT = AgentPlan(name="n1", index=1, runtimes=("process",))
 
 @pytest.fixture
 def fabric(tmp_path: Path) -> Iterator[LocalFabric]:
-    local = LocalFabric(tmp_path, tag="clthree", subnet_prefix="10.207")
+    local = InProcessCtlFabric(tmp_path, tag="clthree", subnet_prefix="10.207")
     try:
         local.start_coordinators(3)
         yield local

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import hashlib
 import json
+from functools import partial
 
 import pytest
 
 from cloudless.dev.fabric import LocalFabric
+from cloudless.errors import CloudlessError
 from cloudless.testing.fabric import BOX
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-fabric"), pytest.mark.timeout(300)]
@@ -86,7 +88,8 @@ def test_what_ran_on_kubernetes_and_on_docker_runs_here(container_fabric: LocalF
             assert fabric.ctl("logs", replica["id"]).stdout == f"on {replica['nodeId']}\n{known}  -\n"
         guest = ("exec", "workload/guest", "--", "/bin/sh", "-c")
         for url, said in (("http://site", "hello from a ConfigMap\n"), ("http://echo:8000", "hello from compose\n")):
-            assert fabric.ctl(*guest, f"wget -q -O - {url}").stdout == said
+            fetch = partial(fabric.ctl, *guest, f"wget -q -O - {url}")
+            assert fabric.wait_for(fetch, what=url, timeout_s=10, retry=(CloudlessError,)).stdout == said
         assert fabric.ctl(*guest, "echo $PRICE").stdout == "$5\n"
     finally:
         for text in (COMPOSE, KUBERNETES):

@@ -19,7 +19,7 @@ from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.fixtures import firewalls
 from cloudless.testing.fixtures.underlay import Underlay
 
-pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-fabric"), pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("mesh"), pytest.mark.timeout(400)]
 
 BOX = "cloudless.local/box:test"
 PLANS = [AgentPlan(f"n{at}", at, settings={"runtime-subnet": "", "owner-share": "0.3"}) for at in (1, 2)]

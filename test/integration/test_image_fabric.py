@@ -15,7 +15,7 @@ from cloudless.testing.fixtures import registry as registries
 from cloudless.testing.fixtures.registry import DebianRegistry, make_image, make_layer, running
 from cloudless.testing.signing import ImageSigner, signature_tag, signatures_image
 
-pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-fabric"), pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("image-fabric"), pytest.mark.timeout(240)]
 
 
 @pytest.fixture(scope="module")
@@ -37,7 +37,12 @@ def fabric(tmp_path_factory, registry, private):
     settings = {"registries-insecure": plain, "registries-keep-unused": "1s"}
     agents = [AgentPlan(name="n1", index=1, settings=settings)]
     with running_fabric(
-        tmp_path_factory.mktemp("fabric"), tag="climg", agents=agents, subnet_prefix="10.203", isolated=True
+        tmp_path_factory.mktemp("fabric"),
+        tag="climg",
+        agents=agents,
+        subnet_prefix="10.203",
+        isolated=True,
+        in_process_ctl=True,
     ) as local:
         yield local
 
@@ -77,8 +82,22 @@ spec:
 
 
 def replica_of(fabric, name):
-    [replica] = [r for r in fabric.get("replicas") if r["workload"] == name]
+    def found():
+        return [r for r in fabric.get("replicas") if r["workload"] == name]
+
+    [replica] = fabric.wait_for(found, what=f"a replica of {name}", timeout_s=10)
     return replica
+
+
+def log_of(fabric, name):
+    return fabric.wait_for(lambda: fabric.ctl("logs", name).stdout, what=f"the log of {name}", timeout_s=10)
+
+
+def events_of(fabric, kind):
+    def found():
+        return [event for event in fabric.get("events", "-A") if event["type"] == kind]
+
+    return fabric.wait_for(found, what=f"an event {kind}", timeout_s=10)
 
 
 def test_a_replica_waits_for_its_image_until_the_registry_is_back(fabric, registry):
@@ -86,7 +105,7 @@ def test_a_replica_waits_for_its_image_until_the_registry_is_back(fabric, regist
         here = registry.push("team/here", "1", app("here"))
         later = registry.push("team/later", "1", app("later"))
         fabric.ctl("apply", "-f", "-", "--wait", "--timeout", "60s", stdin=manifest("here", here))
-        assert fabric.ctl("logs", "here").stdout == "here"
+        assert log_of(fabric, "here") == "here"
 
     fabric.ctl("scale", "workload", "here", "--replicas", "2", "--wait", "--timeout", "60s")  # from the cache
 
@@ -109,7 +128,7 @@ def test_a_replica_waits_for_its_image_until_the_registry_is_back(fabric, regist
     with running(registry):
         fabric.ctl("wait", "workload/later", "--for", "ready", "--timeout", "90s")
         assert replica_of(fabric, "later")["status"].get("restartCount", 0) == 0
-        assert fabric.ctl("logs", "later").stdout == "later"
+        assert log_of(fabric, "later") == "later"
     for name in ("here", "later"):
         fabric.ctl("delete", "workload", name, "--wait")
 
@@ -143,7 +162,7 @@ def test_a_workload_has_its_images_pulled_with_its_own_credentials(fabric, priva
         )
         assert made.stdout == "secret/regcred created\n"
         fabric.ctl("wait", "workload/mine", "--for", "ready", "--timeout", "90s")
-        assert fabric.ctl("logs", "mine").stdout == "mine"
+        assert log_of(fabric, "mine") == "mine"
         # Nobody else on the node is anybody to the registry by that.
         fabric.ctl("apply", "-f", "-", stdin=manifest("stranger", other))
         reason_of(fabric, "stranger", "requires credentials for")
@@ -238,7 +257,7 @@ def test_a_policy_lets_only_signed_images_start(fabric, registry):
         fabric.ctl("wait", "workload/signed", "--for", "ready", "--timeout", "60s")
     # the registry is gone: one more replica verifies what is kept
     fabric.ctl("scale", "workload", "signed", "--replicas", "2", "--wait", "--timeout", "60s")
-    events = [e for e in fabric.get("events") if e["type"] == "security.policy_violation"]
+    events = events_of(fabric, "security.policy_violation")
     assert [e["resource"] for e in events] == ["workload/default/signed"]
     assert "SignatureMissing" in events[0]["metadata"].values()
     fabric.ctl("delete", "policy", "signed")
@@ -261,7 +280,7 @@ def test_a_node_gets_from_another_one_what_no_registry_gives(fabric, registry, n
 
     # The registry is away from here on.
     fabric.ctl("apply", "-f", "-", "--wait", "--timeout", "20s", stdin=manifest("near", names[0], zone="attic"))
-    assert fabric.ctl("logs", "near").stdout == "shared"
+    assert log_of(fabric, "near") == "shared"
     replica = replica_of(fabric, "near")
     assert replica["nodeId"] == "n2"
     assert replica["status"]["containers"][0]["message"] == "layers of its image came from node n1"
@@ -273,6 +292,6 @@ def test_a_node_gets_from_another_one_what_no_registry_gives(fabric, registry, n
     refused = fabric.ctl("image", "pull", names[1], "--node", "n2", check=False)
     assert refused.returncode == 1
     assert names[1] not in fabric.ctl("image", "list", "--node", "n2", "-o", "name").stdout.split()
-    [event] = [e for e in fabric.get("events", "-A") if e["type"] == "security.image_altered"]
+    [event] = events_of(fabric, "security.image_altered")
     assert event["metadata"] == {"node": "n1", "to": "n2", "digest": bad.layers[-1], "image": names[1]}
     fabric.ctl("delete", "workload", "near", "--wait")

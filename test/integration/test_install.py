@@ -168,6 +168,15 @@ until [ -e /tmp/elsewhere/admin.yaml ] && [ -e /tmp/elsewhere/listen.json ]; do 
 cloudlessctl config import /tmp/elsewhere/admin.yaml
 cloudlessctl config use-context home.example
 """
+# Each installation from source takes many seconds to build; the first test covers that.
+WHEEL = """
+set -eu
+mkdir /tmp/source
+cd /srv/cloudless
+cp -RL cloudless pyproject.toml setup.py README.md LICENSE /tmp/source
+python3 -m pip wheel -q --disable-pip-version-check --no-deps --wheel-dir /tmp/wheel /tmp/source
+ls /tmp/wheel/*.whl
+"""
 MEMBER = "sed -i \"s/listen: {/&advertise_member: '127.0.0.1:8444', /\" /etc/cloudless/coordinator.yaml"
 STATE = "/var/lib/private/cloudless/coordinator"
 
@@ -180,7 +189,8 @@ def coordinators(machine: Machine) -> dict[str, str]:
 
 def test_a_coordinator_is_restored_and_members_are_replaced(machine: Machine) -> None:
     """As docs/cluster.md says it, with the service's own user."""
-    as_coordinator = (INSTALL, "--role", "coordinator", "--name")
+    wheel = machine.run("sh", "-c", WHEEL).stdout.strip()
+    as_coordinator = (INSTALL, "--from", wheel, "--role", "coordinator", "--name")
     machine.run("sh", "-c", MEMBER)
     machine.run(*as_coordinator, "c1")
     machine.run("cloudlessctl", "config", "import", "/var/lib/cloudless/coordinator/admin.yaml")

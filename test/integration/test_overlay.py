@@ -18,7 +18,7 @@ from cloudless.errors import CloudlessError
 from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.fixtures.underlay import Underlay
 
-pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-fabric"), pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("mesh"), pytest.mark.timeout(300)]
 
 ETH_P_IP, ETH_P_ALL = 0x0800, 0x0003
 BOX = "cloudless.local/box:test"

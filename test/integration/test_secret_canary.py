@@ -13,6 +13,7 @@ import pytest
 
 from cloudless.dev.fabric import AgentPlan
 from cloudless.dev.image import build_image
+from cloudless.testing.ctl import items
 from cloudless.testing.fabric import BOX, require_containerd, running_fabric
 from cloudless.testing.fixtures.collector import running_collector
 from cloudless.testing.leaks import holding
@@ -89,7 +90,7 @@ def replica_with(fabric, workload, pattern):
     """The replica of the workload, once its status matches."""
 
     def found():
-        replicas = fabric.get("replicas")
+        replicas = items(fabric, "replicas")
         assert MARK.decode() not in json.dumps(replicas)
         mine = (each for each in replicas if each["workload"] == workload)
         return next((each for each in mine if re.search(pattern, json.dumps(each.get("status")))), None)

@@ -184,12 +184,15 @@ def test_a_rolling_restart_behind_a_service_fails_no_request(fabric: LocalFabric
     failures: list[str] = []
     over = threading.Event()
 
+    def fetch() -> str:
+        with socket.create_connection((address, 80), timeout=3) as asking:
+            asking.sendall(b"GET / HTTP/1.0\r\n\r\n")
+            return b"".join(iter(lambda: asking.recv(4096), b"")).decode()
+
     def load() -> None:
         while not over.is_set():
             try:
-                with socket.create_connection((address, 80), timeout=3) as asking:
-                    asking.sendall(b"GET / HTTP/1.0\r\n\r\n")
-                    page = b"".join(iter(lambda: asking.recv(4096), b"")).decode()
+                page = fetch()
                 if "200 OK" in page:
                     answers[page.split()[-1]] += 1
                 else:
@@ -198,6 +201,9 @@ def test_a_rolling_restart_behind_a_service_fails_no_request(fabric: LocalFabric
                 failures.append(repr(error))
             over.wait(0.01)
 
+    fabric.wait_for(
+        lambda: {fetch().split()[-1] for _ in range(4)} == before, what="both endpoints", timeout_s=10, retry=(OSError,)
+    )
     loading = threading.Thread(target=load, daemon=True)
     loading.start()
     try:
@@ -257,6 +263,12 @@ def _look(fabric: LocalFabric, networks: dict[str, Path], nodes: dict[str, Agent
     assert address.startswith("10.193.64.")
     # Round both of them, the asking one included, over TCP and UDP, from a replica and from the node.
     for place in (inside, node):
+        fabric.wait_for(
+            lambda place=place: {place.tcp(address) for _ in range(4)} == set(networks),
+            what="both endpoints",
+            timeout_s=10,
+            retry=(OSError,),
+        )
         assert Counter(place.tcp(address) for _ in range(10)) == dict.fromkeys(networks, 5)
         assert {place.udp(address) for _ in range(10)} == set(networks)
     with pytest.raises(ConnectionRefusedError):
@@ -278,7 +290,9 @@ def _look(fabric: LocalFabric, networks: dict[str, Path], nodes: dict[str, Agent
         unready = time.monotonic()
         assert [endpoint.replica_id for endpoint in told.endpoints] == [first]
     for say in (inside.tcp, inside.udp, node.tcp):
-        fabric.wait_for(lambda say=say: {say(address) for _ in range(4)} == {first}, what="only it", timeout_s=10)
+        fabric.wait_for(
+            lambda say=say: {say(address) for _ in range(4)} == {first}, what="only it", timeout_s=10, poll_s=0.02
+        )
     assert time.monotonic() - unready < 1
     assert {inside.tcp(address) for _ in range(10)} == {first}
     fabric.wait_for(lambda: len(each()) == 1, what="its address alone", timeout_s=10)

@@ -40,7 +40,11 @@ def test_every_pair_finds_the_best_way(tmp_path):
         shown = fabric.ctl("network", "path", "n2", "n3").stdout
         assert shown.startswith(f"n2 reaches n3 through the relay at {fabric.address()}, "), shown
         if server_program("turnserver"):  # two servers see what one cannot
-            assert {name: nat(fabric, name) for name in KINDS} == {"n1": "cone", "n2": "cone", "n3": "symmetric"}
+            fabric.wait_for(
+                lambda: {name: nat(fabric, name) for name in KINDS} == {"n1": "cone", "n2": "cone", "n3": "symmetric"},
+                what="each node to know its kind of NAT",
+                timeout_s=10,
+            )
 
 
 def test_a_node_that_everybody_reaches_relays_where_no_coordinator_does(tmp_path):
