@@ -27,7 +27,8 @@ def admitted(state: State, command: C, actor: str, role: Callable[[], str], now_
 
     Raises Denied (reason PolicyDenied), which names policies, rules and fields.
     """
-    if not state.epoch(Policy):
+    policies_revision = state.epoch(Policy)
+    if not policies_revision:
         return command
     record = None
     match command:
@@ -49,7 +50,7 @@ def admitted(state: State, command: C, actor: str, role: Callable[[], str], now_
             if record is None:
                 return command
             if found is None:  # with what was looked at, or the refusal would speak of policies
-                return replace(command, admission=Admission(state.epoch(Policy), record.revision))
+                return replace(command, admission=Admission(policies_revision, record.revision))
             generation, spec = found
             command = replace(command, to_generation=generation)  # that one, and none that is found when it is applied
         case _:
@@ -62,7 +63,7 @@ def admitted(state: State, command: C, actor: str, role: Callable[[], str], now_
         decision = policies.evaluate(metadata, spec, actor=actor, role=role())
     if decision.denials:
         raise denied(metadata.namespace, metadata.name, decision.denials)
-    return replace(command, admission=Admission(state.epoch(Policy), revision, decision.audits))
+    return replace(command, admission=Admission(policies_revision, revision, decision.audits))
 
 
 def _undone(state: State, record: WorkloadRecord, to_generation: int, now_ms: int) -> tuple[int, WorkloadSpec] | None:

@@ -26,12 +26,13 @@ _answers: dict[tuple[int, int], tuple[PolicySet, Metadata, WorkloadSpec, str]] =
 
 def policies_of(state: State) -> PolicySet:
     """The state's policies, compiled once for each revision of theirs."""
+    stored = state.table(Policy)
     for policies, made in _sets:
-        if policies is state.table(Policy):
+        if policies is stored:
             return made
     before = _sets[0][1] if _sets else None
-    made = PolicySet(state.table(Policy).values(), before=before)
-    _sets.insert(0, (state.table(Policy), made))
+    made = PolicySet(stored.values(), before=before)
+    _sets.insert(0, (stored, made))
     del _sets[_SETS_KEPT:]
     return made
 
