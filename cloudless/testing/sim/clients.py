@@ -9,11 +9,12 @@ from contextlib import closing
 from typing import Final
 
 from cloudless.coordinator.core import commands
+from cloudless.coordinator.core.replica_deletion import deletion_plan
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.store.store import Store
 from cloudless.core.model import Event, RolloutAction
 from cloudless.core.spec import WorkloadSpec, WorkloadType
-from cloudless.errors import CloudlessError, Compacted, WatchLagged
+from cloudless.errors import CloudlessError, Compacted, FailedPrecondition, WatchLagged
 from cloudless.testing.sim.workloads import NAMESPACE, Author, kind_of, names
 from cloudless.testing.sim.world import World
 
@@ -74,6 +75,8 @@ class Work:
         spec = self._specs.get(name)
         if spec is None:
             return commands.PutWorkload(*self.author.first(name))
+        if (share := self._world.profile.deletions) and self._rng.random() < share:
+            return self._deletion(name)
         choice = self._rng.random()
         if choice < 0.1:
             return commands.DeleteWorkload(NAMESPACE, name)
@@ -89,6 +92,15 @@ class Work:
             return commands.RestartWorkload(NAMESPACE, name)
         action = self._rng.choices(list(RolloutAction), (2, 4, 4, 2))[0]
         return commands.ControlRollout(NAMESPACE, name, action)
+
+    def _deletion(self, name: str) -> commands.Command | None:
+        ledger = self._world.ledger
+        state = ledger.states[ledger.last_index]
+        replicas = sorted(state.replicas_of(NAMESPACE, name), key=lambda replica: replica.id)
+        try:
+            return deletion_plan(state, self._rng.choice(replicas)) if replicas else None
+        except FailedPrecondition:
+            return None
 
 
 class EventReader:

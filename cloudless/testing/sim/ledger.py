@@ -19,7 +19,7 @@ from cloudless.coordinator.wal.record import LogEntry, is_internal
 from cloudless.core.model import Assignment, Event, NodeState
 from cloudless.core.quick import quick_frozen
 from cloudless.testing.sim import checks
-from cloudless.testing.sim.lifecycle import Lifecycle
+from cloudless.testing.sim.lifecycle import Lifecycle, is_deletion
 from cloudless.testing.sim.run_checks import RunChecks
 
 if TYPE_CHECKING:
@@ -130,7 +130,7 @@ class Ledger:
         kind = type(command).__name__
         self.counts[kind] += 1
         judged = isinstance(command, commands.ReportNode) and command.state in GIVEN_UP
-        if judged or isinstance(command, commands.ApplyPlan):
+        if judged or (isinstance(command, commands.ApplyPlan) and not is_deletion(command)):
             term = self._plans.get(entry.data)
             assert term is not None, f"entry {entry.index} ({kind}) was proposed without a term"
             assert term == entry.term, f"entry {entry.index} ({kind}) was planned in term {term}, not {entry.term}"

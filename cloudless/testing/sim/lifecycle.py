@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from cloudless.config import SchedulerConfig
-from cloudless.coordinator.core import commands
+from cloudless.coordinator.core import commands, replica_deletion
 from cloudless.coordinator.core.reconcile.replica_groups import must_leave
 from cloudless.coordinator.core.reconcile.rollout import step_of, stepwise, weighed
 from cloudless.coordinator.core.reconcile.targets import bounds
@@ -31,6 +31,11 @@ from cloudless.core.spec import RolloutStrategy, WorkloadSpec, WorkloadType
 _MOVED: Final = ("NodeDraining", "Evicted")  # reasons of stops that make a node empty
 _PREEMPTION_GAP: Final = 10
 _WEIGHTS: Final = weights_of(SchedulerConfig())
+
+
+def is_deletion(plan: commands.ApplyPlan) -> bool:
+    """Whether a user made this plan by deleting a replica. Every other plan is the leader's."""
+    return [stop.reason for stop in plan.stops] == [replica_deletion.REASON]
 
 
 @dataclass(slots=True)
@@ -53,6 +58,8 @@ class Lifecycle:
     def check(self, command: commands.Command, planned_on: State, before: State, state: State) -> None:
         """After an entry that changed the state; `planned_on` is what a plan was made on."""
         match command:
+            case commands.ApplyPlan() if is_deletion(command):
+                self._counts["replicas deleted"] += 1  # a user's decision, which `minAvailable` does not bind
             case commands.ApplyPlan():
                 self._plan(command, planned_on, before, state)
             case commands.PutWorkload():

@@ -89,6 +89,7 @@ class Profile:
     network: bool = False
     successors: bool = False
     offline_graces_ms: tuple[int, ...] = (1_000, 3_000, 20_000)  # each workload gets one of them
+    deletions: float = 0.0  # the share of the users' writes that delete a replica
 
     @property
     def jumps_ms(self) -> int:

@@ -10,16 +10,13 @@ from typing import Any
 
 from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.api.v1.convert import to_proto
-from cloudless.coordinator.core.commands import ApplyPlan, PlannedStop
-from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.workloads import runs
+from cloudless.coordinator.core.replica_deletion import deletion_plan
 from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.backend import Backend, required
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import REPLICAS
 from cloudless.core.model import Replica
-from cloudless.errors import FailedPrecondition
 
 
 class Replicas:
@@ -32,10 +29,7 @@ class Replicas:
 
     async def DeleteReplica(self, request: Any, context: Any) -> Any:
         replica = self._exact_replica(request.namespace, request.id)
-        _refuse_counted_result(self._backend.state, replica)
-        # A plan without `planned_at_index` stops the replica unconditionally, and every log schema can express it.
-        stop = PlannedStop(replica.id, "Deleted")
-        await self._backend.write(ApplyPlan(replica.namespace, replica.workload, stops=(stop,)))
+        await self._backend.write(deletion_plan(self._backend.state, replica))
         return control_pb2.DeleteReplicaResponse()
 
     async def ListReplicas(self, request: Any, context: Any) -> Any:
@@ -77,18 +71,6 @@ class Replicas:
         """By its whole id, for who does something in it. Raises as `_replica`."""
         return listing.exact(
             REPLICAS, self._backend.state, required(text, "replica id"), namespace=namespace_or_default(namespace)
-        )
-
-
-def _refuse_counted_result(state: State, replica: Replica) -> None:
-    """An unfinished run counts its finished replicas. Without one of them, it would repeat work or miss a failure."""
-    record = state.workloads.get((replica.namespace, replica.workload))
-    active = {run.number for run in record.runs if runs.is_unfinished(run)} if record else set()
-    if runs.is_result(replica) and replica.run in active:
-        raise FailedPrecondition(
-            f"replica {replica.id} has finished and counts toward run {replica.run}, which is still active",
-            reason="RunActive",
-            remedy="wait for the run to finish, or delete the workload",
         )
 
 
