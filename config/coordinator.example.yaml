@@ -2,95 +2,95 @@
 
 # Name of this coordinator within the fabric.
 id: c1
-# Log, snapshots and keys; mode 0700.
+# Directory for the log, snapshots and keys; mode 0700.
 data_dir: /var/lib/cloudless/coordinator
 # Where the first admin context is written at bootstrap; empty: DATA_DIR/admin.yaml.
 admin_context: ""
-# File with a token of `cloudlessctl cluster add`: join that fabric; used while data_dir is empty.
+# File with a token from `cloudlessctl cluster add`, to join that fabric; used only while data_dir is empty.
 join_token_file: ""
 
 listen:
-  # mTLS listener for people, programs and agents.
+  # mTLS listener for users, programs and agents.
   api: "0.0.0.0:8443"
   # Enrolment and liveness; the only listener without client certificates.
   enroll: "0.0.0.0:8442"
-  # Addresses (host:port of the mTLS listener) given to agents and people; empty: this host's own.
+  # Addresses (host:port) of the mTLS listener advertised to agents and users; empty: this host's addresses.
   advertise: []
-  # Addresses of the enrolment listener put into join tokens; empty: this host's own.
+  # Addresses of the enrolment listener advertised in join tokens; empty: this host's addresses.
   advertise_enroll: []
-  # mTLS listener with the same API as JSON over HTTP, for programs without gRPC (0.0.0.0:8441); empty: off.
+  # mTLS listener that serves the API as JSON over HTTP, for example 0.0.0.0:8441; empty: off.
   http: ""
-  # mTLS listener for the other coordinators of a raft engine.
+  # mTLS listener for Raft traffic between coordinators.
   member: "0.0.0.0:8444"
-  # Address (host:port) at which the other coordinators reach that listener; empty: this host's own.
+  # Address (host:port) of the Raft listener advertised to the other coordinators; empty: this host's address.
   advertise_member: ""
-  # More DNS names and IP addresses for the coordinator's certificate.
+  # Additional DNS names and IP addresses for the coordinator's certificate.
   names: []
 
 identity:
-  # SPIFFE trust domain, fixed at first start; empty: that of the join token, the backup or data_dir, and cloudless.local for a new fabric.
+  # SPIFFE trust domain, fixed at first start; empty: taken from the join token, the backup or data_dir, or cloudless.local for a new fabric.
   trust_domain: ""
-  # Life of a node's certificate; renewed at two thirds.
+  # Lifetime of a node's certificate; it is renewed after two thirds of it.
   node_certificate_ttl: 24h
-  # Life of a person's certificate.
+  # Lifetime of a user's certificate.
   user_certificate_ttl: 720h
-  # Life of a join token when none is asked for.
+  # Default lifetime of a join token.
   token_ttl: 24h
 
 store:
-  # Replication engine: raft (1, 3 or 5 coordinators), single (this one only), or etcd (an etcd of yours).
+  # Replication engine: raft (1, 3 or 5 coordinators), single (this coordinator only) or etcd (an external etcd).
   engine: raft
-  # A write-ahead log segment is closed at this size.
+  # Size at which a write-ahead log segment is closed.
   segment: 16Mi
-  # Entries after the last snapshot that cause the next one.
+  # Number of log entries between snapshots.
   snapshot_entries: 20000
 
   raft:
-    # How often a leader is heard by the other coordinators.
+    # Interval between the leader's heartbeats to the other coordinators.
     heartbeat: 50ms
-    # Silence after which a coordinator stands for election: this to twice this; grows on slow links and disks.
+    # Election timeout, randomized between this value and twice this value; it grows on slow links and disks.
     election: 250ms
 
   etcd:
     # Members of the etcd cluster (host:port).
     endpoints: [127.0.0.1:2379]
-    # Every key of this fabric begins with it.
+    # Prefix of all etcd keys of this fabric.
     prefix: /cloudless/
-    # Authority of etcd's certificates (PEM); empty: no TLS.
+    # CA certificate of etcd (PEM); empty: no TLS.
     ca_file: ""
     # Client certificate for etcd (PEM).
     cert_file: ""
-    # Key of that certificate (PEM).
+    # Private key of the client certificate (PEM).
     key_file: ""
-    # User of etcd, where it knows this coordinator by a password; empty: by its certificate.
+    # User name for password authentication to etcd; empty: certificate authentication.
     username: ""
-    # File with that user's password.
+    # File that contains the etcd user's password.
     password_file: ""
-    # Life of the leader's lease in etcd; a dead leader is replaced after it.
+    # TTL of the leader's etcd lease; a failed leader is replaced when it expires.
     lease_ttl: 3s
-    # Whether etcd is told to forget old revisions after a snapshot; false where others need its history.
+    # Compact etcd's history after a snapshot; set to false if other clients need that history.
     compact: true
 
 backup:
-  # Time between two scheduled backups of the fabric; 0: none are made.
+  # Interval between scheduled backups; 0: no scheduled backups.
   interval: 12h
-  # Scheduled backups that are kept; older ones are removed.
+  # Number of scheduled backups to keep; older ones are deleted.
   keep: 5
-  # Where they are put, with the fabric's keys in them; empty: DATA_DIR/backups.
+  # Directory for scheduled backups, which contain the fabric's keys; empty: DATA_DIR/backups.
   directory: ""
 
 session:
-  # How often an agent sends a heartbeat.
+  # Interval between an agent's heartbeats.
   heartbeat_interval: 1s
-  # Heartbeats missed in a row after which a node's last word counts as old.
+  # Consecutive missed heartbeats after which a node's last status report is stale.
   heartbeat_misses: 4
-  # Heartbeats that a node on a steady link may miss before it is unreachable.
+  # Missed heartbeats after which a node on a stable link is unreachable.
   silence_misses_min: 2
-  # Heartbeats that a node on any link may miss before it is unreachable.
+  # Missed heartbeats after which a node on any link is unreachable.
   silence_misses_max: 30
   # How long a node may be unreachable before it is lost.
   node_lease: 5m
-  # Parts of images that nodes get from each other at a time, through this coordinator; 0: none.
+  # Maximum concurrent image blob transfers between nodes through this coordinator; 0: none.
   image_transfers_at_once: 8
 
 scheduler:
@@ -106,31 +106,31 @@ scheduler:
   weight_network: 0.1
 
 network:
-  # IPv4 network from which each node gets a /24 for its replicas; nodes keep theirs.
+  # IPv4 network from which each node gets a /24 for its replicas; existing nodes keep their subnets.
   replicas: 10.160.0.0/11
-  # More IPv4 networks in which nodes may set subnets of their own (runtime.subnet): all others send them what is for these addresses.
+  # Additional IPv4 networks in which nodes may set their own subnets (runtime.subnet); all other nodes route those subnets to them.
   own_subnets: []
-  # IPv4 network of the services' virtual IPs; a change is for new services.
+  # IPv4 network of the services' virtual IPs; a change affects only new services.
   services: 10.192.0.0/16
-  # Bytes a second that this coordinator relays at most between nodes that have no direct way; 0: none.
+  # Maximum bytes per second that this coordinator relays between nodes without a direct path; 0: no relaying.
   relay: 4Mi
 
 log:
-  # Least severity that is logged: debug, info, warning or error.
+  # Minimum severity to log: debug, info, warning or error.
   level: info
-  # json (one object a line) or text (for people).
+  # json (one object per line) or text (human-readable).
   format: json
 
 metrics:
-  # Address of /metrics and /healthz, plain HTTP; loopback unless set; empty: off.
+  # Listen address of /metrics and /healthz (plain HTTP, loopback by default); empty: off.
   listen: "127.0.0.1:9090"
-  # Address of /metrics for other machines: mutual TLS, for people who are viewers of everything; empty: off.
+  # Listen address of /metrics with mutual TLS, for users with the viewer role in all namespaces; empty: off.
   listen_tls: ""
 
 tracing:
   # OTLP/gRPC collector that spans are sent to, http://HOST:4317 or https://; empty: tracing is off.
   otlp_endpoint: ""
-  # Share of the traces that begin here which are kept, 0 to 1.
+  # Fraction of the traces started here that are sampled, 0 to 1.
   sample_ratio: 1.0
-  # Spans in a second beyond which no trace begins here, so that a busy process stays quick; 0: no limit.
+  # Spans per second above which this process starts no new traces, to limit overhead; 0: no limit.
   spans_per_s: 20
