@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import gc
+import os
+import shutil
 import signal
-from collections.abc import Generator
+import tempfile
+from collections.abc import Generator, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -55,6 +58,47 @@ SLOW = {
     "unit/agent/overlay/test_fastpath_memory.py",
     "unit/coordinator/rpc/http2/test_memory.py",
 }
+# Tests that spend much of their time in fsync but do not test the disk: their `tmp_path` is on a tmpfs.
+IN_MEMORY = {
+    "integration/test_*_ctl.py",
+    "integration/test_agent_enrolling.py",
+    "integration/test_authz.py",
+    "integration/test_cluster_rpc.py",
+    "integration/test_delete_replica.py",
+    "integration/test_enrollment.py",
+    "integration/test_enrollment_limits.py",
+    "integration/test_event_log.py",
+    "integration/test_http_gateway.py",
+    "integration/test_issuing_certificate.py",
+    "integration/test_joining.py",
+    "integration/test_lost_answers.py",
+    "integration/test_lost_coordinators.py",
+    "integration/test_policies.py",
+    "integration/test_repeated_writes.py",
+    "integration/test_rolling_upgrade.py",
+    "integration/test_rpc_interactive.py",
+    "integration/test_rpc_workloads.py",
+    "integration/test_scheduled_backups.py",
+    "integration/test_scraping.py",
+    "integration/test_secrets.py",
+    "integration/test_sessions_grpc.py",
+    "integration/test_several_coordinators.py",
+    "integration/test_stored_defaults.py",
+    "integration/test_three_coordinators.py",
+    "unit/coordinator/backup/*.py",
+}
+_TMPFS = "/dev/shm"
+
+
+@pytest.fixture
+def tmp_path(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Path]:
+    """A container may have only 64 MiB in /dev/shm; then the tests stay on the disk."""
+    chosen = any(request.path.match(pattern) for pattern in IN_MEMORY)
+    if chosen and os.access(_TMPFS, os.W_OK) and shutil.disk_usage(_TMPFS).free > 2**30:
+        with tempfile.TemporaryDirectory(prefix="cloudless-test-", dir=_TMPFS) as directory:
+            yield Path(directory)
+    else:
+        yield tmp_path
 
 
 @pytest.fixture(scope="session", autouse=True)
