@@ -49,7 +49,8 @@ def _for_a_time(test: Callable[..., None], seconds: float, name: str) -> Callabl
             try:
                 hypothesis.seed(seed)(test)(**arguments)
             except BaseException as error:
-                error.add_note(f"replay: FUZZ_SEED={seed} .venv/bin/python -m pytest '{name}'")
+                soak = "SOAK=1 " if os.environ.get("SOAK") else ""  # it sets the number of examples in a round
+                error.add_note(f"replay: {soak}FUZZ_SEED={seed} .venv/bin/python -m pytest '{name}'")
                 raise
             if SEED or time.process_time() >= ends_s:
                 return
