@@ -23,6 +23,7 @@ from cloudless.ctl.client.client import Client
 from cloudless.errors import FailedPrecondition, PermissionDenied
 from cloudless.identity.channel import CONSISTENCY_METADATA, STALE, write_to
 from cloudless.testing.coordinator import Cluster, RunningCoordinator, eventually, failure_of, running_coordinators
+from cloudless.testing.soak import repetitions
 
 DEVICE = to_proto(
     DeviceInfo(
@@ -192,7 +193,7 @@ async def test_what_one_coordinator_acknowledged_the_next_one_knows(cluster: Clu
     members = list(cluster.members.values())
     channels = [member.channel() for member in members]
     workloads = [_stub(channel, "WorkloadService") for channel in channels]
-    for number in range(30):
+    for number in range(repetitions(30)):
         name = f"w{number}"
         await members[number % 3].put_workload(name)
         for offset in (1, 2):

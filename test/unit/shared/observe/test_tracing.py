@@ -169,7 +169,8 @@ assert not tracing.on()
 assert endpoint == config.otlp_endpoint
 assert "UNAVAILABLE" in cause or "DEADLINE_EXCEEDED" in cause, cause
 """
-    done = subprocess.run([sys.executable, "-c", program], env={"GRPC_VERBOSITY": "NONE"}, capture_output=True)
+    environment = {"GRPC_VERBOSITY": "NONE", "OTEL_BSP_SCHEDULE_DELAY": "200"}  # ms until a batch is sent
+    done = subprocess.run([sys.executable, "-c", program], env=environment, capture_output=True)
     assert (done.returncode, done.stdout, done.stderr) == (0, b"", b"")
 
 
