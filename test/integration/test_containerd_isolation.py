@@ -413,7 +413,8 @@ async def test_a_replica_with_users_of_its_own_is_root_inside_and_nobody_outside
     assert (place.data_dir / "volumes" / "r1" / "volumes" / "data" / "made").stat().st_uid == first + 7
     other = await runtime.start_container(replicas[1], container, attempt=0)
     assert abs(Path(f"/proc/{other.pid}").stat().st_uid - first) >= 65_536, "two replicas share no user"
-    code, output = await execute(runtime, "r1", "id -u; touch /by-exec; stat -c %u /by-exec; mount -t tmpfs x /mnt")
+    script = "id -u; touch /by-exec; stat -c %u /by-exec; mount -t tmpfs x /mnt 2>&1"  # one stream keeps the order
+    code, output = await execute(runtime, "r1", script)
     assert (code != 0, output.split()[:2]) == (True, ["0", "0"])
     assert await copied(runtime, "r1", "/data/copied") == first
     # the next agent knows them, and another attempt has the same
