@@ -1,4 +1,4 @@
-# Three coordinators instead of one; any one of them may be lost. The first one's fabric grows, or a new one begins with three:
+# Runs three coordinators, which tolerates the loss of one. Extends an existing fabric or starts a new one:
 #
 #   docker compose -f docker-compose.yml -f docker-compose.ha.yml up -d --build
 services:

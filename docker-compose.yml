@@ -1,11 +1,11 @@
-# A fabric on this machine: a coordinator and three devices, each with a containerd of its own. See docs/compose.md.
+# A fabric on this machine: a coordinator and three devices, each with its own containerd. See docs/compose.md.
 #
 #   docker compose up -d --build
 #   docker compose exec coordinator cloudlessctl get nodes -o wide
 #
-# Only this machine reaches what is published here.
+# Published ports are bound to loopback.
 #
-# BASE_IMAGE: what the images are built on, where python:3.11-slim-bookworm cannot be pulled.
+# BASE_IMAGE overrides the base image, for hosts that cannot pull python:3.11-slim-bookworm.
 
 x-logging: &logging
   driver: json-file
@@ -16,9 +16,9 @@ x-health: &health
   timeout: 3s
   retries: 12
 
-# What a device may do: mount, set up networks, and look into containers that are not root's. Not `privileged`: it has no
-# device files but its own TUN, and what it starts is within its limits. AppArmor's profile for containers forbids mounting,
-# Docker's seccomp profile what containers need.
+# A device may mount, set up networks and inspect non-root containers. It is not `privileged`: its only extra device file is
+# TUN, and its containers stay within its limits. Docker's default AppArmor profile forbids mounting, and its
+# default seccomp profile blocks system calls that nested containers need.
 x-device: &device
   build:
     context: .
@@ -51,14 +51,14 @@ services:
       CLOUDLESS_LISTEN_ADVERTISE_ENROLL: coordinator:8442
       CLOUDLESS_LISTEN_ADVERTISE_MEMBER: coordinator:8444
     volumes: [coordinator:/var/lib/cloudless, admin:/etc/cloudless]
-    ports: ["127.0.0.1:8443:8443"]  # for the cloudlessctl of this machine
+    ports: ["127.0.0.1:8443:8443"]  # for cloudlessctl on the host
 
-  # Gives each device its join token, on the device's own volume, and ends.
+  # Writes a join token to each device's volume, then exits.
   admission:
     image: cloudless-coordinator
     entrypoint: [admit]
     command: ["node vps eu-central dc1", "node laptop home office", "node gateway home garage"]
-    user: "0:0"  # the volumes are root's
+    user: "0:0"  # root owns the volumes
     volumes: [admin:/etc/cloudless:ro, vps:/join/vps, laptop:/join/laptop, gateway:/join/gateway]
     logging: *logging
     depends_on:
@@ -75,11 +75,11 @@ services:
       CLOUDLESS_OWNER_CPU: "1"
       CLOUDLESS_OWNER_MEMORY: 1Gi
     volumes: [vps:/var/lib/cloudless]
-    ports: ["127.0.0.1:${HELLO_PORT:-8080}:8080"]  # where deployments/docker/hello.yaml answers
+    ports: ["127.0.0.1:${HELLO_PORT:-8080}:8080"]  # serves deployments/docker/hello.yaml
     mem_limit: 1536m
     cpus: 1.0
 
-  # A laptop that runs on its battery: its owner keeps the last 30 % for himself. Change the files under laptop-power to plug it in.
+  # A laptop on battery, whose owner reserves the last 30 %. Edit the files under laptop-power to plug it in.
   laptop:
     <<: *device
     hostname: laptop
@@ -95,7 +95,7 @@ services:
     mem_limit: 1g
     cpus: 1.0
 
-  # An IoT gateway: half a processor, little memory.
+  # An IoT gateway with half a CPU and little memory.
   gateway:
     <<: *device
     hostname: gateway
@@ -137,7 +137,7 @@ services:
       LOKI_URL: http://loki:3100
       JAEGER_URL: http://jaeger:16686
       CLOUDLESS_DASHBOARDS: /etc/cloudless/dashboards
-      # Whoever is at this machine may look at everything, and nobody needs a password.
+      # Anonymous access: any user of this machine can view everything without a password.
       GF_AUTH_ANONYMOUS_ENABLED: "true"
       GF_AUTH_ANONYMOUS_ORG_ROLE: Editor
       GF_AUTH_BASIC_ENABLED: "false"
@@ -169,7 +169,7 @@ services:
     restart: unless-stopped
     logging: *logging
 
-  # Brings the logs of these containers to Loki, from where Docker writes them.
+  # Ships these containers' logs from Docker's log files to Loki.
   alloy:
     profiles: [observe]
     image: grafana/alloy:v1.12.1

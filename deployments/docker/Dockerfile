@@ -1,14 +1,14 @@
-# A coordinator with cloudlessctl, and a device: the agent beside a containerd of its own. From the root of a checkout:
+# Builds the coordinator image (with cloudlessctl) and the device image (agent and containerd). From the repository root:
 #
 #   docker build -f deployments/docker/Dockerfile --target coordinator -t cloudless-coordinator .
 #   docker build -f deployments/docker/Dockerfile --target device -t cloudless-device .
 #
-# BASE_IMAGE: a Debian with Python 3.11 or newer; from your own registry, or made with `docker import`, where none can be reached.
+# BASE_IMAGE: Debian with Python 3.11 or newer. Without registry access, use a private registry or `docker import`.
 ARG BASE_IMAGE=python:3.11-slim-bookworm
 
 FROM ${BASE_IMAGE} AS build
 WORKDIR /source
-# For the parts in C, which they go without where there is no compiler. Most need Python's headers, too.
+# Builds the optional C extensions, which are skipped without a compiler. Most also need the Python headers.
 RUN { command -v gcc && test -e "$(python3 -c 'import sysconfig; print(sysconfig.get_path("include"))')/Python.h"; } \
  || { apt-get update -q \
    && DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends gcc libc6-dev libpython3-dev; } \
@@ -18,14 +18,14 @@ COPY . .
 RUN /opt/cloudless/bin/pip install --no-cache-dir --disable-pip-version-check -c constraints/constraints.txt \
     '.[coordinator,agent,ctl,tracing]'
 
-# Both images have the same programs, so that they are built and kept once.
+# Both images share the same programs, so those are built and stored once.
 FROM ${BASE_IMAGE} AS programs
 COPY --from=build /opt/cloudless /opt/cloudless
 COPY deployments/docker/bin /usr/local/bin
 ENV PATH=/opt/cloudless/bin:$PATH
 
-# It runs as root, with the capabilities SYS_ADMIN, NET_ADMIN and SYS_PTRACE, as an agent with containers does anywhere;
-# docker-compose.yml has the rest.
+# Runs as root with SYS_ADMIN, NET_ADMIN and SYS_PTRACE, like any agent that runs containers.
+# docker-compose.yml has the remaining settings.
 FROM programs AS device
 RUN apt-get update -q \
  && DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends containerd runc mount nftables iproute2 tini \
@@ -39,7 +39,7 @@ FROM programs AS coordinator
 RUN apt-get update -q \
  && DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends libnghttp2-14 \
  && rm -rf /var/lib/apt/lists/*
-# New volumes take over the owner of the folders that they are mounted on.
+# New volumes inherit the owner of their mount points.
 RUN mkdir -p /var/lib/cloudless /etc/cloudless && chown 10001:10001 /var/lib/cloudless /etc/cloudless
 ENV CLOUDLESS_DATA_DIR=/var/lib/cloudless/coordinator \
     CLOUDLESS_ADMIN_CONTEXT=/etc/cloudless/admin.yaml \

@@ -1,4 +1,4 @@
-# What each coordinator of the compose files is. They say which one it is, and where it is reached.
+# Base service for the coordinators. The Compose files set each one's id and address.
 services:
   coordinator:
     build:

@@ -1,4 +1,4 @@
-# A page on each device of the compose cluster, which names the replica that answers:
+# Serves a page from each device of the Compose cluster. The page names the replica that responds:
 #
 #   docker compose exec -T coordinator cloudlessctl apply -f - --wait < deployments/docker/hello.yaml
 #   curl http://127.0.0.1:8080

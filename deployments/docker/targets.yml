@@ -1,4 +1,4 @@
-# What the compose cluster's Prometheus asks; as deployments/prometheus/targets.example.yml.
+# Scrape targets of the Compose cluster, in the format of deployments/prometheus/targets.example.yml.
 - targets: ["coordinator:9090"]
   labels: {component: coordinator, instance: c1}
 - targets: ["vps:9092"]

@@ -1,10 +1,10 @@
-# Prometheus on another machine than the coordinators. They answer it over mutual TLS (`metrics.listen_tls`), as somebody who
-# may read everything:
+# Prometheus on a different machine from the coordinators. It scrapes them over mutual TLS (`metrics.listen_tls`), as a
+# viewer in all namespaces:
 #
 #   cloudlessctl user put prometheus --role viewer --ttl 2160h --pem deployments/prometheus/identity
 #   prometheus --config.file=deployments/prometheus/prometheus-remote.yml
 #
-# Files are read anew for each connection: a new certificate needs no restart.
+# The files are reread for each connection, so a new certificate needs no restart.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -18,6 +18,6 @@ scrape_configs:
       ca_file: identity/ca.pem
       cert_file: identity/certificate.pem
       key_file: identity/key.pem
-      server_name: coordinator.cloudless.local  # the trust domain (`identity.trust_domain`) behind "coordinator."
+      server_name: coordinator.cloudless.local  # "coordinator." followed by the trust domain (`identity.trust_domain`)
     file_sd_configs:
       - files: [targets.yml]

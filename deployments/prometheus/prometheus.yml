@@ -1,9 +1,9 @@
-# Prometheus for a fabric on this machine, from any folder:
+# Prometheus for a fabric on this machine. It works from any directory:
 #
 #   prometheus --config.file=deployments/prometheus/prometheus.yml --web.listen-address=127.0.0.1:9091
 #
-# `make demo` writes its own addresses. For a fabric of your own, copy targets.example.yml to targets.yml and say there where
-# its coordinators and agents answer. Of a device that cannot be reached, the coordinators tell what matters.
+# `make demo` writes its own targets. For your own fabric, copy targets.example.yml to targets.yml and list the coordinators
+# and agents. The coordinators export the key metrics of devices that Prometheus cannot reach.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -16,7 +16,7 @@ scrape_configs:
       - files: [targets.yml, ../../.demo/targets.json]
         refresh_interval: 15s
 
-# Where alerts go, once there is an Alertmanager:
+# To send alerts to an Alertmanager:
 #
 # alerting:
 #   alertmanagers:

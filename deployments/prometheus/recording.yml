@@ -1,4 +1,4 @@
-# What several dashboards and alerts ask for, computed once.
+# Recording rules shared by several dashboards and alerts.
 groups:
   - name: cloudless-recorded
     rules:
@@ -10,7 +10,7 @@ groups:
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(cloudless_event_loop_lateness_seconds_bucket[5m])))
       - record: method:cloudless_grpc_request_duration_seconds:p99_rate5m
         expr: histogram_quantile(0.99, sum by (method, le) (rate(cloudless_grpc_request_duration_seconds_bucket[5m])))
-      # Calls that failed for no fault of their caller.
+      # Calls that failed with a server-side error.
       - record: fabric:cloudless_grpc_failed:ratio_rate5m
         expr: >-
           (sum(rate(cloudless_grpc_requests_total{code=~"INTERNAL|UNAVAILABLE|DEADLINE_EXCEEDED|DATA_LOSS|UNKNOWN"}[5m])) or vector(0))

@@ -1,4 +1,4 @@
-# CLOUDLESS_DASHBOARDS: the folder `dashboards` beside `provisioning`, as an absolute path.
+# CLOUDLESS_DASHBOARDS: the absolute path of the `dashboards` directory next to `provisioning`.
 apiVersion: 1
 providers:
   - name: cloudless

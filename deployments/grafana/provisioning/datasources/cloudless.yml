@@ -1,4 +1,4 @@
-# Where Grafana finds what it shows; each address is a variable of its environment.
+# Grafana data sources. Each address comes from an environment variable.
 apiVersion: 1
 datasources:
   - name: Prometheus
@@ -7,14 +7,14 @@ datasources:
     url: $PROMETHEUS_URL
     isDefault: true
     jsonData:
-      timeInterval: 15s  # as often as Prometheus scrapes
-      exemplarTraceIdDestinations: [{name: trace_id, datasourceUid: jaeger}]  # from a slow call to its trace
+      timeInterval: 15s  # the Prometheus scrape interval
+      exemplarTraceIdDestinations: [{name: trace_id, datasourceUid: jaeger}]  # links a slow call to its trace
   - name: Loki
     uid: loki
     type: loki
     url: $LOKI_URL
     jsonData:
-      derivedFields:  # from a line of the log to its trace
+      derivedFields:  # links a log line to its trace
         - {name: trace, matcherRegex: '"trace_id": ?"(\w+)"', url: '$${__value.raw}', datasourceUid: jaeger}
   - name: Jaeger
     uid: jaeger
