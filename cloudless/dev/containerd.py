@@ -1,11 +1,10 @@
-"""A private containerd: own root, state and socket, away from the machine's own.
+"""Runs a private containerd with its own root, state and socket, separate from the host's.
 
-`PrivateContainerd(directory).start()` may be repeated; `stop()` ends the daemon, its shims and containers,
-removes its mounts and cgroups, and may be called by another process than the one that started it: everything
-it needs is found in the directory. Needs root.
+`PrivateContainerd(directory).start()` is idempotent. `stop()` terminates the daemon, its shims and containers, and
+removes its mounts and cgroups. Any process may call it, because all state is in the directory. Needs root.
 
-The variable CONTAINERD_SERIES (1.6, 1.7 or 2) selects a containerd and runc that `scripts/unpack-containerd` has put
-under `build/`. Without it, the installed ones run.
+CONTAINERD_SERIES (1.6, 1.7 or 2) selects a containerd and runc that `scripts/unpack-containerd` has put under `build/`.
+The default is the installed version.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""A whole fabric on one machine: coordinators and agents as real processes under one folder.
+"""Runs a fabric on one machine, with coordinators and agents as real processes.
 
-`make demo`, the end-to-end tests, the chaos tests and the benchmarks all stand on it. Everything that the
-processes write is below `directory`; they listen on loopback, on ports that the system picks. What was started is
-in `processes.json`, so that another process (`make demo-down`) can end it.
+`make demo`, the end-to-end tests, the chaos tests and the benchmarks use it. The processes write only below `directory`
+and listen on ephemeral loopback ports. They are recorded in `processes.json`, so that another process (`make
+demo-down`) can stop them.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Processes by identity: a pid counts only together with its start time, because pids are used again."""
+"""Identifies processes by pid and start time, because pids are reused."""
 
 from __future__ import annotations
 
