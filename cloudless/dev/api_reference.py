@@ -24,9 +24,9 @@ from cloudless.coordinator.rpc.gateway.transcoding import found
 from cloudless.coordinator.rpc.registry import METHODS
 
 _ABOUT: Final = """\
-The calls of a Cloudless fabric as HTTP and JSON, served by each coordinator at `listen.http`, to holders of a
-certificate. JSON is protobuf's own mapping: 64-bit integers are strings, bytes base64. A header `Idempotency-Key`
-makes a write harmless to repeat."""
+The Cloudless API over HTTP and JSON. Each coordinator serves it at `listen.http` and requires a client certificate.
+Bodies use the protobuf JSON mapping: 64-bit integers are strings and bytes are base64. An `Idempotency-Key` header
+makes a write safe to retry."""
 _INTEGERS: Final[Mapping[int, Mapping[str, Any]]] = {
     FieldDescriptor.CPPTYPE_INT32: {"type": "integer", "format": "int32"},
     FieldDescriptor.CPPTYPE_UINT32: {"type": "integer", "format": "int64", "minimum": 0},
@@ -35,17 +35,17 @@ _INTEGERS: Final[Mapping[int, Mapping[str, Any]]] = {
 }
 _ERROR: Final = {
     "type": "object",
-    "description": "Why there is no answer.",
+    "description": "The body of an error response.",
     "properties": {
         "error": {
             "type": "object",
             "required": ["code", "message"],
             "properties": {
-                "code": {"type": "string", "description": "The kind: not_found, conflict, ..."},
-                "reason": {"type": "string", "description": "The case: WorkloadNotFound"},
+                "code": {"type": "string", "description": "The error class: not_found, conflict, ..."},
+                "reason": {"type": "string", "description": "The specific cause, such as WorkloadNotFound."},
                 "message": {"type": "string"},
-                "remedy": {"type": "string", "description": "What to do about it."},
-                "requestId": {"type": "string", "description": "Under which the coordinator's log has it."},
+                "remedy": {"type": "string", "description": "The suggested next step."},
+                "requestId": {"type": "string", "description": "The request's id in the coordinator's log."},
             },
         }
     },
@@ -104,7 +104,9 @@ def openapi(api: Api) -> dict[str, Any]:
         "security": [{"certificate": []}],
         "paths": dict(sorted(paths.items())),
         "components": {
-            "securitySchemes": {"certificate": {"type": "mutualTLS", "description": "A person's, of the fabric."}},
+            "securitySchemes": {
+                "certificate": {"type": "mutualTLS", "description": "A user certificate of the fabric."}
+            },
             "schemas": dict(sorted(schemas.items())),
         },
     }
@@ -134,11 +136,11 @@ def _operation(api: Api, route: Route, schemas: dict[str, Any]) -> dict[str, Any
         operation["parameters"] = parameters
     kind = route.plain.partition(";")[0] or ("application/x-ndjson" if stream else "application/json")
     schema = {"type": "string"} if route.plain else _reference(api, answer, schemas)
-    words = "One object a line, for as long as it goes on." if stream and not route.plain else "Done."
+    words = "A stream of JSON objects, one per line." if stream and not route.plain else "Success."
     refused = {"application/json": {"schema": {"$ref": "#/components/schemas/Error"}}}
     operation["responses"] = {
         "200": {"description": words, "content": {kind: {"schema": schema}}},
-        "default": {"description": "Refused.", "content": refused},
+        "default": {"description": "Error.", "content": refused},
     }
     return operation
 
@@ -224,7 +226,7 @@ def markdown(api: Api) -> Iterator[str]:
             service = method.containing_service.name
             about = api.comments.get(method.containing_service.full_name, "")
             yield from ("", f"## {service}", "", *([about, ""] if about else []))
-            yield from ("| call | HTTP | for whom | |", "|---|---|---|---|")
+            yield from ("| Call | HTTP | Role | Description |", "|---|---|---|---|")
         route = routes.get(name)
         http = f"`{route.verb} {route.path}`" if route else "gRPC only"
         comment = api.comments.get(method.full_name, "").replace("|", "\\|")
@@ -233,9 +235,9 @@ def markdown(api: Api) -> Iterator[str]:
 
 def _who(rule: Rule) -> str:
     if rule.role is None:
-        return "everybody"
+        return "any user"
     role = rule.role.lower()
-    return f"{role} of all" if rule.scope is Scope.CLUSTER else role
+    return f"{role} in `*`" if rule.scope is Scope.CLUSTER else role
 
 
 def main() -> None:
