@@ -40,7 +40,7 @@ def renew_or_say_why(app: App) -> str:
         return str(error)
     if not app.context.renew_at_ms() <= app.clock.now_ms() < app.context.expires_at_ms:
         return ""
-    return _renew(app) if _is_ours(app) else f"{app.config_path} is not this user's, or its folder cannot be written"
+    return _renew(app) if _is_ours(app) else f"{app.config_path} belongs to another user or is in a read-only directory"
 
 
 def _renew(app: App) -> str:

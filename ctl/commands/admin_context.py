@@ -91,8 +91,8 @@ def admin_context(
     else:
         made.save(path)
         app.print(f"{path}: context {context.name!r} of user/{user}")
-        app.note(f"# it holds a key; take it in with `cloudlessctl config import {path}`, then remove it")
-    app.note(f"# the certificate is good until {instant(context.expires_at_ms)}, and renews itself while it is used")
+        app.note(f"# the file contains a key; run `cloudlessctl config import {path}`, then delete the file")
+    app.note(f"# the certificate is valid until {instant(context.expires_at_ms)} and is renewed while in use")
 
 
 def _check_free(path: Path, *, force: bool) -> None:
@@ -123,7 +123,7 @@ def _checked(app: App, context: Context, *, keep: bool) -> Context:
                 reason=error.reason,
                 remedy="nothing was written: pass --user NAME for a user who can still manage the fabric",
             ) from None
-        app.note(f"# not tried, for no coordinator answers: {error.message}")
+        app.note(f"# not verified, because no coordinator answers: {error.message}")
         return context
     finally:
         client.close()

@@ -164,7 +164,7 @@ def watch_events(
             return  # the watch is opened again in any case, and comes back here
         missed = [event for event in answer.events if (event.index, event.sequence) > place]
         if missed and len(missed) == len(answer.events):
-            app.note("after a long break: events between these and the next ones may be missing")
+            app.note("the watch was interrupted for a long time: events may be missing here")
         for event in missed:
             _show(app, event, query, format, widths)
         place = (answer.revision, _WHOLE_ENTRY)

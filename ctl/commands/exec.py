@@ -61,7 +61,7 @@ def run(app: App, what: str, program: tuple[str, ...], *, container: str, intera
         program = program[1:]
     replica = lookup.one(app, what, verb="exec")
     if tty and not sys.stdin.isatty():
-        app.note("warning: stdin is no terminal, so the program gets none; leave out -t")
+        app.note("warning: stdin is not a terminal, so no TTY is allocated; omit -t")
         tty = False
     columns, rows = terminal.size()
     start = control_pb2.ExecStart(

@@ -148,7 +148,7 @@ def drain(
         app.print(f"node/{name} drained" + (f", replicas moved: {moved}" if moved else ""))
         if stopped:
             each = ", ".join(f"{namespace}/{workload} ({count})" for (namespace, workload), count in stopped.items())
-            app.note(f"warning: stopped, with no room elsewhere: {each}; they start when a node has room")
+            app.note(f"warning: stopped and not rescheduled: {each}; they start when a node has capacity")
 
 
 @command("label")

@@ -128,7 +128,7 @@ def _put_with_key(app: App, name: str, request: Any, path: Path, *, pem: bool) -
             )
             Contexts().merge(context, make_current=True).save(path)
     app.print(f"user/{name} has {roles(answer.user.bindings)}")
-    app.note(f"# {path} holds the key and a certificate until {instant(answer.expires_at_ms)}")
+    app.note(f"# {path} holds the key and a certificate valid until {instant(answer.expires_at_ms)}")
 
 
 @contextmanager

@@ -62,7 +62,7 @@ async def test_an_owner_whose_certificate_has_ended_comes_in_again(tmp_path: Pat
     # Without a coordinator that runs.
     shown = await ctl(tmp_path, *command)
     assert (shown.code, shown.out) == (0, f"{made}: context 'fabric.example' of user/admin\n"), shown.err
-    assert "# not tried, for no coordinator answers" in shown.err
+    assert "# not verified, because no coordinator answers" in shown.err
     assert stat.S_IMODE(made.stat().st_mode) == 0o600
     assert {path: path.stat().st_mtime_ns for path in data.rglob("*")} == before, "the folder stays as it is"
     assert (await ctl(tmp_path, *command)).err.startswith(f"error: {made} already exists\n")

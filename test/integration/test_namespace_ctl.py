@@ -62,4 +62,4 @@ async def test_deleting_a_namespace_deletes_nothing_that_is_not_named(tmp_path: 
         assert code == 0, errors
 
         code, out, errors = await ctl("delete", "-f", str(space))
-        assert (code, errors) == (0, "namespace/team is gone: nothing is in it\n")
+        assert (code, errors) == (0, "namespace/team no longer exists: it is empty\n")

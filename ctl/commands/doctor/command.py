@@ -93,16 +93,16 @@ def _certificate(app: App) -> list[Finding]:
     not_renewed = renewal.renew_or_say_why(app)
     expires_at_ms = app.context.expires_at_ms
     left_ms = expires_at_ms - app.clock.now_ms()
-    whose = f"that of {app.context.user}"
+    whose = f"the certificate of {app.context.user}"
     if not expires_at_ms:
         return []
     if left_ms <= 0:
         remedy = f"check the clock; if it is right, {NEW_FOR_A_PERSON}"
         return [Finding(PROBLEM, "certificate", f"{whose} has expired", remedy)]
     if not_renewed:
-        text = f"{whose} ends in {span(left_ms)}, and was not renewed: {not_renewed}"
-        return [Finding(WARNING, "certificate", text, f"mend that before its end; after it, {NEW_FOR_A_PERSON}")]
-    return [Finding(OK, "certificate", f"{whose} is good for {span(left_ms)} more")]
+        text = f"{whose} expires in {span(left_ms)} and was not renewed: {not_renewed}"
+        return [Finding(WARNING, "certificate", text, f"fix this before it expires; afterwards, {NEW_FOR_A_PERSON}")]
+    return [Finding(OK, "certificate", f"{whose} is valid for another {span(left_ms)}")]
 
 
 def _own_clock(asked: list[Asked]) -> list[Finding]:
@@ -112,7 +112,7 @@ def _own_clock(asked: list[Asked]) -> list[Finding]:
     skew_ms = skews_ms[len(skews_ms) // 2]
     if abs(skew_ms) > SKEW_MS:
         text = f"this machine is {span(abs(skew_ms))} {'behind' if skew_ms > 0 else 'ahead of'} the coordinators"
-        return [Finding(WARNING, "own clock", text, "synchronise it: timedatectl set-ntp true")]
+        return [Finding(WARNING, "own clock", text, "synchronise the clock: timedatectl set-ntp true")]
     return [Finding(OK, "own clock", "agrees with the coordinators")]
 
 
@@ -135,7 +135,7 @@ def _compare(asked: list[Asked]) -> list[Finding]:
     if not answered:
         # One that was started anew waits for a leader before it knows who may ask.
         if any(isinstance(one.error, DeadlineExceeded) for one in asked):
-            text = "a coordinator runs, but has heard of no leader since its start"
+            text = "a coordinator is running but has not seen a leader since it started"
             findings.append(Finding(PROBLEM, "quorum", text, _after_loss("it")))
         return findings
     views = max((one.status for one in answered), key=lambda status: status.term).coordinators
@@ -193,7 +193,7 @@ def _reachable(asked: list[Asked]) -> list[Finding]:
     ids = {address: known.id for known in views for address in known.api_addresses}
     for one in asked:
         if one.error is not None:
-            remedy = "start it, or check the way to it; if its disk is lost, remove it and add one under a new id"
+            remedy = "start it or check the network; if its disk is lost, remove it and add one with a new id"
             if one.error.reason == "CoordinatorCertificateInvalid":  # it runs, and a clock is wrong
                 remedy = one.error.remedy
             cause = one.error.message
@@ -210,9 +210,9 @@ def _quorum(answered: list[Asked], views: Any) -> list[Finding]:
     engine = answered[0].status.store_engine
     if engine != "raft":
         text = f"the engine is {engine}: " + (
-            "the quorum is etcd's" if engine == "etcd" else "one coordinator, no other"
+            "etcd provides the quorum" if engine == "etcd" else "it supports only one coordinator"
         )
-        remedy = "" if engine == "etcd" else "with store.engine raft, `cloudlessctl cluster add` makes it three"
+        remedy = "" if engine == "etcd" else "use store.engine raft and add two more: `cloudlessctl cluster add`"
         return [Finding(OK if engine == "etcd" else WARNING, "quorum", text, remedy)]
     voters = [view.coordinator.id for view in views if view.role in ("leader", "voter")]
     here = {one.status.coordinator_id for one in answered}
@@ -229,10 +229,10 @@ def _quorum(answered: list[Asked], views: Any) -> list[Finding]:
         text += "; one more loss stops writes"
     missing = [name for name in voters if name not in here]
     if missing and (alive == needed or len(voters) % 2 == 0):
-        remedy = f"bring {', '.join(missing)} back; what is lost for good: `cloudlessctl cluster remove {missing[0]}`"
+        remedy = f"bring {', '.join(missing)} back; if permanently lost: `cloudlessctl cluster remove {missing[0]}`"
         return [Finding(WARNING, "quorum", text, remedy)]
     if len(voters) % 2 == 0:
-        remedy = "an even number survives no more losses than one fewer: add or remove one"
+        remedy = "an even number of voters adds no fault tolerance: add or remove one"
         return [Finding(WARNING, "quorum", text, remedy)]
     return [Finding(OK, "quorum", text)]
 
@@ -240,8 +240,8 @@ def _quorum(answered: list[Asked], views: Any) -> list[Finding]:
 def _after_loss(survivor: str) -> str:
     """What to do without a majority."""
     return (
-        f"bring voters back; if most are lost for good: stop {survivor}, then on its machine `cloudlessctl cluster "
-        "recover --data-dir FOLDER`, and start it: it goes on alone"
+        f"bring voters back; if a majority is permanently lost: stop {survivor}, run `cloudlessctl cluster "
+        "recover --data-dir DIR` on its machine, and start it as the only coordinator"
     )
 
 
@@ -251,11 +251,11 @@ def _leader(answered: list[Asked]) -> list[Finding]:
     if not named:
         remedy = "bring a majority of the voters back"
         if answered[0].status.store_engine == "etcd":
-            remedy = "bring etcd back, or make room there: `etcdctl endpoint status --cluster`, `etcdctl alarm list`"
+            remedy = "restore etcd or free space in it: `etcdctl endpoint status --cluster`, `etcdctl alarm list`"
         return [Finding(PROBLEM, "leader", "no coordinator knows a leader", remedy)]
     if len(named) > 1 or "" in leaders:
-        said = ", ".join(f"{one.status.coordinator_id} says {one.status.leader_id or 'none'}" for one in answered)
-        return [Finding(WARNING, "leader", said, "ask again in a moment; if it stays, check the network between them")]
+        said = ", ".join(f"{one.status.coordinator_id} reports {one.status.leader_id or 'none'}" for one in answered)
+        return [Finding(WARNING, "leader", said, "retry shortly; if this persists, check the network between them")]
     return [Finding(OK, "leader", f"{named[0]}, term {max(one.status.term for one in answered)}")]
 
 
@@ -265,15 +265,15 @@ def _log(answered: list[Asked]) -> list[Finding]:
     for one in answered:
         behind = newest - one.status.applied_index
         if behind > BEHIND_ENTRIES:
-            remedy = "check its disk and its network; it catches up by itself when both are well"
+            remedy = "check its disk and network; it catches up automatically when both are healthy"
             found.append(Finding(WARNING, "log", f"{one.status.coordinator_id} is {behind} entries behind", remedy))
     hashes: dict[int, set[str]] = {}
     for one in answered:
         hashes.setdefault(one.status.applied_index, set()).add(one.status.state_hash)
     if any(len(each) > 1 for each in hashes.values()):
-        return [Finding(PROBLEM, "log", "coordinators at the same entry hold different states",
-                        "this is a bug: keep the data folders, and restart from a backup")]  # fmt: skip
-    return found or [Finding(OK, "log", f"committed up to {newest}, nobody is far behind")]
+        return [Finding(PROBLEM, "log", "coordinators at the same log index have different states",
+                        "this is a bug: keep the data directories and restore a backup")]  # fmt: skip
+    return found or [Finding(OK, "log", f"committed up to {newest}, no coordinator is far behind")]
 
 
 def _set_back(app: App, asked: list[Asked]) -> list[Finding]:
@@ -290,17 +290,16 @@ def _set_back(app: App, asked: list[Asked]) -> list[Finding]:
     nodes = sorted({event.resource for event in events if int(event.metadata.get("known", 0)) > newest})
     if not nodes:
         return []
-    text = f"the coordinators' disk was set back: no change reaches {', '.join(nodes[:5])}{', ...' * (len(nodes) > 5)}"
-    remedy = (
-        "stop the coordinators, `cloudlessctl cluster recover --data-dir FOLDER` on the machine of one, start that one"
-    )
+    named = ", ".join(nodes[:5]) + ", ..." * (len(nodes) > 5)
+    text = f"the coordinators' log was rolled back: updates are ignored by {named}"
+    remedy = "stop all coordinators, run `cloudlessctl cluster recover --data-dir DIR` for one of them, and start it"
     return [Finding(PROBLEM, "nodes' work", text, remedy)]
 
 
 def _versions(views: Any) -> list[Finding]:
     versions = sorted({view.coordinator.version for view in views if view.coordinator.version})
     if len(versions) > 1:
-        remedy = "finish the upgrade: what only the newer version knows is refused until then"
+        remedy = "finish the upgrade: features of the newer version are rejected until then"
         return [Finding(WARNING, "versions", ", ".join(versions), remedy)]
     return [Finding(OK, "versions", versions[0])] if versions else []
 
@@ -309,5 +308,5 @@ def _clocks(answered: list[Asked]) -> list[Finding]:
     low, high = min(one.skew_ms for one in answered), max(one.skew_ms for one in answered)
     if high - low > SKEW_MS:
         text = f"the coordinators' clocks differ by {span(high - low)}"
-        return [Finding(WARNING, "clocks", text, "synchronise them (NTP); times in events and certificates suffer")]
+        return [Finding(WARNING, "clocks", text, "synchronise them (NTP); skew affects events and certificates")]
     return [Finding(OK, "clocks", f"within {max(high - low, 1)} ms of each other")]

@@ -36,12 +36,12 @@ def members(statuses: Sequence[Any]) -> list[Finding]:
             continue
         if view.role == "learner":
             behind = f", {max(0, said.last_index - view.match_index)} entries behind" if view.match_index >= 0 else ""
-            text = f"{name} was admitted {span(since_ms)} ago, and does not vote yet{behind}"
-            remedy = "look at its log, its disk and the way to its port 8444"
+            text = f"{name} was admitted {span(since_ms)} ago and is not a voter yet{behind}"
+            remedy = "check its log, its disk and that its port 8444 is reachable"
         else:
-            text = f"{name} was admitted {span(since_ms)} ago, and never came"
-            remedy = "start it with its data folder and look at its log"
-        found.append(Finding(WARNING, "members", text, f"{remedy}; or give it up: cloudlessctl cluster remove {name}"))
+            text = f"{name} was admitted {span(since_ms)} ago and never joined"
+            remedy = "start it with its data directory and check its log"
+        found.append(Finding(WARNING, "members", text, f"{remedy}; or remove it: cloudlessctl cluster remove {name}"))
     return found
 
 
@@ -52,14 +52,14 @@ def _disks(statuses: Sequence[Any]) -> list[Finding]:
         free_bytes = status.data_free_bytes
         left = f"{status.coordinator_id} has {_size(free_bytes)} left for its log"
         if free_bytes < FULL_BYTES:
-            remedy = "free space on that disk now; without room, it accepts no writes"
+            remedy = "free space on that disk now; when it is full, the coordinator accepts no writes"
             found.append(Finding(PROBLEM, "disk", left, remedy))
         elif disk_room.nearly_full(free_bytes=free_bytes, total_bytes=status.data_total_bytes):
-            remedy = "free space on that disk; until then it makes no scheduled backups there"
+            remedy = "free space on that disk; scheduled backups to it are skipped until then"
             found.append(Finding(WARNING, "disk", left, remedy))
     if telling and not found:
         least = min(status.data_free_bytes for status in telling)
-        return [Finding(OK, "disk", f"{_size(least)} or more are left for each log")]
+        return [Finding(OK, "disk", f"{_size(least)} or more is free for each log")]
     return found
 
 
@@ -71,10 +71,10 @@ def _backups(statuses: Sequence[Any]) -> list[Finding]:
         if not interval_ms or not (made_at_ms or status.backup_failure):
             continue
         age_ms = max(0, status.wall_clock_ms - made_at_ms)
-        newest = f"the newest one of {status.coordinator_id} is {span(age_ms)} old"
-        newest = newest if made_at_ms else f"{status.coordinator_id} has none"
+        newest = f"the latest backup of {status.coordinator_id} is {span(age_ms)} old"
+        newest = newest if made_at_ms else f"{status.coordinator_id} has no backup"
         if status.backup_failure:
-            remedy = "mend that, and it tries again by itself; or save one elsewhere: cloudlessctl cluster backup FILE"
+            remedy = "fix the cause (it retries automatically), or back up elsewhere: cloudlessctl cluster backup FILE"
             found.append(Finding(WARNING, "backups", f"{newest}: {status.backup_failure}", remedy))
         elif age_ms > BACKUP_INTERVALS_MAX * interval_ms:
             remedy = "look for `backup` in its log; meanwhile: cloudlessctl cluster backup FILE"
@@ -82,7 +82,7 @@ def _backups(statuses: Sequence[Any]) -> list[Finding]:
         else:
             ages_ms.append(age_ms)
     if ages_ms and not found:
-        return [Finding(OK, "backups", f"the newest one is {span(min(ages_ms))} old")]
+        return [Finding(OK, "backups", f"the latest backup is {span(min(ages_ms))} old")]
     return found
 
 
@@ -94,12 +94,12 @@ def _authority(statuses: Sequence[Any]) -> list[Finding]:
     first = min(telling, key=lambda status: status.authority_expires_at_ms)
     left_ms = first.authority_expires_at_ms - first.wall_clock_ms
     if left_ms > AUTHORITY_LEFT_MS:
-        return [Finding(OK, "authority", f"it can issue certificates for {span(left_ms)} more")]
-    remedy = "put root.key back into ca/ of its data folder, until its log says authority.issuing_renewed"
+        return [Finding(OK, "authority", f"the CA can issue certificates for another {span(left_ms)}")]
+    remedy = "put root.key back into ca/ in its data directory until it logs authority.issuing_renewed"
     if left_ms <= 0:
-        text = f"the issuing certificate of {first.coordinator_id} has expired: nobody gets a certificate from it"
+        text = f"the issuing certificate of {first.coordinator_id} has expired: it cannot issue certificates"
         return [Finding(PROBLEM, "authority", text, remedy)]
-    text = f"the issuing certificate of {first.coordinator_id} ends in {span(left_ms)}; no certificate outlives it"
+    text = f"the issuing certificate of {first.coordinator_id} expires in {span(left_ms)}; no certificate outlives it"
     return [Finding(WARNING, "authority", text, remedy)]
 
 

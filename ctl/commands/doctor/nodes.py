@@ -19,7 +19,7 @@ def of_all(views: Sequence[Any], *, now_ms: int) -> list[Finding]:
     """One line for those that are well, then whatever is wrong with each. `now_ms`: wall clock."""
     ready = sum(field_word(view.node, "state") == "Ready" for view in views)
     if not views:
-        return [Finding(WARNING, "nodes", "there is none", "run the line of `cloudlessctl join` on a machine")]
+        return [Finding(WARNING, "nodes", "none has joined", "run the output of `cloudlessctl join` on a machine")]
     found = [finding for view in views for finding in of_node(view, now_ms=now_ms)]
     return [Finding(OK if ready else PROBLEM, "nodes", f"{ready} of {len(views)} are ready"), *found]
 
@@ -29,19 +29,19 @@ def of_node(view: Any, *, now_ms: int) -> Iterator[Finding]:
     node, check = view.node, f"node {view.node.id}"
     state = field_word(node, "state")
     if node.certificate_expires_at_ms and node.certificate_expires_at_ms <= now_ms:
-        remedy = f"if it is yours and on: cloudlessctl node approve {node.id}"
+        remedy = f"if you trust the node and it is running: cloudlessctl node approve {node.id}"
         yield Finding(PROBLEM, check, "its certificate has expired", remedy)
     elif state != "Ready":
-        remedy = "if it is on and has a network, run there: cloudless-agent doctor"
+        remedy = "if the device is on and connected, run on it: cloudless-agent doctor"
         yield Finding(WARNING, check, f"is {state}", remedy)
     connected = view.heartbeat_age_ms >= 0
     skew_ms = view.clock_skew_ms if connected else 0
     if abs(skew_ms) > SKEW_MS:
         text = f"its clock is {span(abs(skew_ms))} {'ahead' if skew_ms > 0 else 'behind'}"
-        yield Finding(WARNING, check, text, "synchronise it, on the node: timedatectl set-ntp true")
+        yield Finding(WARNING, check, text, "synchronise the clock on the node: timedatectl set-ntp true")
     if connected and view.usage.pressure:
-        remedy = f"see what takes it: cloudlessctl top nodes, cloudlessctl describe node {node.id}"
-        yield Finding(WARNING, check, f"runs short of {', '.join(view.usage.pressure)}", remedy)
+        remedy = f"check resource usage: cloudlessctl top nodes, cloudlessctl describe node {node.id}"
+        yield Finding(WARNING, check, f"is low on {', '.join(view.usage.pressure)}", remedy)
     for finding in missed([*node.device.runtimes, *node.device.features]):
         yield dataclasses.replace(finding, check=check)
 
@@ -55,7 +55,7 @@ def of_versions(views: Sequence[Any], *, coordinators: Sequence[str]) -> Iterato
     if older:
         named = ", ".join(older[:_NAMED_MAX]) + (f" and {len(older) - _NAMED_MAX} more" if older[_NAMED_MAX:] else "")
         text = f"older than the coordinators: {named}"
-        yield Finding(WARNING, "agents", text, "install the newer version there; what runs goes on meanwhile")
+        yield Finding(WARNING, "agents", text, "install the newer version on them; replicas keep running")
 
 
 def _release(version: str) -> tuple[int, ...]:

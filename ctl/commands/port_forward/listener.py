@@ -84,7 +84,7 @@ class Target:
         with self._lock:
             if self._replica is None:
                 self._replica = lookup.one(self._app, self._word, verb="port-forward")
-                self._app.note(f"now to replica {self._replica.id}")
+                self._app.note(f"forwarding now to replica {self._replica.id}")
             return self._replica
 
     def left(self, replica: Any) -> None:

@@ -36,7 +36,7 @@ def ended(app: App, manifests: Sequence[NamespaceManifest]) -> int:
     for name in dict.fromkeys(each.metadata.name for each in manifests):
         left = _left(app, name)
         if not left:
-            app.note(f"namespace/{name} is gone: nothing is in it")
+            app.note(f"namespace/{name} no longer exists: it is empty")
             continue
         named = left[:_NAMED]
         more = f" and {len(left) - _NAMED} more" if len(left) > _NAMED else ""

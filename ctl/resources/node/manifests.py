@@ -59,7 +59,7 @@ class Change:
         if not accepted and self._last.set_taints:
             taints = ", ".join(f"{taint.key}:NoExecute" for taint in self._last.set_taints)
             name = self.manifest.metadata.name
-            self._app.note(f"node/{name} gets its taint {taints} once the workloads beside it are accepted")
+            self._app.note(f"node/{name} gets its taint {taints} once the workloads applied with it are accepted")
             return
         try:
             self._put(self._last, dry_run=dry_run)

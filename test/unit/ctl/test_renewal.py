@@ -156,12 +156,15 @@ def test_the_doctor_renews_and_tells_why_it_could_not(ctl: Ctl, control: FakeCon
     control.sign = None
     late = doctor(ctl)
     assert late["level"] == "warning"
-    assert late["text"].startswith("that of admin ends in 7h30m, and was not renewed: nobody is renewed here")
+    assert late["text"].startswith(
+        "the certificate of admin expires in 7h30m and was not renewed: nobody is renewed here"
+    )
     assert "cloudlessctl cluster admin-context" in late["remedy"]
     control.sign = issuer.sign
     before = renewals(control)
     assert doctor(ctl) == {
-        "level": "ok", "check": "certificate", "text": "that of admin is good for 1d6h more", "remedy": ""
+        "level": "ok", "check": "certificate", "remedy": "",
+        "text": "the certificate of admin is valid for another 1d6h",
     }  # fmt: skip
     assert renewals(control) == before + 1, "once is enough"
 
@@ -175,14 +178,16 @@ def test_the_doctor_tells_of_a_file_that_no_renewal_can_write(
     monkeypatch.setattr(os, "geteuid", lambda: owner + 1)
     late = doctor(ctl)
     assert late["level"] == "warning"
-    assert late["text"].endswith(f"was not renewed: {ctl.config} is not this user's, or its folder cannot be written")
+    assert late["text"].endswith(
+        f"was not renewed: {ctl.config} belongs to another user or is in a read-only directory"
+    )
 
 
 def test_the_doctor_says_how_to_come_in_again(ctl: Ctl, control: FakeControl, issuer: Issuer) -> None:
     ended = dataclasses.replace(issuer.context(control, age_ms=2 * LIFE_MS), not_before_ms=1, expires_at_ms=2)
     Contexts().merge(ended).save(ctl.config)
     found = doctor(ctl)
-    assert (found["level"], found["text"]) == ("problem", "that of admin has expired")
+    assert (found["level"], found["text"]) == ("problem", "the certificate of admin has expired")
     assert "cloudlessctl cluster admin-context" in found["remedy"]
 
 

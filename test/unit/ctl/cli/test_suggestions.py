@@ -554,7 +554,7 @@ def test_drain_says_what_found_no_other_node(ctl: Ctl, fabric: FakeControl) -> N
     draining.join(20)
     assert [(o.code, o.out) for o in outcome] == [(0, "node/n1 draining\nnode/n1 drained, replicas moved: 2\n")]
     assert outcome[0].err == (
-        "warning: stopped, with no room elsewhere: default/web (1); they start when a node has room\n"
+        "warning: stopped and not rescheduled: default/web (1); they start when a node has capacity\n"
     )
 
 

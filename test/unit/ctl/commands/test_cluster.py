@@ -288,7 +288,7 @@ def test_the_doctor_finds_nothing_wrong_with_three_that_agree(ctl: Ctl, tmp_path
 @pytest.mark.parametrize(
     ("change", "level", "words"),
     [
-        ({"leader": ""}, "warning", "c2 says none"),
+        ({"leader": ""}, "warning", "c2 reports none"),
         ({"state_hash": "ff"}, "problem", "different states"),
         ({"applied": -20_000}, "warning", "entries behind"),
         ({"clock_offset_ms": 60_000}, "warning", "clocks differ by 1m"),
@@ -323,7 +323,7 @@ def test_the_doctor_counts_voters_and_versions(ctl: Ctl, tmp_path: Path) -> None
             control.cluster.versions = {"c2": "0.2.0"}
         code, out = doctor(ctl)
         assert code == 0
-        assert "an even number survives no more" in out
+        assert "an even number of voters adds no fault tolerance" in out
         assert "0.1.0, 0.2.0" in out
         assert "finish the upgrade" in out
 

@@ -46,8 +46,8 @@ def findings(control: FakeControl, tmp_path: Path, *words: str) -> dict[str, dic
 def test_all_is_well(control: FakeControl, tmp_path: Path) -> None:
     found = findings(control, tmp_path)
     assert {found[name]["level"] for name in ("disk", "backups", "authority")} == {"ok"}
-    assert found["disk"]["text"] == "50.0 GB or more are left for each log"
-    assert found["backups"]["text"] == "the newest one is 3h old"
+    assert found["disk"]["text"] == "50.0 GB or more is free for each log"
+    assert found["backups"]["text"] == "the latest backup is 3h old"
     assert "members" not in found
 
 
@@ -65,35 +65,35 @@ def test_an_older_coordinator_that_does_not_tell_causes_no_finding(control: Fake
             {"last_backup_at_ms": 0, "backup_failure": "no room"},
             "backups",
             "warning",
-            "c1 has none: no room",
+            "c1 has no backup: no room",
             "cluster backup FILE",
         ),
         (
             {"last_backup_at_ms": NOW_MS - 13 * HOUR_MS, "backup_failure": "no room"},
             "backups",
             "warning",
-            "the newest one of c1 is 13h old: no room",
-            "tries again",
+            "the latest backup of c1 is 13h old: no room",
+            "retries automatically",
         ),
         (
             {"last_backup_at_ms": NOW_MS - 4 * DAY_MS},
             "backups",
             "warning",
-            "the newest one of c1 is 4d old, but one is due every 12h",
+            "the latest backup of c1 is 4d old, but one is due every 12h",
             "look for `backup` in its log",
         ),
         (
             {"authority_expires_at_ms": NOW_MS + 89 * DAY_MS},
             "authority",
             "warning",
-            "the issuing certificate of c1 ends in 89d; no certificate outlives it",
+            "the issuing certificate of c1 expires in 89d; no certificate outlives it",
             "put root.key back",
         ),
         (
             {"authority_expires_at_ms": NOW_MS - 1},
             "authority",
             "problem",
-            "the issuing certificate of c1 has expired: nobody gets a certificate from it",
+            "the issuing certificate of c1 has expired: it cannot issue certificates",
             "put root.key back",
         ),
     ],
@@ -115,7 +115,7 @@ def test_work_that_is_newer_than_the_log(control: FakeControl, tmp_path: Path) -
     found = findings(control, tmp_path)["nodes' work"]
     assert (found["level"], found["text"]) == (
         "problem",
-        "the coordinators' disk was set back: no change reaches node/n1",
+        "the coordinators' log was rolled back: updates are ignored by node/n1",
     )
     assert "cluster recover" in found["remedy"]
     control.cluster.applied = 1_000_000_900  # they were recovered
@@ -149,8 +149,8 @@ def test_no_backups_are_asked_for_where_they_are_off_or_have_only_begun(control:
 @pytest.mark.parametrize(
     ("role", "text"),
     [
-        ("learner", "c4 was admitted 2h ago, and does not vote yet, 0 entries behind"),
-        ("", "c4 was admitted 2h ago, and never came"),
+        ("learner", "c4 was admitted 2h ago and is not a voter yet, 0 entries behind"),
+        ("", "c4 was admitted 2h ago and never joined"),
     ],
 )
 def test_who_was_admitted_and_is_no_voter(control: FakeControl, tmp_path: Path, role: str, text: str) -> None:
@@ -197,19 +197,19 @@ def test_losses_of_four_voters(
         return next(each for each in json.loads(capsys.readouterr().out) if each["check"] == "quorum")
 
     with four(ctl) as controls:
-        assert quorum()["remedy"].startswith("an even number survives no more")
+        assert quorum()["remedy"].startswith("an even number of voters adds no fault tolerance")
         controls[3].__exit__()
         found = quorum()
         assert (found["level"], found["text"]) == (
             "warning",
             "3 of 4 voters answer, 3 are needed; one more loss stops writes",
         )
-        assert found["remedy"] == "bring c4 back; what is lost for good: `cloudlessctl cluster remove c4`"
+        assert found["remedy"] == "bring c4 back; if permanently lost: `cloudlessctl cluster remove c4`"
         controls[2].__exit__()
         controls[1].cluster.applied = 10**6
         found = quorum()
         assert found["level"] == "problem"
-        assert "stop c2, then on its machine `cloudlessctl cluster recover --data-dir FOLDER`" in found["remedy"]
+        assert "stop c2, run `cloudlessctl cluster recover --data-dir DIR` on its machine" in found["remedy"]
         controls[0].__exit__()
         monkeypatch.setattr(doctor, "ASK_TIMEOUT_MS", 100)
         Contexts().merge(context_of(controls[1])).save(ctl.config)
@@ -218,6 +218,6 @@ def test_losses_of_four_voters(
         answering.set()
         assert (found["level"], found["text"]) == (
             "problem",
-            "a coordinator runs, but has heard of no leader since its start",
+            "a coordinator is running but has not seen a leader since it started",
         )
-        assert "stop it, then on its machine `cloudlessctl cluster recover --data-dir FOLDER`" in found["remedy"]
+        assert "stop it, run `cloudlessctl cluster recover --data-dir DIR` on its machine" in found["remedy"]

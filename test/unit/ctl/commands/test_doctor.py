@@ -56,7 +56,7 @@ def test_what_is_wrong_with_nodes(control: FakeControl, tmp_path: Path) -> None:
     assert texts == {
         "away": "is Unreachable",
         "late": "its clock is 1m5s behind",
-        "full": "runs short of disk",
+        "full": "is low on disk",
         "old": "its certificate has expired",
         "pi": "memory limits of containers are not enforced: no memory controller",
     }

@@ -143,7 +143,9 @@ def test_where_a_workload_is_refused_nothing_is_driven_out(ctl: Ctl, control: Fa
     control.refused["default", "web"] = PermissionDenied("denied by policy mine")
     refused = ctl("apply", "-f", "-", stdin=TAINTED.encode())
     assert (refused.code, refused.out) == (4, "node/pi-1 configured\n")
-    assert "node/pi-1 gets its taint maintenance:NoExecute once the workloads beside it are accepted" in refused.err
+    assert (
+        "node/pi-1 gets its taint maintenance:NoExecute once the workloads applied with it are accepted" in refused.err
+    )
     assert [taint.key for taint in control.nodes["pi-1"].node.taints] == ["slow"]
 
 
