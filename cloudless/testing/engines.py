@@ -214,7 +214,11 @@ class Cluster:
         loop.set_exception_handler(self._on_exception)
 
     def _on_exception(self, _loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-        if not isinstance(context.get("exception"), PowerCut | OSError | CloudlessError):
+        error = context.get("exception")
+        # gRPC has one poller for the process. On this loop it may complete a call of an earlier test's closed loop.
+        if "PollerCompletionQueue" in context["message"] and str(error) == "Event loop is closed":
+            return
+        if not isinstance(error, PowerCut | OSError | CloudlessError):
             self.errors.append(context)
 
     # Life

@@ -152,7 +152,7 @@ def test_what_a_container_prepares_reaches_nothing_outside(
         here(fabric, "cp", str(tmp_path / "new"), f"box:/evil/{path}", check=False)
     assert marker.read_text() == "of the node"
     done = here(fabric, "cp", "box:/evil", str(tmp_path / "evil"), check=False)
-    assert (done.returncode, "pipe: neither" in done.stderr) == (1, True), done.stderr
+    assert (done.returncode, "pipe: not a file, directory or link" in done.stderr) == (1, True), done.stderr
     assert os.listdir(tmp_path / "evil") == []
 
 
@@ -219,7 +219,7 @@ def test_a_container_that_ends_ends_the_copy(fabric: LocalFabric, inside: Callab
     threading.Thread(target=fabric.ctl, args=("delete", "workload", "fixed", "--wait")).start()
     assert uploading.process.wait(20) == 1
     assert uploading.process.stderr is not None
-    assert b"does not run" in uploading.process.stderr.read()
+    assert b"is not running" in uploading.process.stderr.read()
     fabric.wait_for(
         lambda: not [r for r in items(fabric, "replicas") if r["workload"] == "fixed"], what="its removal", timeout_s=20
     )

@@ -181,7 +181,7 @@ async def test_images_that_hold_a_module_and_what_is_none(device, registry):
         assert await device.once(name) == 7
     wrong = {
         "linux": (make_image([layer]), "an image for"),
-        "two": (make_image([layer, make_layer({"b": b""})], architecture="wasm"), "has 2"),
+        "two": (make_image([layer, make_layer({"b": b""})], architecture="wasm"), "one layer, not 2"),
         "both": (make_image([make_layer({"a.wasm": b"", "b.wasm": b""})], architecture="wasm"), "has 2 files"),
         "text": (make_module(b"hello"), "no WebAssembly module"),
     }

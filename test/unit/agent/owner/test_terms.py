@@ -64,7 +64,7 @@ def test_hours(window: str, day: str, time: str, expected: bool) -> None:
     ["", "22:00", "22-06", "25:00-26:00", "10:60-11:00", "10:00-10:00", "Mo 10:00-11:00", "Xyz 10:00-11:00", "x" * 99],
 )
 def test_what_is_no_hours_is_refused(text: str) -> None:
-    with pytest.raises(ValueError, match=r"is not|names a|is empty"):
+    with pytest.raises(ValueError, match=r"is not|invalid time|unknown day|is empty"):
         hours.parse(text)
 
 

@@ -160,7 +160,7 @@ def test_check_config_accepts_the_example_and_creates_nothing(tmp_path, capsys, 
     ("program", "text", "says"),
     [
         (agent, "log: {level: loud}", "settings.yaml:1: log.level"),  # although the flag overrides it
-        (agent, "owner: {time_zone: Mars/Olympus}", "no known time zone"),
+        (agent, "owner: {time_zone: Mars/Olympus}", "not a known time zone"),
         (coordinator, "id: a\nid: b", "settings.yaml:2: the key 'id'"),
         (coordinator, "store: {engine: etcd, etcd: {username: me}}", "username and password_file"),
         (coordinator, "store: {engine: etcd, etcd: {prefix: ''}}", "store.etcd.prefix"),

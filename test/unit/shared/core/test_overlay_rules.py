@@ -123,7 +123,7 @@ def test_what_a_router_says_of_a_port():
     assert natpmp.read_port(opened, 8445) == natpmp.Opened(50000, 7200)
     assert natpmp.read_address(bytes.fromhex("0080000000000010 c0000207")) == "192.0.2.7"
     for bad in (opened[:-1], b"\0\x81\0\2" + opened[4:], opened[:8] + bytes(8), b""):
-        with pytest.raises(ValueError, match=r"answer|refuses|port"):
+        with pytest.raises(ValueError, match=r"response|refused|port"):
             natpmp.read_port(bad, 8445)
 
 
