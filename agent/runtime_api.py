@@ -21,7 +21,7 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Final, Protocol
 
-from cloudless.core.model import Feature, PortBinding, RuntimeInfo, SignatureDemand
+from cloudless.core.model import ConfigMapData, Feature, PortBinding, RuntimeInfo, SignatureDemand, VolumeAttachment
 from cloudless.core.spec import Container, WorkloadSpec
 from cloudless.errors import Unavailable
 
@@ -42,6 +42,10 @@ class Sandbox:
     generation: int
     spec: WorkloadSpec
     signatures: tuple[SignatureDemand, ...] = ()  # of its images and modules
+    name: str = ""  # these are as in Assignment
+    labels: Mapping[str, str] = field(default_factory=dict)
+    volumes: tuple[VolumeAttachment, ...] = ()
+    config_maps: tuple[ConfigMapData, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -35,6 +35,10 @@ def sandbox_of(assignment: Assignment) -> Sandbox:
         assignment.generation,
         assignment.spec,
         assignment.signatures,
+        assignment.name,
+        assignment.labels,
+        assignment.volumes,
+        assignment.config_maps,
     )
 
 

@@ -89,6 +89,7 @@ def spec_of(spec: WorkloadSpec) -> WorkloadSpec:
         spec,
         type=spec.type or WorkloadType.SERVICE,
         containers=tuple(map(_container, spec.containers)),
+        init_containers=tuple(map(_container, spec.init_containers)),
         placement=_placement(spec.placement),
         restart_policy=_restart_policy(spec.restart_policy),
         rollout=_rollout(spec.rollout),
@@ -156,7 +157,7 @@ def _port(port: ContainerPort) -> ContainerPort:
 
 
 def _resources(resources: Resources) -> Resources:
-    """A limit without a request reserves the limit; memory and processes are always limited, CPU only if asked."""
+    """A limit without a request reserves the limit; memory and processes are limited unless `unlimited`."""
     requests, limits = resources.requests, resources.limits
     requests = _unstated(
         requests,
@@ -165,6 +166,8 @@ def _resources(resources: Resources) -> Resources:
             memory_bytes=limits.memory_bytes or MEMORY_REQUEST_BYTES,
         ),
     )
+    if resources.unlimited:
+        return Resources(requests, limits, unlimited=True)
     limits = _unstated(
         limits,
         ResourceAmounts(

@@ -126,6 +126,9 @@ class OwnerTerms:
     accepting: bool = False
     not_accepting_reason: str = ""
     evicting: bool = False
+    volume_bytes: int = 0  # disk space lent for persistent volumes
+    host_paths: tuple[str, ...] = ()  # that workloads may mount, with all below them; a suffix :ro allows reading only
+    devices: tuple[str, ...] = ()  # device files and CDI names that workloads may use
 
 
 @quick_frozen
@@ -146,6 +149,7 @@ class DeviceInfo:
     addresses: tuple[str, ...] = ()
     labels: Mapping[str, str] = dataclasses.field(default_factory=dict)  # stated by the device; `Node.labels` win
     owner: OwnerTerms | None = None  # None: an agent that knows of none; it accepts all
+    spec_schema: int = 0  # log schema of the newest workload spec that the agent understands; 0: 13 or older
 
 
 @quick_frozen
@@ -309,6 +313,7 @@ class Replica:
     attempt: int = 0
     run: int = 0  # of a job or cron: the number of its run
     replaces: str = ""  # the id of the replica whose place it took on a better node, which may be gone
+    ordinal: int | None = None  # of a workload with ordinals: the replica's stable number
 
 
 @quick_frozen
@@ -479,6 +484,26 @@ class SignatureDemand:
 
 
 @quick_frozen
+class VolumeAttachment:
+    """A persistent volume that an assigned replica may write, for as long as `epoch` is the newest on its node.
+    `name` is that of the workload's volume, and `volume` that of the Volume resource."""
+
+    name: str = ""
+    volume: str = ""
+    uid: str = ""
+    epoch: int = 0
+
+
+@quick_frozen
+class ConfigMapData:
+    """The contents of a config map that an assigned replica uses. Values of `binary_data` are base64."""
+
+    name: str = ""
+    data: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    binary_data: Mapping[str, str] = dataclasses.field(default_factory=dict)
+
+
+@quick_frozen
 class Assignment:
     """What the coordinator wants one node to run, in full: nothing else is needed to start it."""
 
@@ -490,3 +515,7 @@ class Assignment:
     stopping: bool = False
     stop_reason: str = ""
     signatures: tuple[SignatureDemand, ...] = ()
+    name: str = ""  # WORKLOAD-ORDINAL of a replica with an ordinal; empty: the replica's id
+    labels: Mapping[str, str] = dataclasses.field(default_factory=dict)  # only if the downward API reads them
+    volumes: tuple[VolumeAttachment, ...] = ()  # one for each persistent volume of the spec
+    config_maps: tuple[ConfigMapData, ...] = ()  # those of the spec that exist

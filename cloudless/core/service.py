@@ -47,6 +47,9 @@ class ServicePort:
     target_port: str = quantity("port", key="targetPort", default="")
     protocol: Protocol | None = None
     node_port: int = 0
+    auto_node_port: bool = False
+    node_address: str = ""
+    node_only: bool = False
 
 
 @quick_frozen
@@ -80,6 +83,10 @@ class ServiceSpec:
     prefer_close: bool = False
     node_selector: Mapping[str, str] = dataclasses.field(default_factory=dict)
     ip_families: tuple[str, ...] = ()
+    aliases: tuple[str, ...] = ()
+    all_ports: bool = False
+    publish_not_ready: bool = False
+    external_name: str = ""
 
     @property
     def parts(self) -> tuple[ServiceBackend, ...]:

@@ -79,6 +79,7 @@ class ResourceAmounts:
 class Resources:
     requests: ResourceAmounts = ResourceAmounts()
     limits: ResourceAmounts = ResourceAmounts()
+    unlimited: bool = False
 
 
 @quick_frozen
@@ -87,11 +88,40 @@ class SecretKeyReference:
 
     name: str = ""
     key: str = ""
+    optional: bool = False
+
+
+@quick_frozen
+class ConfigMapKeyReference:
+    """One value of a config map of the workload's namespace."""
+
+    name: str = ""
+    key: str = ""
+    optional: bool = False
+
+
+@quick_frozen
+class FieldReference:
+    """A fact about the replica, named as in Kubernetes' downward API."""
+
+    field_path: str = ""
+
+
+@quick_frozen
+class ResourceFieldReference:
+    """A request or limit of a container. An unset limit gives what the node's owner lends."""
+
+    container_name: str = ""
+    resource: str = ""
+    divisor: str = quantity("scalar_string", key="divisor", default="")
 
 
 @quick_frozen
 class ValueSource:
     secret_key_ref: SecretKeyReference | None = None
+    config_map_key_ref: ConfigMapKeyReference | None = None
+    field_ref: FieldReference | None = None
+    resource_field_ref: ResourceFieldReference | None = None
 
 
 @quick_frozen
@@ -101,6 +131,23 @@ class EnvVar:
     name: str = ""
     value: str = ""
     value_from: ValueSource | None = None
+
+
+@quick_frozen
+class EnvReference:
+    """A config map or secret of the workload's namespace."""
+
+    name: str = ""
+    optional: bool = False
+
+
+@quick_frozen
+class EnvSource:
+    """A variable for each key of one config map or secret."""
+
+    prefix: str = ""
+    config_map_ref: EnvReference | None = None
+    secret_ref: EnvReference | None = None
 
 
 @quick_frozen
@@ -151,6 +198,28 @@ class Probe:
 
 
 @quick_frozen
+class HealthCheck:
+    """A Docker health check. It decides readiness and never restarts the container. Each unset field comes from the
+    image's HEALTHCHECK, then from Docker's default."""
+
+    command: tuple[str, ...] = ()
+    interval_ms: int = quantity("duration", key="interval")
+    timeout_ms: int = quantity("duration", key="timeout")
+    start_period_ms: int = quantity("duration", key="startPeriod")
+    start_interval_ms: int = quantity("duration", key="startInterval")
+    retries: int = 0
+
+
+@quick_frozen
+class Hook:
+    """An action that runs for a container. Exactly one field is set."""
+
+    exec: ExecProbe | None = None
+    http: HttpProbe | None = None
+    sleep_ms: int = quantity("duration", key="sleep")
+
+
+@quick_frozen
 class Capabilities:
     drop: tuple[str, ...] = ()
     add: tuple[str, ...] = ()
@@ -195,6 +264,15 @@ class SecurityContext:
     se_linux_options: SELinuxOptions | None = None
     sysctls: tuple[Sysctl, ...] = ()
     host_users: bool | None = None
+    user: str = ""
+    group: str = ""
+    supplemental_groups: tuple[str, ...] = ()
+    fs_group: int | None = None
+
+
+class Substitution(StrEnum):
+    KUBERNETES = "Kubernetes"
+    NONE = "None"
 
 
 class ImagePullPolicy(StrEnum):
@@ -208,12 +286,25 @@ class VolumeMount:
     name: str = ""
     mount_path: str = ""
     read_only: bool = False
+    sub_path: str = ""
+    sub_path_expr: str = ""
 
 
 @quick_frozen
 class EphemeralVolume:
     size_limit_bytes: int = quantity("bytes", key="sizeLimit")
     from_image: bool = False  # starts as a copy of the image's directory at its mount path
+    memory: bool = False
+    mode: int = quantity("mode", key="mode")
+
+
+@quick_frozen
+class FileItem:
+    """One key of a config map or secret, as a file."""
+
+    key: str = ""
+    path: str = ""
+    mode: int = quantity("mode", key="mode")
 
 
 @quick_frozen
@@ -221,6 +312,7 @@ class ConfigVolume:
     """Files by name, as the manifest has them. Containers only read them."""
 
     files: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    default_mode: int = quantity("mode", key="defaultMode")
 
 
 @quick_frozen
@@ -228,6 +320,65 @@ class SecretVolume:
     """A file for each key of a secret of the workload's namespace. Containers only read them."""
 
     name: str = ""
+    items: tuple[FileItem, ...] = ()
+    default_mode: int = quantity("mode", key="defaultMode")
+    optional: bool = False
+
+
+@quick_frozen
+class ConfigMapVolume:
+    """A file for each key of a config map of the workload's namespace. Containers only read them."""
+
+    name: str = ""
+    items: tuple[FileItem, ...] = ()
+    default_mode: int = quantity("mode", key="defaultMode")
+    optional: bool = False
+
+
+@quick_frozen
+class DownwardFile:
+    """A fact about the replica, as a file. Exactly one reference is set."""
+
+    path: str = ""
+    field_ref: FieldReference | None = None
+    resource_field_ref: ResourceFieldReference | None = None
+    mode: int = quantity("mode", key="mode")
+
+
+@quick_frozen
+class ProjectedVolume:
+    """Files from several sources in one directory. Containers only read them."""
+
+    config_maps: tuple[ConfigMapVolume, ...] = ()
+    secrets: tuple[SecretVolume, ...] = ()
+    downward: tuple[DownwardFile, ...] = ()
+    default_mode: int = quantity("mode", key="defaultMode")
+
+
+@quick_frozen
+class VolumeTemplate:
+    """The Volume resources that are created for replicas with ordinals, one each. They outlive the workload."""
+
+    size_bytes: int = quantity("bytes", key="size")
+    labels: Mapping[str, str] = dataclasses.field(default_factory=dict)
+
+
+@quick_frozen
+class PersistentVolumeSource:
+    """A Volume resource of the workload's namespace. Exactly one of `name` and `per_replica` is set."""
+
+    name: str = ""
+    per_replica: VolumeTemplate | None = None
+    start_empty: bool = False
+    copy_from: str = ""
+
+
+@quick_frozen
+class HostPathVolume:
+    """A path on the node. The node's owner must list it, and policies must allow it."""
+
+    path: str = ""
+    type: str = ""
 
 
 @quick_frozen
@@ -238,6 +389,30 @@ class Volume:
     ephemeral: EphemeralVolume | None = None
     config: ConfigVolume | None = None
     secret: SecretVolume | None = None
+    persistent: PersistentVolumeSource | None = None
+    config_map: ConfigMapVolume | None = None
+    projected: ProjectedVolume | None = None
+    host_path: HostPathVolume | None = None
+
+
+@quick_frozen
+class Ulimit:
+    """A resource limit of a process, as setrlimit sets it."""
+
+    name: str = ""
+    soft: int = 0
+    hard: int = 0
+
+
+@quick_frozen
+class Device:
+    """A device of the node. Its owner must list it, and policies must allow it. Exactly one of `host_path` and `cdi`
+    is set."""
+
+    host_path: str = ""
+    container_path: str = ""
+    permissions: str = ""
+    cdi: str = ""
 
 
 @quick_frozen
@@ -262,6 +437,42 @@ class Container:
     module: str = ""
     volume_mounts: tuple[VolumeMount, ...] = ()
     init: bool = False  # applies to an image; a process or a module is never process 1
+    env_from: tuple[EnvSource, ...] = ()
+    substitution: Substitution | None = None
+    health_check: HealthCheck | None = None
+    post_start: tuple[Hook, ...] = ()
+    stop_signal: str = ""
+    stdin: bool = False
+    tty: bool = False
+    ulimits: tuple[Ulimit, ...] = ()
+    devices: tuple[Device, ...] = ()
+    sidecar: bool = False
+
+
+@quick_frozen
+class LabelRequirement:
+    """A condition on one label."""
+
+    key: str = ""
+    operator: str = ""
+    values: tuple[str, ...] = ()
+
+
+@quick_frozen
+class LabelSelector:
+    """Matches labels that meet all conditions. An empty selector matches everything."""
+
+    match_labels: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    match_expressions: tuple[LabelRequirement, ...] = ()
+
+
+@quick_frozen
+class NodeAffinity:
+    """Nodes whose labels meet all conditions. A node must match one of the required terms."""
+
+    match_expressions: tuple[LabelRequirement, ...] = ()
+    required: bool = False
+    weight: int = 0
 
 
 @quick_frozen
@@ -282,6 +493,7 @@ class Affinity:
     topology_key: str = ""
     required: bool = False
     weight: int = 0
+    match_expressions: tuple[LabelRequirement, ...] = ()
 
 
 @quick_frozen
@@ -291,6 +503,7 @@ class AntiAffinity:
     required: bool = False
     match_labels: Mapping[str, str] = dataclasses.field(default_factory=dict)
     weight: int = 0
+    match_expressions: tuple[LabelRequirement, ...] = ()
 
 
 @quick_frozen
@@ -311,6 +524,7 @@ class Placement:
     spread: tuple[SpreadConstraint, ...] = ()
     affinity: tuple[Affinity, ...] = ()
     require_limits: bool = False
+    node_affinity: tuple[NodeAffinity, ...] = ()
 
 
 @quick_frozen
@@ -431,6 +645,48 @@ class Egress:
     allow: tuple[EgressRule, ...] = ()
 
 
+class DependencyCondition(StrEnum):
+    STARTED = "Started"
+    READY = "Ready"
+    COMPLETED = "Completed"
+
+
+@quick_frozen
+class Dependency:
+    """A workload of the same namespace that a new generation waits for before its first replica starts."""
+
+    workload: str = ""
+    condition: DependencyCondition | None = None
+    optional: bool = False
+
+
+@quick_frozen
+class Ordinals:
+    """Gives replicas stable numbers, and the names WORKLOAD-NUMBER. A replacement takes its predecessor's."""
+
+    start: int = 0
+    parallel: bool = False
+    partition: int = 0
+
+
+@quick_frozen
+class HostAlias:
+    """An entry of the replica's /etc/hosts."""
+
+    ip: str = ""
+    hostnames: tuple[str, ...] = ()
+
+
+@quick_frozen
+class DnsConfig:
+    """Additions to the replica's /etc/resolv.conf."""
+
+    nameservers: tuple[str, ...] = ()
+    searches: tuple[str, ...] = ()
+    options: tuple[str, ...] = ()
+    replace: bool = False
+
+
 @quick_frozen
 class WorkloadSpec:
     type: WorkloadType | None = None
@@ -449,6 +705,16 @@ class WorkloadSpec:
     image_pull_secrets: tuple[SecretReference, ...] = ()
     egress: Egress | None = None  # None: anywhere
     shm_size_bytes: int = quantity("bytes", key="shmSize")  # 0: 64 MiB
+    init_containers: tuple[Container, ...] = ()
+    ordinals: Ordinals | None = None
+    depends_on: tuple[Dependency, ...] = ()
+    replica_labels: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    replica_annotations: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    hostname: str = ""
+    subdomain: str = ""
+    domainname: str = ""
+    host_aliases: tuple[HostAlias, ...] = ()
+    dns: DnsConfig | None = None
 
 
 def secrets_of(container: Container) -> dict[str, SecretKeyReference]:

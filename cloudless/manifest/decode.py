@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import dataclasses
 import difflib
+import re
 from collections.abc import Callable, Mapping
 from typing import Any, Final, TypeVar
 
@@ -21,6 +22,7 @@ from cloudless.manifest.schema import Field, Type
 
 D = TypeVar("D")
 
+_MODE: Final = re.compile(r"0o?[0-7]{1,5}|[0-9]|[1-9][0-9]{1,3}")
 _NUMBER_DIGITS_MAX: Final = 18
 _PARSERS: Final[Mapping[str, tuple[Callable[[str], int], str]]] = {
     "cpu": (quantity.parse_cpu, "write a number of CPUs such as 250m, 0.5 or 2"),
@@ -211,6 +213,13 @@ class Decoder:
         self.report(path, f"expected text or a number, got {describe(node)}", _REMEDY["scalar_string"])
         return MISSING
 
+    def _mode(self, _kind: Type, node: Scalar, path: str) -> Any:
+        """As in Kubernetes, digits without a leading zero are decimal: 420 is 0644."""
+        if _MODE.fullmatch(node.text) and (mode := int(node.text, 8 if node.text[0] == "0" else 10)) <= 0o7777:
+            return mode
+        self.report(path, f"expected {_EXPECTED['mode']}, got {describe(node)}", _REMEDY["mode"])
+        return MISSING
+
     def _quantity(self, kind: Type, node: Scalar, path: str) -> Any:
         parse, remedy = _PARSERS[kind.kind]
         if node.kind == "bool":
@@ -258,6 +267,7 @@ _EXPECTED: Final[Mapping[str, str]] = {
     "choice": "a word",
     "port": "a port's number or name",
     "scalar_string": "text or a number",
+    "mode": "a file mode",
     "cpu": "a number of CPUs",
     "bytes": "a size",
     "bitrate": "a bit rate",
@@ -273,6 +283,7 @@ _REMEDY: Final[Mapping[str, str]] = {
     "choice": "write one word",
     "port": "write a number from 1 to 65535 or a port's name",
     "scalar_string": "write a number, or text in quotes",
+    "mode": "write it in octal with a leading zero, such as 0644",
 } | {kind: remedy for kind, (_, remedy) in _PARSERS.items()}
 
 

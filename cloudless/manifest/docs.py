@@ -52,6 +52,19 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "volumes": "Volumes that the containers of a replica can mount.",
         "image_pull_secrets": "Secrets with credentials for the registries of its images.",
         "egress": "Allowed destinations outside the fabric; unrestricted when left out.",
+        "init_containers": "Containers that run to completion, in order, before the containers of a replica start.",
+        "ordinals": "Gives the replicas of a service stable numbers and names; {} starts at 0.",
+        "depends_on": "Workloads that must be started, ready or completed first.",
+        "replica_labels": (
+            "Labels by which services, affinity and network policies select the replicas; the workload's labels when "
+            "left out."
+        ),
+        "replica_annotations": "Annotations of the replicas, for the downward API. A change replaces the replicas.",
+        "hostname": "Host name of the replicas; the replica's name when left out.",
+        "subdomain": "Name of a headless service under which each replica resolves as HOSTNAME.SUBDOMAIN.",
+        "domainname": "NIS domain name of the replicas.",
+        "host_aliases": "Additional entries of /etc/hosts.",
+        "dns": "Additional resolver settings.",
     },
     spec.Egress: {"allow": "Allowed networks and host names; an empty list denies all."},
     spec.EgressRule: {
@@ -85,14 +98,38 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
             "a process; it uses the first of them that its device supports."
         ),
         "volume_mounts": "Volumes to mount in the container.",
+        "env_from": "Config maps and secrets whose keys become variables; later ones and env override earlier ones.",
+        "substitution": (
+            "How $(NAME) is replaced. Kubernetes: in command, args and env, from earlier variables, and $$ is a "
+            "literal $. None: not at all. When left out: in env, from the fabric's variables and from secrets."
+        ),
+        "health_check": "A Docker health check, instead of a readiness probe; {} uses the image's HEALTHCHECK.",
+        "post_start": "Actions to run in order after each start; the container is restarted if one fails.",
+        "stop_signal": "Signal that stops the container, such as SIGINT; the image's STOPSIGNAL by default.",
+        "stdin": "Whether standard input stays open.",
+        "tty": "Whether the container has a terminal.",
+        "ulimits": "Resource limits of its processes.",
+        "devices": "Devices of the node to pass to the container.",
+        "sidecar": (
+            "For an init container: whether it keeps running beside the containers, instead of running to completion."
+        ),
     },
     spec.EnvVar: {
         "name": "Name of the variable.",
         "value": "Its value.",
         "value_from": "Source of the value, instead of a literal value.",
     },
-    spec.ValueSource: {"secret_key_ref": "A key of a secret; the node keeps the value only in memory."},
-    spec.SecretKeyReference: {"name": "Name of a secret of the workload's namespace.", "key": "Key within the secret."},
+    spec.ValueSource: {
+        "secret_key_ref": "A key of a secret; the node keeps the value only in memory.",
+        "config_map_key_ref": "A key of a config map, read when the container starts.",
+        "field_ref": "A fact about the replica, such as its name or address.",
+        "resource_field_ref": "A request or limit of a container.",
+    },
+    spec.SecretKeyReference: {
+        "name": "Name of a secret of the workload's namespace.",
+        "key": "Key within the secret.",
+        "optional": "Whether to leave the variable unset if the secret or the key is missing, instead of waiting.",
+    },
     spec.ContainerPort: {
         "name": "Name that probes may use: at most 15 of a-z, 0-9 and -.",
         "container_port": "Number, 1 to 65535.",
@@ -102,6 +139,10 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
     spec.Resources: {
         "requests": "Resources reserved on the node; a request defaults to the limit if only that is set.",
         "limits": "Maximum resources that the container may use.",
+        "unlimited": (
+            "Whether to apply no default memory and process limit. The container is then bounded by what the node's "
+            "owner lends, and is evicted first."
+        ),
     },
     spec.ResourceAmounts: {
         "cpu_millis": "CPU time.",
@@ -140,6 +181,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "affinity": "Workloads to place replicas near.",
         "anti_affinity": "Workloads to place replicas away from.",
         "spread": "Topology spread constraints.",
+        "node_affinity": "Required and preferred nodes, by set-based conditions on their labels.",
     },
     spec.Toleration: {
         "key": "The taint's key; empty, with Exists, for every taint.",
@@ -153,6 +195,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "topology_key": "Topology domain to share: node, zone, region or a node label.",
         "required": "Whether other nodes are excluded instead of ranked lower.",
         "weight": "Weight of a term that is not required, 1 to 100; 100 outweighs all other preferences.",
+        "match_expressions": "Further conditions on the labels of the workloads.",
     },
     spec.AntiAffinity: {
         "workload": "Workload to avoid; this workload when neither a name nor labels are given.",
@@ -160,6 +203,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "weight": "Weight of a term that is not required, 1 to 100; 100 outweighs all other preferences.",
         "topology_key": "Topology domain that must differ: node, zone, region or a node label.",
         "required": "Whether conflicting nodes are excluded instead of ranked lower.",
+        "match_expressions": "Further conditions on the labels of the workloads.",
     },
     spec.SpreadConstraint: {
         "topology_key": "Topology domain to spread over: node, zone, region or a node label.",
@@ -257,6 +301,10 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "se_linux_options": "SELinux label; if set, only devices that have SELinux are used.",
         "host_users": "False runs the replica in a user namespace, so its root user is unprivileged on the host.",
         "sysctls": "Namespaced kernel parameters; network parameters apply to all containers of the replica.",
+        "user": "User to run as, by a name in the image's /etc/passwd, instead of runAsUser.",
+        "group": "Group to run as, by a name in the image's /etc/group, instead of runAsGroup.",
+        "supplemental_groups": "Additional groups, by number or by a name in the image's /etc/group.",
+        "fs_group": "Group that owns the replica's volumes and that its processes are members of.",
     },
     spec.Capabilities: {
         "drop": "Capabilities to drop, or ALL.",
@@ -278,16 +326,162 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "ephemeral": "A directory that starts empty and is deleted with the replica.",
         "config": "Files whose contents are given in the manifest.",
         "secret": "A file for each key of a secret, in memory and never on the node's disk.",
+        "persistent": "A Volume resource, which keeps its data when replicas are replaced and pins them to its node.",
+        "config_map": "A file for each key of a config map.",
+        "projected": "Files from config maps, secrets and the downward API in one directory.",
+        "host_path": "A path on the node, if its owner lists it.",
     },
-    spec.ConfigVolume: {"files": "File contents by name, as in `nginx.conf: |` followed by the text."},
-    spec.SecretVolume: {"name": "Name of a secret of the workload's namespace."},
+    spec.ConfigVolume: {
+        "files": "File contents by name, as in `nginx.conf: |` followed by the text.",
+        "default_mode": "Permissions of the files; 0444 when left out.",
+    },
+    spec.SecretVolume: {
+        "name": "Name of a secret of the workload's namespace.",
+        "items": "The keys to include, and their paths; all keys when left out.",
+        "default_mode": "Permissions of the files; 0444 when left out.",
+        "optional": "Whether the volume is empty if its source is missing, instead of the replica waiting.",
+    },
     spec.EphemeralVolume: {
         "size_limit_bytes": "Maximum size; limited only by the device's disk when left out.",
         "from_image": "Whether it starts as a copy of the image's directory at its mount path.",
+        "memory": "Whether it is a tmpfs, whose contents count as the replica's memory.",
+        "mode": "Permissions of its root directory.",
     },
     spec.VolumeMount: {
         "name": "Name of one of the workload's volumes.",
         "mount_path": "Mount path in the container.",
         "read_only": "Whether the mount is read-only.",
+        "sub_path": "File or directory within the volume to mount, instead of its root.",
+        "sub_path_expr": "Like subPath, with $(NAME) replaced by the container's variables.",
+    },
+    spec.ConfigMapKeyReference: {
+        "name": "Name of a config map of the workload's namespace.",
+        "key": "Key within the config map.",
+        "optional": "Whether to leave the variable unset if the config map or the key is missing, instead of waiting.",
+    },
+    spec.FieldReference: {
+        "field_path": (
+            "metadata.name, metadata.namespace, metadata.uid, metadata.labels['KEY'], metadata.annotations['KEY'], "
+            "spec.nodeName, status.podIP or status.hostIP."
+        ),
+    },
+    spec.ResourceFieldReference: {
+        "container_name": "Name of the container; the one that has the variable when left out.",
+        "resource": "requests.cpu, requests.memory, requests.storage, limits.cpu, limits.memory or limits.storage.",
+        "divisor": "Unit of the value, which is rounded up: 1m or 1Mi, for example; 1 when left out.",
+    },
+    spec.EnvReference: {
+        "name": "Name of the config map or secret.",
+        "optional": "Whether to start without it if it is missing, instead of waiting.",
+    },
+    spec.EnvSource: {
+        "prefix": "Text to put before each key.",
+        "config_map_ref": "The config map whose keys become variables.",
+        "secret_ref": "The secret whose keys become variables.",
+    },
+    spec.HealthCheck: {
+        "command": (
+            "Program and arguments; the image's HEALTHCHECK when left out. Without either, the container is ready "
+            "once it runs."
+        ),
+        "interval_ms": "Time between checks; 30s by default.",
+        "timeout_ms": "Time after which a check fails; 30s by default.",
+        "start_period_ms": "Time after the start in which failures do not count. A success ends it.",
+        "start_interval_ms": "Time between checks in the start period; 5s by default.",
+        "retries": "Consecutive failures after which the container is not ready; 3 by default.",
+    },
+    spec.Hook: {
+        "exec": "Runs a command in the container.",
+        "http": "Sends an HTTP GET request.",
+        "sleep_ms": "Waits for this time.",
+    },
+    spec.FileItem: {
+        "key": "Key whose value the file holds.",
+        "path": "Relative path of the file, which may include directories.",
+        "mode": "Permissions of the file; the volume's defaultMode when left out.",
+    },
+    spec.ConfigMapVolume: {
+        "name": "Name of a config map of the workload's namespace.",
+        "items": "The keys to include, and their paths; all keys when left out.",
+        "default_mode": "Permissions of the files; 0444 when left out.",
+        "optional": "Whether the volume is empty if its source is missing, instead of the replica waiting.",
+    },
+    spec.DownwardFile: {
+        "path": "Relative path of the file.",
+        "field_ref": "A fact about the replica; here also metadata.labels and metadata.annotations.",
+        "resource_field_ref": "A request or limit of a container.",
+        "mode": "Permissions of the file; the volume's defaultMode when left out.",
+    },
+    spec.ProjectedVolume: {
+        "config_maps": "Config maps whose keys become files.",
+        "secrets": "Secrets whose keys become files.",
+        "downward": "Files with facts about the replica.",
+        "default_mode": "Permissions of files whose source states none; 0444 when left out.",
+    },
+    spec.VolumeTemplate: {
+        "size_bytes": "Size of each volume. When left out, a volume starts small and grows as it fills.",
+        "labels": "Labels of each volume.",
+    },
+    spec.PersistentVolumeSource: {
+        "name": "Name of a Volume in the workload's namespace.",
+        "per_replica": "Gives each replica its own Volume, named VOLUME-WORKLOAD-ORDINAL; needs ordinals.",
+        "start_empty": "Whether a new volume stays empty, instead of starting as a copy of the image's directory.",
+        "copy_from": (
+            "Name of another volume of the workload whose files are copied into this one, each again when it changes."
+        ),
+    },
+    spec.HostPathVolume: {
+        "path": "Absolute path on the node.",
+        "type": (
+            "What the path must be: Directory, DirectoryOrCreate, File, FileOrCreate, Socket, CharDevice or "
+            "BlockDevice; anything that exists when left out."
+        ),
+    },
+    spec.Ulimit: {
+        "name": "Name of the limit, such as nofile, nproc or memlock.",
+        "soft": "Soft limit; -1 for none.",
+        "hard": "Hard limit; -1 for none.",
+    },
+    spec.Device: {
+        "host_path": "Device file on the node, such as /dev/ttyUSB0.",
+        "container_path": "Its path in the container; hostPath when left out.",
+        "permissions": "Any of r, w and m; rwm when left out.",
+        "cdi": "Name of a Container Device Interface device, such as nvidia.com/gpu=all.",
+    },
+    spec.LabelRequirement: {
+        "key": "Key of the label.",
+        "operator": "In, NotIn, Exists or DoesNotExist; for nodes also Gt and Lt.",
+        "values": "Values for In and NotIn, or one integer for Gt and Lt.",
+    },
+    spec.LabelSelector: {
+        "match_labels": "Labels that must have these values.",
+        "match_expressions": "Further conditions, all of which must hold.",
+    },
+    spec.NodeAffinity: {
+        "match_expressions": "Conditions on the node's labels, all of which must hold.",
+        "required": "Whether this is one of the terms of which a node must match at least one.",
+        "weight": "Weight of a term that is not required, 1 to 100.",
+    },
+    spec.Dependency: {
+        "workload": "Name of the workload to wait for.",
+        "condition": "Started, Ready or Completed (exited with 0); Started when left out.",
+        "optional": "Whether to start anyway if that workload does not exist or has failed.",
+    },
+    spec.Ordinals: {
+        "start": "Number of the first replica.",
+        "parallel": (
+            "Whether replicas start and stop together, instead of in order, each when the previous one is ready."
+        ),
+        "partition": "Replicas below this position keep their version in an update.",
+    },
+    spec.HostAlias: {
+        "ip": "An IP address, self for the replica's own, or host-gateway for its node's.",
+        "hostnames": "Names for that address.",
+    },
+    spec.DnsConfig: {
+        "nameservers": "Servers for names outside the fabric, instead of the node's.",
+        "searches": "Additional search domains.",
+        "options": "Resolver options, such as ndots:2.",
+        "replace": "Whether the file has only these entries, so that service names do not resolve.",
     },
 }

@@ -14,6 +14,7 @@ from cloudless.core.namespace_spec import NamespaceSpec, validate_namespace
 from cloudless.core.node_spec import NodeSpec, validate_node
 from cloudless.core.spec import WorkloadSpec
 from cloudless.core.violations import Violation
+from cloudless.manifest.local_work import ImageBuild, VolumeUpload
 from cloudless.manifest.problem import Problem
 from cloudless.resources import KINDS, NAMESPACE, NODE, WORKLOAD
 from cloudless.resources.document import Document, document_class
@@ -101,6 +102,9 @@ class Parsed:
     nodes: tuple[NodeManifest, ...] = ()
     namespaces: tuple[NamespaceManifest, ...] = ()
     rest: tuple[Document, ...] = ()  # of kinds without a field above
+    warnings: tuple[Problem, ...] = ()  # fields that were accepted but are ignored or changed, with the consequence
+    builds: tuple[ImageBuild, ...] = ()
+    uploads: tuple[VolumeUpload, ...] = ()
 
     @classmethod
     def from_documents(cls, documents: Iterable[Document], problems: Iterable[Problem]) -> Parsed:

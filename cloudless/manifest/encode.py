@@ -26,6 +26,7 @@ _WRITERS: Final[Mapping[str, Callable[[int], str]]] = {
     "duration": quantity.format_duration,
     "pause": quantity.format_pause,
     "grace": quantity.format_grace,
+    "mode": "0{:03o}".format,
 }
 
 

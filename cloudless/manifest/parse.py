@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from cloudless.core import defaults, quantity, validation
@@ -57,12 +57,13 @@ def parse(sources: Iterable[Source], *, namespace: str = defaults.NAMESPACE) -> 
     """
     parsed: list[Document] = []
     problems: list[Problem] = []
+    warnings: list[Problem] = []
     seen: dict[tuple[type, str, str], Document] = {}
     files = [(source.name, *load(source.data, source.name)) for source in sources]
     if any(_is_foreign(document) for _, documents, _ in files for document in documents):
         from cloudless.manifest import foreign  # imported on demand: it adds milliseconds to a command's start
 
-        files = foreign.translated(files, namespace)
+        files = foreign.translated(files, namespace, warnings)
     for file, documents, found in files:
         for document in documents:
             decoder = _BoundedDecoder(file, _PROBLEMS_MAX - len(found))
@@ -86,7 +87,7 @@ def parse(sources: Iterable[Source], *, namespace: str = defaults.NAMESPACE) -> 
                 remedy = "rename one of the two"
                 found.append(Problem(file, manifest.line, 1, "metadata.name", what, remedy))
         problems += sorted(found)
-    return Parsed.from_documents(parsed, problems)
+    return replace(Parsed.from_documents(parsed, problems), warnings=tuple(warnings))
 
 
 def _is_foreign(root: Node) -> bool:

@@ -21,7 +21,6 @@ from cloudless.core.fields import KEY, KIND
 from cloudless.core.node_spec import NodeSpec
 from cloudless.core.spec import (
     Metadata,
-    ValueSource,
 )
 
 API_VERSION: Final = "cloudless.dev/v1"
@@ -34,7 +33,7 @@ LATER_KINDS: Final = frozenset(
 
 Kind = Literal[
     "text", "number", "switch", "choice", "object", "list", "map", "cpu", "bytes", "bitrate", "duration", "pause",
-    "grace", "port", "scalar_string", "seconds",
+    "grace", "port", "scalar_string", "seconds", "mode",
 ]  # fmt: skip
 
 
@@ -63,10 +62,6 @@ UNSUPPORTED: Final[Mapping[type, Mapping[str, str]]] = {
     NodeSpec: {
         "limits": "the device's owner sets them there: owner in agent.yaml",
         "unschedulable": "use cloudlessctl cordon",
-    },
-    ValueSource: {
-        "configMapKeyRef": "set a literal value",
-        "fieldRef": "use $(CLOUDLESS_REPLICA), $(CLOUDLESS_NAMESPACE) or $(CLOUDLESS_NODE) in a value",
     },
 }
 
@@ -119,6 +114,8 @@ def is_kubernetes(version: str, kind: str) -> bool:
     """Whether a document of this header is one of Kubernetes, whose kinds are read as ours, or refused as its own."""
     if version in _KUBERNETES:
         return kind not in ("Workload", "Policy", "Node")
+    if version.partition("/")[0].endswith(".k8s.io"):
+        return kind not in ("", "Workload", "Policy", "Node")
     return kind not in ("", *KINDS, *LATER_KINDS) and _OF_OTHERS.fullmatch(version) is not None
 
 

@@ -36,6 +36,12 @@ class Kind:
         return self.name.lower()
 
     @property
+    def plural_name(self) -> str:
+        """As in the names of RPCs: NetworkPolicies."""
+        stem = self.name[:-1]  # the last letter may change
+        return stem + self.plural[len(stem) :]
+
+    @property
     def names(self) -> tuple[str, ...]:
         """Every word for this kind on the command line."""
         return self.singular, self.plural, *self.aliases
@@ -49,6 +55,11 @@ KINDS: Final[tuple[Kind, ...]] = (
     Kind("Policy", "policies", 20, ("pol",), namespace_optional=True, command_help="Manage and test policies."),
     Kind("Secret", "secrets", 30, command_help="Manage secrets and their master key."),
     Kind("Service", "services", 40, ("svc",), in_get_all=True),
+    Kind("ConfigMap", "configmaps", 32, ("cm",)),
+    Kind("Volume", "volumes", 34, ("vol", "pvc")),
+    Kind("NetworkPolicy", "networkpolicies", 36, ("netpol",)),
+    Kind("DisruptionBudget", "disruptionbudgets", 38, ("pdb",)),
+    Kind("Autoscaler", "autoscalers", 110, ("hpa",)),
 )
 
 # These have manifests but no entry in KINDS: the scheduler depends on how nodes and workloads are stored, and

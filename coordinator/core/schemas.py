@@ -25,8 +25,9 @@ from cloudless.coordinator.core.commands import (
 )
 from cloudless.core.remembered import remembered
 from cloudless.core.spec import AUTO, NO_RETRIES, RolloutStrategy, SecurityContext, WorkloadSpec, WorkloadType
+from cloudless.core.spec_schema import needs_schema_14
 
-SCHEMA: Final = 13  # the newest that this software understands
+SCHEMA: Final = 14  # the newest that this software understands
 AUTO_GRACE_SCHEMA: Final = 13  # of workloads with `offlineGrace: auto`, and of the absences of nodes
 REPEATS_SCHEMA: Final = 12  # of entries that say since when an earlier attempt of them may be in the log
 EXISTS_SCHEMA: Final = 12  # of workloads that are put only where they exist
@@ -46,6 +47,8 @@ FOUNDATION: Final = frozenset({CreateToken, EnrollCoordinator, AnnounceCoordinat
 
 
 def _workload_schema(spec: WorkloadSpec) -> int:
+    if needs_schema_14(spec):
+        return 14
     if _says_what_13_knows(spec):
         return 13
     if spec.restart_policy.max_retries == NO_RETRIES:

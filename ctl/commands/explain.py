@@ -40,7 +40,7 @@ _WORDS: Final[Mapping[str, str]] = {
     "duration": "duration, as in 30s or 1m30s", "pause": "duration, as in 30s or 1m30s, or manual",
     "grace": "duration, as in 30s or 1m30s",
     "port": "port number or name", "seconds": "whole number of seconds",
-    "scalar_string": "text or number",
+    "scalar_string": "text or number", "mode": "file mode, as in 0644",
 }  # fmt: skip
 _WRITERS: Final[Mapping[str, Callable[[int], str]]] = {
     "cpu": quantity.format_cpu, "bytes": quantity.format_bytes, "duration": quantity.format_duration,

@@ -49,7 +49,9 @@ def read_all(app: App, files: Sequence[str], *, recursive: bool, consequence: st
             app.note(f"... and {len(problems) - PROBLEMS_SHOWN} more")
         count = "1 problem" if len(problems) == 1 else f"{len(problems)} problems"
         raise InvalidArgument(f"{count} in the manifests{consequence}", reason="BadManifest")
-    if not parsed.every:
+    for warning in parsed.warnings:
+        app.note(f"warning: {warning}")
+    if not parsed.every and not parsed.warnings:
         raise InvalidArgument(
             f"there is no manifest in {', '.join(files)}",
             reason="BadManifest",

@@ -66,7 +66,7 @@ class Stub:
 
     def items(self, app: App, query: Query) -> tuple[list[Any], int]:
         """All matching records, and the revision to watch from."""
-        method = f"List{self.kind.plural.capitalize()}"
+        method = f"List{self.kind.plural_name}"
         return app.client.pages(self.service, method, self._query(method, query), self.kind.plural)
 
     def get(self, app: App, namespace: str, name: str) -> Any:
@@ -93,7 +93,7 @@ class Stub:
         app.client.call(self.service, method, self._named(method, namespace, name), write=True)
 
     def watch(self) -> Watch | None:
-        method = f"Watch{self.kind.plural.capitalize()}"
+        method = f"Watch{self.kind.plural_name}"
         if method not in self.messages.DESCRIPTOR.services_by_name[f"{self.service}Service"].methods_by_name:
             return None
         return Watch(

@@ -64,7 +64,7 @@ class Subject:
         return document
 
     def rpc(self, verb: str) -> Any:
-        name = verb + (self.kind.plural.capitalize() if verb in ("List", "Watch") else self.kind.name)
+        name = verb + (self.kind.plural_name if verb in ("List", "Watch") else self.kind.name)
         return self.methods[name][0].methods_by_name[name]
 
     def request(self, verb: str, **fields: Any) -> Any:
@@ -119,7 +119,7 @@ def test_declarations(subject: Subject) -> None:
     assert all(declared.since <= schemas.SCHEMA for declared in subject.declared.COMMANDS), "raise schemas.SCHEMA"
     for verb, consistency in {"Put": WRITE, "Delete": WRITE, "Get": READ, "List": READ}.items():
         assert subject.methods[subject.rpc(verb).name][1].consistency is consistency, verb
-    has_watch = f"Watch{subject.kind.plural.capitalize()}" in subject.methods
+    has_watch = f"Watch{subject.kind.plural_name}" in subject.methods
     assert has_watch is (subject.kind.name not in WITHOUT_WATCH_RPC)
     golden = importlib.import_module(f"cloudless.testing.golden_{subject.kind.plural}").commands()
     assert {type(command) for _, command in golden} >= {declared.cls for declared in subject.declared.COMMANDS}

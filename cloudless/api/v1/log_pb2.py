@@ -22,6 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from cloudless.api.v1 import configmap_pb2 as cloudless_dot_api_dot_v1_dot_configmap__pb2
+from cloudless.api.v1 import volume_pb2 as cloudless_dot_api_dot_v1_dot_volume__pb2
+from cloudless.api.v1 import networkpolicy_pb2 as cloudless_dot_api_dot_v1_dot_networkpolicy__pb2
+from cloudless.api.v1 import disruptionbudget_pb2 as cloudless_dot_api_dot_v1_dot_disruptionbudget__pb2
+from cloudless.api.v1 import autoscaler_pb2 as cloudless_dot_api_dot_v1_dot_autoscaler__pb2
 from cloudless.api.v1 import policy_pb2 as cloudless_dot_api_dot_v1_dot_policy__pb2
 from cloudless.api.v1 import secret_pb2 as cloudless_dot_api_dot_v1_dot_secret__pb2
 from cloudless.api.v1 import service_pb2 as cloudless_dot_api_dot_v1_dot_service__pb2
@@ -29,7 +34,7 @@ from cloudless.api.v1 import spec_pb2 as cloudless_dot_api_dot_v1_dot_spec__pb2
 from cloudless.api.v1 import types_pb2 as cloudless_dot_api_dot_v1_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1a\x63loudless/api/v1/log.proto\x12\x10\x63loudless.api.v1\x1a\x1d\x63loudless/api/v1/policy.proto\x1a\x1d\x63loudless/api/v1/secret.proto\x1a\x1e\x63loudless/api/v1/service.proto\x1a\x1b\x63loudless/api/v1/spec.proto\x1a\x1c\x63loudless/api/v1/types.proto\"\xac\x0e\n\tRaftEntry\x12\x0e\n\x06schema\x18\x01 \x01(\r\x12\x12\n\nrequest_id\x18\x02 \x01(\t\x12\x14\n\x0cissued_at_ms\x18\x03 \x01(\x03\x12\r\n\x05\x61\x63tor\x18\x04 \x01(\t\x12\x13\n\x0btraceparent\x18\x05 \x01(\t\x12\x13\n\x0bsince_index\x18\x06 \x01(\x03\x12\'\n\x05no_op\x18\n \x01(\x0b\x32\x16.cloudless.api.v1.NoOpH\x00\x12\x35\n\x0c\x63reate_token\x18\x0b \x01(\x0b\x32\x1d.cloudless.api.v1.CreateTokenH\x00\x12\x35\n\x0crevoke_token\x18\x0c \x01(\x0b\x32\x1d.cloudless.api.v1.RevokeTokenH\x00\x12\x33\n\x0b\x65nroll_node\x18\r \x01(\x0b\x32\x1c.cloudless.api.v1.EnrollNodeH\x00\x12?\n\x11renew_certificate\x18\x0e \x01(\x0b\x32\".cloudless.api.v1.RenewCertificateH\x00\x12\x33\n\x0bupdate_node\x18\x0f \x01(\x0b\x32\x1c.cloudless.api.v1.UpdateNodeH\x00\x12\x33\n\x0bremove_node\x18\x10 \x01(\x0b\x32\x1c.cloudless.api.v1.RemoveNodeH\x00\x12\x33\n\x0breport_node\x18\x11 \x01(\x0b\x32\x1c.cloudless.api.v1.ReportNodeH\x00\x12\x35\n\x0cput_workload\x18\x12 \x01(\x0b\x32\x1d.cloudless.api.v1.PutWorkloadH\x00\x12\x39\n\x0escale_workload\x18\x13 \x01(\x0b\x32\x1f.cloudless.api.v1.ScaleWorkloadH\x00\x12;\n\x0f\x64\x65lete_workload\x18\x14 \x01(\x0b\x32 .cloudless.api.v1.DeleteWorkloadH\x00\x12\x31\n\napply_plan\x18\x15 \x01(\x0b\x32\x1b.cloudless.api.v1.ApplyPlanH\x00\x12;\n\x0freport_replicas\x18\x16 \x01(\x0b\x32 .cloudless.api.v1.ReportReplicasH\x00\x12-\n\x08put_user\x18\x17 \x01(\x0b\x32\x19.cloudless.api.v1.PutUserH\x00\x12\x33\n\x0brevoke_user\x18\x18 \x01(\x0b\x32\x1c.cloudless.api.v1.RevokeUserH\x00\x12=\n\x10restart_workload\x18\x19 \x01(\x0b\x32!.cloudless.api.v1.RestartWorkloadH\x00\x12\x41\n\x12\x65nroll_coordinator\x18\x1a \x01(\x0b\x32#.cloudless.api.v1.EnrollCoordinatorH\x00\x12\x45\n\x14\x61nnounce_coordinator\x18\x1b \x01(\x0b\x32%.cloudless.api.v1.AnnounceCoordinatorH\x00\x12\x41\n\x12remove_coordinator\x18\x1c \x01(\x0b\x32#.cloudless.api.v1.RemoveCoordinatorH\x00\x12\x35\n\x0crecord_event\x18\x1d \x01(\x0b\x32\x1d.cloudless.api.v1.RecordEventH\x00\x12;\n\x0f\x63ontrol_rollout\x18\x1e \x01(\x0b\x32 .cloudless.api.v1.ControlRolloutH\x00\x12/\n\tstart_run\x18\x1f \x01(\x0b\x32\x1a.cloudless.api.v1.StartRunH\x00\x12\x31\n\nput_policy\x18  \x01(\x0b\x32\x1b.cloudless.api.v1.PutPolicyH\x00\x12\x37\n\rdelete_policy\x18! \x01(\x0b\x32\x1e.cloudless.api.v1.DeletePolicyH\x00\x12\x31\n\nput_secret\x18\" \x01(\x0b\x32\x1b.cloudless.api.v1.PutSecretH\x00\x12\x37\n\rdelete_secret\x18# \x01(\x0b\x32\x1e.cloudless.api.v1.DeleteSecretH\x00\x12>\n\x11rotate_master_key\x18$ \x01(\x0b\x32!.cloudless.api.v1.RotateMasterKeyH\x00\x12\x33\n\x0bput_service\x18% \x01(\x0b\x32\x1c.cloudless.api.v1.PutServiceH\x00\x12\x39\n\x0e\x64\x65lete_service\x18& \x01(\x0b\x32\x1f.cloudless.api.v1.DeleteServiceH\x00\x12\x39\n\x0ereport_network\x18\' \x01(\x0b\x32\x1f.cloudless.api.v1.ReportNetworkH\x00\x42\t\n\x07\x63ommand\"\x06\n\x04NoOp\"9\n\x0b\x43reateToken\x12*\n\x05token\x18\x01 \x01(\x0b\x32\x1b.cloudless.api.v1.JoinToken\"\x1f\n\x0bRevokeToken\x12\x10\n\x08token_id\x18\x01 \x01(\t\"\x89\x01\n\nEnrollNode\x12\x10\n\x08token_id\x18\x01 \x01(\t\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x19\n\x11public_key_sha256\x18\x03 \x01(\t\x12\x1a\n\x12\x63\x65rtificate_serial\x18\x04 \x01(\t\x12!\n\x19\x63\x65rtificate_expires_at_ms\x18\x05 \x01(\x03\"}\n\x10RenewCertificate\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x19\n\x11public_key_sha256\x18\x02 \x01(\t\x12\x1a\n\x12\x63\x65rtificate_serial\x18\x03 \x01(\t\x12!\n\x19\x63\x65rtificate_expires_at_ms\x18\x04 \x01(\x03\"\xb3\x02\n\nUpdateNode\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x15\n\x08\x63ordoned\x18\x02 \x01(\x08H\x00\x88\x01\x01\x12\x15\n\x08\x64raining\x18\x03 \x01(\x08H\x01\x88\x01\x01\x12?\n\nset_labels\x18\x04 \x03(\x0b\x32+.cloudless.api.v1.UpdateNode.SetLabelsEntry\x12\x15\n\rremove_labels\x18\x05 \x03(\t\x12+\n\nset_taints\x18\x06 \x03(\x0b\x32\x17.cloudless.api.v1.Taint\x12\x15\n\rremove_taints\x18\x07 \x03(\t\x1a\x30\n\x0eSetLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42\x0b\n\t_cordonedB\x0b\n\t_draining\",\n\nRemoveNode\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\"\x9f\x02\n\nReportNode\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12*\n\x05state\x18\x02 \x01(\x0e\x32\x1b.cloudless.api.v1.NodeState\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12,\n\x06\x64\x65vice\x18\x04 \x01(\x0b\x32\x1c.cloudless.api.v1.DeviceInfo\x12\x1a\n\rclock_skew_ms\x18\x05 \x01(\x03H\x00\x88\x01\x01\x12\x36\n\x0breliability\x18\x06 \x01(\x0b\x32!.cloudless.api.v1.NodeReliability\x12\x30\n\x08presence\x18\x07 \x01(\x0b\x32\x1e.cloudless.api.v1.NodePresenceB\x10\n\x0e_clock_skew_ms\"\x8b\x01\n\rReportNetwork\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x10\n\x08replicas\x18\x02 \x01(\t\x12\x0e\n\x06subnet\x18\x03 \x01(\t\x12\x0c\n\x04held\x18\x04 \x03(\t\x12\x11\n\tendpoints\x18\x05 \x03(\t\x12\x0e\n\x06relays\x18\x06 \x01(\x08\x12\x16\n\x0esubnet_refused\x18\x07 \x01(\t\"\xcf\x01\n\x0bPutWorkload\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12,\n\x04spec\x18\x02 \x01(\x0b\x32\x1e.cloudless.api.v1.WorkloadSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12.\n\tadmission\x18\x04 \x01(\x0b\x32\x1b.cloudless.api.v1.AdmissionB\x14\n\x12_expected_revision\"r\n\rScaleWorkload\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x10\n\x08replicas\x18\x03 \x01(\x05\x12.\n\tadmission\x18\x04 \x01(\x0b\x32\x1b.cloudless.api.v1.Admission\"1\n\x0e\x44\x65leteWorkload\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"b\n\x0fRestartWorkload\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12.\n\tadmission\x18\x03 \x01(\x0b\x32\x1b.cloudless.api.v1.Admission\"\xbb\x01\n\x0ePlannedReplica\x12\x12\n\nreplica_id\x18\x01 \x01(\t\x12\x12\n\ngeneration\x18\x02 \x01(\x03\x12\x36\n\tplacement\x18\x03 \x01(\x0b\x32#.cloudless.api.v1.PlacementDecision\x12\x0f\n\x07\x61ttempt\x18\x04 \x01(\x05\x12\x0b\n\x03run\x18\x05 \x01(\x03\x12\x19\n\x11shares_host_ports\x18\x06 \x01(\x08\x12\x10\n\x08replaces\x18\x07 \x01(\t\"1\n\x0bPlannedStop\x12\x12\n\nreplica_id\x18\x01 \x01(\t\x12\x0e\n\x06reason\x18\x02 \x01(\t\"\xa5\x03\n\tApplyPlan\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x10\n\x08workload\x18\x02 \x01(\t\x12\x18\n\x10planned_at_index\x18\x03 \x01(\x03\x12\x32\n\x08replicas\x18\x04 \x03(\x0b\x32 .cloudless.api.v1.PlannedReplica\x12,\n\x05stops\x18\x05 \x03(\x0b\x32\x1d.cloudless.api.v1.PlannedStop\x12\x0c\n\x04lost\x18\x06 \x03(\t\x12\x32\n\x07rollout\x18\x07 \x01(\x0b\x32!.cloudless.api.v1.RolloutProgress\x12&\n\x04runs\x18\x08 \x03(\x0b\x32\x18.cloudless.api.v1.JobRun\x12\x1a\n\x12scheduled_until_ms\x18\t \x01(\x03\x12\x32\n\x0bpreemptions\x18\n \x03(\x0b\x32\x1d.cloudless.api.v1.PlannedStop\x12\x11\n\troll_back\x18\x0b \x01(\x08\x12\x0f\n\x07\x65xpired\x18\x0c \x01(\x08\x12\x19\n\x11policies_revision\x18\r \x01(\x03\"\xa9\x01\n\x0e\x43ontrolRollout\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12/\n\x06\x61\x63tion\x18\x03 \x01(\x0e\x32\x1f.cloudless.api.v1.RolloutAction\x12\x15\n\rto_generation\x18\x04 \x01(\x03\x12.\n\tadmission\x18\x05 \x01(\x0b\x32\x1b.cloudless.api.v1.Admission\"+\n\x08StartRun\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x9b\x01\n\tPutPolicy\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12*\n\x04spec\x18\x02 \x01(\x0b\x32\x1c.cloudless.api.v1.PolicySpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x14\n\x12_expected_revision\"e\n\x0c\x44\x65letePolicy\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x14\n\x12_expected_revision\"@\n\nSealedData\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x12\x10\n\x08\x64\x61ta_key\x18\x02 \x01(\x0c\x12\x12\n\nmaster_key\x18\x03 \x01(\x03\"c\n\tPutSecret\x12(\n\x06secret\x18\x01 \x01(\x0b\x32\x18.cloudless.api.v1.Secret\x12,\n\x06sealed\x18\x02 \x01(\x0b\x32\x1c.cloudless.api.v1.SealedData\"/\n\x0c\x44\x65leteSecret\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"S\n\x0cRewrappedKey\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x10\n\x08\x64\x61ta_key\x18\x04 \x01(\x0c\"X\n\x0fRotateMasterKey\x12\x12\n\nmaster_key\x18\x01 \x01(\x03\x12\x31\n\tdata_keys\x18\x02 \x03(\x0b\x32\x1e.cloudless.api.v1.RewrappedKey\"f\n\x0cSecretRecord\x12(\n\x06secret\x18\x01 \x01(\x0b\x32\x18.cloudless.api.v1.Secret\x12,\n\x06sealed\x18\x02 \x01(\x0b\x32\x1c.cloudless.api.v1.SealedData\"\xae\x01\n\nPutService\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.ServiceSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07network\x18\x04 \x01(\tB\x14\n\x12_expected_revision\"f\n\rDeleteService\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x14\n\x12_expected_revision\"d\n\x0fReportedReplica\x12\x12\n\nreplica_id\x18\x01 \x01(\t\x12/\n\x06status\x18\x02 \x01(\x0b\x32\x1f.cloudless.api.v1.ReplicaStatus\x12\x0c\n\x04gone\x18\x03 \x01(\x08\"V\n\x0eReportReplicas\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x33\n\x08replicas\x18\x02 \x03(\x0b\x32!.cloudless.api.v1.ReportedReplica\"/\n\x07PutUser\x12$\n\x04user\x18\x01 \x01(\x0b\x32\x16.cloudless.api.v1.User\"\x1a\n\nRevokeUser\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x99\x01\n\x11\x45nrollCoordinator\x12\x10\n\x08token_id\x18\x01 \x01(\t\x12\x16\n\x0e\x63oordinator_id\x18\x02 \x01(\t\x12\x19\n\x11public_key_sha256\x18\x03 \x01(\t\x12\x1a\n\x12\x63\x65rtificate_serial\x18\x04 \x01(\t\x12\x0f\n\x07version\x18\x05 \x01(\t\x12\x12\n\nlog_schema\x18\x06 \x01(\r\"\x9b\x01\n\x13\x41nnounceCoordinator\x12\x16\n\x0e\x63oordinator_id\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\t\x12\x12\n\nlog_schema\x18\x03 \x01(\r\x12\x15\n\rapi_addresses\x18\x04 \x03(\t\x12\x18\n\x10\x65nroll_addresses\x18\x05 \x03(\t\x12\x16\n\x0emember_address\x18\x06 \x01(\t\"+\n\x11RemoveCoordinator\x12\x16\n\x0e\x63oordinator_id\x18\x01 \x01(\t\"\xf3\x01\n\x0bRecordEvent\x12\x0c\n\x04type\x18\x01 \x01(\t\x12,\n\x08severity\x18\x02 \x01(\x0e\x32\x1a.cloudless.api.v1.Severity\x12\x10\n\x08resource\x18\x03 \x01(\t\x12\x11\n\tnamespace\x18\x04 \x01(\t\x12\x13\n\x0b\x64\x65scription\x18\x05 \x01(\t\x12=\n\x08metadata\x18\x06 \x03(\x0b\x32+.cloudless.api.v1.RecordEvent.MetadataEntry\x1a/\n\rMetadataEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x81\x01\n\x0b\x41pplyResult\x12\x10\n\x08\x61\x63\x63\x65pted\x18\x01 \x01(\x08\x12\x0c\n\x04\x63ode\x18\x02 \x01(\t\x12\x0f\n\x07message\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0f\n\x07\x63hanged\x18\x05 \x01(\t\x12\x0e\n\x06reason\x18\x06 \x01(\t\x12\x0e\n\x06remedy\x18\x07 \x01(\t\"d\n\x10RememberedResult\x12\x12\n\nrequest_id\x18\x01 \x01(\t\x12\r\n\x05index\x18\x02 \x01(\x03\x12-\n\x06result\x18\x03 \x01(\x0b\x32\x1d.cloudless.api.v1.ApplyResult\"\x91\x03\n\x0eWorkloadRecord\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12,\n\x04spec\x18\x02 \x01(\x0b\x32\x1e.cloudless.api.v1.WorkloadSpec\x12\x12\n\ngeneration\x18\x03 \x01(\x03\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x05 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x06 \x01(\x03\x12\x10\n\x08\x64\x65leting\x18\x07 \x01(\x08\x12\x33\n\x07history\x18\x08 \x03(\x0b\x32\".cloudless.api.v1.WorkloadRevision\x12\x32\n\x07rollout\x18\t \x01(\x0b\x32!.cloudless.api.v1.RolloutProgress\x12&\n\x04runs\x18\n \x03(\x0b\x32\x18.cloudless.api.v1.JobRun\x12\x1a\n\x12scheduled_until_ms\x18\x0b \x01(\x03\x12\x10\n\x08last_run\x18\x0c \x01(\x03\"\xfb\x04\n\rStateSnapshot\x12\x0e\n\x06schema\x18\x01 \x01(\r\x12\r\n\x05index\x18\x02 \x01(\x03\x12\x0c\n\x04term\x18\x03 \x01(\x03\x12\x14\n\x0ctrust_domain\x18\x04 \x01(\t\x12%\n\x05nodes\x18\x05 \x03(\x0b\x32\x16.cloudless.api.v1.Node\x12\x33\n\tworkloads\x18\x06 \x03(\x0b\x32 .cloudless.api.v1.WorkloadRecord\x12+\n\x08replicas\x18\x07 \x03(\x0b\x32\x19.cloudless.api.v1.Replica\x12+\n\x06tokens\x18\x08 \x03(\x0b\x32\x1b.cloudless.api.v1.JoinToken\x12%\n\x05users\x18\t \x03(\x0b\x32\x16.cloudless.api.v1.User\x12\'\n\x06\x65vents\x18\n \x03(\x0b\x32\x17.cloudless.api.v1.Event\x12\x33\n\x07results\x18\x0b \x03(\x0b\x32\".cloudless.api.v1.RememberedResult\x12\x33\n\x0c\x63oordinators\x18\x0c \x03(\x0b\x32\x1d.cloudless.api.v1.Coordinator\x12*\n\x08policies\x18\r \x03(\x0b\x32\x18.cloudless.api.v1.Policy\x12\x19\n\x11policies_revision\x18\x0e \x01(\x03\x12/\n\x07secrets\x18\x0f \x03(\x0b\x32\x1e.cloudless.api.v1.SecretRecord\x12\x12\n\nmaster_key\x18\x10 \x01(\x03\x12+\n\x08services\x18\x11 \x03(\x0b\x32\x19.cloudless.api.v1.Serviceb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1a\x63loudless/api/v1/log.proto\x12\x10\x63loudless.api.v1\x1a cloudless/api/v1/configmap.proto\x1a\x1d\x63loudless/api/v1/volume.proto\x1a$cloudless/api/v1/networkpolicy.proto\x1a\'cloudless/api/v1/disruptionbudget.proto\x1a!cloudless/api/v1/autoscaler.proto\x1a\x1d\x63loudless/api/v1/policy.proto\x1a\x1d\x63loudless/api/v1/secret.proto\x1a\x1e\x63loudless/api/v1/service.proto\x1a\x1b\x63loudless/api/v1/spec.proto\x1a\x1c\x63loudless/api/v1/types.proto\"\xae\x13\n\tRaftEntry\x12\x0e\n\x06schema\x18\x01 \x01(\r\x12\x12\n\nrequest_id\x18\x02 \x01(\t\x12\x14\n\x0cissued_at_ms\x18\x03 \x01(\x03\x12\r\n\x05\x61\x63tor\x18\x04 \x01(\t\x12\x13\n\x0btraceparent\x18\x05 \x01(\t\x12\x13\n\x0bsince_index\x18\x06 \x01(\x03\x12\'\n\x05no_op\x18\n \x01(\x0b\x32\x16.cloudless.api.v1.NoOpH\x00\x12\x35\n\x0c\x63reate_token\x18\x0b \x01(\x0b\x32\x1d.cloudless.api.v1.CreateTokenH\x00\x12\x35\n\x0crevoke_token\x18\x0c \x01(\x0b\x32\x1d.cloudless.api.v1.RevokeTokenH\x00\x12\x33\n\x0b\x65nroll_node\x18\r \x01(\x0b\x32\x1c.cloudless.api.v1.EnrollNodeH\x00\x12?\n\x11renew_certificate\x18\x0e \x01(\x0b\x32\".cloudless.api.v1.RenewCertificateH\x00\x12\x33\n\x0bupdate_node\x18\x0f \x01(\x0b\x32\x1c.cloudless.api.v1.UpdateNodeH\x00\x12\x33\n\x0bremove_node\x18\x10 \x01(\x0b\x32\x1c.cloudless.api.v1.RemoveNodeH\x00\x12\x33\n\x0breport_node\x18\x11 \x01(\x0b\x32\x1c.cloudless.api.v1.ReportNodeH\x00\x12\x35\n\x0cput_workload\x18\x12 \x01(\x0b\x32\x1d.cloudless.api.v1.PutWorkloadH\x00\x12\x39\n\x0escale_workload\x18\x13 \x01(\x0b\x32\x1f.cloudless.api.v1.ScaleWorkloadH\x00\x12;\n\x0f\x64\x65lete_workload\x18\x14 \x01(\x0b\x32 .cloudless.api.v1.DeleteWorkloadH\x00\x12\x31\n\napply_plan\x18\x15 \x01(\x0b\x32\x1b.cloudless.api.v1.ApplyPlanH\x00\x12;\n\x0freport_replicas\x18\x16 \x01(\x0b\x32 .cloudless.api.v1.ReportReplicasH\x00\x12-\n\x08put_user\x18\x17 \x01(\x0b\x32\x19.cloudless.api.v1.PutUserH\x00\x12\x33\n\x0brevoke_user\x18\x18 \x01(\x0b\x32\x1c.cloudless.api.v1.RevokeUserH\x00\x12=\n\x10restart_workload\x18\x19 \x01(\x0b\x32!.cloudless.api.v1.RestartWorkloadH\x00\x12\x41\n\x12\x65nroll_coordinator\x18\x1a \x01(\x0b\x32#.cloudless.api.v1.EnrollCoordinatorH\x00\x12\x45\n\x14\x61nnounce_coordinator\x18\x1b \x01(\x0b\x32%.cloudless.api.v1.AnnounceCoordinatorH\x00\x12\x41\n\x12remove_coordinator\x18\x1c \x01(\x0b\x32#.cloudless.api.v1.RemoveCoordinatorH\x00\x12\x35\n\x0crecord_event\x18\x1d \x01(\x0b\x32\x1d.cloudless.api.v1.RecordEventH\x00\x12;\n\x0f\x63ontrol_rollout\x18\x1e \x01(\x0b\x32 .cloudless.api.v1.ControlRolloutH\x00\x12/\n\tstart_run\x18\x1f \x01(\x0b\x32\x1a.cloudless.api.v1.StartRunH\x00\x12\x31\n\nput_policy\x18  \x01(\x0b\x32\x1b.cloudless.api.v1.PutPolicyH\x00\x12\x37\n\rdelete_policy\x18! \x01(\x0b\x32\x1e.cloudless.api.v1.DeletePolicyH\x00\x12\x31\n\nput_secret\x18\" \x01(\x0b\x32\x1b.cloudless.api.v1.PutSecretH\x00\x12\x37\n\rdelete_secret\x18# \x01(\x0b\x32\x1e.cloudless.api.v1.DeleteSecretH\x00\x12>\n\x11rotate_master_key\x18$ \x01(\x0b\x32!.cloudless.api.v1.RotateMasterKeyH\x00\x12\x33\n\x0bput_service\x18% \x01(\x0b\x32\x1c.cloudless.api.v1.PutServiceH\x00\x12\x39\n\x0e\x64\x65lete_service\x18& \x01(\x0b\x32\x1f.cloudless.api.v1.DeleteServiceH\x00\x12\x39\n\x0ereport_network\x18\' \x01(\x0b\x32\x1f.cloudless.api.v1.ReportNetworkH\x00\x12\x38\n\x0eput_config_map\x18( \x01(\x0b\x32\x1e.cloudless.api.v1.PutConfigMapH\x00\x12>\n\x11\x64\x65lete_config_map\x18) \x01(\x0b\x32!.cloudless.api.v1.DeleteConfigMapH\x00\x12\x31\n\nput_volume\x18* \x01(\x0b\x32\x1b.cloudless.api.v1.PutVolumeH\x00\x12\x37\n\rdelete_volume\x18+ \x01(\x0b\x32\x1e.cloudless.api.v1.DeleteVolumeH\x00\x12@\n\x12put_network_policy\x18, \x01(\x0b\x32\".cloudless.api.v1.PutNetworkPolicyH\x00\x12\x46\n\x15\x64\x65lete_network_policy\x18- \x01(\x0b\x32%.cloudless.api.v1.DeleteNetworkPolicyH\x00\x12\x46\n\x15put_disruption_budget\x18. \x01(\x0b\x32%.cloudless.api.v1.PutDisruptionBudgetH\x00\x12L\n\x18\x64\x65lete_disruption_budget\x18/ \x01(\x0b\x32(.cloudless.api.v1.DeleteDisruptionBudgetH\x00\x12\x39\n\x0eput_autoscaler\x18\x30 \x01(\x0b\x32\x1f.cloudless.api.v1.PutAutoscalerH\x00\x12?\n\x11\x64\x65lete_autoscaler\x18\x31 \x01(\x0b\x32\".cloudless.api.v1.DeleteAutoscalerH\x00\x42\t\n\x07\x63ommand\"\x06\n\x04NoOp\"9\n\x0b\x43reateToken\x12*\n\x05token\x18\x01 \x01(\x0b\x32\x1b.cloudless.api.v1.JoinToken\"\x1f\n\x0bRevokeToken\x12\x10\n\x08token_id\x18\x01 \x01(\t\"\x89\x01\n\nEnrollNode\x12\x10\n\x08token_id\x18\x01 \x01(\t\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x19\n\x11public_key_sha256\x18\x03 \x01(\t\x12\x1a\n\x12\x63\x65rtificate_serial\x18\x04 \x01(\t\x12!\n\x19\x63\x65rtificate_expires_at_ms\x18\x05 \x01(\x03\"}\n\x10RenewCertificate\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x19\n\x11public_key_sha256\x18\x02 \x01(\t\x12\x1a\n\x12\x63\x65rtificate_serial\x18\x03 \x01(\t\x12!\n\x19\x63\x65rtificate_expires_at_ms\x18\x04 \x01(\x03\"\xb3\x02\n\nUpdateNode\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x15\n\x08\x63ordoned\x18\x02 \x01(\x08H\x00\x88\x01\x01\x12\x15\n\x08\x64raining\x18\x03 \x01(\x08H\x01\x88\x01\x01\x12?\n\nset_labels\x18\x04 \x03(\x0b\x32+.cloudless.api.v1.UpdateNode.SetLabelsEntry\x12\x15\n\rremove_labels\x18\x05 \x03(\t\x12+\n\nset_taints\x18\x06 \x03(\x0b\x32\x17.cloudless.api.v1.Taint\x12\x15\n\rremove_taints\x18\x07 \x03(\t\x1a\x30\n\x0eSetLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42\x0b\n\t_cordonedB\x0b\n\t_draining\",\n\nRemoveNode\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\"\x9f\x02\n\nReportNode\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12*\n\x05state\x18\x02 \x01(\x0e\x32\x1b.cloudless.api.v1.NodeState\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12,\n\x06\x64\x65vice\x18\x04 \x01(\x0b\x32\x1c.cloudless.api.v1.DeviceInfo\x12\x1a\n\rclock_skew_ms\x18\x05 \x01(\x03H\x00\x88\x01\x01\x12\x36\n\x0breliability\x18\x06 \x01(\x0b\x32!.cloudless.api.v1.NodeReliability\x12\x30\n\x08presence\x18\x07 \x01(\x0b\x32\x1e.cloudless.api.v1.NodePresenceB\x10\n\x0e_clock_skew_ms\"\x8b\x01\n\rReportNetwork\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x10\n\x08replicas\x18\x02 \x01(\t\x12\x0e\n\x06subnet\x18\x03 \x01(\t\x12\x0c\n\x04held\x18\x04 \x03(\t\x12\x11\n\tendpoints\x18\x05 \x03(\t\x12\x0e\n\x06relays\x18\x06 \x01(\x08\x12\x16\n\x0esubnet_refused\x18\x07 \x01(\t\"\xcf\x01\n\x0bPutWorkload\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12,\n\x04spec\x18\x02 \x01(\x0b\x32\x1e.cloudless.api.v1.WorkloadSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12.\n\tadmission\x18\x04 \x01(\x0b\x32\x1b.cloudless.api.v1.AdmissionB\x14\n\x12_expected_revision\"r\n\rScaleWorkload\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x10\n\x08replicas\x18\x03 \x01(\x05\x12.\n\tadmission\x18\x04 \x01(\x0b\x32\x1b.cloudless.api.v1.Admission\"1\n\x0e\x44\x65leteWorkload\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"b\n\x0fRestartWorkload\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12.\n\tadmission\x18\x03 \x01(\x0b\x32\x1b.cloudless.api.v1.Admission\"\xbb\x01\n\x0ePlannedReplica\x12\x12\n\nreplica_id\x18\x01 \x01(\t\x12\x12\n\ngeneration\x18\x02 \x01(\x03\x12\x36\n\tplacement\x18\x03 \x01(\x0b\x32#.cloudless.api.v1.PlacementDecision\x12\x0f\n\x07\x61ttempt\x18\x04 \x01(\x05\x12\x0b\n\x03run\x18\x05 \x01(\x03\x12\x19\n\x11shares_host_ports\x18\x06 \x01(\x08\x12\x10\n\x08replaces\x18\x07 \x01(\t\"1\n\x0bPlannedStop\x12\x12\n\nreplica_id\x18\x01 \x01(\t\x12\x0e\n\x06reason\x18\x02 \x01(\t\"\xa5\x03\n\tApplyPlan\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x10\n\x08workload\x18\x02 \x01(\t\x12\x18\n\x10planned_at_index\x18\x03 \x01(\x03\x12\x32\n\x08replicas\x18\x04 \x03(\x0b\x32 .cloudless.api.v1.PlannedReplica\x12,\n\x05stops\x18\x05 \x03(\x0b\x32\x1d.cloudless.api.v1.PlannedStop\x12\x0c\n\x04lost\x18\x06 \x03(\t\x12\x32\n\x07rollout\x18\x07 \x01(\x0b\x32!.cloudless.api.v1.RolloutProgress\x12&\n\x04runs\x18\x08 \x03(\x0b\x32\x18.cloudless.api.v1.JobRun\x12\x1a\n\x12scheduled_until_ms\x18\t \x01(\x03\x12\x32\n\x0bpreemptions\x18\n \x03(\x0b\x32\x1d.cloudless.api.v1.PlannedStop\x12\x11\n\troll_back\x18\x0b \x01(\x08\x12\x0f\n\x07\x65xpired\x18\x0c \x01(\x08\x12\x19\n\x11policies_revision\x18\r \x01(\x03\"\xa9\x01\n\x0e\x43ontrolRollout\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12/\n\x06\x61\x63tion\x18\x03 \x01(\x0e\x32\x1f.cloudless.api.v1.RolloutAction\x12\x15\n\rto_generation\x18\x04 \x01(\x03\x12.\n\tadmission\x18\x05 \x01(\x0b\x32\x1b.cloudless.api.v1.Admission\"+\n\x08StartRun\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x9b\x01\n\tPutPolicy\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12*\n\x04spec\x18\x02 \x01(\x0b\x32\x1c.cloudless.api.v1.PolicySpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x14\n\x12_expected_revision\"e\n\x0c\x44\x65letePolicy\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x14\n\x12_expected_revision\"@\n\nSealedData\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x12\x10\n\x08\x64\x61ta_key\x18\x02 \x01(\x0c\x12\x12\n\nmaster_key\x18\x03 \x01(\x03\"c\n\tPutSecret\x12(\n\x06secret\x18\x01 \x01(\x0b\x32\x18.cloudless.api.v1.Secret\x12,\n\x06sealed\x18\x02 \x01(\x0b\x32\x1c.cloudless.api.v1.SealedData\"/\n\x0c\x44\x65leteSecret\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"S\n\x0cRewrappedKey\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x10\n\x08\x64\x61ta_key\x18\x04 \x01(\x0c\"X\n\x0fRotateMasterKey\x12\x12\n\nmaster_key\x18\x01 \x01(\x03\x12\x31\n\tdata_keys\x18\x02 \x03(\x0b\x32\x1e.cloudless.api.v1.RewrappedKey\"f\n\x0cSecretRecord\x12(\n\x06secret\x18\x01 \x01(\x0b\x32\x18.cloudless.api.v1.Secret\x12,\n\x06sealed\x18\x02 \x01(\x0b\x32\x1c.cloudless.api.v1.SealedData\"\xae\x01\n\nPutService\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.ServiceSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07network\x18\x04 \x01(\tB\x14\n\x12_expected_revision\"f\n\rDeleteService\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x14\n\x12_expected_revision\"d\n\x0fReportedReplica\x12\x12\n\nreplica_id\x18\x01 \x01(\t\x12/\n\x06status\x18\x02 \x01(\x0b\x32\x1f.cloudless.api.v1.ReplicaStatus\x12\x0c\n\x04gone\x18\x03 \x01(\x08\"V\n\x0eReportReplicas\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x33\n\x08replicas\x18\x02 \x03(\x0b\x32!.cloudless.api.v1.ReportedReplica\"/\n\x07PutUser\x12$\n\x04user\x18\x01 \x01(\x0b\x32\x16.cloudless.api.v1.User\"\x1a\n\nRevokeUser\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x99\x01\n\x11\x45nrollCoordinator\x12\x10\n\x08token_id\x18\x01 \x01(\t\x12\x16\n\x0e\x63oordinator_id\x18\x02 \x01(\t\x12\x19\n\x11public_key_sha256\x18\x03 \x01(\t\x12\x1a\n\x12\x63\x65rtificate_serial\x18\x04 \x01(\t\x12\x0f\n\x07version\x18\x05 \x01(\t\x12\x12\n\nlog_schema\x18\x06 \x01(\r\"\x9b\x01\n\x13\x41nnounceCoordinator\x12\x16\n\x0e\x63oordinator_id\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\t\x12\x12\n\nlog_schema\x18\x03 \x01(\r\x12\x15\n\rapi_addresses\x18\x04 \x03(\t\x12\x18\n\x10\x65nroll_addresses\x18\x05 \x03(\t\x12\x16\n\x0emember_address\x18\x06 \x01(\t\"+\n\x11RemoveCoordinator\x12\x16\n\x0e\x63oordinator_id\x18\x01 \x01(\t\"\xf3\x01\n\x0bRecordEvent\x12\x0c\n\x04type\x18\x01 \x01(\t\x12,\n\x08severity\x18\x02 \x01(\x0e\x32\x1a.cloudless.api.v1.Severity\x12\x10\n\x08resource\x18\x03 \x01(\t\x12\x11\n\tnamespace\x18\x04 \x01(\t\x12\x13\n\x0b\x64\x65scription\x18\x05 \x01(\t\x12=\n\x08metadata\x18\x06 \x03(\x0b\x32+.cloudless.api.v1.RecordEvent.MetadataEntry\x1a/\n\rMetadataEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x81\x01\n\x0b\x41pplyResult\x12\x10\n\x08\x61\x63\x63\x65pted\x18\x01 \x01(\x08\x12\x0c\n\x04\x63ode\x18\x02 \x01(\t\x12\x0f\n\x07message\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0f\n\x07\x63hanged\x18\x05 \x01(\t\x12\x0e\n\x06reason\x18\x06 \x01(\t\x12\x0e\n\x06remedy\x18\x07 \x01(\t\"d\n\x10RememberedResult\x12\x12\n\nrequest_id\x18\x01 \x01(\t\x12\r\n\x05index\x18\x02 \x01(\x03\x12-\n\x06result\x18\x03 \x01(\x0b\x32\x1d.cloudless.api.v1.ApplyResult\"\x91\x03\n\x0eWorkloadRecord\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12,\n\x04spec\x18\x02 \x01(\x0b\x32\x1e.cloudless.api.v1.WorkloadSpec\x12\x12\n\ngeneration\x18\x03 \x01(\x03\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x05 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x06 \x01(\x03\x12\x10\n\x08\x64\x65leting\x18\x07 \x01(\x08\x12\x33\n\x07history\x18\x08 \x03(\x0b\x32\".cloudless.api.v1.WorkloadRevision\x12\x32\n\x07rollout\x18\t \x01(\x0b\x32!.cloudless.api.v1.RolloutProgress\x12&\n\x04runs\x18\n \x03(\x0b\x32\x18.cloudless.api.v1.JobRun\x12\x1a\n\x12scheduled_until_ms\x18\x0b \x01(\x03\x12\x10\n\x08last_run\x18\x0c \x01(\x03\"\x8d\x07\n\rStateSnapshot\x12\x0e\n\x06schema\x18\x01 \x01(\r\x12\r\n\x05index\x18\x02 \x01(\x03\x12\x0c\n\x04term\x18\x03 \x01(\x03\x12\x14\n\x0ctrust_domain\x18\x04 \x01(\t\x12%\n\x05nodes\x18\x05 \x03(\x0b\x32\x16.cloudless.api.v1.Node\x12\x33\n\tworkloads\x18\x06 \x03(\x0b\x32 .cloudless.api.v1.WorkloadRecord\x12+\n\x08replicas\x18\x07 \x03(\x0b\x32\x19.cloudless.api.v1.Replica\x12+\n\x06tokens\x18\x08 \x03(\x0b\x32\x1b.cloudless.api.v1.JoinToken\x12%\n\x05users\x18\t \x03(\x0b\x32\x16.cloudless.api.v1.User\x12\'\n\x06\x65vents\x18\n \x03(\x0b\x32\x17.cloudless.api.v1.Event\x12\x33\n\x07results\x18\x0b \x03(\x0b\x32\".cloudless.api.v1.RememberedResult\x12\x33\n\x0c\x63oordinators\x18\x0c \x03(\x0b\x32\x1d.cloudless.api.v1.Coordinator\x12*\n\x08policies\x18\r \x03(\x0b\x32\x18.cloudless.api.v1.Policy\x12\x19\n\x11policies_revision\x18\x0e \x01(\x03\x12/\n\x07secrets\x18\x0f \x03(\x0b\x32\x1e.cloudless.api.v1.SecretRecord\x12\x12\n\nmaster_key\x18\x10 \x01(\x03\x12+\n\x08services\x18\x11 \x03(\x0b\x32\x19.cloudless.api.v1.Service\x12/\n\nconfigmaps\x18\x12 \x03(\x0b\x32\x1b.cloudless.api.v1.ConfigMap\x12\x33\n\x07volumes\x18\x13 \x03(\x0b\x32\".cloudless.api.v1.PersistentVolume\x12\x38\n\x0fnetworkpolicies\x18\x14 \x03(\x0b\x32\x1f.cloudless.api.v1.NetworkPolicy\x12=\n\x11\x64isruptionbudgets\x18\x15 \x03(\x0b\x32\".cloudless.api.v1.DisruptionBudget\x12\x31\n\x0b\x61utoscalers\x18\x16 \x03(\x0b\x32\x1c.cloudless.api.v1.Autoscalerb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -40,90 +45,90 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_UPDATENODE_SETLABELSENTRY']._serialized_options = b'8\001'
   _globals['_RECORDEVENT_METADATAENTRY']._loaded_options = None
   _globals['_RECORDEVENT_METADATAENTRY']._serialized_options = b'8\001'
-  _globals['_RAFTENTRY']._serialized_start=202
-  _globals['_RAFTENTRY']._serialized_end=2038
-  _globals['_NOOP']._serialized_start=2040
-  _globals['_NOOP']._serialized_end=2046
-  _globals['_CREATETOKEN']._serialized_start=2048
-  _globals['_CREATETOKEN']._serialized_end=2105
-  _globals['_REVOKETOKEN']._serialized_start=2107
-  _globals['_REVOKETOKEN']._serialized_end=2138
-  _globals['_ENROLLNODE']._serialized_start=2141
-  _globals['_ENROLLNODE']._serialized_end=2278
-  _globals['_RENEWCERTIFICATE']._serialized_start=2280
-  _globals['_RENEWCERTIFICATE']._serialized_end=2405
-  _globals['_UPDATENODE']._serialized_start=2408
-  _globals['_UPDATENODE']._serialized_end=2715
-  _globals['_UPDATENODE_SETLABELSENTRY']._serialized_start=2641
-  _globals['_UPDATENODE_SETLABELSENTRY']._serialized_end=2689
-  _globals['_REMOVENODE']._serialized_start=2717
-  _globals['_REMOVENODE']._serialized_end=2761
-  _globals['_REPORTNODE']._serialized_start=2764
-  _globals['_REPORTNODE']._serialized_end=3051
-  _globals['_REPORTNETWORK']._serialized_start=3054
-  _globals['_REPORTNETWORK']._serialized_end=3193
-  _globals['_PUTWORKLOAD']._serialized_start=3196
-  _globals['_PUTWORKLOAD']._serialized_end=3403
-  _globals['_SCALEWORKLOAD']._serialized_start=3405
-  _globals['_SCALEWORKLOAD']._serialized_end=3519
-  _globals['_DELETEWORKLOAD']._serialized_start=3521
-  _globals['_DELETEWORKLOAD']._serialized_end=3570
-  _globals['_RESTARTWORKLOAD']._serialized_start=3572
-  _globals['_RESTARTWORKLOAD']._serialized_end=3670
-  _globals['_PLANNEDREPLICA']._serialized_start=3673
-  _globals['_PLANNEDREPLICA']._serialized_end=3860
-  _globals['_PLANNEDSTOP']._serialized_start=3862
-  _globals['_PLANNEDSTOP']._serialized_end=3911
-  _globals['_APPLYPLAN']._serialized_start=3914
-  _globals['_APPLYPLAN']._serialized_end=4335
-  _globals['_CONTROLROLLOUT']._serialized_start=4338
-  _globals['_CONTROLROLLOUT']._serialized_end=4507
-  _globals['_STARTRUN']._serialized_start=4509
-  _globals['_STARTRUN']._serialized_end=4552
-  _globals['_PUTPOLICY']._serialized_start=4555
-  _globals['_PUTPOLICY']._serialized_end=4710
-  _globals['_DELETEPOLICY']._serialized_start=4712
-  _globals['_DELETEPOLICY']._serialized_end=4813
-  _globals['_SEALEDDATA']._serialized_start=4815
-  _globals['_SEALEDDATA']._serialized_end=4879
-  _globals['_PUTSECRET']._serialized_start=4881
-  _globals['_PUTSECRET']._serialized_end=4980
-  _globals['_DELETESECRET']._serialized_start=4982
-  _globals['_DELETESECRET']._serialized_end=5029
-  _globals['_REWRAPPEDKEY']._serialized_start=5031
-  _globals['_REWRAPPEDKEY']._serialized_end=5114
-  _globals['_ROTATEMASTERKEY']._serialized_start=5116
-  _globals['_ROTATEMASTERKEY']._serialized_end=5204
-  _globals['_SECRETRECORD']._serialized_start=5206
-  _globals['_SECRETRECORD']._serialized_end=5308
-  _globals['_PUTSERVICE']._serialized_start=5311
-  _globals['_PUTSERVICE']._serialized_end=5485
-  _globals['_DELETESERVICE']._serialized_start=5487
-  _globals['_DELETESERVICE']._serialized_end=5589
-  _globals['_REPORTEDREPLICA']._serialized_start=5591
-  _globals['_REPORTEDREPLICA']._serialized_end=5691
-  _globals['_REPORTREPLICAS']._serialized_start=5693
-  _globals['_REPORTREPLICAS']._serialized_end=5779
-  _globals['_PUTUSER']._serialized_start=5781
-  _globals['_PUTUSER']._serialized_end=5828
-  _globals['_REVOKEUSER']._serialized_start=5830
-  _globals['_REVOKEUSER']._serialized_end=5856
-  _globals['_ENROLLCOORDINATOR']._serialized_start=5859
-  _globals['_ENROLLCOORDINATOR']._serialized_end=6012
-  _globals['_ANNOUNCECOORDINATOR']._serialized_start=6015
-  _globals['_ANNOUNCECOORDINATOR']._serialized_end=6170
-  _globals['_REMOVECOORDINATOR']._serialized_start=6172
-  _globals['_REMOVECOORDINATOR']._serialized_end=6215
-  _globals['_RECORDEVENT']._serialized_start=6218
-  _globals['_RECORDEVENT']._serialized_end=6461
-  _globals['_RECORDEVENT_METADATAENTRY']._serialized_start=6414
-  _globals['_RECORDEVENT_METADATAENTRY']._serialized_end=6461
-  _globals['_APPLYRESULT']._serialized_start=6464
-  _globals['_APPLYRESULT']._serialized_end=6593
-  _globals['_REMEMBEREDRESULT']._serialized_start=6595
-  _globals['_REMEMBEREDRESULT']._serialized_end=6695
-  _globals['_WORKLOADRECORD']._serialized_start=6698
-  _globals['_WORKLOADRECORD']._serialized_end=7099
-  _globals['_STATESNAPSHOT']._serialized_start=7102
-  _globals['_STATESNAPSHOT']._serialized_end=7737
+  _globals['_RAFTENTRY']._serialized_start=381
+  _globals['_RAFTENTRY']._serialized_end=2859
+  _globals['_NOOP']._serialized_start=2861
+  _globals['_NOOP']._serialized_end=2867
+  _globals['_CREATETOKEN']._serialized_start=2869
+  _globals['_CREATETOKEN']._serialized_end=2926
+  _globals['_REVOKETOKEN']._serialized_start=2928
+  _globals['_REVOKETOKEN']._serialized_end=2959
+  _globals['_ENROLLNODE']._serialized_start=2962
+  _globals['_ENROLLNODE']._serialized_end=3099
+  _globals['_RENEWCERTIFICATE']._serialized_start=3101
+  _globals['_RENEWCERTIFICATE']._serialized_end=3226
+  _globals['_UPDATENODE']._serialized_start=3229
+  _globals['_UPDATENODE']._serialized_end=3536
+  _globals['_UPDATENODE_SETLABELSENTRY']._serialized_start=3462
+  _globals['_UPDATENODE_SETLABELSENTRY']._serialized_end=3510
+  _globals['_REMOVENODE']._serialized_start=3538
+  _globals['_REMOVENODE']._serialized_end=3582
+  _globals['_REPORTNODE']._serialized_start=3585
+  _globals['_REPORTNODE']._serialized_end=3872
+  _globals['_REPORTNETWORK']._serialized_start=3875
+  _globals['_REPORTNETWORK']._serialized_end=4014
+  _globals['_PUTWORKLOAD']._serialized_start=4017
+  _globals['_PUTWORKLOAD']._serialized_end=4224
+  _globals['_SCALEWORKLOAD']._serialized_start=4226
+  _globals['_SCALEWORKLOAD']._serialized_end=4340
+  _globals['_DELETEWORKLOAD']._serialized_start=4342
+  _globals['_DELETEWORKLOAD']._serialized_end=4391
+  _globals['_RESTARTWORKLOAD']._serialized_start=4393
+  _globals['_RESTARTWORKLOAD']._serialized_end=4491
+  _globals['_PLANNEDREPLICA']._serialized_start=4494
+  _globals['_PLANNEDREPLICA']._serialized_end=4681
+  _globals['_PLANNEDSTOP']._serialized_start=4683
+  _globals['_PLANNEDSTOP']._serialized_end=4732
+  _globals['_APPLYPLAN']._serialized_start=4735
+  _globals['_APPLYPLAN']._serialized_end=5156
+  _globals['_CONTROLROLLOUT']._serialized_start=5159
+  _globals['_CONTROLROLLOUT']._serialized_end=5328
+  _globals['_STARTRUN']._serialized_start=5330
+  _globals['_STARTRUN']._serialized_end=5373
+  _globals['_PUTPOLICY']._serialized_start=5376
+  _globals['_PUTPOLICY']._serialized_end=5531
+  _globals['_DELETEPOLICY']._serialized_start=5533
+  _globals['_DELETEPOLICY']._serialized_end=5634
+  _globals['_SEALEDDATA']._serialized_start=5636
+  _globals['_SEALEDDATA']._serialized_end=5700
+  _globals['_PUTSECRET']._serialized_start=5702
+  _globals['_PUTSECRET']._serialized_end=5801
+  _globals['_DELETESECRET']._serialized_start=5803
+  _globals['_DELETESECRET']._serialized_end=5850
+  _globals['_REWRAPPEDKEY']._serialized_start=5852
+  _globals['_REWRAPPEDKEY']._serialized_end=5935
+  _globals['_ROTATEMASTERKEY']._serialized_start=5937
+  _globals['_ROTATEMASTERKEY']._serialized_end=6025
+  _globals['_SECRETRECORD']._serialized_start=6027
+  _globals['_SECRETRECORD']._serialized_end=6129
+  _globals['_PUTSERVICE']._serialized_start=6132
+  _globals['_PUTSERVICE']._serialized_end=6306
+  _globals['_DELETESERVICE']._serialized_start=6308
+  _globals['_DELETESERVICE']._serialized_end=6410
+  _globals['_REPORTEDREPLICA']._serialized_start=6412
+  _globals['_REPORTEDREPLICA']._serialized_end=6512
+  _globals['_REPORTREPLICAS']._serialized_start=6514
+  _globals['_REPORTREPLICAS']._serialized_end=6600
+  _globals['_PUTUSER']._serialized_start=6602
+  _globals['_PUTUSER']._serialized_end=6649
+  _globals['_REVOKEUSER']._serialized_start=6651
+  _globals['_REVOKEUSER']._serialized_end=6677
+  _globals['_ENROLLCOORDINATOR']._serialized_start=6680
+  _globals['_ENROLLCOORDINATOR']._serialized_end=6833
+  _globals['_ANNOUNCECOORDINATOR']._serialized_start=6836
+  _globals['_ANNOUNCECOORDINATOR']._serialized_end=6991
+  _globals['_REMOVECOORDINATOR']._serialized_start=6993
+  _globals['_REMOVECOORDINATOR']._serialized_end=7036
+  _globals['_RECORDEVENT']._serialized_start=7039
+  _globals['_RECORDEVENT']._serialized_end=7282
+  _globals['_RECORDEVENT_METADATAENTRY']._serialized_start=7235
+  _globals['_RECORDEVENT_METADATAENTRY']._serialized_end=7282
+  _globals['_APPLYRESULT']._serialized_start=7285
+  _globals['_APPLYRESULT']._serialized_end=7414
+  _globals['_REMEMBEREDRESULT']._serialized_start=7416
+  _globals['_REMEMBEREDRESULT']._serialized_end=7516
+  _globals['_WORKLOADRECORD']._serialized_start=7519
+  _globals['_WORKLOADRECORD']._serialized_end=7920
+  _globals['_STATESNAPSHOT']._serialized_start=7923
+  _globals['_STATESNAPSHOT']._serialized_end=8832
 # @@protoc_insertion_point(module_scope)

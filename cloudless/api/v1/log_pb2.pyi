@@ -1,3 +1,8 @@
+from cloudless.api.v1 import configmap_pb2 as _configmap_pb2
+from cloudless.api.v1 import volume_pb2 as _volume_pb2
+from cloudless.api.v1 import networkpolicy_pb2 as _networkpolicy_pb2
+from cloudless.api.v1 import disruptionbudget_pb2 as _disruptionbudget_pb2
+from cloudless.api.v1 import autoscaler_pb2 as _autoscaler_pb2
 from cloudless.api.v1 import policy_pb2 as _policy_pb2
 from cloudless.api.v1 import secret_pb2 as _secret_pb2
 from cloudless.api.v1 import service_pb2 as _service_pb2
@@ -12,7 +17,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class RaftEntry(_message.Message):
-    __slots__ = ("schema", "request_id", "issued_at_ms", "actor", "traceparent", "since_index", "no_op", "create_token", "revoke_token", "enroll_node", "renew_certificate", "update_node", "remove_node", "report_node", "put_workload", "scale_workload", "delete_workload", "apply_plan", "report_replicas", "put_user", "revoke_user", "restart_workload", "enroll_coordinator", "announce_coordinator", "remove_coordinator", "record_event", "control_rollout", "start_run", "put_policy", "delete_policy", "put_secret", "delete_secret", "rotate_master_key", "put_service", "delete_service", "report_network")
+    __slots__ = ("schema", "request_id", "issued_at_ms", "actor", "traceparent", "since_index", "no_op", "create_token", "revoke_token", "enroll_node", "renew_certificate", "update_node", "remove_node", "report_node", "put_workload", "scale_workload", "delete_workload", "apply_plan", "report_replicas", "put_user", "revoke_user", "restart_workload", "enroll_coordinator", "announce_coordinator", "remove_coordinator", "record_event", "control_rollout", "start_run", "put_policy", "delete_policy", "put_secret", "delete_secret", "rotate_master_key", "put_service", "delete_service", "report_network", "put_config_map", "delete_config_map", "put_volume", "delete_volume", "put_network_policy", "delete_network_policy", "put_disruption_budget", "delete_disruption_budget", "put_autoscaler", "delete_autoscaler")
     SCHEMA_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     ISSUED_AT_MS_FIELD_NUMBER: _ClassVar[int]
@@ -49,6 +54,16 @@ class RaftEntry(_message.Message):
     PUT_SERVICE_FIELD_NUMBER: _ClassVar[int]
     DELETE_SERVICE_FIELD_NUMBER: _ClassVar[int]
     REPORT_NETWORK_FIELD_NUMBER: _ClassVar[int]
+    PUT_CONFIG_MAP_FIELD_NUMBER: _ClassVar[int]
+    DELETE_CONFIG_MAP_FIELD_NUMBER: _ClassVar[int]
+    PUT_VOLUME_FIELD_NUMBER: _ClassVar[int]
+    DELETE_VOLUME_FIELD_NUMBER: _ClassVar[int]
+    PUT_NETWORK_POLICY_FIELD_NUMBER: _ClassVar[int]
+    DELETE_NETWORK_POLICY_FIELD_NUMBER: _ClassVar[int]
+    PUT_DISRUPTION_BUDGET_FIELD_NUMBER: _ClassVar[int]
+    DELETE_DISRUPTION_BUDGET_FIELD_NUMBER: _ClassVar[int]
+    PUT_AUTOSCALER_FIELD_NUMBER: _ClassVar[int]
+    DELETE_AUTOSCALER_FIELD_NUMBER: _ClassVar[int]
     schema: int
     request_id: str
     issued_at_ms: int
@@ -85,7 +100,17 @@ class RaftEntry(_message.Message):
     put_service: PutService
     delete_service: DeleteService
     report_network: ReportNetwork
-    def __init__(self, schema: _Optional[int] = ..., request_id: _Optional[str] = ..., issued_at_ms: _Optional[int] = ..., actor: _Optional[str] = ..., traceparent: _Optional[str] = ..., since_index: _Optional[int] = ..., no_op: _Optional[_Union[NoOp, _Mapping]] = ..., create_token: _Optional[_Union[CreateToken, _Mapping]] = ..., revoke_token: _Optional[_Union[RevokeToken, _Mapping]] = ..., enroll_node: _Optional[_Union[EnrollNode, _Mapping]] = ..., renew_certificate: _Optional[_Union[RenewCertificate, _Mapping]] = ..., update_node: _Optional[_Union[UpdateNode, _Mapping]] = ..., remove_node: _Optional[_Union[RemoveNode, _Mapping]] = ..., report_node: _Optional[_Union[ReportNode, _Mapping]] = ..., put_workload: _Optional[_Union[PutWorkload, _Mapping]] = ..., scale_workload: _Optional[_Union[ScaleWorkload, _Mapping]] = ..., delete_workload: _Optional[_Union[DeleteWorkload, _Mapping]] = ..., apply_plan: _Optional[_Union[ApplyPlan, _Mapping]] = ..., report_replicas: _Optional[_Union[ReportReplicas, _Mapping]] = ..., put_user: _Optional[_Union[PutUser, _Mapping]] = ..., revoke_user: _Optional[_Union[RevokeUser, _Mapping]] = ..., restart_workload: _Optional[_Union[RestartWorkload, _Mapping]] = ..., enroll_coordinator: _Optional[_Union[EnrollCoordinator, _Mapping]] = ..., announce_coordinator: _Optional[_Union[AnnounceCoordinator, _Mapping]] = ..., remove_coordinator: _Optional[_Union[RemoveCoordinator, _Mapping]] = ..., record_event: _Optional[_Union[RecordEvent, _Mapping]] = ..., control_rollout: _Optional[_Union[ControlRollout, _Mapping]] = ..., start_run: _Optional[_Union[StartRun, _Mapping]] = ..., put_policy: _Optional[_Union[PutPolicy, _Mapping]] = ..., delete_policy: _Optional[_Union[DeletePolicy, _Mapping]] = ..., put_secret: _Optional[_Union[PutSecret, _Mapping]] = ..., delete_secret: _Optional[_Union[DeleteSecret, _Mapping]] = ..., rotate_master_key: _Optional[_Union[RotateMasterKey, _Mapping]] = ..., put_service: _Optional[_Union[PutService, _Mapping]] = ..., delete_service: _Optional[_Union[DeleteService, _Mapping]] = ..., report_network: _Optional[_Union[ReportNetwork, _Mapping]] = ...) -> None: ...
+    put_config_map: _configmap_pb2.PutConfigMap
+    delete_config_map: _configmap_pb2.DeleteConfigMap
+    put_volume: _volume_pb2.PutVolume
+    delete_volume: _volume_pb2.DeleteVolume
+    put_network_policy: _networkpolicy_pb2.PutNetworkPolicy
+    delete_network_policy: _networkpolicy_pb2.DeleteNetworkPolicy
+    put_disruption_budget: _disruptionbudget_pb2.PutDisruptionBudget
+    delete_disruption_budget: _disruptionbudget_pb2.DeleteDisruptionBudget
+    put_autoscaler: _autoscaler_pb2.PutAutoscaler
+    delete_autoscaler: _autoscaler_pb2.DeleteAutoscaler
+    def __init__(self, schema: _Optional[int] = ..., request_id: _Optional[str] = ..., issued_at_ms: _Optional[int] = ..., actor: _Optional[str] = ..., traceparent: _Optional[str] = ..., since_index: _Optional[int] = ..., no_op: _Optional[_Union[NoOp, _Mapping]] = ..., create_token: _Optional[_Union[CreateToken, _Mapping]] = ..., revoke_token: _Optional[_Union[RevokeToken, _Mapping]] = ..., enroll_node: _Optional[_Union[EnrollNode, _Mapping]] = ..., renew_certificate: _Optional[_Union[RenewCertificate, _Mapping]] = ..., update_node: _Optional[_Union[UpdateNode, _Mapping]] = ..., remove_node: _Optional[_Union[RemoveNode, _Mapping]] = ..., report_node: _Optional[_Union[ReportNode, _Mapping]] = ..., put_workload: _Optional[_Union[PutWorkload, _Mapping]] = ..., scale_workload: _Optional[_Union[ScaleWorkload, _Mapping]] = ..., delete_workload: _Optional[_Union[DeleteWorkload, _Mapping]] = ..., apply_plan: _Optional[_Union[ApplyPlan, _Mapping]] = ..., report_replicas: _Optional[_Union[ReportReplicas, _Mapping]] = ..., put_user: _Optional[_Union[PutUser, _Mapping]] = ..., revoke_user: _Optional[_Union[RevokeUser, _Mapping]] = ..., restart_workload: _Optional[_Union[RestartWorkload, _Mapping]] = ..., enroll_coordinator: _Optional[_Union[EnrollCoordinator, _Mapping]] = ..., announce_coordinator: _Optional[_Union[AnnounceCoordinator, _Mapping]] = ..., remove_coordinator: _Optional[_Union[RemoveCoordinator, _Mapping]] = ..., record_event: _Optional[_Union[RecordEvent, _Mapping]] = ..., control_rollout: _Optional[_Union[ControlRollout, _Mapping]] = ..., start_run: _Optional[_Union[StartRun, _Mapping]] = ..., put_policy: _Optional[_Union[PutPolicy, _Mapping]] = ..., delete_policy: _Optional[_Union[DeletePolicy, _Mapping]] = ..., put_secret: _Optional[_Union[PutSecret, _Mapping]] = ..., delete_secret: _Optional[_Union[DeleteSecret, _Mapping]] = ..., rotate_master_key: _Optional[_Union[RotateMasterKey, _Mapping]] = ..., put_service: _Optional[_Union[PutService, _Mapping]] = ..., delete_service: _Optional[_Union[DeleteService, _Mapping]] = ..., report_network: _Optional[_Union[ReportNetwork, _Mapping]] = ..., put_config_map: _Optional[_Union[_configmap_pb2.PutConfigMap, _Mapping]] = ..., delete_config_map: _Optional[_Union[_configmap_pb2.DeleteConfigMap, _Mapping]] = ..., put_volume: _Optional[_Union[_volume_pb2.PutVolume, _Mapping]] = ..., delete_volume: _Optional[_Union[_volume_pb2.DeleteVolume, _Mapping]] = ..., put_network_policy: _Optional[_Union[_networkpolicy_pb2.PutNetworkPolicy, _Mapping]] = ..., delete_network_policy: _Optional[_Union[_networkpolicy_pb2.DeleteNetworkPolicy, _Mapping]] = ..., put_disruption_budget: _Optional[_Union[_disruptionbudget_pb2.PutDisruptionBudget, _Mapping]] = ..., delete_disruption_budget: _Optional[_Union[_disruptionbudget_pb2.DeleteDisruptionBudget, _Mapping]] = ..., put_autoscaler: _Optional[_Union[_autoscaler_pb2.PutAutoscaler, _Mapping]] = ..., delete_autoscaler: _Optional[_Union[_autoscaler_pb2.DeleteAutoscaler, _Mapping]] = ...) -> None: ...
 
 class NoOp(_message.Message):
     __slots__ = ()
@@ -562,7 +587,7 @@ class WorkloadRecord(_message.Message):
     def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., generation: _Optional[int] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., deleting: bool = ..., history: _Optional[_Iterable[_Union[_types_pb2.WorkloadRevision, _Mapping]]] = ..., rollout: _Optional[_Union[_types_pb2.RolloutProgress, _Mapping]] = ..., runs: _Optional[_Iterable[_Union[_types_pb2.JobRun, _Mapping]]] = ..., scheduled_until_ms: _Optional[int] = ..., last_run: _Optional[int] = ...) -> None: ...
 
 class StateSnapshot(_message.Message):
-    __slots__ = ("schema", "index", "term", "trust_domain", "nodes", "workloads", "replicas", "tokens", "users", "events", "results", "coordinators", "policies", "policies_revision", "secrets", "master_key", "services")
+    __slots__ = ("schema", "index", "term", "trust_domain", "nodes", "workloads", "replicas", "tokens", "users", "events", "results", "coordinators", "policies", "policies_revision", "secrets", "master_key", "services", "configmaps", "volumes", "networkpolicies", "disruptionbudgets", "autoscalers")
     SCHEMA_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
@@ -580,6 +605,11 @@ class StateSnapshot(_message.Message):
     SECRETS_FIELD_NUMBER: _ClassVar[int]
     MASTER_KEY_FIELD_NUMBER: _ClassVar[int]
     SERVICES_FIELD_NUMBER: _ClassVar[int]
+    CONFIGMAPS_FIELD_NUMBER: _ClassVar[int]
+    VOLUMES_FIELD_NUMBER: _ClassVar[int]
+    NETWORKPOLICIES_FIELD_NUMBER: _ClassVar[int]
+    DISRUPTIONBUDGETS_FIELD_NUMBER: _ClassVar[int]
+    AUTOSCALERS_FIELD_NUMBER: _ClassVar[int]
     schema: int
     index: int
     term: int
@@ -597,4 +627,9 @@ class StateSnapshot(_message.Message):
     secrets: _containers.RepeatedCompositeFieldContainer[SecretRecord]
     master_key: int
     services: _containers.RepeatedCompositeFieldContainer[_service_pb2.Service]
-    def __init__(self, schema: _Optional[int] = ..., index: _Optional[int] = ..., term: _Optional[int] = ..., trust_domain: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[_types_pb2.Node, _Mapping]]] = ..., workloads: _Optional[_Iterable[_Union[WorkloadRecord, _Mapping]]] = ..., replicas: _Optional[_Iterable[_Union[_types_pb2.Replica, _Mapping]]] = ..., tokens: _Optional[_Iterable[_Union[_types_pb2.JoinToken, _Mapping]]] = ..., users: _Optional[_Iterable[_Union[_types_pb2.User, _Mapping]]] = ..., events: _Optional[_Iterable[_Union[_types_pb2.Event, _Mapping]]] = ..., results: _Optional[_Iterable[_Union[RememberedResult, _Mapping]]] = ..., coordinators: _Optional[_Iterable[_Union[_types_pb2.Coordinator, _Mapping]]] = ..., policies: _Optional[_Iterable[_Union[_policy_pb2.Policy, _Mapping]]] = ..., policies_revision: _Optional[int] = ..., secrets: _Optional[_Iterable[_Union[SecretRecord, _Mapping]]] = ..., master_key: _Optional[int] = ..., services: _Optional[_Iterable[_Union[_service_pb2.Service, _Mapping]]] = ...) -> None: ...
+    configmaps: _containers.RepeatedCompositeFieldContainer[_configmap_pb2.ConfigMap]
+    volumes: _containers.RepeatedCompositeFieldContainer[_volume_pb2.PersistentVolume]
+    networkpolicies: _containers.RepeatedCompositeFieldContainer[_networkpolicy_pb2.NetworkPolicy]
+    disruptionbudgets: _containers.RepeatedCompositeFieldContainer[_disruptionbudget_pb2.DisruptionBudget]
+    autoscalers: _containers.RepeatedCompositeFieldContainer[_autoscaler_pb2.Autoscaler]
+    def __init__(self, schema: _Optional[int] = ..., index: _Optional[int] = ..., term: _Optional[int] = ..., trust_domain: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[_types_pb2.Node, _Mapping]]] = ..., workloads: _Optional[_Iterable[_Union[WorkloadRecord, _Mapping]]] = ..., replicas: _Optional[_Iterable[_Union[_types_pb2.Replica, _Mapping]]] = ..., tokens: _Optional[_Iterable[_Union[_types_pb2.JoinToken, _Mapping]]] = ..., users: _Optional[_Iterable[_Union[_types_pb2.User, _Mapping]]] = ..., events: _Optional[_Iterable[_Union[_types_pb2.Event, _Mapping]]] = ..., results: _Optional[_Iterable[_Union[RememberedResult, _Mapping]]] = ..., coordinators: _Optional[_Iterable[_Union[_types_pb2.Coordinator, _Mapping]]] = ..., policies: _Optional[_Iterable[_Union[_policy_pb2.Policy, _Mapping]]] = ..., policies_revision: _Optional[int] = ..., secrets: _Optional[_Iterable[_Union[SecretRecord, _Mapping]]] = ..., master_key: _Optional[int] = ..., services: _Optional[_Iterable[_Union[_service_pb2.Service, _Mapping]]] = ..., configmaps: _Optional[_Iterable[_Union[_configmap_pb2.ConfigMap, _Mapping]]] = ..., volumes: _Optional[_Iterable[_Union[_volume_pb2.PersistentVolume, _Mapping]]] = ..., networkpolicies: _Optional[_Iterable[_Union[_networkpolicy_pb2.NetworkPolicy, _Mapping]]] = ..., disruptionbudgets: _Optional[_Iterable[_Union[_disruptionbudget_pb2.DisruptionBudget, _Mapping]]] = ..., autoscalers: _Optional[_Iterable[_Union[_autoscaler_pb2.Autoscaler, _Mapping]]] = ...) -> None: ...

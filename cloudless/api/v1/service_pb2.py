@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from cloudless.api.v1 import spec_pb2 as cloudless_dot_api_dot_v1_dot_spec__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/api/v1/service.proto\x12\x10\x63loudless.api.v1\x1a\x1b\x63loudless/api/v1/spec.proto\"\x7f\n\x0bServicePort\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04port\x18\x02 \x01(\x05\x12\x13\n\x0btarget_port\x18\x03 \x01(\t\x12,\n\x08protocol\x18\x04 \x01(\x0e\x32\x1a.cloudless.api.v1.Protocol\x12\x11\n\tnode_port\x18\x05 \x01(\x05\"\xc8\x01\n\x0eServiceBackend\x12\x10\n\x08workload\x18\x01 \x01(\t\x12@\n\x08selector\x18\x02 \x03(\x0b\x32..cloudless.api.v1.ServiceBackend.SelectorEntry\x12\x13\n\x06weight\x18\x03 \x01(\x05H\x00\x88\x01\x01\x12\x11\n\taddresses\x18\x04 \x03(\t\x1a/\n\rSelectorEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42\t\n\x07_weight\"\xfc\x03\n\x0bServiceSpec\x12=\n\x08selector\x18\x01 \x03(\x0b\x32+.cloudless.api.v1.ServiceSpec.SelectorEntry\x12\x10\n\x08workload\x18\x02 \x01(\t\x12,\n\x05ports\x18\x03 \x03(\x0b\x32\x1d.cloudless.api.v1.ServicePort\x12;\n\x10session_affinity\x18\x04 \x01(\x0e\x32!.cloudless.api.v1.SessionAffinity\x12\x10\n\x08headless\x18\x05 \x01(\x08\x12\x12\n\nallow_from\x18\x06 \x03(\t\x12\x32\n\x08\x62\x61\x63kends\x18\x07 \x03(\x0b\x32 .cloudless.api.v1.ServiceBackend\x12\x14\n\x0cprefer_close\x18\x08 \x01(\x08\x12\x46\n\rnode_selector\x18\t \x03(\x0b\x32/.cloudless.api.v1.ServiceSpec.NodeSelectorEntry\x12\x13\n\x0bip_families\x18\n \x03(\t\x1a/\n\rSelectorEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a\x33\n\x11NodeSelectorEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"u\n\x0fServiceEndpoint\x12\x12\n\nreplica_id\x18\x01 \x01(\t\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x0c\n\x04zone\x18\x03 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x04 \x01(\t\x12\r\n\x05ports\x18\x05 \x03(\x05\x12\x0f\n\x07\x62\x61\x63kend\x18\x06 \x01(\x05\"\xee\x01\n\x07Service\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.ServiceSpec\x12\x12\n\nvirtual_ip\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x05 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x06 \x01(\x03\x12\x34\n\tendpoints\x18\x07 \x03(\x0b\x32!.cloudless.api.v1.ServiceEndpoint\"\xcb\x02\n\x10\x43\x61talogueService\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x12\n\nvirtual_ip\x18\x03 \x01(\t\x12,\n\x05ports\x18\x04 \x03(\x0b\x32\x1d.cloudless.api.v1.ServicePort\x12;\n\x10session_affinity\x18\x05 \x01(\x0e\x32!.cloudless.api.v1.SessionAffinity\x12\x34\n\tendpoints\x18\x06 \x03(\x0b\x32!.cloudless.api.v1.ServiceEndpoint\x12\x12\n\nallow_from\x18\x07 \x03(\t\x12\x0f\n\x07weights\x18\x08 \x03(\x05\x12\x14\n\x0cprefer_close\x18\t \x01(\x08\x12\x11\n\tentrances\x18\n \x03(\t\x12\x13\n\x0bip_families\x18\x0b \x03(\t\"\xc1\x01\n\rCatalogueNode\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07subnets\x18\x02 \x03(\t\x12?\n\x08replicas\x18\x03 \x03(\x0b\x32-.cloudless.api.v1.CatalogueNode.ReplicasEntry\x12\x0e\n\x06region\x18\x04 \x01(\t\x12\x0c\n\x04zone\x18\x05 \x01(\t\x1a/\n\rReplicasEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01*n\n\x0fSessionAffinity\x12 \n\x1cSESSION_AFFINITY_UNSPECIFIED\x10\x00\x12\x19\n\x15SESSION_AFFINITY_NONE\x10\x01\x12\x1e\n\x1aSESSION_AFFINITY_CLIENT_IP\x10\x02\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/api/v1/service.proto\x12\x10\x63loudless.api.v1\x1a\x1b\x63loudless/api/v1/spec.proto\"\xc0\x01\n\x0bServicePort\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04port\x18\x02 \x01(\x05\x12\x13\n\x0btarget_port\x18\x03 \x01(\t\x12,\n\x08protocol\x18\x04 \x01(\x0e\x32\x1a.cloudless.api.v1.Protocol\x12\x11\n\tnode_port\x18\x05 \x01(\x05\x12\x16\n\x0e\x61uto_node_port\x18\x06 \x01(\x08\x12\x14\n\x0cnode_address\x18\x07 \x01(\t\x12\x11\n\tnode_only\x18\x08 \x01(\x08\"\xc8\x01\n\x0eServiceBackend\x12\x10\n\x08workload\x18\x01 \x01(\t\x12@\n\x08selector\x18\x02 \x03(\x0b\x32..cloudless.api.v1.ServiceBackend.SelectorEntry\x12\x13\n\x06weight\x18\x03 \x01(\x05H\x00\x88\x01\x01\x12\x11\n\taddresses\x18\x04 \x03(\t\x1a/\n\rSelectorEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42\t\n\x07_weight\"\xd2\x04\n\x0bServiceSpec\x12=\n\x08selector\x18\x01 \x03(\x0b\x32+.cloudless.api.v1.ServiceSpec.SelectorEntry\x12\x10\n\x08workload\x18\x02 \x01(\t\x12,\n\x05ports\x18\x03 \x03(\x0b\x32\x1d.cloudless.api.v1.ServicePort\x12;\n\x10session_affinity\x18\x04 \x01(\x0e\x32!.cloudless.api.v1.SessionAffinity\x12\x10\n\x08headless\x18\x05 \x01(\x08\x12\x12\n\nallow_from\x18\x06 \x03(\t\x12\x32\n\x08\x62\x61\x63kends\x18\x07 \x03(\x0b\x32 .cloudless.api.v1.ServiceBackend\x12\x14\n\x0cprefer_close\x18\x08 \x01(\x08\x12\x46\n\rnode_selector\x18\t \x03(\x0b\x32/.cloudless.api.v1.ServiceSpec.NodeSelectorEntry\x12\x13\n\x0bip_families\x18\n \x03(\t\x12\x0f\n\x07\x61liases\x18\x0b \x03(\t\x12\x11\n\tall_ports\x18\x0c \x01(\x08\x12\x19\n\x11publish_not_ready\x18\r \x01(\x08\x12\x15\n\rexternal_name\x18\x0e \x01(\t\x1a/\n\rSelectorEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a\x33\n\x11NodeSelectorEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"u\n\x0fServiceEndpoint\x12\x12\n\nreplica_id\x18\x01 \x01(\t\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x0c\n\x04zone\x18\x03 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x04 \x01(\t\x12\r\n\x05ports\x18\x05 \x03(\x05\x12\x0f\n\x07\x62\x61\x63kend\x18\x06 \x01(\x05\"\xee\x01\n\x07Service\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.ServiceSpec\x12\x12\n\nvirtual_ip\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x05 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x06 \x01(\x03\x12\x34\n\tendpoints\x18\x07 \x03(\x0b\x32!.cloudless.api.v1.ServiceEndpoint\"\xcb\x02\n\x10\x43\x61talogueService\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x12\n\nvirtual_ip\x18\x03 \x01(\t\x12,\n\x05ports\x18\x04 \x03(\x0b\x32\x1d.cloudless.api.v1.ServicePort\x12;\n\x10session_affinity\x18\x05 \x01(\x0e\x32!.cloudless.api.v1.SessionAffinity\x12\x34\n\tendpoints\x18\x06 \x03(\x0b\x32!.cloudless.api.v1.ServiceEndpoint\x12\x12\n\nallow_from\x18\x07 \x03(\t\x12\x0f\n\x07weights\x18\x08 \x03(\x05\x12\x14\n\x0cprefer_close\x18\t \x01(\x08\x12\x11\n\tentrances\x18\n \x03(\t\x12\x13\n\x0bip_families\x18\x0b \x03(\t\"\xc1\x01\n\rCatalogueNode\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07subnets\x18\x02 \x03(\t\x12?\n\x08replicas\x18\x03 \x03(\x0b\x32-.cloudless.api.v1.CatalogueNode.ReplicasEntry\x12\x0e\n\x06region\x18\x04 \x01(\t\x12\x0c\n\x04zone\x18\x05 \x01(\t\x1a/\n\rReplicasEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01*n\n\x0fSessionAffinity\x12 \n\x1cSESSION_AFFINITY_UNSPECIFIED\x10\x00\x12\x19\n\x15SESSION_AFFINITY_NONE\x10\x01\x12\x1e\n\x1aSESSION_AFFINITY_CLIENT_IP\x10\x02\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -40,28 +40,28 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_SERVICESPEC_NODESELECTORENTRY']._serialized_options = b'8\001'
   _globals['_CATALOGUENODE_REPLICASENTRY']._loaded_options = None
   _globals['_CATALOGUENODE_REPLICASENTRY']._serialized_options = b'8\001'
-  _globals['_SESSIONAFFINITY']._serialized_start=1814
-  _globals['_SESSIONAFFINITY']._serialized_end=1924
-  _globals['_SERVICEPORT']._serialized_start=81
-  _globals['_SERVICEPORT']._serialized_end=208
-  _globals['_SERVICEBACKEND']._serialized_start=211
-  _globals['_SERVICEBACKEND']._serialized_end=411
-  _globals['_SERVICEBACKEND_SELECTORENTRY']._serialized_start=353
-  _globals['_SERVICEBACKEND_SELECTORENTRY']._serialized_end=400
-  _globals['_SERVICESPEC']._serialized_start=414
-  _globals['_SERVICESPEC']._serialized_end=922
-  _globals['_SERVICESPEC_SELECTORENTRY']._serialized_start=353
-  _globals['_SERVICESPEC_SELECTORENTRY']._serialized_end=400
-  _globals['_SERVICESPEC_NODESELECTORENTRY']._serialized_start=871
-  _globals['_SERVICESPEC_NODESELECTORENTRY']._serialized_end=922
-  _globals['_SERVICEENDPOINT']._serialized_start=924
-  _globals['_SERVICEENDPOINT']._serialized_end=1041
-  _globals['_SERVICE']._serialized_start=1044
-  _globals['_SERVICE']._serialized_end=1282
-  _globals['_CATALOGUESERVICE']._serialized_start=1285
-  _globals['_CATALOGUESERVICE']._serialized_end=1616
-  _globals['_CATALOGUENODE']._serialized_start=1619
-  _globals['_CATALOGUENODE']._serialized_end=1812
-  _globals['_CATALOGUENODE_REPLICASENTRY']._serialized_start=1765
-  _globals['_CATALOGUENODE_REPLICASENTRY']._serialized_end=1812
+  _globals['_SESSIONAFFINITY']._serialized_start=1966
+  _globals['_SESSIONAFFINITY']._serialized_end=2076
+  _globals['_SERVICEPORT']._serialized_start=82
+  _globals['_SERVICEPORT']._serialized_end=274
+  _globals['_SERVICEBACKEND']._serialized_start=277
+  _globals['_SERVICEBACKEND']._serialized_end=477
+  _globals['_SERVICEBACKEND_SELECTORENTRY']._serialized_start=419
+  _globals['_SERVICEBACKEND_SELECTORENTRY']._serialized_end=466
+  _globals['_SERVICESPEC']._serialized_start=480
+  _globals['_SERVICESPEC']._serialized_end=1074
+  _globals['_SERVICESPEC_SELECTORENTRY']._serialized_start=419
+  _globals['_SERVICESPEC_SELECTORENTRY']._serialized_end=466
+  _globals['_SERVICESPEC_NODESELECTORENTRY']._serialized_start=1023
+  _globals['_SERVICESPEC_NODESELECTORENTRY']._serialized_end=1074
+  _globals['_SERVICEENDPOINT']._serialized_start=1076
+  _globals['_SERVICEENDPOINT']._serialized_end=1193
+  _globals['_SERVICE']._serialized_start=1196
+  _globals['_SERVICE']._serialized_end=1434
+  _globals['_CATALOGUESERVICE']._serialized_start=1437
+  _globals['_CATALOGUESERVICE']._serialized_end=1768
+  _globals['_CATALOGUENODE']._serialized_start=1771
+  _globals['_CATALOGUENODE']._serialized_end=1964
+  _globals['_CATALOGUENODE_REPLICASENTRY']._serialized_start=1917
+  _globals['_CATALOGUENODE_REPLICASENTRY']._serialized_end=1964
 # @@protoc_insertion_point(module_scope)

@@ -18,18 +18,24 @@ SESSION_AFFINITY_NONE: SessionAffinity
 SESSION_AFFINITY_CLIENT_IP: SessionAffinity
 
 class ServicePort(_message.Message):
-    __slots__ = ("name", "port", "target_port", "protocol", "node_port")
+    __slots__ = ("name", "port", "target_port", "protocol", "node_port", "auto_node_port", "node_address", "node_only")
     NAME_FIELD_NUMBER: _ClassVar[int]
     PORT_FIELD_NUMBER: _ClassVar[int]
     TARGET_PORT_FIELD_NUMBER: _ClassVar[int]
     PROTOCOL_FIELD_NUMBER: _ClassVar[int]
     NODE_PORT_FIELD_NUMBER: _ClassVar[int]
+    AUTO_NODE_PORT_FIELD_NUMBER: _ClassVar[int]
+    NODE_ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    NODE_ONLY_FIELD_NUMBER: _ClassVar[int]
     name: str
     port: int
     target_port: str
     protocol: _spec_pb2.Protocol
     node_port: int
-    def __init__(self, name: _Optional[str] = ..., port: _Optional[int] = ..., target_port: _Optional[str] = ..., protocol: _Optional[_Union[_spec_pb2.Protocol, str]] = ..., node_port: _Optional[int] = ...) -> None: ...
+    auto_node_port: bool
+    node_address: str
+    node_only: bool
+    def __init__(self, name: _Optional[str] = ..., port: _Optional[int] = ..., target_port: _Optional[str] = ..., protocol: _Optional[_Union[_spec_pb2.Protocol, str]] = ..., node_port: _Optional[int] = ..., auto_node_port: bool = ..., node_address: _Optional[str] = ..., node_only: bool = ...) -> None: ...
 
 class ServiceBackend(_message.Message):
     __slots__ = ("workload", "selector", "weight", "addresses")
@@ -51,7 +57,7 @@ class ServiceBackend(_message.Message):
     def __init__(self, workload: _Optional[str] = ..., selector: _Optional[_Mapping[str, str]] = ..., weight: _Optional[int] = ..., addresses: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ServiceSpec(_message.Message):
-    __slots__ = ("selector", "workload", "ports", "session_affinity", "headless", "allow_from", "backends", "prefer_close", "node_selector", "ip_families")
+    __slots__ = ("selector", "workload", "ports", "session_affinity", "headless", "allow_from", "backends", "prefer_close", "node_selector", "ip_families", "aliases", "all_ports", "publish_not_ready", "external_name")
     class SelectorEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -76,6 +82,10 @@ class ServiceSpec(_message.Message):
     PREFER_CLOSE_FIELD_NUMBER: _ClassVar[int]
     NODE_SELECTOR_FIELD_NUMBER: _ClassVar[int]
     IP_FAMILIES_FIELD_NUMBER: _ClassVar[int]
+    ALIASES_FIELD_NUMBER: _ClassVar[int]
+    ALL_PORTS_FIELD_NUMBER: _ClassVar[int]
+    PUBLISH_NOT_READY_FIELD_NUMBER: _ClassVar[int]
+    EXTERNAL_NAME_FIELD_NUMBER: _ClassVar[int]
     selector: _containers.ScalarMap[str, str]
     workload: str
     ports: _containers.RepeatedCompositeFieldContainer[ServicePort]
@@ -86,7 +96,11 @@ class ServiceSpec(_message.Message):
     prefer_close: bool
     node_selector: _containers.ScalarMap[str, str]
     ip_families: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, selector: _Optional[_Mapping[str, str]] = ..., workload: _Optional[str] = ..., ports: _Optional[_Iterable[_Union[ServicePort, _Mapping]]] = ..., session_affinity: _Optional[_Union[SessionAffinity, str]] = ..., headless: bool = ..., allow_from: _Optional[_Iterable[str]] = ..., backends: _Optional[_Iterable[_Union[ServiceBackend, _Mapping]]] = ..., prefer_close: bool = ..., node_selector: _Optional[_Mapping[str, str]] = ..., ip_families: _Optional[_Iterable[str]] = ...) -> None: ...
+    aliases: _containers.RepeatedScalarFieldContainer[str]
+    all_ports: bool
+    publish_not_ready: bool
+    external_name: str
+    def __init__(self, selector: _Optional[_Mapping[str, str]] = ..., workload: _Optional[str] = ..., ports: _Optional[_Iterable[_Union[ServicePort, _Mapping]]] = ..., session_affinity: _Optional[_Union[SessionAffinity, str]] = ..., headless: bool = ..., allow_from: _Optional[_Iterable[str]] = ..., backends: _Optional[_Iterable[_Union[ServiceBackend, _Mapping]]] = ..., prefer_close: bool = ..., node_selector: _Optional[_Mapping[str, str]] = ..., ip_families: _Optional[_Iterable[str]] = ..., aliases: _Optional[_Iterable[str]] = ..., all_ports: bool = ..., publish_not_ready: bool = ..., external_name: _Optional[str] = ...) -> None: ...
 
 class ServiceEndpoint(_message.Message):
     __slots__ = ("replica_id", "node_id", "zone", "address", "ports", "backend")

@@ -296,8 +296,51 @@ class SignedLease(_message.Message):
     certificates: _containers.RepeatedScalarFieldContainer[bytes]
     def __init__(self, lease: _Optional[bytes] = ..., signature: _Optional[bytes] = ..., certificates: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
+class VolumeAttachment(_message.Message):
+    __slots__ = ("name", "volume", "uid", "epoch")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    VOLUME_FIELD_NUMBER: _ClassVar[int]
+    UID_FIELD_NUMBER: _ClassVar[int]
+    EPOCH_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    volume: str
+    uid: str
+    epoch: int
+    def __init__(self, name: _Optional[str] = ..., volume: _Optional[str] = ..., uid: _Optional[str] = ..., epoch: _Optional[int] = ...) -> None: ...
+
+class ConfigMapData(_message.Message):
+    __slots__ = ("name", "data", "binary_data")
+    class DataEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    class BinaryDataEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    DATA_FIELD_NUMBER: _ClassVar[int]
+    BINARY_DATA_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    data: _containers.ScalarMap[str, str]
+    binary_data: _containers.ScalarMap[str, str]
+    def __init__(self, name: _Optional[str] = ..., data: _Optional[_Mapping[str, str]] = ..., binary_data: _Optional[_Mapping[str, str]] = ...) -> None: ...
+
 class Assignment(_message.Message):
-    __slots__ = ("replica_id", "workload", "namespace", "generation", "spec", "stopping", "stop_reason", "signatures")
+    __slots__ = ("replica_id", "workload", "namespace", "generation", "spec", "stopping", "stop_reason", "signatures", "name", "labels", "volumes", "config_maps")
+    class LabelsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     REPLICA_ID_FIELD_NUMBER: _ClassVar[int]
     WORKLOAD_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
@@ -306,6 +349,10 @@ class Assignment(_message.Message):
     STOPPING_FIELD_NUMBER: _ClassVar[int]
     STOP_REASON_FIELD_NUMBER: _ClassVar[int]
     SIGNATURES_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    LABELS_FIELD_NUMBER: _ClassVar[int]
+    VOLUMES_FIELD_NUMBER: _ClassVar[int]
+    CONFIG_MAPS_FIELD_NUMBER: _ClassVar[int]
     replica_id: str
     workload: str
     namespace: str
@@ -314,7 +361,11 @@ class Assignment(_message.Message):
     stopping: bool
     stop_reason: str
     signatures: _containers.RepeatedCompositeFieldContainer[_types_pb2.SignatureDemand]
-    def __init__(self, replica_id: _Optional[str] = ..., workload: _Optional[str] = ..., namespace: _Optional[str] = ..., generation: _Optional[int] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., stopping: bool = ..., stop_reason: _Optional[str] = ..., signatures: _Optional[_Iterable[_Union[_types_pb2.SignatureDemand, _Mapping]]] = ...) -> None: ...
+    name: str
+    labels: _containers.ScalarMap[str, str]
+    volumes: _containers.RepeatedCompositeFieldContainer[VolumeAttachment]
+    config_maps: _containers.RepeatedCompositeFieldContainer[ConfigMapData]
+    def __init__(self, replica_id: _Optional[str] = ..., workload: _Optional[str] = ..., namespace: _Optional[str] = ..., generation: _Optional[int] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., stopping: bool = ..., stop_reason: _Optional[str] = ..., signatures: _Optional[_Iterable[_Union[_types_pb2.SignatureDemand, _Mapping]]] = ..., name: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., volumes: _Optional[_Iterable[_Union[VolumeAttachment, _Mapping]]] = ..., config_maps: _Optional[_Iterable[_Union[ConfigMapData, _Mapping]]] = ...) -> None: ...
 
 class OpenChannel(_message.Message):
     __slots__ = ("channel_id", "logs", "exec", "import_image", "list_images", "pull_image", "prune_images", "serve_blob", "port", "copy", "usage", "meet", "path", "ping", "diagnose")

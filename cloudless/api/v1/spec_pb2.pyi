@@ -63,6 +63,19 @@ class MissedRuns(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     MISSED_RUNS_RUN_ONCE: _ClassVar[MissedRuns]
     MISSED_RUNS_RUN_ALL: _ClassVar[MissedRuns]
 
+class DependencyCondition(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    DEPENDENCY_CONDITION_UNSPECIFIED: _ClassVar[DependencyCondition]
+    DEPENDENCY_CONDITION_STARTED: _ClassVar[DependencyCondition]
+    DEPENDENCY_CONDITION_READY: _ClassVar[DependencyCondition]
+    DEPENDENCY_CONDITION_COMPLETED: _ClassVar[DependencyCondition]
+
+class Substitution(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    SUBSTITUTION_UNSPECIFIED: _ClassVar[Substitution]
+    SUBSTITUTION_KUBERNETES: _ClassVar[Substitution]
+    SUBSTITUTION_NONE: _ClassVar[Substitution]
+
 class ImagePullPolicy(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     IMAGE_PULL_POLICY_UNSPECIFIED: _ClassVar[ImagePullPolicy]
@@ -101,6 +114,13 @@ MISSED_RUNS_UNSPECIFIED: MissedRuns
 MISSED_RUNS_SKIP: MissedRuns
 MISSED_RUNS_RUN_ONCE: MissedRuns
 MISSED_RUNS_RUN_ALL: MissedRuns
+DEPENDENCY_CONDITION_UNSPECIFIED: DependencyCondition
+DEPENDENCY_CONDITION_STARTED: DependencyCondition
+DEPENDENCY_CONDITION_READY: DependencyCondition
+DEPENDENCY_CONDITION_COMPLETED: DependencyCondition
+SUBSTITUTION_UNSPECIFIED: Substitution
+SUBSTITUTION_KUBERNETES: Substitution
+SUBSTITUTION_NONE: Substitution
 IMAGE_PULL_POLICY_UNSPECIFIED: ImagePullPolicy
 IMAGE_PULL_POLICY_ALWAYS: ImagePullPolicy
 IMAGE_PULL_POLICY_IF_NOT_PRESENT: ImagePullPolicy
@@ -121,12 +141,14 @@ class ResourceAmounts(_message.Message):
     def __init__(self, cpu_millis: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., storage_bytes: _Optional[int] = ..., egress_bps: _Optional[int] = ..., pids: _Optional[int] = ...) -> None: ...
 
 class Resources(_message.Message):
-    __slots__ = ("requests", "limits")
+    __slots__ = ("requests", "limits", "unlimited")
     REQUESTS_FIELD_NUMBER: _ClassVar[int]
     LIMITS_FIELD_NUMBER: _ClassVar[int]
+    UNLIMITED_FIELD_NUMBER: _ClassVar[int]
     requests: ResourceAmounts
     limits: ResourceAmounts
-    def __init__(self, requests: _Optional[_Union[ResourceAmounts, _Mapping]] = ..., limits: _Optional[_Union[ResourceAmounts, _Mapping]] = ...) -> None: ...
+    unlimited: bool
+    def __init__(self, requests: _Optional[_Union[ResourceAmounts, _Mapping]] = ..., limits: _Optional[_Union[ResourceAmounts, _Mapping]] = ..., unlimited: bool = ...) -> None: ...
 
 class EnvVar(_message.Message):
     __slots__ = ("name", "value", "value_from")
@@ -138,19 +160,71 @@ class EnvVar(_message.Message):
     value_from: ValueSource
     def __init__(self, name: _Optional[str] = ..., value: _Optional[str] = ..., value_from: _Optional[_Union[ValueSource, _Mapping]] = ...) -> None: ...
 
-class ValueSource(_message.Message):
-    __slots__ = ("secret_key_ref",)
-    SECRET_KEY_REF_FIELD_NUMBER: _ClassVar[int]
-    secret_key_ref: SecretKeyReference
-    def __init__(self, secret_key_ref: _Optional[_Union[SecretKeyReference, _Mapping]] = ...) -> None: ...
-
-class SecretKeyReference(_message.Message):
-    __slots__ = ("name", "key")
+class ConfigMapKeyReference(_message.Message):
+    __slots__ = ("name", "key", "optional")
     NAME_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
+    OPTIONAL_FIELD_NUMBER: _ClassVar[int]
     name: str
     key: str
-    def __init__(self, name: _Optional[str] = ..., key: _Optional[str] = ...) -> None: ...
+    optional: bool
+    def __init__(self, name: _Optional[str] = ..., key: _Optional[str] = ..., optional: bool = ...) -> None: ...
+
+class FieldReference(_message.Message):
+    __slots__ = ("field_path",)
+    FIELD_PATH_FIELD_NUMBER: _ClassVar[int]
+    field_path: str
+    def __init__(self, field_path: _Optional[str] = ...) -> None: ...
+
+class ResourceFieldReference(_message.Message):
+    __slots__ = ("container_name", "resource", "divisor")
+    CONTAINER_NAME_FIELD_NUMBER: _ClassVar[int]
+    RESOURCE_FIELD_NUMBER: _ClassVar[int]
+    DIVISOR_FIELD_NUMBER: _ClassVar[int]
+    container_name: str
+    resource: str
+    divisor: str
+    def __init__(self, container_name: _Optional[str] = ..., resource: _Optional[str] = ..., divisor: _Optional[str] = ...) -> None: ...
+
+class ValueSource(_message.Message):
+    __slots__ = ("secret_key_ref", "config_map_key_ref", "field_ref", "resource_field_ref")
+    SECRET_KEY_REF_FIELD_NUMBER: _ClassVar[int]
+    CONFIG_MAP_KEY_REF_FIELD_NUMBER: _ClassVar[int]
+    FIELD_REF_FIELD_NUMBER: _ClassVar[int]
+    RESOURCE_FIELD_REF_FIELD_NUMBER: _ClassVar[int]
+    secret_key_ref: SecretKeyReference
+    config_map_key_ref: ConfigMapKeyReference
+    field_ref: FieldReference
+    resource_field_ref: ResourceFieldReference
+    def __init__(self, secret_key_ref: _Optional[_Union[SecretKeyReference, _Mapping]] = ..., config_map_key_ref: _Optional[_Union[ConfigMapKeyReference, _Mapping]] = ..., field_ref: _Optional[_Union[FieldReference, _Mapping]] = ..., resource_field_ref: _Optional[_Union[ResourceFieldReference, _Mapping]] = ...) -> None: ...
+
+class SecretKeyReference(_message.Message):
+    __slots__ = ("name", "key", "optional")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    OPTIONAL_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    key: str
+    optional: bool
+    def __init__(self, name: _Optional[str] = ..., key: _Optional[str] = ..., optional: bool = ...) -> None: ...
+
+class EnvReference(_message.Message):
+    __slots__ = ("name", "optional")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    OPTIONAL_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    optional: bool
+    def __init__(self, name: _Optional[str] = ..., optional: bool = ...) -> None: ...
+
+class EnvSource(_message.Message):
+    __slots__ = ("prefix", "config_map_ref", "secret_ref")
+    PREFIX_FIELD_NUMBER: _ClassVar[int]
+    CONFIG_MAP_REF_FIELD_NUMBER: _ClassVar[int]
+    SECRET_REF_FIELD_NUMBER: _ClassVar[int]
+    prefix: str
+    config_map_ref: EnvReference
+    secret_ref: EnvReference
+    def __init__(self, prefix: _Optional[str] = ..., config_map_ref: _Optional[_Union[EnvReference, _Mapping]] = ..., secret_ref: _Optional[_Union[EnvReference, _Mapping]] = ...) -> None: ...
 
 class ContainerPort(_message.Message):
     __slots__ = ("name", "container_port", "protocol", "host_port")
@@ -225,6 +299,32 @@ class Probe(_message.Message):
     failure_threshold: int
     def __init__(self, http: _Optional[_Union[HttpProbe, _Mapping]] = ..., tcp: _Optional[_Union[TcpProbe, _Mapping]] = ..., exec: _Optional[_Union[ExecProbe, _Mapping]] = ..., grpc: _Optional[_Union[GrpcProbe, _Mapping]] = ..., initial_delay_ms: _Optional[int] = ..., period_ms: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., success_threshold: _Optional[int] = ..., failure_threshold: _Optional[int] = ...) -> None: ...
 
+class HealthCheck(_message.Message):
+    __slots__ = ("command", "interval_ms", "timeout_ms", "start_period_ms", "start_interval_ms", "retries")
+    COMMAND_FIELD_NUMBER: _ClassVar[int]
+    INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
+    TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
+    START_PERIOD_MS_FIELD_NUMBER: _ClassVar[int]
+    START_INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
+    RETRIES_FIELD_NUMBER: _ClassVar[int]
+    command: _containers.RepeatedScalarFieldContainer[str]
+    interval_ms: int
+    timeout_ms: int
+    start_period_ms: int
+    start_interval_ms: int
+    retries: int
+    def __init__(self, command: _Optional[_Iterable[str]] = ..., interval_ms: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., start_period_ms: _Optional[int] = ..., start_interval_ms: _Optional[int] = ..., retries: _Optional[int] = ...) -> None: ...
+
+class Hook(_message.Message):
+    __slots__ = ("exec", "http", "sleep_ms")
+    EXEC_FIELD_NUMBER: _ClassVar[int]
+    HTTP_FIELD_NUMBER: _ClassVar[int]
+    SLEEP_MS_FIELD_NUMBER: _ClassVar[int]
+    exec: ExecProbe
+    http: HttpProbe
+    sleep_ms: int
+    def __init__(self, exec: _Optional[_Union[ExecProbe, _Mapping]] = ..., http: _Optional[_Union[HttpProbe, _Mapping]] = ..., sleep_ms: _Optional[int] = ...) -> None: ...
+
 class Capabilities(_message.Message):
     __slots__ = ("drop", "add")
     DROP_FIELD_NUMBER: _ClassVar[int]
@@ -262,7 +362,7 @@ class Sysctl(_message.Message):
     def __init__(self, name: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
 
 class SecurityContext(_message.Message):
-    __slots__ = ("run_as_non_root", "run_as_user", "run_as_group", "read_only_root_filesystem", "capabilities", "privileged", "host_network", "seccomp_profile", "app_armor_profile", "runtime_class_name", "host_pid", "host_ipc", "se_linux_options", "sysctls", "host_users")
+    __slots__ = ("run_as_non_root", "run_as_user", "run_as_group", "read_only_root_filesystem", "capabilities", "privileged", "host_network", "seccomp_profile", "app_armor_profile", "runtime_class_name", "host_pid", "host_ipc", "se_linux_options", "sysctls", "host_users", "user", "group", "supplemental_groups", "fs_group")
     RUN_AS_NON_ROOT_FIELD_NUMBER: _ClassVar[int]
     RUN_AS_USER_FIELD_NUMBER: _ClassVar[int]
     RUN_AS_GROUP_FIELD_NUMBER: _ClassVar[int]
@@ -278,6 +378,10 @@ class SecurityContext(_message.Message):
     SE_LINUX_OPTIONS_FIELD_NUMBER: _ClassVar[int]
     SYSCTLS_FIELD_NUMBER: _ClassVar[int]
     HOST_USERS_FIELD_NUMBER: _ClassVar[int]
+    USER_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    SUPPLEMENTAL_GROUPS_FIELD_NUMBER: _ClassVar[int]
+    FS_GROUP_FIELD_NUMBER: _ClassVar[int]
     run_as_non_root: bool
     run_as_user: int
     run_as_group: int
@@ -293,28 +397,50 @@ class SecurityContext(_message.Message):
     se_linux_options: SELinuxOptions
     sysctls: _containers.RepeatedCompositeFieldContainer[Sysctl]
     host_users: bool
-    def __init__(self, run_as_non_root: bool = ..., run_as_user: _Optional[int] = ..., run_as_group: _Optional[int] = ..., read_only_root_filesystem: bool = ..., capabilities: _Optional[_Union[Capabilities, _Mapping]] = ..., privileged: bool = ..., host_network: bool = ..., seccomp_profile: _Optional[_Union[SecurityProfile, _Mapping]] = ..., app_armor_profile: _Optional[_Union[SecurityProfile, _Mapping]] = ..., runtime_class_name: _Optional[str] = ..., host_pid: bool = ..., host_ipc: bool = ..., se_linux_options: _Optional[_Union[SELinuxOptions, _Mapping]] = ..., sysctls: _Optional[_Iterable[_Union[Sysctl, _Mapping]]] = ..., host_users: bool = ...) -> None: ...
+    user: str
+    group: str
+    supplemental_groups: _containers.RepeatedScalarFieldContainer[str]
+    fs_group: int
+    def __init__(self, run_as_non_root: bool = ..., run_as_user: _Optional[int] = ..., run_as_group: _Optional[int] = ..., read_only_root_filesystem: bool = ..., capabilities: _Optional[_Union[Capabilities, _Mapping]] = ..., privileged: bool = ..., host_network: bool = ..., seccomp_profile: _Optional[_Union[SecurityProfile, _Mapping]] = ..., app_armor_profile: _Optional[_Union[SecurityProfile, _Mapping]] = ..., runtime_class_name: _Optional[str] = ..., host_pid: bool = ..., host_ipc: bool = ..., se_linux_options: _Optional[_Union[SELinuxOptions, _Mapping]] = ..., sysctls: _Optional[_Iterable[_Union[Sysctl, _Mapping]]] = ..., host_users: bool = ..., user: _Optional[str] = ..., group: _Optional[str] = ..., supplemental_groups: _Optional[_Iterable[str]] = ..., fs_group: _Optional[int] = ...) -> None: ...
 
 class VolumeMount(_message.Message):
-    __slots__ = ("name", "mount_path", "read_only")
+    __slots__ = ("name", "mount_path", "read_only", "sub_path", "sub_path_expr")
     NAME_FIELD_NUMBER: _ClassVar[int]
     MOUNT_PATH_FIELD_NUMBER: _ClassVar[int]
     READ_ONLY_FIELD_NUMBER: _ClassVar[int]
+    SUB_PATH_FIELD_NUMBER: _ClassVar[int]
+    SUB_PATH_EXPR_FIELD_NUMBER: _ClassVar[int]
     name: str
     mount_path: str
     read_only: bool
-    def __init__(self, name: _Optional[str] = ..., mount_path: _Optional[str] = ..., read_only: bool = ...) -> None: ...
+    sub_path: str
+    sub_path_expr: str
+    def __init__(self, name: _Optional[str] = ..., mount_path: _Optional[str] = ..., read_only: bool = ..., sub_path: _Optional[str] = ..., sub_path_expr: _Optional[str] = ...) -> None: ...
 
 class EphemeralVolume(_message.Message):
-    __slots__ = ("size_limit_bytes", "from_image")
+    __slots__ = ("size_limit_bytes", "from_image", "memory", "mode")
     SIZE_LIMIT_BYTES_FIELD_NUMBER: _ClassVar[int]
     FROM_IMAGE_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_FIELD_NUMBER: _ClassVar[int]
+    MODE_FIELD_NUMBER: _ClassVar[int]
     size_limit_bytes: int
     from_image: bool
-    def __init__(self, size_limit_bytes: _Optional[int] = ..., from_image: bool = ...) -> None: ...
+    memory: bool
+    mode: int
+    def __init__(self, size_limit_bytes: _Optional[int] = ..., from_image: bool = ..., memory: bool = ..., mode: _Optional[int] = ...) -> None: ...
+
+class FileItem(_message.Message):
+    __slots__ = ("key", "path", "mode")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    PATH_FIELD_NUMBER: _ClassVar[int]
+    MODE_FIELD_NUMBER: _ClassVar[int]
+    key: str
+    path: str
+    mode: int
+    def __init__(self, key: _Optional[str] = ..., path: _Optional[str] = ..., mode: _Optional[int] = ...) -> None: ...
 
 class ConfigVolume(_message.Message):
-    __slots__ = ("files",)
+    __slots__ = ("files", "default_mode")
     class FilesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -323,29 +449,138 @@ class ConfigVolume(_message.Message):
         value: str
         def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     FILES_FIELD_NUMBER: _ClassVar[int]
+    DEFAULT_MODE_FIELD_NUMBER: _ClassVar[int]
     files: _containers.ScalarMap[str, str]
-    def __init__(self, files: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    default_mode: int
+    def __init__(self, files: _Optional[_Mapping[str, str]] = ..., default_mode: _Optional[int] = ...) -> None: ...
 
 class SecretVolume(_message.Message):
-    __slots__ = ("name",)
+    __slots__ = ("name", "items", "default_mode", "optional")
     NAME_FIELD_NUMBER: _ClassVar[int]
+    ITEMS_FIELD_NUMBER: _ClassVar[int]
+    DEFAULT_MODE_FIELD_NUMBER: _ClassVar[int]
+    OPTIONAL_FIELD_NUMBER: _ClassVar[int]
     name: str
-    def __init__(self, name: _Optional[str] = ...) -> None: ...
+    items: _containers.RepeatedCompositeFieldContainer[FileItem]
+    default_mode: int
+    optional: bool
+    def __init__(self, name: _Optional[str] = ..., items: _Optional[_Iterable[_Union[FileItem, _Mapping]]] = ..., default_mode: _Optional[int] = ..., optional: bool = ...) -> None: ...
+
+class ConfigMapVolume(_message.Message):
+    __slots__ = ("name", "items", "default_mode", "optional")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    ITEMS_FIELD_NUMBER: _ClassVar[int]
+    DEFAULT_MODE_FIELD_NUMBER: _ClassVar[int]
+    OPTIONAL_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    items: _containers.RepeatedCompositeFieldContainer[FileItem]
+    default_mode: int
+    optional: bool
+    def __init__(self, name: _Optional[str] = ..., items: _Optional[_Iterable[_Union[FileItem, _Mapping]]] = ..., default_mode: _Optional[int] = ..., optional: bool = ...) -> None: ...
+
+class DownwardFile(_message.Message):
+    __slots__ = ("path", "field_ref", "resource_field_ref", "mode")
+    PATH_FIELD_NUMBER: _ClassVar[int]
+    FIELD_REF_FIELD_NUMBER: _ClassVar[int]
+    RESOURCE_FIELD_REF_FIELD_NUMBER: _ClassVar[int]
+    MODE_FIELD_NUMBER: _ClassVar[int]
+    path: str
+    field_ref: FieldReference
+    resource_field_ref: ResourceFieldReference
+    mode: int
+    def __init__(self, path: _Optional[str] = ..., field_ref: _Optional[_Union[FieldReference, _Mapping]] = ..., resource_field_ref: _Optional[_Union[ResourceFieldReference, _Mapping]] = ..., mode: _Optional[int] = ...) -> None: ...
+
+class ProjectedVolume(_message.Message):
+    __slots__ = ("config_maps", "secrets", "downward", "default_mode")
+    CONFIG_MAPS_FIELD_NUMBER: _ClassVar[int]
+    SECRETS_FIELD_NUMBER: _ClassVar[int]
+    DOWNWARD_FIELD_NUMBER: _ClassVar[int]
+    DEFAULT_MODE_FIELD_NUMBER: _ClassVar[int]
+    config_maps: _containers.RepeatedCompositeFieldContainer[ConfigMapVolume]
+    secrets: _containers.RepeatedCompositeFieldContainer[SecretVolume]
+    downward: _containers.RepeatedCompositeFieldContainer[DownwardFile]
+    default_mode: int
+    def __init__(self, config_maps: _Optional[_Iterable[_Union[ConfigMapVolume, _Mapping]]] = ..., secrets: _Optional[_Iterable[_Union[SecretVolume, _Mapping]]] = ..., downward: _Optional[_Iterable[_Union[DownwardFile, _Mapping]]] = ..., default_mode: _Optional[int] = ...) -> None: ...
+
+class VolumeTemplate(_message.Message):
+    __slots__ = ("size_bytes", "labels")
+    class LabelsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    LABELS_FIELD_NUMBER: _ClassVar[int]
+    size_bytes: int
+    labels: _containers.ScalarMap[str, str]
+    def __init__(self, size_bytes: _Optional[int] = ..., labels: _Optional[_Mapping[str, str]] = ...) -> None: ...
+
+class PersistentVolumeSource(_message.Message):
+    __slots__ = ("name", "per_replica", "start_empty", "copy_from")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    PER_REPLICA_FIELD_NUMBER: _ClassVar[int]
+    START_EMPTY_FIELD_NUMBER: _ClassVar[int]
+    COPY_FROM_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    per_replica: VolumeTemplate
+    start_empty: bool
+    copy_from: str
+    def __init__(self, name: _Optional[str] = ..., per_replica: _Optional[_Union[VolumeTemplate, _Mapping]] = ..., start_empty: bool = ..., copy_from: _Optional[str] = ...) -> None: ...
+
+class HostPathVolume(_message.Message):
+    __slots__ = ("path", "type")
+    PATH_FIELD_NUMBER: _ClassVar[int]
+    TYPE_FIELD_NUMBER: _ClassVar[int]
+    path: str
+    type: str
+    def __init__(self, path: _Optional[str] = ..., type: _Optional[str] = ...) -> None: ...
 
 class Volume(_message.Message):
-    __slots__ = ("name", "ephemeral", "config", "secret")
+    __slots__ = ("name", "ephemeral", "config", "secret", "persistent", "config_map", "projected", "host_path")
     NAME_FIELD_NUMBER: _ClassVar[int]
     EPHEMERAL_FIELD_NUMBER: _ClassVar[int]
     CONFIG_FIELD_NUMBER: _ClassVar[int]
     SECRET_FIELD_NUMBER: _ClassVar[int]
+    PERSISTENT_FIELD_NUMBER: _ClassVar[int]
+    CONFIG_MAP_FIELD_NUMBER: _ClassVar[int]
+    PROJECTED_FIELD_NUMBER: _ClassVar[int]
+    HOST_PATH_FIELD_NUMBER: _ClassVar[int]
     name: str
     ephemeral: EphemeralVolume
     config: ConfigVolume
     secret: SecretVolume
-    def __init__(self, name: _Optional[str] = ..., ephemeral: _Optional[_Union[EphemeralVolume, _Mapping]] = ..., config: _Optional[_Union[ConfigVolume, _Mapping]] = ..., secret: _Optional[_Union[SecretVolume, _Mapping]] = ...) -> None: ...
+    persistent: PersistentVolumeSource
+    config_map: ConfigMapVolume
+    projected: ProjectedVolume
+    host_path: HostPathVolume
+    def __init__(self, name: _Optional[str] = ..., ephemeral: _Optional[_Union[EphemeralVolume, _Mapping]] = ..., config: _Optional[_Union[ConfigVolume, _Mapping]] = ..., secret: _Optional[_Union[SecretVolume, _Mapping]] = ..., persistent: _Optional[_Union[PersistentVolumeSource, _Mapping]] = ..., config_map: _Optional[_Union[ConfigMapVolume, _Mapping]] = ..., projected: _Optional[_Union[ProjectedVolume, _Mapping]] = ..., host_path: _Optional[_Union[HostPathVolume, _Mapping]] = ...) -> None: ...
+
+class Ulimit(_message.Message):
+    __slots__ = ("name", "soft", "hard")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    SOFT_FIELD_NUMBER: _ClassVar[int]
+    HARD_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    soft: int
+    hard: int
+    def __init__(self, name: _Optional[str] = ..., soft: _Optional[int] = ..., hard: _Optional[int] = ...) -> None: ...
+
+class Device(_message.Message):
+    __slots__ = ("host_path", "container_path", "permissions", "cdi")
+    HOST_PATH_FIELD_NUMBER: _ClassVar[int]
+    CONTAINER_PATH_FIELD_NUMBER: _ClassVar[int]
+    PERMISSIONS_FIELD_NUMBER: _ClassVar[int]
+    CDI_FIELD_NUMBER: _ClassVar[int]
+    host_path: str
+    container_path: str
+    permissions: str
+    cdi: str
+    def __init__(self, host_path: _Optional[str] = ..., container_path: _Optional[str] = ..., permissions: _Optional[str] = ..., cdi: _Optional[str] = ...) -> None: ...
 
 class Container(_message.Message):
-    __slots__ = ("name", "image", "process", "command", "args", "working_dir", "env", "ports", "resources", "startup_probe", "liveness_probe", "readiness_probe", "security_context", "image_pull_policy", "module", "volume_mounts", "init")
+    __slots__ = ("name", "image", "process", "command", "args", "working_dir", "env", "ports", "resources", "startup_probe", "liveness_probe", "readiness_probe", "security_context", "image_pull_policy", "module", "volume_mounts", "init", "env_from", "substitution", "health_check", "post_start", "stop_signal", "stdin", "tty", "ulimits", "devices", "sidecar")
     NAME_FIELD_NUMBER: _ClassVar[int]
     IMAGE_FIELD_NUMBER: _ClassVar[int]
     PROCESS_FIELD_NUMBER: _ClassVar[int]
@@ -363,6 +598,16 @@ class Container(_message.Message):
     MODULE_FIELD_NUMBER: _ClassVar[int]
     VOLUME_MOUNTS_FIELD_NUMBER: _ClassVar[int]
     INIT_FIELD_NUMBER: _ClassVar[int]
+    ENV_FROM_FIELD_NUMBER: _ClassVar[int]
+    SUBSTITUTION_FIELD_NUMBER: _ClassVar[int]
+    HEALTH_CHECK_FIELD_NUMBER: _ClassVar[int]
+    POST_START_FIELD_NUMBER: _ClassVar[int]
+    STOP_SIGNAL_FIELD_NUMBER: _ClassVar[int]
+    STDIN_FIELD_NUMBER: _ClassVar[int]
+    TTY_FIELD_NUMBER: _ClassVar[int]
+    ULIMITS_FIELD_NUMBER: _ClassVar[int]
+    DEVICES_FIELD_NUMBER: _ClassVar[int]
+    SIDECAR_FIELD_NUMBER: _ClassVar[int]
     name: str
     image: str
     process: _containers.RepeatedScalarFieldContainer[str]
@@ -380,7 +625,52 @@ class Container(_message.Message):
     module: str
     volume_mounts: _containers.RepeatedCompositeFieldContainer[VolumeMount]
     init: bool
-    def __init__(self, name: _Optional[str] = ..., image: _Optional[str] = ..., process: _Optional[_Iterable[str]] = ..., command: _Optional[_Iterable[str]] = ..., args: _Optional[_Iterable[str]] = ..., working_dir: _Optional[str] = ..., env: _Optional[_Iterable[_Union[EnvVar, _Mapping]]] = ..., ports: _Optional[_Iterable[_Union[ContainerPort, _Mapping]]] = ..., resources: _Optional[_Union[Resources, _Mapping]] = ..., startup_probe: _Optional[_Union[Probe, _Mapping]] = ..., liveness_probe: _Optional[_Union[Probe, _Mapping]] = ..., readiness_probe: _Optional[_Union[Probe, _Mapping]] = ..., security_context: _Optional[_Union[SecurityContext, _Mapping]] = ..., image_pull_policy: _Optional[_Union[ImagePullPolicy, str]] = ..., module: _Optional[str] = ..., volume_mounts: _Optional[_Iterable[_Union[VolumeMount, _Mapping]]] = ..., init: bool = ...) -> None: ...
+    env_from: _containers.RepeatedCompositeFieldContainer[EnvSource]
+    substitution: Substitution
+    health_check: HealthCheck
+    post_start: _containers.RepeatedCompositeFieldContainer[Hook]
+    stop_signal: str
+    stdin: bool
+    tty: bool
+    ulimits: _containers.RepeatedCompositeFieldContainer[Ulimit]
+    devices: _containers.RepeatedCompositeFieldContainer[Device]
+    sidecar: bool
+    def __init__(self, name: _Optional[str] = ..., image: _Optional[str] = ..., process: _Optional[_Iterable[str]] = ..., command: _Optional[_Iterable[str]] = ..., args: _Optional[_Iterable[str]] = ..., working_dir: _Optional[str] = ..., env: _Optional[_Iterable[_Union[EnvVar, _Mapping]]] = ..., ports: _Optional[_Iterable[_Union[ContainerPort, _Mapping]]] = ..., resources: _Optional[_Union[Resources, _Mapping]] = ..., startup_probe: _Optional[_Union[Probe, _Mapping]] = ..., liveness_probe: _Optional[_Union[Probe, _Mapping]] = ..., readiness_probe: _Optional[_Union[Probe, _Mapping]] = ..., security_context: _Optional[_Union[SecurityContext, _Mapping]] = ..., image_pull_policy: _Optional[_Union[ImagePullPolicy, str]] = ..., module: _Optional[str] = ..., volume_mounts: _Optional[_Iterable[_Union[VolumeMount, _Mapping]]] = ..., init: bool = ..., env_from: _Optional[_Iterable[_Union[EnvSource, _Mapping]]] = ..., substitution: _Optional[_Union[Substitution, str]] = ..., health_check: _Optional[_Union[HealthCheck, _Mapping]] = ..., post_start: _Optional[_Iterable[_Union[Hook, _Mapping]]] = ..., stop_signal: _Optional[str] = ..., stdin: bool = ..., tty: bool = ..., ulimits: _Optional[_Iterable[_Union[Ulimit, _Mapping]]] = ..., devices: _Optional[_Iterable[_Union[Device, _Mapping]]] = ..., sidecar: bool = ...) -> None: ...
+
+class LabelRequirement(_message.Message):
+    __slots__ = ("key", "operator", "values")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    OPERATOR_FIELD_NUMBER: _ClassVar[int]
+    VALUES_FIELD_NUMBER: _ClassVar[int]
+    key: str
+    operator: str
+    values: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, key: _Optional[str] = ..., operator: _Optional[str] = ..., values: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class LabelSelector(_message.Message):
+    __slots__ = ("match_labels", "match_expressions")
+    class MatchLabelsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    MATCH_LABELS_FIELD_NUMBER: _ClassVar[int]
+    MATCH_EXPRESSIONS_FIELD_NUMBER: _ClassVar[int]
+    match_labels: _containers.ScalarMap[str, str]
+    match_expressions: _containers.RepeatedCompositeFieldContainer[LabelRequirement]
+    def __init__(self, match_labels: _Optional[_Mapping[str, str]] = ..., match_expressions: _Optional[_Iterable[_Union[LabelRequirement, _Mapping]]] = ...) -> None: ...
+
+class NodeAffinity(_message.Message):
+    __slots__ = ("match_expressions", "required", "weight")
+    MATCH_EXPRESSIONS_FIELD_NUMBER: _ClassVar[int]
+    REQUIRED_FIELD_NUMBER: _ClassVar[int]
+    WEIGHT_FIELD_NUMBER: _ClassVar[int]
+    match_expressions: _containers.RepeatedCompositeFieldContainer[LabelRequirement]
+    required: bool
+    weight: int
+    def __init__(self, match_expressions: _Optional[_Iterable[_Union[LabelRequirement, _Mapping]]] = ..., required: bool = ..., weight: _Optional[int] = ...) -> None: ...
 
 class Toleration(_message.Message):
     __slots__ = ("key", "operator", "value", "effect")
@@ -395,7 +685,7 @@ class Toleration(_message.Message):
     def __init__(self, key: _Optional[str] = ..., operator: _Optional[str] = ..., value: _Optional[str] = ..., effect: _Optional[_Union[TaintEffect, str]] = ...) -> None: ...
 
 class Affinity(_message.Message):
-    __slots__ = ("workload", "match_labels", "topology_key", "required", "weight")
+    __slots__ = ("workload", "match_labels", "topology_key", "required", "weight", "match_expressions")
     class MatchLabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -408,15 +698,17 @@ class Affinity(_message.Message):
     TOPOLOGY_KEY_FIELD_NUMBER: _ClassVar[int]
     REQUIRED_FIELD_NUMBER: _ClassVar[int]
     WEIGHT_FIELD_NUMBER: _ClassVar[int]
+    MATCH_EXPRESSIONS_FIELD_NUMBER: _ClassVar[int]
     workload: str
     match_labels: _containers.ScalarMap[str, str]
     topology_key: str
     required: bool
     weight: int
-    def __init__(self, workload: _Optional[str] = ..., match_labels: _Optional[_Mapping[str, str]] = ..., topology_key: _Optional[str] = ..., required: bool = ..., weight: _Optional[int] = ...) -> None: ...
+    match_expressions: _containers.RepeatedCompositeFieldContainer[LabelRequirement]
+    def __init__(self, workload: _Optional[str] = ..., match_labels: _Optional[_Mapping[str, str]] = ..., topology_key: _Optional[str] = ..., required: bool = ..., weight: _Optional[int] = ..., match_expressions: _Optional[_Iterable[_Union[LabelRequirement, _Mapping]]] = ...) -> None: ...
 
 class AntiAffinity(_message.Message):
-    __slots__ = ("workload", "topology_key", "required", "match_labels", "weight")
+    __slots__ = ("workload", "topology_key", "required", "match_labels", "weight", "match_expressions")
     class MatchLabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -429,12 +721,14 @@ class AntiAffinity(_message.Message):
     REQUIRED_FIELD_NUMBER: _ClassVar[int]
     MATCH_LABELS_FIELD_NUMBER: _ClassVar[int]
     WEIGHT_FIELD_NUMBER: _ClassVar[int]
+    MATCH_EXPRESSIONS_FIELD_NUMBER: _ClassVar[int]
     workload: str
     topology_key: str
     required: bool
     match_labels: _containers.ScalarMap[str, str]
     weight: int
-    def __init__(self, workload: _Optional[str] = ..., topology_key: _Optional[str] = ..., required: bool = ..., match_labels: _Optional[_Mapping[str, str]] = ..., weight: _Optional[int] = ...) -> None: ...
+    match_expressions: _containers.RepeatedCompositeFieldContainer[LabelRequirement]
+    def __init__(self, workload: _Optional[str] = ..., topology_key: _Optional[str] = ..., required: bool = ..., match_labels: _Optional[_Mapping[str, str]] = ..., weight: _Optional[int] = ..., match_expressions: _Optional[_Iterable[_Union[LabelRequirement, _Mapping]]] = ...) -> None: ...
 
 class SpreadConstraint(_message.Message):
     __slots__ = ("topology_key", "max_skew", "required")
@@ -447,7 +741,7 @@ class SpreadConstraint(_message.Message):
     def __init__(self, topology_key: _Optional[str] = ..., max_skew: _Optional[int] = ..., required: bool = ...) -> None: ...
 
 class Placement(_message.Message):
-    __slots__ = ("regions", "zones", "required", "node_selector", "tolerations", "anti_affinity", "spread", "affinity", "require_limits")
+    __slots__ = ("regions", "zones", "required", "node_selector", "tolerations", "anti_affinity", "spread", "affinity", "require_limits", "node_affinity")
     class NodeSelectorEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -464,6 +758,7 @@ class Placement(_message.Message):
     SPREAD_FIELD_NUMBER: _ClassVar[int]
     AFFINITY_FIELD_NUMBER: _ClassVar[int]
     REQUIRE_LIMITS_FIELD_NUMBER: _ClassVar[int]
+    NODE_AFFINITY_FIELD_NUMBER: _ClassVar[int]
     regions: _containers.RepeatedScalarFieldContainer[str]
     zones: _containers.RepeatedScalarFieldContainer[str]
     required: bool
@@ -473,7 +768,8 @@ class Placement(_message.Message):
     spread: _containers.RepeatedCompositeFieldContainer[SpreadConstraint]
     affinity: _containers.RepeatedCompositeFieldContainer[Affinity]
     require_limits: bool
-    def __init__(self, regions: _Optional[_Iterable[str]] = ..., zones: _Optional[_Iterable[str]] = ..., required: bool = ..., node_selector: _Optional[_Mapping[str, str]] = ..., tolerations: _Optional[_Iterable[_Union[Toleration, _Mapping]]] = ..., anti_affinity: _Optional[_Iterable[_Union[AntiAffinity, _Mapping]]] = ..., spread: _Optional[_Iterable[_Union[SpreadConstraint, _Mapping]]] = ..., affinity: _Optional[_Iterable[_Union[Affinity, _Mapping]]] = ..., require_limits: bool = ...) -> None: ...
+    node_affinity: _containers.RepeatedCompositeFieldContainer[NodeAffinity]
+    def __init__(self, regions: _Optional[_Iterable[str]] = ..., zones: _Optional[_Iterable[str]] = ..., required: bool = ..., node_selector: _Optional[_Mapping[str, str]] = ..., tolerations: _Optional[_Iterable[_Union[Toleration, _Mapping]]] = ..., anti_affinity: _Optional[_Iterable[_Union[AntiAffinity, _Mapping]]] = ..., spread: _Optional[_Iterable[_Union[SpreadConstraint, _Mapping]]] = ..., affinity: _Optional[_Iterable[_Union[Affinity, _Mapping]]] = ..., require_limits: bool = ..., node_affinity: _Optional[_Iterable[_Union[NodeAffinity, _Mapping]]] = ...) -> None: ...
 
 class Backoff(_message.Message):
     __slots__ = ("initial_ms", "max_ms", "reset_ms")
@@ -609,8 +905,62 @@ class EgressRule(_message.Message):
     host: str
     def __init__(self, cidr: _Optional[str] = ..., ports: _Optional[_Iterable[int]] = ..., protocol: _Optional[_Union[Protocol, str]] = ..., host: _Optional[str] = ...) -> None: ...
 
+class Dependency(_message.Message):
+    __slots__ = ("workload", "condition", "optional")
+    WORKLOAD_FIELD_NUMBER: _ClassVar[int]
+    CONDITION_FIELD_NUMBER: _ClassVar[int]
+    OPTIONAL_FIELD_NUMBER: _ClassVar[int]
+    workload: str
+    condition: DependencyCondition
+    optional: bool
+    def __init__(self, workload: _Optional[str] = ..., condition: _Optional[_Union[DependencyCondition, str]] = ..., optional: bool = ...) -> None: ...
+
+class Ordinals(_message.Message):
+    __slots__ = ("start", "parallel", "partition")
+    START_FIELD_NUMBER: _ClassVar[int]
+    PARALLEL_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    start: int
+    parallel: bool
+    partition: int
+    def __init__(self, start: _Optional[int] = ..., parallel: bool = ..., partition: _Optional[int] = ...) -> None: ...
+
+class HostAlias(_message.Message):
+    __slots__ = ("ip", "hostnames")
+    IP_FIELD_NUMBER: _ClassVar[int]
+    HOSTNAMES_FIELD_NUMBER: _ClassVar[int]
+    ip: str
+    hostnames: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, ip: _Optional[str] = ..., hostnames: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class DnsConfig(_message.Message):
+    __slots__ = ("nameservers", "searches", "options", "replace")
+    NAMESERVERS_FIELD_NUMBER: _ClassVar[int]
+    SEARCHES_FIELD_NUMBER: _ClassVar[int]
+    OPTIONS_FIELD_NUMBER: _ClassVar[int]
+    REPLACE_FIELD_NUMBER: _ClassVar[int]
+    nameservers: _containers.RepeatedScalarFieldContainer[str]
+    searches: _containers.RepeatedScalarFieldContainer[str]
+    options: _containers.RepeatedScalarFieldContainer[str]
+    replace: bool
+    def __init__(self, nameservers: _Optional[_Iterable[str]] = ..., searches: _Optional[_Iterable[str]] = ..., options: _Optional[_Iterable[str]] = ..., replace: bool = ...) -> None: ...
+
 class WorkloadSpec(_message.Message):
-    __slots__ = ("type", "replicas", "priority", "containers", "placement", "restart_policy", "rollout", "disruption", "termination", "security_context", "schedule", "completion", "volumes", "image_pull_secrets", "egress", "shm_size_bytes")
+    __slots__ = ("type", "replicas", "priority", "containers", "placement", "restart_policy", "rollout", "disruption", "termination", "security_context", "schedule", "completion", "volumes", "image_pull_secrets", "egress", "shm_size_bytes", "init_containers", "ordinals", "depends_on", "replica_labels", "replica_annotations", "hostname", "subdomain", "domainname", "host_aliases", "dns")
+    class ReplicaLabelsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    class ReplicaAnnotationsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     TYPE_FIELD_NUMBER: _ClassVar[int]
     REPLICAS_FIELD_NUMBER: _ClassVar[int]
     PRIORITY_FIELD_NUMBER: _ClassVar[int]
@@ -627,6 +977,16 @@ class WorkloadSpec(_message.Message):
     IMAGE_PULL_SECRETS_FIELD_NUMBER: _ClassVar[int]
     EGRESS_FIELD_NUMBER: _ClassVar[int]
     SHM_SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    INIT_CONTAINERS_FIELD_NUMBER: _ClassVar[int]
+    ORDINALS_FIELD_NUMBER: _ClassVar[int]
+    DEPENDS_ON_FIELD_NUMBER: _ClassVar[int]
+    REPLICA_LABELS_FIELD_NUMBER: _ClassVar[int]
+    REPLICA_ANNOTATIONS_FIELD_NUMBER: _ClassVar[int]
+    HOSTNAME_FIELD_NUMBER: _ClassVar[int]
+    SUBDOMAIN_FIELD_NUMBER: _ClassVar[int]
+    DOMAINNAME_FIELD_NUMBER: _ClassVar[int]
+    HOST_ALIASES_FIELD_NUMBER: _ClassVar[int]
+    DNS_FIELD_NUMBER: _ClassVar[int]
     type: WorkloadType
     replicas: int
     priority: int
@@ -643,7 +1003,17 @@ class WorkloadSpec(_message.Message):
     image_pull_secrets: _containers.RepeatedCompositeFieldContainer[SecretReference]
     egress: Egress
     shm_size_bytes: int
-    def __init__(self, type: _Optional[_Union[WorkloadType, str]] = ..., replicas: _Optional[int] = ..., priority: _Optional[int] = ..., containers: _Optional[_Iterable[_Union[Container, _Mapping]]] = ..., placement: _Optional[_Union[Placement, _Mapping]] = ..., restart_policy: _Optional[_Union[RestartPolicy, _Mapping]] = ..., rollout: _Optional[_Union[Rollout, _Mapping]] = ..., disruption: _Optional[_Union[Disruption, _Mapping]] = ..., termination: _Optional[_Union[Termination, _Mapping]] = ..., security_context: _Optional[_Union[SecurityContext, _Mapping]] = ..., schedule: _Optional[_Union[Schedule, _Mapping]] = ..., completion: _Optional[_Union[Completion, _Mapping]] = ..., volumes: _Optional[_Iterable[_Union[Volume, _Mapping]]] = ..., image_pull_secrets: _Optional[_Iterable[_Union[SecretReference, _Mapping]]] = ..., egress: _Optional[_Union[Egress, _Mapping]] = ..., shm_size_bytes: _Optional[int] = ...) -> None: ...
+    init_containers: _containers.RepeatedCompositeFieldContainer[Container]
+    ordinals: Ordinals
+    depends_on: _containers.RepeatedCompositeFieldContainer[Dependency]
+    replica_labels: _containers.ScalarMap[str, str]
+    replica_annotations: _containers.ScalarMap[str, str]
+    hostname: str
+    subdomain: str
+    domainname: str
+    host_aliases: _containers.RepeatedCompositeFieldContainer[HostAlias]
+    dns: DnsConfig
+    def __init__(self, type: _Optional[_Union[WorkloadType, str]] = ..., replicas: _Optional[int] = ..., priority: _Optional[int] = ..., containers: _Optional[_Iterable[_Union[Container, _Mapping]]] = ..., placement: _Optional[_Union[Placement, _Mapping]] = ..., restart_policy: _Optional[_Union[RestartPolicy, _Mapping]] = ..., rollout: _Optional[_Union[Rollout, _Mapping]] = ..., disruption: _Optional[_Union[Disruption, _Mapping]] = ..., termination: _Optional[_Union[Termination, _Mapping]] = ..., security_context: _Optional[_Union[SecurityContext, _Mapping]] = ..., schedule: _Optional[_Union[Schedule, _Mapping]] = ..., completion: _Optional[_Union[Completion, _Mapping]] = ..., volumes: _Optional[_Iterable[_Union[Volume, _Mapping]]] = ..., image_pull_secrets: _Optional[_Iterable[_Union[SecretReference, _Mapping]]] = ..., egress: _Optional[_Union[Egress, _Mapping]] = ..., shm_size_bytes: _Optional[int] = ..., init_containers: _Optional[_Iterable[_Union[Container, _Mapping]]] = ..., ordinals: _Optional[_Union[Ordinals, _Mapping]] = ..., depends_on: _Optional[_Iterable[_Union[Dependency, _Mapping]]] = ..., replica_labels: _Optional[_Mapping[str, str]] = ..., replica_annotations: _Optional[_Mapping[str, str]] = ..., hostname: _Optional[str] = ..., subdomain: _Optional[str] = ..., domainname: _Optional[str] = ..., host_aliases: _Optional[_Iterable[_Union[HostAlias, _Mapping]]] = ..., dns: _Optional[_Union[DnsConfig, _Mapping]] = ...) -> None: ...
 
 class Metadata(_message.Message):
     __slots__ = ("name", "namespace", "labels", "annotations")

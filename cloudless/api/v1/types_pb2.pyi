@@ -178,7 +178,7 @@ class RuntimeInfo(_message.Message):
     def __init__(self, name: _Optional[str] = ..., version: _Optional[str] = ..., available: bool = ..., detail: _Optional[str] = ...) -> None: ...
 
 class DeviceInfo(_message.Message):
-    __slots__ = ("device_class", "arch", "os", "kernel", "hostname", "agent_version", "capacity", "iops_class", "gpus", "power_source", "metered", "runtimes", "features", "addresses", "labels", "owner")
+    __slots__ = ("device_class", "arch", "os", "kernel", "hostname", "agent_version", "capacity", "iops_class", "gpus", "power_source", "metered", "runtimes", "features", "addresses", "labels", "owner", "spec_schema")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -202,6 +202,7 @@ class DeviceInfo(_message.Message):
     ADDRESSES_FIELD_NUMBER: _ClassVar[int]
     LABELS_FIELD_NUMBER: _ClassVar[int]
     OWNER_FIELD_NUMBER: _ClassVar[int]
+    SPEC_SCHEMA_FIELD_NUMBER: _ClassVar[int]
     device_class: DeviceClass
     arch: str
     os: str
@@ -218,10 +219,11 @@ class DeviceInfo(_message.Message):
     addresses: _containers.RepeatedScalarFieldContainer[str]
     labels: _containers.ScalarMap[str, str]
     owner: OwnerTerms
-    def __init__(self, device_class: _Optional[_Union[DeviceClass, str]] = ..., arch: _Optional[str] = ..., os: _Optional[str] = ..., kernel: _Optional[str] = ..., hostname: _Optional[str] = ..., agent_version: _Optional[str] = ..., capacity: _Optional[_Union[_spec_pb2.ResourceAmounts, _Mapping]] = ..., iops_class: _Optional[str] = ..., gpus: _Optional[int] = ..., power_source: _Optional[str] = ..., metered: bool = ..., runtimes: _Optional[_Iterable[_Union[RuntimeInfo, _Mapping]]] = ..., features: _Optional[_Iterable[_Union[Feature, _Mapping]]] = ..., addresses: _Optional[_Iterable[str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., owner: _Optional[_Union[OwnerTerms, _Mapping]] = ...) -> None: ...
+    spec_schema: int
+    def __init__(self, device_class: _Optional[_Union[DeviceClass, str]] = ..., arch: _Optional[str] = ..., os: _Optional[str] = ..., kernel: _Optional[str] = ..., hostname: _Optional[str] = ..., agent_version: _Optional[str] = ..., capacity: _Optional[_Union[_spec_pb2.ResourceAmounts, _Mapping]] = ..., iops_class: _Optional[str] = ..., gpus: _Optional[int] = ..., power_source: _Optional[str] = ..., metered: bool = ..., runtimes: _Optional[_Iterable[_Union[RuntimeInfo, _Mapping]]] = ..., features: _Optional[_Iterable[_Union[Feature, _Mapping]]] = ..., addresses: _Optional[_Iterable[str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., owner: _Optional[_Union[OwnerTerms, _Mapping]] = ..., spec_schema: _Optional[int] = ...) -> None: ...
 
 class OwnerTerms(_message.Message):
-    __slots__ = ("share_percent", "hours", "battery_floor_percent", "battery_resume_percent", "allow_metered", "namespaces", "accepting", "not_accepting_reason", "evicting")
+    __slots__ = ("share_percent", "hours", "battery_floor_percent", "battery_resume_percent", "allow_metered", "namespaces", "accepting", "not_accepting_reason", "evicting", "volume_bytes", "host_paths", "devices")
     SHARE_PERCENT_FIELD_NUMBER: _ClassVar[int]
     HOURS_FIELD_NUMBER: _ClassVar[int]
     BATTERY_FLOOR_PERCENT_FIELD_NUMBER: _ClassVar[int]
@@ -231,6 +233,9 @@ class OwnerTerms(_message.Message):
     ACCEPTING_FIELD_NUMBER: _ClassVar[int]
     NOT_ACCEPTING_REASON_FIELD_NUMBER: _ClassVar[int]
     EVICTING_FIELD_NUMBER: _ClassVar[int]
+    VOLUME_BYTES_FIELD_NUMBER: _ClassVar[int]
+    HOST_PATHS_FIELD_NUMBER: _ClassVar[int]
+    DEVICES_FIELD_NUMBER: _ClassVar[int]
     share_percent: int
     hours: _containers.RepeatedScalarFieldContainer[str]
     battery_floor_percent: int
@@ -240,7 +245,10 @@ class OwnerTerms(_message.Message):
     accepting: bool
     not_accepting_reason: str
     evicting: bool
-    def __init__(self, share_percent: _Optional[int] = ..., hours: _Optional[_Iterable[str]] = ..., battery_floor_percent: _Optional[int] = ..., battery_resume_percent: _Optional[int] = ..., allow_metered: bool = ..., namespaces: _Optional[_Iterable[str]] = ..., accepting: bool = ..., not_accepting_reason: _Optional[str] = ..., evicting: bool = ...) -> None: ...
+    volume_bytes: int
+    host_paths: _containers.RepeatedScalarFieldContainer[str]
+    devices: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, share_percent: _Optional[int] = ..., hours: _Optional[_Iterable[str]] = ..., battery_floor_percent: _Optional[int] = ..., battery_resume_percent: _Optional[int] = ..., allow_metered: bool = ..., namespaces: _Optional[_Iterable[str]] = ..., accepting: bool = ..., not_accepting_reason: _Optional[str] = ..., evicting: bool = ..., volume_bytes: _Optional[int] = ..., host_paths: _Optional[_Iterable[str]] = ..., devices: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class NodeUsage(_message.Message):
     __slots__ = ("cpu_millis", "memory_bytes", "storage_bytes", "battery_percent", "power_source", "metered", "rtt_us", "pressure")
@@ -468,7 +476,7 @@ class ReplicaStatus(_message.Message):
     def __init__(self, phase: _Optional[_Union[ReplicaPhase, str]] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., address: _Optional[str] = ..., containers: _Optional[_Iterable[_Union[ContainerStatus, _Mapping]]] = ..., ports: _Optional[_Iterable[_Union[PortBinding, _Mapping]]] = ..., runtime: _Optional[str] = ..., since_ms: _Optional[int] = ..., restart_count: _Optional[int] = ...) -> None: ...
 
 class Replica(_message.Message):
-    __slots__ = ("id", "workload", "namespace", "generation", "node_id", "stopping", "stop_reason", "status", "placement", "fragment", "created_at_ms", "assigned_at_ms", "revision", "phase_since_ms", "attempt", "run", "replaces")
+    __slots__ = ("id", "workload", "namespace", "generation", "node_id", "stopping", "stop_reason", "status", "placement", "fragment", "created_at_ms", "assigned_at_ms", "revision", "phase_since_ms", "attempt", "run", "replaces", "ordinal")
     ID_FIELD_NUMBER: _ClassVar[int]
     WORKLOAD_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
@@ -486,6 +494,7 @@ class Replica(_message.Message):
     ATTEMPT_FIELD_NUMBER: _ClassVar[int]
     RUN_FIELD_NUMBER: _ClassVar[int]
     REPLACES_FIELD_NUMBER: _ClassVar[int]
+    ORDINAL_FIELD_NUMBER: _ClassVar[int]
     id: str
     workload: str
     namespace: str
@@ -503,7 +512,8 @@ class Replica(_message.Message):
     attempt: int
     run: int
     replaces: str
-    def __init__(self, id: _Optional[str] = ..., workload: _Optional[str] = ..., namespace: _Optional[str] = ..., generation: _Optional[int] = ..., node_id: _Optional[str] = ..., stopping: bool = ..., stop_reason: _Optional[str] = ..., status: _Optional[_Union[ReplicaStatus, _Mapping]] = ..., placement: _Optional[_Union[PlacementDecision, _Mapping]] = ..., fragment: _Optional[_Union[_spec_pb2.ResourceAmounts, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., assigned_at_ms: _Optional[int] = ..., revision: _Optional[int] = ..., phase_since_ms: _Optional[int] = ..., attempt: _Optional[int] = ..., run: _Optional[int] = ..., replaces: _Optional[str] = ...) -> None: ...
+    ordinal: int
+    def __init__(self, id: _Optional[str] = ..., workload: _Optional[str] = ..., namespace: _Optional[str] = ..., generation: _Optional[int] = ..., node_id: _Optional[str] = ..., stopping: bool = ..., stop_reason: _Optional[str] = ..., status: _Optional[_Union[ReplicaStatus, _Mapping]] = ..., placement: _Optional[_Union[PlacementDecision, _Mapping]] = ..., fragment: _Optional[_Union[_spec_pb2.ResourceAmounts, _Mapping]] = ..., created_at_ms: _Optional[int] = ..., assigned_at_ms: _Optional[int] = ..., revision: _Optional[int] = ..., phase_since_ms: _Optional[int] = ..., attempt: _Optional[int] = ..., run: _Optional[int] = ..., replaces: _Optional[str] = ..., ordinal: _Optional[int] = ...) -> None: ...
 
 class WorkloadRevision(_message.Message):
     __slots__ = ("generation", "spec", "created_at_ms", "change_cause", "completed_at_ms")

@@ -22,8 +22,8 @@ from cloudless.manifest.problem import Problem
 Files = list[tuple[str, list[Node], list[Problem]]]  # names, documents, and what is wrong with them
 
 
-def translated(files: Files, namespace: str) -> Files:
-    """The same files in our own words. `namespace` is that of documents which state none."""
+def translated(files: Files, namespace: str, warnings: list[Problem] | None = None) -> Files:
+    """The same files as native manifests. `namespace` is that of documents which state none. Adds to `warnings`."""
     files = [(name, [*kubernetes.documents(roots)], problems) for name, roots, problems in files]
     configs = kubernetes.config_maps([(name, root) for name, roots, _ in files for root in roots], namespace)
     made: Files = []
@@ -39,6 +39,8 @@ def translated(files: Files, namespace: str) -> Files:
                     here.append(root)
         except ExpansionExceeded as exceeded:
             return [(name, [], [*problems, exceeded.problem])]
+        if warnings is not None:
+            warnings += sorted(translation.warnings)
         made.append((name, here, problems + translation.problems))
     for key in sorted(configs.data.keys() - configs.used):
         file, line, column = configs.places[key]

@@ -32,6 +32,7 @@ class Translation:
     def __init__(self, file: str) -> None:
         self.file = file
         self.problems: list[Problem] = []
+        self.warnings: list[Problem] = []
         self._values = self._bytes = 0
 
     def count(self, at: tuple[int, int], *texts: str, values: int = 0) -> None:
@@ -47,6 +48,11 @@ class Translation:
     def report(self, at: tuple[int, int], path: str, message: str, remedy: str = LEAVE_OUT) -> None:
         self.count(at, path, message, remedy)
         self.problems.append(Problem(self.file, *at, path, message, remedy))
+
+    def warn(self, at: tuple[int, int], path: str, message: str, remedy: str = "") -> None:
+        """For a field that is accepted but ignored or changed. The message states the consequence."""
+        self.count(at, path, message, remedy)
+        self.warnings.append(Problem(self.file, *at, path, message, remedy))
 
 
 class Reader:

@@ -21,6 +21,10 @@ SERVICE_DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "ip_families": "IP families of the service's DNS records: IPv4, IPv6 or both. IPv4 when left out.",
         "backends": "Workloads or addresses that share the traffic by weight, instead of a selector or a workload.",
         "allow_from": 'Other namespaces whose replicas may connect to the ports; "*" for all. None when left out.',
+        "aliases": "Further DNS names of the service in its namespace; they may contain _ and dots.",
+        "all_ports": "Whether the virtual IP also forwards every unlisted port to the same port of a replica.",
+        "publish_not_ready": "Whether running replicas receive traffic and DNS records before they are ready.",
+        "external_name": "A DNS name that the service's name is an alias (CNAME) of, instead of backends.",
     },
     service.ServiceBackend: {
         "workload": "Name of the backend's workload.",
@@ -38,5 +42,12 @@ SERVICE_DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "node_port": (
             "Port on the nodes' own addresses that also forwards to this port, for clients outside the fabric."
         ),
+        "auto_node_port": (
+            "Whether to allocate a free node port, which the service then keeps. A nodePort is used if it is free."
+        ),
+        "node_address": (
+            "The only address of the nodes on which the node port is open, such as 127.0.0.1; all when left out."
+        ),
+        "node_only": "Whether only the node port forwards to targetPort, and the virtual IP does not.",
     },
 }

@@ -33,6 +33,8 @@ RELEASED: dict[str, tuple[str, ...]] = {
     "Service": ("cloudless.core.service", "cloudless.core.service_rules", "cloudless.api.v1.discovery_pb2"),
     "Policy": ("cloudless.core.policy",),
 }
+# Workloads have volumes too, so the bare word does not name this kind; its record class does.
+RECORDS = {"Volume": "PersistentVolume"}
 PUBLIC = "a released module of the shared package keeps its path and its public names"
 HOMONYM = "the word means something else here"
 # By kind and reason: paths separated by spaces, with alternatives in braces.
@@ -107,9 +109,11 @@ def names_kind(source: str, kind: Kind) -> bool:
     module = re.compile(
         rf"(cloudless\.(.+\.)?(resources|commands)\.{singular}|.+\.{singular}_pb2{released})(_grpc|\..+)?"
     )
-    rpcs = rf"(Put|Get|Delete){name}|(List|Watch){plural.capitalize()}"
-    identifier = re.compile(rf"{name}(Spec|Record|Manifest)?|({rpcs})(Request|Response)?")
-    string = re.compile(rf"{name}|{singular}|{plural}|(.*/)?({rpcs})")
+    rpcs = rf"(Put|Get|Delete){name}|(List|Watch){kind.plural_name}"
+    record = RECORDS.get(name, name)
+    identifier = re.compile(rf"{record}|{name}(Spec|Record|Manifest)|({rpcs})(Request|Response)?")
+    words = name if name in RECORDS else f"{name}|{singular}|{plural}"
+    string = re.compile(rf"{words}|(.*/)?({rpcs})")
     if not re.search(f"{singular}|{plural}{released}", source, re.IGNORECASE):
         return False
     patterns = {"module": module, "identifier": identifier, "string": string}

@@ -44,7 +44,8 @@ CASES: dict[str, tuple[str, str, int, str, str, str]] = {
     "unknown field, nothing near": (
         "", "  zzz: 1\n", 9, "spec.zzz", "unknown field 'zzz'",
         "it has type, replicas, priority, containers, placement, restartPolicy, rollout, disruption, termination, "
-        "securityContext, schedule, completion, volumes, imagePullSecrets, egress or shmSize",
+        "securityContext, schedule, completion, volumes, imagePullSecrets, egress, shmSize, initContainers, "
+        "ordinals, dependsOn, replicaLabels, replicaAnnotations, hostname, subdomain, domainname, hostAliases or dns",
     ),
     "unknown field of Kubernetes": (
         "", "      livenessProbe: {tcpSocket: {port: 80}}\n", 9, "spec.containers[0].livenessProbe.tcpSocket",
@@ -326,11 +327,6 @@ CASES: dict[str, tuple[str, str, int, str, str, str]] = {
         "", "      env: [{name: A, value: x, valueFrom: {secretKeyRef: {name: db, key: k}}}]\n", 9,
         "spec.containers[0].env[0].valueFrom", "a variable has a value or a source, not both", "remove one of the two",
     ),
-    "value of a ConfigMap": (
-        "", "      env: [{name: A, valueFrom: {configMapKeyRef: {name: c, key: k}}}]\n", 9,
-        "spec.containers[0].env[0].valueFrom.configMapKeyRef",
-        "the field 'configMapKeyRef' is not supported by this version", "set a literal value",
-    ),
     "a module's name": (
         "      image: nginx:1.27", "      module: a b", 8, "spec.containers[0].module",
         "'a b' is not a module reference",
@@ -541,11 +537,13 @@ CASES: dict[str, tuple[str, str, int, str, str, str]] = {
     # The header.
     "kind of a later version": (
         "kind: Workload", "kind: Bucket", 2, "kind", "the kind Bucket is not supported by this version",
-        "it reads kind Workload, Policy, Secret, Service, Node and Namespace",
+        "it reads kind Workload, Policy, Secret, Service, ConfigMap, Volume, NetworkPolicy, DisruptionBudget, "
+        "Autoscaler, Node and Namespace",
     ),
     "kind of Kubernetes": (
         "kind: Workload", "kind: Deployment", 2, "kind", "the kind Deployment is not supported by this version",
-        "it reads kind Workload, Policy, Secret, Service, Node and Namespace",
+        "it reads kind Workload, Policy, Secret, Service, ConfigMap, Volume, NetworkPolicy, DisruptionBudget, "
+        "Autoscaler, Node and Namespace",
     ),
     "unknown kind": (
         "kind: Workload", "kind: Workloads", 2, "kind", "unknown kind 'Workloads'", "did you mean 'Workload'?",

@@ -1,0 +1,29 @@
+"""ConfigMap manifests."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from cloudless.core.violations import Violation
+from cloudless.resources import registered
+from cloudless.resources.configmap.model import ConfigMapSpec, validate_config_map
+from cloudless.resources.document import Document
+
+
+@dataclass(frozen=True, slots=True)
+class ConfigMapManifest(Document):
+    spec: ConfigMapSpec
+
+    kind = registered("ConfigMap")
+    field_docs = {"metadata": "Name, namespace and labels of the configmap.", "spec": "The values of the config map."}
+    spec_docs = {
+        ConfigMapSpec: {
+            "data": "Text values by key.",
+            "binary_data": "Binary values by key, in base64.",
+            "immutable": "Whether the values can no longer be changed.",
+        },
+    }
+
+    def violations(self) -> Iterable[Violation]:
+        return validate_config_map(self.metadata, self.spec)

@@ -1,0 +1,1 @@
+"""The Autoscaler kind: storage and API."""

@@ -1,0 +1,1 @@
+"""The ConfigMap kind: storage and API."""

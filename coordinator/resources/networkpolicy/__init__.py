@@ -1,0 +1,1 @@
+"""The NetworkPolicy kind: storage and API."""

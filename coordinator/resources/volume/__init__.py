@@ -1,0 +1,1 @@
+"""The Volume kind: storage and API."""

@@ -1,0 +1,1 @@
+"""The DisruptionBudget kind in `cloudlessctl`."""

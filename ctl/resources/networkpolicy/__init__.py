@@ -1,0 +1,1 @@
+"""The NetworkPolicy kind in `cloudlessctl`."""

@@ -1,0 +1,1 @@
+"""The Volume kind in `cloudlessctl`."""
