@@ -33,7 +33,7 @@ from cloudless.agent.supervisor.resync import Looking
 from cloudless.agent.supervisor.tracing import Causes
 from cloudless.clock import Clock
 from cloudless.core.model import Assignment, ReplicaPhase
-from cloudless.core.spec import WorkloadSpec
+from cloudless.core.spec import WorkloadSpec, all_containers
 
 log = structlog.get_logger(__name__)
 
@@ -280,7 +280,7 @@ class Supervisor:
         """What the assigned replicas are made of, as their specs name it: also of those that were not looked at yet."""
         assigned = (*(self._assignments or {}).values(), *self.running().values())
         specs = [assignment.spec for assignment in assigned]
-        return frozenset(name for spec in specs for c in spec.containers for name in (c.image, c.module) if name)
+        return frozenset(name for spec in specs for c in all_containers(spec) for name in (c.image, c.module) if name)
 
     # Planning --------------------------------------------------------------------------------------------
 

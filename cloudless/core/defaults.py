@@ -97,7 +97,11 @@ def spec_of(spec: WorkloadSpec) -> WorkloadSpec:
         termination=_termination(spec.termination),
     )
     if spec.security_context is not None and spec.security_context.host_network:
-        filled = replace(filled, containers=tuple(map(_on_the_host, filled.containers)))
+        filled = replace(
+            filled,
+            containers=tuple(map(_on_the_host, filled.containers)),
+            init_containers=tuple(map(_on_the_host, filled.init_containers)),
+        )
     return _of_runs(spec, filled) if spec.type in (WorkloadType.JOB, WorkloadType.CRON) else filled
 
 

@@ -8,7 +8,7 @@ from typing import Final
 
 from cloudless.core.labels import is_dns_label
 from cloudless.core.service import DOMAIN
-from cloudless.core.spec import EgressRule, WorkloadSpec
+from cloudless.core.spec import EgressRule, WorkloadSpec, all_containers
 from cloudless.core.violations import Violation, bounded
 
 # Of all of them together a device keeps what fits into a label of containerd.
@@ -21,7 +21,7 @@ def egress_violations(spec: WorkloadSpec) -> Iterator[Violation]:
     if spec.egress is None:
         return
     path = "spec.egress.allow"
-    if any(not container.image for container in spec.containers):
+    if any(not container.image for container in all_containers(spec)):
         yield Violation(
             "spec.egress", "egress rules apply only to containers with an image", "remove it, or use an image"
         )

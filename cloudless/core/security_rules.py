@@ -14,6 +14,8 @@ from cloudless.core.spec import (
     SELinuxOptions,
     Sysctl,
     WorkloadSpec,
+    all_containers,
+    containers_by_path,
 )
 from cloudless.core.violations import Violation, printable
 
@@ -107,7 +109,7 @@ def merged(workload: SecurityContext | None, container: SecurityContext | None) 
 def reaches_out(spec: WorkloadSpec) -> str:
     """The first thing that lets a replica reach beyond its containers, as a manifest spells it, for which the owner of
     a device is asked; empty: it stays inside. Capabilities of users of the replica's own stay inside."""
-    for container in spec.containers:
+    for container in all_containers(spec):
         if spec.security_context is None and container.security_context is None:
             continue  # most of them; an agent asks this often
         context = merged(spec.security_context, container.security_context)
@@ -131,8 +133,7 @@ def replica_violations(spec: WorkloadSpec) -> Iterator[Violation]:
     own = spec.security_context or SecurityContext()
     if own.host_users is False:
         yield from _with_own_users(own, "spec.securityContext")
-    for index, container in enumerate(spec.containers):
-        path = f"spec.containers[{index}]"
+    for path, container in containers_by_path(spec):
         if own.host_network:
             for number, port in enumerate(container.ports):
                 if port.host_port not in (0, port.container_port):  # nothing leads from one port to another
@@ -144,21 +145,21 @@ def replica_violations(spec: WorkloadSpec) -> Iterator[Violation]:
         context = container.security_context
         if context is None:
             continue
-        path = f"{path}.securityContext"
+        here = f"{path}.securityContext"
         for key, stated, what in (
             ("hostNetwork", context.host_network, "network"),
             ("hostUsers", context.host_users is False, "users"),
         ):
             if stated:
                 remedy = f"set it in spec.securityContext.{key}"
-                yield Violation(f"{path}.{key}", f"the containers of a replica share their {what}", remedy)
+                yield Violation(f"{here}.{key}", f"the containers of a replica share their {what}", remedy)
         if own.host_users is False:
-            yield from _with_own_users(context, path)
+            yield from _with_own_users(context, here)
         if own.host_network:
             for number, sysctl in enumerate(context.sysctls):
                 if sysctl_namespace(sysctl.name) == "network":
                     what = f"{sysctl.name} would change the host's own network"
-                    yield Violation(f"{path}.sysctls[{number}].name", what, "remove it")
+                    yield Violation(f"{here}.sysctls[{number}].name", what, "remove it")
 
 
 def _with_own_users(context: SecurityContext, path: str) -> Iterator[Violation]:

@@ -6,7 +6,7 @@ from enum import StrEnum
 from typing import Final
 
 from cloudless.core.replacing import replace
-from cloudless.core.spec import Container, WorkloadSpec
+from cloudless.core.spec import Container, WorkloadSpec, all_containers
 
 
 class Source(StrEnum):
@@ -35,12 +35,12 @@ def sources_of(container: Container) -> tuple[Source, ...]:
 def sources_for(spec: WorkloadSpec) -> tuple[Source, ...]:
     """Those that every container names and that the runtime classes allow, by preference: containers of one replica
     share a runtime."""
-    contexts = (spec.security_context, *(container.security_context for container in spec.containers))
+    contexts = (spec.security_context, *(container.security_context for container in all_containers(spec)))
     classes = {context.runtime_class_name for context in contexts if context is not None}
     return tuple(
         source
         for source in PREFERENCE
-        if all(getattr(container, source) for container in spec.containers)
+        if all(getattr(container, source) for container in all_containers(spec))
         and all(SOURCE_OF_CLASS.get(name, source) is source for name in classes)
     )
 

@@ -717,6 +717,22 @@ class WorkloadSpec:
     dns: DnsConfig | None = None
 
 
+def all_containers(spec: WorkloadSpec) -> tuple[Container, ...]:
+    """Every container of a replica in the order of their start: the init containers, then the others."""
+    return spec.init_containers + spec.containers if spec.init_containers else spec.containers
+
+
+def containers_by_path(spec: WorkloadSpec) -> list[tuple[str, Container]]:
+    """`all_containers`, each with its path in the manifest, such as `spec.initContainers[0]`."""
+    lists = (("initContainers", spec.init_containers), ("containers", spec.containers))
+    return [(f"spec.{key}[{index}]", each) for key, containers in lists for index, each in enumerate(containers)]
+
+
+def running_containers(spec: WorkloadSpec) -> tuple[Container, ...]:
+    """The containers that run side by side once a replica is initialized: the sidecars, then the others."""
+    return tuple(each for each in spec.init_containers if each.sidecar) + spec.containers
+
+
 def secrets_of(container: Container) -> dict[str, SecretKeyReference]:
     """The secrets in a container's environment, by the name of the variable."""
     found = {}

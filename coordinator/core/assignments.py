@@ -18,6 +18,7 @@ from cloudless.core.spec import (
     SecretReference,
     SecretVolume,
     WorkloadSpec,
+    all_containers,
     secrets_of,
 )
 
@@ -69,7 +70,7 @@ def may_have_data(state: State, node_id: str, *, namespace: str, name: str) -> b
 
 def _given(spec: WorkloadSpec) -> Iterator[SecretVolume | SecretKeyReference]:
     yield from (volume.secret for volume in spec.volumes if volume.secret)
-    for container in spec.containers:
+    for container in all_containers(spec):
         yield from secrets_of(container).values()
 
 

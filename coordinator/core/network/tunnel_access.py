@@ -12,6 +12,7 @@ from cloudless.coordinator.core.network.ping_targets import tcp_ports
 from cloudless.coordinator.core.state import State
 from cloudless.core.model import Replica
 from cloudless.core.service import EVERYBODY, Service
+from cloudless.core.spec import all_containers
 from cloudless.errors import NotFound, PermissionDenied
 
 
@@ -42,7 +43,7 @@ def _has_own_network(state: State, replica: Replica) -> bool:
     spec, node = state.spec_of(replica), state.nodes.get(replica.node_id)
     if spec is None or node is None or (spec.security_context is not None and spec.security_context.host_network):
         return False
-    return has_address(node, replica) and all(container.image for container in spec.containers)
+    return has_address(node, replica) and all(container.image for container in all_containers(spec))
 
 
 def _opened(state: State, replica: Replica, namespace: str, port: int) -> bool:

@@ -12,7 +12,15 @@ from typing import Any, Final
 
 from cloudless.coordinator.core.policy.images import image_name
 from cloudless.coordinator.core.policy.view import key_of, view_of
-from cloudless.core.spec import Container, Metadata, SecretVolume, SecurityContext, Volume, WorkloadSpec
+from cloudless.core.spec import (
+    Container,
+    Metadata,
+    SecretVolume,
+    SecurityContext,
+    Volume,
+    WorkloadSpec,
+    containers_by_path,
+)
 
 _NOTHING: Final = SecurityContext()
 _CONTEXT_FIELDS: Final = tuple(field.name for field in fields(SecurityContext))
@@ -50,7 +58,7 @@ class Facts:
         self.spec = spec
         self.actor = actor
         self.role = role
-        self._containers = [(f"spec.containers[{n}]", c) for n, c in enumerate(spec.containers)]
+        self._containers = containers_by_path(spec)
 
     @cached_property
     def workload(self) -> tuple[Item, ...]:
@@ -113,10 +121,10 @@ class Facts:
     def volumes(self) -> tuple[Item, ...]:
         """Also secrets in the environment, which are none in name alone: who forbids the one means the other."""
         found = [Item(f"spec.volumes[{n}]", volume) for n, volume in enumerate(self.spec.volumes)]
-        for number, container in enumerate(self.spec.containers):
+        for path, container in self._containers:
             for at, variable in enumerate(container.env):
                 if variable.value_from is not None:
-                    where = f"spec.containers[{number}].env[{at}].valueFrom"
+                    where = f"{path}.env[{at}].valueFrom"
                     found.append(Item(where, Volume(variable.name, secret=SecretVolume())))
         return tuple(found)
 

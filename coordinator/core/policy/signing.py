@@ -19,7 +19,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.core.model import Severity, SignatureDemand
 from cloudless.core.policy import Policy, PolicyEffect, PolicyRule
 from cloudless.core.signatures import SIGNATURE_INVALID, SIGNATURE_MISSING
-from cloudless.core.spec import Metadata, WorkloadSpec
+from cloudless.core.spec import Metadata, WorkloadSpec, all_containers
 
 _TEXT_MAX: Final = 900
 _SAID_MAX: Final = 300
@@ -30,7 +30,7 @@ def signatures_of(policies: PolicySet, metadata: Metadata, spec: WorkloadSpec) -
     scopes = policies.signature_rules(metadata, spec)
     if not any(scopes):
         return ()
-    names = dict.fromkeys(name for c in spec.containers for name in (c.image, c.module) if name)
+    names = dict.fromkeys(name for c in all_containers(spec) for name in (c.image, c.module) if name)
     return tuple(demand for name in names for rules in scopes for demand in _of_scope(name, rules))
 
 

@@ -20,7 +20,7 @@ from cloudless.core.labels import is_dns_label
 from cloudless.core.model import ReplicaPhase, WorkloadRecord, WorkloadRevision
 from cloudless.core.quick import replace
 from cloudless.core.service import Service
-from cloudless.core.spec import Metadata, WorkloadSpec, WorkloadType
+from cloudless.core.spec import Metadata, WorkloadSpec, WorkloadType, all_containers
 from cloudless.errors import Conflict, FailedPrecondition, InvalidArgument, NotFound
 
 REPLICAS_MAX: Final = 10_000
@@ -145,7 +145,7 @@ def _check(metadata: Metadata, spec: WorkloadSpec) -> None:
     _check_replicas(spec.replicas)
     if not spec.containers:
         raise InvalidArgument("a workload has at least one container", reason="NoContainers")
-    for container in spec.containers:
+    for container in all_containers(spec):
         for stated in (container.resources.requests, container.resources.limits):
             if resources.has_negative(stated):
                 raise InvalidArgument(

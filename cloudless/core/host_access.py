@@ -1,0 +1,78 @@
+"""Decides whether the terms of a node's owner allow the host paths and devices of a spec.
+
+The scheduler decides by the paths as written. The node decides again with the same functions, after it has resolved
+symbolic links.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from fnmatch import fnmatchcase
+from typing import Final
+
+from cloudless.core.spec import Volume, WorkloadSpec, all_containers
+
+READ_ONLY_SUFFIX: Final = ":ro"
+
+
+def uses_host(spec: WorkloadSpec) -> bool:
+    """Whether the spec has a host path or a device."""
+    return any(volume.host_path for volume in spec.volumes) or any(c.devices for c in all_containers(spec))
+
+
+def host_access_refusal(spec: WorkloadSpec, *, host_paths: Iterable[str], devices: Iterable[str]) -> str:
+    """Why an owner who lists these host paths and devices does not allow the spec; empty if they do."""
+    host_paths, devices = tuple(host_paths), tuple(devices)
+    for volume in spec.volumes:
+        if volume.host_path is not None:
+            refusal = path_refusal(volume.host_path.path, host_paths, writes=is_written(spec, volume))
+            if refusal:
+                return refusal
+    for name in device_names(spec):
+        if not is_device_listed(name, devices):
+            return f"device {name} is not listed by the node's owner"
+    return ""
+
+
+def is_written(spec: WorkloadSpec, volume: Volume) -> bool:
+    """Whether a container mounts the host path writable, or the node may have to create it."""
+    if volume.host_path is not None and volume.host_path.type.endswith("OrCreate"):
+        return True
+    mounts = (mount for container in all_containers(spec) for mount in container.volume_mounts)
+    return any(mount.name == volume.name and not mount.read_only for mount in mounts)
+
+
+def device_names(spec: WorkloadSpec) -> Iterator[str]:
+    """The device files and CDI names of all containers."""
+    return (device.host_path or device.cdi for container in all_containers(spec) for device in container.devices)
+
+
+def split_entry(entry: str) -> tuple[str, bool]:
+    """The path of an entry of the owner's list, and whether it allows reading only."""
+    return entry.removesuffix(READ_ONLY_SUFFIX), entry.endswith(READ_ONLY_SUFFIX)
+
+
+def is_within(path: str, directory: str) -> bool:
+    """Whether the normalized `path` is `directory` or lies below it."""
+    return path == directory or path.startswith(directory.rstrip("/") + "/")
+
+
+def path_refusal(path: str, entries: Iterable[str], *, writes: bool) -> str:
+    """Why the entries do not allow the path; empty if they do. The longest entry that contains the path decides.
+
+    A writable mount is also refused if it contains a read-only entry, which it would make writable.
+    """
+    listed = [split_entry(entry) for entry in entries]
+    containing = [(len(root), read_only) for root, read_only in listed if is_within(path, root)]
+    if not containing:
+        return f"host path {path} is not listed by the node's owner"
+    if writes and max(containing)[1]:
+        return f"host path {path} is listed by the node's owner for reading only"
+    if writes and (inner := next((root for root, read_only in listed if read_only and is_within(root, path)), "")):
+        return f"host path {path} contains {inner}, which the node's owner lists for reading only"
+    return ""
+
+
+def is_device_listed(name: str, entries: Iterable[str]) -> bool:
+    """Whether an entry names this device file or CDI device. In an entry, `*` matches any text without a slash."""
+    return any(name.count("/") == entry.count("/") and fnmatchcase(name, entry) for entry in entries)
