@@ -5,7 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
-from cloudless.manifest.decode import describe
+from cloudless.manifest.decode import describe, suggest
+from cloudless.manifest.foreign.field_table import ANYTHING as ANYTHING
+from cloudless.manifest.foreign.field_table import Table, Treatment
+from cloudless.manifest.foreign.origins import Place, PlacedMapping, file_of
 from cloudless.manifest.loader import EXPANDED_BYTES_MAX, NODES_MAX, Node, Scalar, plain_kind, utf8_length
 from cloudless.manifest.loader import Mapping as MappingNode
 from cloudless.manifest.loader import Sequence as SequenceNode
@@ -16,7 +19,7 @@ LEAVE_OUT: Final = "leave it out"
 WRITTEN_BY_KUBERNETES: Final = (
     "creationTimestamp", "generation", "managedFields", "ownerReferences", "resourceVersion", "selfLink", "uid",
 )  # fmt: skip
-ANYTHING: Final = "*"  # in `passes`: whatever it says holds here
+_SUGGESTIONS_MAX: Final = 200  # of one file; finding a similar name is slow
 
 
 class ExpansionExceeded(Exception):
@@ -33,6 +36,7 @@ class Translation:
         self.file = file
         self.problems: list[Problem] = []
         self.warnings: list[Problem] = []
+        self.taken: set[tuple[Table, str]] = set()  # lets a test compare a translator with its tables
         self._values = self._bytes = 0
 
     def count(self, at: tuple[int, int], *texts: str, values: int = 0) -> None:
@@ -47,23 +51,35 @@ class Translation:
 
     def report(self, at: tuple[int, int], path: str, message: str, remedy: str = LEAVE_OUT) -> None:
         self.count(at, path, message, remedy)
-        self.problems.append(Problem(self.file, *at, path, message, remedy))
+        self.problems.append(Problem(file_of(at) or self.file, *at, path, message, remedy))
 
     def warn(self, at: tuple[int, int], path: str, message: str, remedy: str = "") -> None:
         """For a field that is accepted but ignored or changed. The message states the consequence."""
         self.count(at, path, message, remedy)
-        self.warnings.append(Problem(self.file, *at, path, message, remedy))
+        self.warnings.append(Problem(file_of(at) or self.file, *at, path, message, remedy))
 
 
 class Reader:
-    """One mapping. What nobody has taken out of it when it is closed is a problem; so is a value of the wrong shape.
-    An empty one where there is no node."""
+    """Reads one mapping, which is empty if there is no node. A value of the wrong shape is a problem.
 
-    def __init__(self, translation: Translation, node: Node | None, path: str) -> None:
+    `table` decides what `close` does with the fields that were not taken; without one they are all refused. `at` is
+    the position of the mapping's key.
+    """
+
+    def __init__(
+        self,
+        translation: Translation,
+        node: Node | None,
+        path: str,
+        table: Table | None = None,
+        at: tuple[int, int] | None = None,
+    ) -> None:
         self.translation = translation
         self.path = path
         self.node = node if isinstance(node, MappingNode) else None
-        self.at = (node.line, node.column) if node is not None else (0, 0)
+        self.table = table
+        own = node.place if isinstance(node, PlacedMapping) else (node.line, node.column) if node else (0, 0)
+        self.at: tuple[int, int] = Place(at or own, path)
         self._left = dict(self.node.items) if self.node is not None else {}
         self._remedies: dict[str, str] = {}
         if node is not None and self.node is None:
@@ -95,11 +111,19 @@ class Reader:
 
     def place(self, key: str) -> tuple[int, int]:
         """Where a key stands; the mapping itself where it does not."""
-        return self.node.keys.get(key, self.at) if self.node is not None else self.at
+        at = self.node.keys.get(key) if self.node is not None else None
+        return self.at if at is None else Place(at, self.below(key), file_of(at) or file_of(self.at))
+
+    def item_place(self, key: str, index: int, node: Node) -> tuple[int, int]:
+        """The position of an item of the list under `key`."""
+        at = node.place if isinstance(node, PlacedMapping) else (node.line, node.column)
+        return Place(at, f"{self.below(key)}[{index}]", file_of(at) or file_of(self.place(key)))
 
     def take(self, key: str) -> Node | None:
         """The node of a key, which is done with; None where there is none, or null."""
         node = self._left.pop(key, None)
+        if node is not None and self.table is not None:
+            self.translation.taken.add((self.table, key))
         return None if isinstance(node, Scalar) and node.kind == "null" else node
 
     def word(self, key: str) -> str:
@@ -123,13 +147,23 @@ class Reader:
         self.refuse(key, f"expected a whole number, got {describe(node)}", "write digits only")
         return None
 
-    def inner(self, key: str) -> Reader:
-        return Reader(self.translation, self.take(key), self.below(key))
+    def inner(self, key: str, table: Table | None = None) -> Reader:
+        """The mapping under `key`. Its table is the one that this mapping's table names, unless one is given."""
+        return Reader(self.translation, self.take(key), self.below(key), table or self.table_of(key), self.place(key))
+
+    def table_of(self, key: str) -> Table | None:
+        field = self.table.fields.get(key) if self.table is not None else None
+        return field.of if field is not None else None
 
     def items(self, key: str) -> Iterator[Reader]:
         """The mappings of a list."""
         for number, node in enumerate(self.nodes(key)):
-            yield Reader(self.translation, node, f"{self.below(key)}[{number}]")
+            yield self.item(key, number, node)
+
+    def item(self, key: str, index: int, node: Node) -> Reader:
+        """One of `nodes(key)`, as a mapping."""
+        path, at = f"{self.below(key)}[{index}]", self.item_place(key, index, node)
+        return Reader(self.translation, node, path, self.table_of(key), at)
 
     def nodes(self, key: str) -> list[Node]:
         node = self.take(key)
@@ -169,18 +203,53 @@ class Reader:
         self._left.pop(key, None)
         self.translation.report(self.place(key), self.below(key), message, remedy)
 
+    def warn(self, key: str, consequence: str, remedy: str = "") -> None:
+        """For a value of an honoured field that is ignored or changed."""
+        self._left.pop(key, None)
+        self.translation.warn(self.place(key), self.below(key), consequence, remedy)
+
     def close(self) -> None:
+        """Warns of, or refuses, each field that was not taken."""
         for key in list(self._left):
+            if self.table is not None:
+                self._apply(self.table, key)
+                continue
             self.passes(key, "false")  # what is off asks for nothing
-        for key in list(self._left):
-            self.refuse(key, "this is not supported", self._remedies.get(key, LEAVE_OUT))
+            if key in self._left:
+                self.refuse(key, "this is not supported", self._remedies.get(key, LEAVE_OUT))
+
+    def _apply(self, table: Table, key: str) -> None:
+        field = table.fields.get(key)
+        if field is None:
+            if table.extensions and key.startswith("x-"):
+                del self._left[key]
+                return
+            names = sorted(table.fields) if len(self.translation.problems) < _SUGGESTIONS_MAX else []
+            remedy = suggest(key, names, "it has ")
+            is_long = remedy.startswith("it has ") and len(names) > 12
+            self.refuse(key, f"unknown field {key[:60]!r}", "check its spelling and indentation" if is_long else remedy)
+            return
+        self.passes(key, *field.unless)
+        if key not in self._left:
+            return
+        if field.treatment is Treatment.IGNORED:
+            self.warn(key, f"ignored: {field.text}", field.remedy)
+        elif field.treatment is Treatment.REFUSED:
+            self.refuse(key, f"not supported: {field.text}", field.remedy)
+        else:  # honoured, but not with this value or beside these other fields
+            message = f"this value is not supported: {field.text}" if field.text else "this is not supported here"
+            self.refuse(key, message, self._remedies.get(key, LEAVE_OUT))
 
 
 class Writer:
-    """A mapping of ours that grows. Paths have dots: what lies between is made."""
+    """Builds a native mapping. Paths have dots, and the mappings between are created.
+
+    Pass positions that come from a Reader (`at`, `place`, `item_place`): they carry the user's field path, which
+    `origins.in_source_terms` puts into the messages of native decoding and validation.
+    """
 
     def __init__(self, at: tuple[int, int]) -> None:
-        self.node = MappingNode(*at)
+        self.node: MappingNode = PlacedMapping(*at, place=at)
 
     def put(self, path: str, node: Node | None, at: tuple[int, int] | None = None) -> None:
         """Nothing where there is no node."""

@@ -1,0 +1,73 @@
+"""The types of the tables that say what becomes of each field of a Compose file or a Kubernetes manifest.
+
+`Reader.close` applies a table to the fields that a translator did not take, and the reference pages are generated
+from the same tables.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Final
+
+ANYTHING: Final = "*"  # in `unless` and `Reader.passes`: every value
+
+
+class Treatment(StrEnum):
+    HONOURED = "honoured"
+    IGNORED = "ignored"
+    REFUSED = "refused"
+
+
+@dataclass(frozen=True, slots=True)
+class Field:
+    """`text` is a note, the consequence of ignoring the field, or the reason for refusing it. It is a clause without a
+    capital or a full stop, as messages have it."""
+
+    treatment: Treatment
+    text: str = ""
+    remedy: str = ""
+    unless: tuple[str, ...] = ()  # values that ask for what holds anyway, and pass silently like an empty value
+    of: Table | None = None  # the fields of its value, or of each item of its list
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Table:
+    """All fields of one type of mapping. `name` is unique within a format, and is its heading in the reference."""
+
+    name: str
+    fields: Mapping[str, Field]
+    extensions: bool = False  # whether keys that start with x- are allowed
+
+
+def honoured(note: str = "", *, of: Table | None = None, unless: tuple[str, ...] = ()) -> Field:
+    """The translator takes the field. `note` states any difference, and values that are refused."""
+    return Field(Treatment.HONOURED, note, unless=unless, of=of)
+
+
+def satisfied(note: str) -> Field:
+    """Honoured without translation: whatever the field says holds here. `note` says why."""
+    return Field(Treatment.HONOURED, note, unless=(ANYTHING,))
+
+
+def ignored(consequence: str, remedy: str = "", *, unless: tuple[str, ...] = ()) -> Field:
+    """Accepted with a warning, together with everything below it."""
+    return Field(Treatment.IGNORED, consequence, remedy, unless)
+
+
+def refused(reason: str, remedy: str = "leave it out", *, unless: tuple[str, ...] = ()) -> Field:
+    """An error, because ignoring it would change safety, data or behaviour."""
+    return Field(Treatment.REFUSED, reason, remedy, unless)
+
+
+def reachable(roots: Iterable[Table]) -> Iterator[Table]:
+    """These tables and all below them, depth first and each once."""
+    seen: set[Table] = set()
+    stack = list(roots)[::-1]
+    while stack:
+        table = stack.pop()
+        if table not in seen:
+            seen.add(table)
+            yield table
+            stack += [field.of for field in table.fields.values() if field.of is not None][::-1]

@@ -1,0 +1,80 @@
+"""Maps the fields of a translated document back to the fields that the user wrote, for messages."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from typing import Self
+
+from cloudless.manifest.loader import Mapping, Node, Sequence
+from cloudless.manifest.problem import Problem
+
+
+class Place(tuple[int, int]):
+    """A line and column that also knows the user's field path, and the file if that is not the document's own."""
+
+    path: str
+    file: str
+
+    def __new__(cls, at: tuple[int, int], path: str, file: str = "") -> Self:
+        place = super().__new__(cls, at)
+        place.path, place.file = path, file or file_of(at)
+        return place
+
+
+def file_of(at: tuple[int, int]) -> str:
+    return at.file if isinstance(at, Place) else ""
+
+
+@dataclass(slots=True)
+class PlacedMapping(Mapping):
+    """A mapping with a place of its own, because a list item or a document has no key that could carry one."""
+
+    place: tuple[int, int] = (0, 0)
+
+
+def in_source_terms(root: Node, problems: Iterable[Problem]) -> list[Problem]:
+    """The problems of the native document `root`, with the paths, lines and files of what it was translated from.
+
+    The problems of a document that was not translated are unchanged.
+    """
+    problems = list(problems)
+    if not problems or not isinstance(root, PlacedMapping):
+        return problems
+    origins: dict[str, Place] = {}
+    items: set[str] = set()
+    _collect(root, "", Place(root.place, getattr(root.place, "path", "")), origins, items)
+    return [_relocated(problem, origins, items) for problem in problems]
+
+
+def _collect(node: Node, path: str, place: Place, origins: dict[str, Place], items: set[str]) -> None:
+    """A key or item without a Place was carried over as it was, so it has the same name in the source."""
+    origins[path] = place
+    if isinstance(node, Mapping):
+        for key, value in node.items.items():
+            at = node.keys.get(key, place)
+            if not isinstance(at, Place):
+                at = Place(at, _child(place.path, key), place.file)
+            _collect(value, _child(path, key), at, origins, items)
+    elif isinstance(node, Sequence):
+        for index, item in enumerate(node.items):
+            at = item.place if isinstance(item, PlacedMapping) else (item.line, item.column)
+            if not isinstance(at, Place):
+                at = Place(at, f"{place.path}[{index}]", place.file)
+            items.add(f"{path}[{index}]")
+            _collect(item, f"{path}[{index}]", at, origins, items)
+
+
+def _relocated(problem: Problem, origins: dict[str, Place], items: set[str]) -> Problem:
+    known = problem.path
+    while known not in origins:
+        known = known[: max(known.rfind("."), known.rfind("["), 0)]
+    place, missing = origins[known], problem.path[len(known) :]
+    # A field that is missing from a list item or from metadata, such as name or image, has the same name everywhere.
+    is_named = (known in items or known == place.path) and missing.count(".") == 1 and "[" not in missing
+    path = place.path + missing if is_named else place.path
+    return replace(problem, file=place.file or problem.file, line=place[0], column=place[1], path=path)
+
+
+def _child(path: str, key: str) -> str:
+    return f"{path}.{key}" if path else key
