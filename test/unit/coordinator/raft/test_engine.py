@@ -553,6 +553,25 @@ async def test_what_is_proposed_to_a_leader_without_room_goes_to_the_next_one(me
 
 
 @scenario
+async def test_a_leader_without_room_keeps_writes_while_it_repeats_a_failed_transfer(members: Members):
+    await members.form(3)
+    leader = await members.leader()
+    changes = leader.running._driver.changes
+    ask = changes.here
+
+    async def fails_once(kind, member):
+        changes.here = ask
+        return "TransferFailed", ""
+
+    changes.here = fails_once
+    leader.filesystem.told_free = 100
+    await leader.put("kept")
+    assert not leader.running.leading
+    leader.filesystem.told_free = None
+    assert set(await members.converged()) == {"kept"}
+
+
+@scenario
 async def test_where_nobody_has_room_nothing_is_accepted_until_there_is(members: Members):
     await members.form(3)
     leader = await members.leader()
