@@ -326,7 +326,7 @@ def test_memory_exceeded_is_reported_as_oomkilled(fabric, apply):
 
     def killed():
         (replica,) = replicas_of(fabric, "hungry") or [{}]
-        containers = replica.get("status", {}).get("containers", [{}])
+        containers = replica.get("status", {}).get("containers") or [{}]
         reasons = {containers[0].get("reason"), containers[0].get("lastReason")}
         return "OOMKilled" in reasons and int(containers[0].get("restartCount", 0)) >= 1
 

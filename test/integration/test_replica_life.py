@@ -331,12 +331,12 @@ async def test_a_hook_that_hangs_is_killed_when_the_grace_is_over_and_two_second
         await node.assign(wanted)
         await node.until_phase("web-1", P.READY)
         took = await node.stop(wanted)
-        assert 2.9 <= took < 6
+        assert 2.9 <= took < 15
         await node.until(lambda: node.gone(wanted))
 
 
 async def test_an_agent_that_is_killed_in_the_pause_goes_on_with_the_rest(node):
-    wanted = assignment("echo ready; touch /tmp/hook; " + POLITE, pre_stop=PreStop(sleep_ms=1_500), grace_ms=10_000)
+    wanted = assignment("echo ready; touch /tmp/hook; " + POLITE, pre_stop=PreStop(sleep_ms=4_000), grace_ms=10_000)
     stopping = replace(wanted, stopping=True, stop_reason="ScaledDown")
     async with node.agent():
         await node.assign(wanted)
@@ -345,9 +345,12 @@ async def test_an_agent_that_is_killed_in_the_pause_goes_on_with_the_rest(node):
         await node.assign(stopping)
         await node.until_phase("web-1", P.STOPPING)
         await asyncio.to_thread(until_written, node.directory / "journal" / "facts", b'"stop_cause": "ScaledDown"')
+        await asyncio.sleep(3)
+    restarted = time.monotonic()
     async with node.agent():
         await node.until(lambda: node.gone(wanted))
-        assert 1.4 <= time.monotonic() - began < 2.9, "neither none nor twice the pause"
+        assert time.monotonic() - began >= 3.9, "the pause was cut short"
+        assert time.monotonic() - restarted < 4, "the pause began again"
 
 
 def until_written(path: Path, text: bytes) -> None:

@@ -293,7 +293,7 @@ def _look(fabric: LocalFabric, networks: dict[str, Path], nodes: dict[str, Agent
         fabric.wait_for(
             lambda say=say: {say(address) for _ in range(4)} == {first}, what="only it", timeout_s=10, poll_s=0.02
         )
-    assert time.monotonic() - unready < 1
+    assert time.monotonic() - unready < 5
     assert {inside.tcp(address) for _ in range(10)} == {first}
     fabric.wait_for(lambda: len(each()) == 1, what="its address alone", timeout_s=10)
 

@@ -107,7 +107,7 @@ async def connected(member: RunningCoordinator, name: str, credentials: Any) -> 
 
     def ready() -> bool:  # a follower may not have heard yet that the node has enrolled
         known = member.state.nodes.get(name)
-        return known is not None and known.state is NodeState.READY
+        return node.welcome is not None and known is not None and known.state is NodeState.READY
 
     try:
         await eventually(ready, what=f"{name} ready")

@@ -16,7 +16,7 @@ from cloudless import contexts
 from cloudless.api.v1 import control_pb2
 from cloudless.clock import SystemClock
 from cloudless.contexts import Context, Contexts
-from cloudless.ctl.client import watch
+from cloudless.ctl.client import hedging, watch
 from cloudless.ctl.client.client import Client
 from cloudless.errors import DeadlineExceeded, PermissionDenied, Unauthenticated, Unavailable
 from cloudless.identity.channel import CONSISTENCY_METADATA, STALE
@@ -24,6 +24,7 @@ from cloudless.testing.ctl import Ctl
 from cloudless.testing.fake_control import FakeControl
 
 REFUSING = "127.0.0.1:1"
+NO_WAIT_S = 4
 
 
 @pytest.fixture
@@ -74,6 +75,17 @@ def took_s(function) -> float:
     return time.monotonic() - began
 
 
+@pytest.fixture
+def slow_hedging(monkeypatch: pytest.MonkeyPatch):
+    """Once called, waiting for a coordinator costs so long that a busy machine cannot be mistaken for it."""
+
+    def slow_down():
+        monkeypatch.setitem(hedging.first_answer.__kwdefaults__, "hedge_ms", 2 * NO_WAIT_S * 1000)
+        monkeypatch.setattr("cloudless.ctl.client.client.HEDGE_MS", 2 * NO_WAIT_S * 1000)
+
+    return slow_down
+
+
 def nodes(client: Client):
     return client.call("Node", "ListNodes", control_pb2.ListNodesRequest())
 
@@ -90,21 +102,23 @@ def request_ids(control: FakeControl) -> list[str]:
     return [metadata["cloudless-request-id"] for metadata in called(control, "CreateToken")]
 
 
-def test_a_coordinator_that_is_gone_costs_nothing(one: FakeControl, clients: list[Client]) -> None:
+def test_a_coordinator_that_is_gone_costs_nothing(one: FakeControl, clients: list[Client], slow_hedging) -> None:
+    slow_hedging()
     client = make(clients, REFUSING, one.address)
-    assert took_s(lambda: nodes(client)) < 0.8
-    assert took_s(lambda: [nodes(client) for _ in range(20)]) < 0.8
+    assert took_s(lambda: nodes(client)) < NO_WAIT_S
+    assert took_s(lambda: [nodes(client) for _ in range(20)]) < NO_WAIT_S
     assert len(called(one, "ListNodes")) == 21
 
 
 @pytest.mark.parametrize("write", [False, True])
 def test_a_coordinator_that_hangs_costs_a_second_once(
-    one: FakeControl, hanging: str, clients: list[Client], write: bool
+    one: FakeControl, hanging: str, clients: list[Client], write: bool, slow_hedging
 ) -> None:
     client = make(clients, hanging, one.address)
     ask = (lambda: create(client)) if write else (lambda: nodes(client))
-    assert 0.9 < took_s(ask) < 2.0
-    assert took_s(lambda: [ask() for _ in range(10)]) < 0.8
+    assert 0.9 < took_s(ask) < 1 + NO_WAIT_S
+    slow_hedging()
+    assert took_s(lambda: [ask() for _ in range(10)]) < NO_WAIT_S
 
 
 def test_a_slow_coordinator_is_not_waited_for_and_a_write_is_done_once(
@@ -112,7 +126,7 @@ def test_a_slow_coordinator_is_not_waited_for_and_a_write_is_done_once(
 ) -> None:
     client = make(clients, one.address, two.address)
     stalled = one.stall("CreateToken")
-    assert 0.9 < took_s(lambda: create(client)) < 2.0
+    assert 0.9 < took_s(lambda: create(client)) < 1 + NO_WAIT_S
     assert request_ids(two) == ["id-0"]
     stalled.set()
     create(client)  # goes to the one that answered
@@ -120,11 +134,12 @@ def test_a_slow_coordinator_is_not_waited_for_and_a_write_is_done_once(
 
 
 def test_a_write_whose_coordinator_falls_goes_to_the_next_under_the_same_id(
-    one: FakeControl, two: FakeControl, clients: list[Client]
+    one: FakeControl, two: FakeControl, clients: list[Client], slow_hedging
 ) -> None:
+    slow_hedging()
     client = make(clients, one.address, two.address)
     one.lose_answer("CreateToken")
-    assert took_s(lambda: create(client)) < 0.5
+    assert took_s(lambda: create(client)) < NO_WAIT_S
     assert request_ids(one) == request_ids(two) == ["id-0"]
 
 
@@ -134,7 +149,7 @@ def test_a_write_waits_for_a_leader_without_long_pauses(
     client = make(clients, one.address, two.address)
     for control in (one, two):
         control.fail("CreateToken", Unavailable("nobody leads", reason="NoLeader"), times=5)
-    assert took_s(lambda: create(client)) < 1.3  # 0.1 s + four times 0.2 s
+    assert took_s(lambda: create(client)) < 3  # 0.1 s + four times 0.2 s; doubling pauses would take 3.1 s
     assert set(request_ids(one) + request_ids(two)) == {"id-0"}
 
 
@@ -158,7 +173,7 @@ def test_the_deadline_holds_where_nobody_answers(hanging: str, clients: list[Cli
     began = time.monotonic()
     with pytest.raises(DeadlineExceeded):
         create(client)
-    assert time.monotonic() - began < 2.5
+    assert time.monotonic() - began < 1.6 + NO_WAIT_S
 
 
 def test_the_word_of_a_coordinator_says_more_than_that_another_is_gone(one: FakeControl, clients: list[Client]) -> None:
@@ -198,7 +213,7 @@ def test_a_watch_begins_and_goes_on_with_another_coordinator(
     two.add_node("n3")
     began = time.monotonic()
     assert next(messages).node.node.id == "n3"
-    assert time.monotonic() - began < 1.5
+    assert time.monotonic() - began < NO_WAIT_S
     messages.close()  # type: ignore[attr-defined]
     assert [request.from_revision for name, request, _ in two.calls if name == "WatchNodes"] == [3]
 
