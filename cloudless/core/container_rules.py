@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from cloudless.core.env_rules import env_violations, text_violations
 from cloudless.core.image_rules import source_violations
 from cloudless.core.labels import is_dns_label
 from cloudless.core.quantity import format_bitrate, format_bytes, format_cpu
@@ -15,7 +16,6 @@ from cloudless.core.spec import (
     Capabilities,
     Container,
     ContainerPort,
-    EnvVar,
     ExecProbe,
     HttpProbe,
     Probe,
@@ -23,13 +23,11 @@ from cloudless.core.spec import (
     Resources,
     SecurityContext,
 )
-from cloudless.core.violations import Violation, bounded, duration, printable
-from cloudless.core.volume_rules import SIZE_LIMIT_BYTES_MIN, is_file_name, mounts_violations
+from cloudless.core.violations import Violation, bounded, duration
+from cloudless.core.volume_rules import SIZE_LIMIT_BYTES_MIN, mounts_violations
 
 CONTAINERS_MAX: Final = 32
-ENV_MAX: Final = 1000
 PORTS_MAX: Final = 100
-TEXT_BYTES_MAX: Final = 128 * 2**10  # of one argument or variable, as Linux limits it
 AMOUNT_MAX: Final = 2**60
 MEMORY_LIMIT_BYTES_MIN: Final = 2**20
 EGRESS_LIMIT_BPS_MIN: Final = 64_000
@@ -44,7 +42,6 @@ CAPABILITIES: Final = frozenset(
 )
 RUNTIME_CLASSES: Final = (*CONTAINER_CLASSES, "process", "wasm")
 
-_ENV_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")
 _PORT_NAME: Final = re.compile(r"(?=.*[a-z])[a-z0-9](?:[a-z0-9-]{0,13}[a-z0-9])?")
 _HEADER_NAME: Final = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 
@@ -90,11 +87,11 @@ def container_violations(container: Container, path: str) -> Iterator[Violation]
     yield from _source(container, path)
     for field in ("process", "command", "args"):
         for index, text in enumerate(getattr(container, field)):
-            yield from _text(text, f"{path}.{field}[{index}]")
+            yield from text_violations(text, f"{path}.{field}[{index}]")
     if container.working_dir and not container.working_dir.startswith("/"):
         yield Violation(f"{path}.workingDir", f"{container.working_dir!r} is not absolute", "start it with /")
-    yield from _text(container.working_dir, f"{path}.workingDir")
-    yield from _env(container, path)
+    yield from text_violations(container.working_dir, f"{path}.workingDir")
+    yield from env_violations(container, path)
     yield from source_violations(container, path)
     yield from mounts_violations(container, path)
     yield from _ports(container.ports, f"{path}.ports")
@@ -133,50 +130,6 @@ def _source(container: Container, path: str) -> Iterator[Violation]:
             if getattr(container, field) and (field == "command" or not container.module):
                 written = "args" if container.module else "process"
                 yield Violation(f"{path}.{field}", f"{field} requires an image", f"write the whole argv in {written}")
-
-
-def _text(text: str, path: str) -> Iterator[Violation]:
-    yield from printable(text, path)
-    if len(text) > TEXT_BYTES_MAX:
-        yield Violation(path, "the text is too long", f"use at most {format_bytes(TEXT_BYTES_MAX)}")
-
-
-def _env(container: Container, path: str) -> Iterator[Violation]:
-    if len(container.env) > ENV_MAX:
-        yield Violation(f"{path}.env", f"{len(container.env)} variables are too many", f"use at most {ENV_MAX}")
-    seen: dict[str, int] = {}
-    for index, variable in enumerate(container.env):
-        here = f"{path}.env[{index}]"
-        if not variable.name:
-            yield Violation(f"{here}.name", "a name is required", "name the variable")
-        elif _ENV_NAME.fullmatch(variable.name) is None:
-            remedy = "use letters, digits, _, . and -, not starting with a digit"
-            yield Violation(f"{here}.name", f"{variable.name[:80]!r} is not a valid variable name", remedy)
-        elif variable.name in seen:
-            first = f"{path}.env[{seen[variable.name]}]"
-            yield Violation(f"{here}.name", f"{variable.name!r} is already set by {first}", "remove one of the two")
-        seen.setdefault(variable.name, index)
-        yield from _text(variable.value, f"{here}.value")
-        if variable.value_from is not None:
-            yield from _source_of(variable, here, is_image=not (container.process or container.module))
-
-
-def _source_of(variable: EnvVar, path: str, *, is_image: bool) -> Iterator[Violation]:
-    here = f"{path}.valueFrom"
-    reference = variable.value_from.secret_key_ref if variable.value_from is not None else None
-    if reference is None:
-        yield Violation(here, "the source of the value is missing", "write secretKeyRef: {name: SECRET, key: KEY}")
-        return
-    if variable.value:
-        yield Violation(here, "a variable has a value or a source, not both", "remove one of the two")
-    if not is_image:
-        yield Violation(here, "only containers with an image can use secrets", "set a literal value")
-    if not is_dns_label(reference.name):
-        what = f"{reference.name[:80]!r} is not a valid secret name" if reference.name else "a name is required"
-        yield Violation(f"{here}.secretKeyRef.name", what, "name a secret of the workload's namespace")
-    if not is_file_name(reference.key):
-        what = f"{reference.key[:80]!r} is not a valid secret key" if reference.key else "a key is required"
-        yield Violation(f"{here}.secretKeyRef.key", what, "list its keys with: cloudlessctl secret describe NAME")
 
 
 def _ports(ports: Sequence[ContainerPort], path: str) -> Iterator[Violation]:
@@ -273,7 +226,7 @@ def command_violations(program: ExecProbe, path: str) -> Iterator[Violation]:
     if not program.command or not program.command[0]:
         yield Violation(f"{path}.command", "a command is required", "write it as a list of words")
     for index, text in enumerate(program.command):
-        yield from _text(text, f"{path}.command[{index}]")
+        yield from text_violations(text, f"{path}.command[{index}]")
 
 
 def _probe_port(text: str, ports: Sequence[ContainerPort], path: str) -> Iterator[Violation]:

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from cloudless.core.labels import is_dns_label
+from cloudless.core.labels import is_dns_name
 from cloudless.core.spec import Container, ImagePullPolicy, SecretReference
 from cloudless.core.violations import Violation
 
@@ -50,7 +50,7 @@ def pull_secret_violations(references: tuple[SecretReference, ...], path: str) -
     seen: set[str] = set()
     for index, reference in enumerate(references):
         here = f"{path}[{index}].name"
-        if not is_dns_label(reference.name):
+        if not is_dns_name(reference.name):
             what = f"{reference.name[:80]!r} is not a valid secret name" if reference.name else "a name is required"
             yield Violation(here, what, "name a secret of the workload's namespace")
         elif reference.name in seen:

@@ -6,6 +6,7 @@ import re
 from typing import Final
 
 NAME_LENGTH_MAX: Final = 63
+DNS_NAME_LENGTH_MAX: Final = 253
 RESTRICTED: Final = ("restricted/", "cloudless.dev/")  # how labels of nodes begin that no device gives itself
 # Of what was a service of a Compose file: Docker's own labels.
 COMPOSE_PROJECT: Final = "com.docker.compose.project"
@@ -13,6 +14,7 @@ COMPOSE_SERVICE: Final = "com.docker.compose.service"
 
 _DNS_LABEL: Final = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?")
 _DNS_NAME: Final = re.compile(rf"{_DNS_LABEL.pattern}(?:\.{_DNS_LABEL.pattern})*")
+_SUBDOMAIN: Final = re.compile(r"[a-z0-9](?:[a-z0-9-]*[a-z0-9])?(?:\.[a-z0-9](?:[a-z0-9-]*[a-z0-9])?)*")
 _PART: Final = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9_.-]{0,61}[A-Za-z0-9])?")
 
 # Names and keys come again and again. Those that were found valid lately are found here, for a tenth of the cost.
@@ -24,6 +26,11 @@ _keys: Final[set[str]] = set()
 def is_dns_label(text: str) -> bool:
     """At most 63 of a-z, 0-9 and `-`, with a letter or digit at both ends."""
     return text in _names or (_DNS_LABEL.fullmatch(text) is not None and _keep(text, _names))
+
+
+def is_dns_name(text: str) -> bool:
+    """At most 253 of a-z, 0-9, `-` and `.`, as Kubernetes names config maps and secrets."""
+    return len(text) <= DNS_NAME_LENGTH_MAX and _SUBDOMAIN.fullmatch(text) is not None
 
 
 def is_label_key(text: str) -> bool:

@@ -29,9 +29,13 @@ _HOW: Final = (
 )
 
 
-def validate_secret(metadata: Metadata, type: str, data: Mapping[str, bytes]) -> tuple[Violation, ...]:
-    """Everything that is wrong with the secret; empty when it is well formed."""
-    return (*validate_metadata(metadata), *_copies(metadata), *_content(type, data))
+def validate_secret(
+    metadata: Metadata, type: str, data: Mapping[str, bytes], *, may_be_empty: bool = False
+) -> tuple[Violation, ...]:
+    """Everything that is wrong with the secret; empty when it is well formed. `may_be_empty`: the caller knows that
+    missing data is intended, and not the result of writing back a secret that was read without its values."""
+    content = () if may_be_empty and type == OPAQUE and not data else _content(type, data)
+    return (*validate_metadata(metadata, dotted=True), *_copies(metadata), *content)
 
 
 def _copies(metadata: Metadata) -> Iterator[Violation]:
@@ -58,7 +62,7 @@ def _content(type: str, data: Mapping[str, bytes]) -> Iterator[Violation]:
     if type == REGISTRY:
         yield from _registry(data)
     elif not data:
-        yield Violation("data", "there is no data", "write `key: value` lines under it")
+        yield Violation("data", "there is no data", "write `key: value` lines under it, or {} for an empty secret")
     elif missing := [key for key in _KEYS_OF[type] if key not in data]:
         yield Violation("data", f"{' and '.join(missing)} is missing", f"a secret of type {type} requires it")
 

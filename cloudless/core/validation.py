@@ -18,9 +18,10 @@ from cloudless.core.container_rules import (
     security_violations,
 )
 from cloudless.core.egress_rules import egress_violations
+from cloudless.core.env_rules import downward_violations
 from cloudless.core.image_rules import pull_secret_violations
 from cloudless.core.job_rules import job_violations
-from cloudless.core.labels import NAME_LENGTH_MAX, is_dns_label, is_label_key, is_label_value
+from cloudless.core.labels import NAME_LENGTH_MAX, is_dns_label, is_dns_name, is_label_key, is_label_value
 from cloudless.core.lease_rules import lease_violations
 from cloudless.core.placement_rules import neighbour_violations
 from cloudless.core.rollout_rules import rollout_violations, too_few
@@ -59,6 +60,7 @@ ANNOTATIONS_LENGTH_MAX: Final = 64 * 2**10
 TOPOLOGY_WORDS: Final = ("node", "zone", "region")
 
 _NAME_REMEDY: Final = f"use at most {NAME_LENGTH_MAX} of a-z, 0-9 and -, with a letter or digit at both ends"
+_DOTTED_REMEDY: Final = "use at most 253 of a-z, 0-9, - and ., with a letter or digit at both ends"
 _KEY_REMEDY: Final = "use letters, digits, -, _ and . (at most 63), with an optional prefix as in example.com/name"
 _VALUE_REMEDY: Final = "use at most 63 letters, digits, -, _ and ., with a letter or digit at both ends"
 
@@ -68,9 +70,11 @@ def validate(metadata: Metadata, spec: WorkloadSpec) -> tuple[Violation, ...]:
     return validate_metadata(metadata) + validate_spec(spec)
 
 
-def validate_metadata(metadata: Metadata) -> tuple[Violation, ...]:
-    """The part of `validate` that is about the metadata."""
-    found = validate_name(metadata.name, "metadata.name")
+def validate_metadata(metadata: Metadata, *, dotted: bool = False) -> tuple[Violation, ...]:
+    """The part of `validate` that is about the metadata. `dotted`: the name may be a DNS name, not only a label."""
+    found = () if dotted and is_dns_name(metadata.name) else validate_name(metadata.name, "metadata.name")
+    if found and dotted:
+        found = (Violation(found[0].path, found[0].message, _DOTTED_REMEDY),)
     if metadata.namespace:
         found += validate_name(metadata.namespace, "metadata.namespace")
     found += validate_labels(metadata.labels, "metadata.labels")
@@ -139,6 +143,7 @@ def _spec(spec: WorkloadSpec) -> Iterator[Violation]:
     yield from replica_violations(spec)
     yield from egress_violations(spec)
     yield from volumes_violations(spec, "spec")
+    yield from downward_violations(spec)
     yield from pull_secret_violations(spec.image_pull_secrets, "spec.imagePullSecrets")
     yield from _placement(spec.placement)
     yield from _restart_policy(spec.restart_policy)

@@ -2,32 +2,65 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from cloudless.core.labels import is_dns_label
+from cloudless.core.file_rules import (
+    file_volume_violations,
+    is_file_volume,
+    is_key,
+    mode_violations,
+    path_parts,
+    relative_path_problem,
+)
+from cloudless.core.labels import is_dns_label, is_dns_name, is_label_key, is_label_value
 from cloudless.core.quantity import format_bytes
-from cloudless.core.spec import Container, Volume, WorkloadSpec
+from cloudless.core.spec import (
+    Container,
+    PersistentVolumeSource,
+    Volume,
+    VolumeMount,
+    WorkloadSpec,
+    all_containers,
+    containers_by_path,
+)
 from cloudless.core.violations import Violation, printable
 
-VOLUMES_MAX: Final = 32
-FILES_MAX: Final = 256
-FILES_BYTES_MAX: Final = 64 * 2**10  # they are in every revision of the workload
+VOLUMES_MAX: Final = 256
 MOUNT_PATH_LENGTH_MAX: Final = 1024
 SIZE_LIMIT_BYTES_MIN: Final = 2**20  # an empty file system needs some of it
 SIZE_LIMIT_BYTES_MAX: Final = 2**50
 
 # The kernel's own, and what every container has of them.
 _KERNEL: Final = ("/proc", "/sys", "/dev")
-
-
-_FILE_NAME: Final = re.compile(r"(?!\.\.?\Z)[-._a-zA-Z0-9]{1,253}", re.ASCII)  # as Kubernetes has keys
+_KINDS: Final = {
+    "ephemeral": "ephemeral",
+    "persistent": "persistent",
+    "config": "config",
+    "configMap": "config_map",
+    "secret": "secret",
+    "projected": "projected",
+    "hostPath": "host_path",
+}
 
 
 def is_file_name(name: str) -> bool:
     """Whether a file of a volume may have this name, or a secret this key."""
-    return _FILE_NAME.fullmatch(name) is not None
+    return is_key(name)
+
+
+def mount_target(path: str) -> str:
+    """An absolute mount path without repeated or trailing slashes and `.`."""
+    return "/" + "/".join(path_parts(path))
+
+
+def volume_mount_problem(path: str) -> str:
+    """Why a manifest cannot mount a volume there; empty if it can. Unlike an image, it may mount in /dev and /sys."""
+    if not path.startswith("/"):
+        return "is not absolute"
+    target = mount_target(path)
+    problem = mount_path_problem(target)
+    return "" if problem == "is reserved for the kernel" and path_parts(target)[0] != "proc" else problem
 
 
 def mount_path_problem(path: str) -> str:
@@ -52,6 +85,8 @@ def volumes_violations(spec: WorkloadSpec, path: str) -> Iterator[Violation]:
     if len(spec.volumes) > VOLUMES_MAX:
         yield Violation(here, f"{len(spec.volumes)} volumes are too many", f"use at most {VOLUMES_MAX}")
     names: dict[str, int] = {}
+    by_name = {volume.name: volume for volume in spec.volumes}
+    containers = {container.name for container in all_containers(spec)}
     for index, volume in enumerate(spec.volumes):
         one = f"{here}[{index}]"
         if not is_dns_label(volume.name):
@@ -64,48 +99,61 @@ def volumes_violations(spec: WorkloadSpec, path: str) -> Iterator[Violation]:
             yield Violation(f"{one}.name", f"the name {volume.name!r} is already used by {first}", "rename one")
         names.setdefault(volume.name, index)
         yield from _kind(volume, one)
+        yield from file_volume_violations(volume, one, containers=containers)
+        if volume.persistent is not None:
+            yield from _persistent(volume.persistent, spec, by_name, f"{one}.persistent")
     yield from _size(spec.shm_size_bytes, f"{path}.shmSize")
     if spec.shm_size_bytes and spec.security_context is not None and spec.security_context.host_ipc:
         yield Violation(f"{path}.shmSize", "with hostIPC, /dev/shm is the node's", "remove one of the two")
-    for number, container in enumerate(spec.containers):
+    for place, container in containers_by_path(spec):
         for index, mount in enumerate(container.volume_mounts):
-            if mount.name and mount.name not in names:
-                known = ", ".join(name for name in names if name) or "none"
-                what = f"the workload has no volume {mount.name[:80]!r}"
-                yield Violation(
-                    f"{path}.containers[{number}].volumeMounts[{index}].name", what, f"it has {known}; see {here}"
-                )
+            one = f"{path}{place.removeprefix('spec')}.volumeMounts[{index}]"
+            yield from _mounted(mount, by_name, one, volumes=here)
+
+
+def _mounted(mount: VolumeMount, by_name: Mapping[str, Volume], path: str, *, volumes: str) -> Iterator[Violation]:
+    volume, target = by_name.get(mount.name), mount_target(mount.mount_path)
+    if volume is None:
+        if mount.name:
+            known = ", ".join(name for name in by_name if name)[:400] or "none"
+            what = f"the workload has no volume {mount.name[:80]!r}"
+            yield Violation(f"{path}.name", what, f"it has {known}; see {volumes}")
+    elif volume.host_path is None and (target in ("/dev", "/sys") or target.startswith("/sys/")):
+        what = f"{target[:80]!r} is reserved for the kernel"
+        yield Violation(f"{path}.mountPath", what, "write a directory in the container, such as /data")
 
 
 def _kind(volume: Volume, path: str) -> Iterator[Violation]:
-    kinds = [name for name in ("ephemeral", "config", "secret") if getattr(volume, name) is not None]
+    kinds = [key for key, attribute in _KINDS.items() if getattr(volume, attribute) is not None]
     if len(kinds) != 1:
         what = f"a volume has one kind, not {' and '.join(kinds)}" if kinds else "a volume needs a kind"
-        yield Violation(path, what, "write one of ephemeral: {}, config: {files: {...}} and secret: {name: ...}")
-        return
-    if volume.ephemeral is not None:
+        yield Violation(path, what, f"write one of {', '.join(_KINDS)}, as in ephemeral: {{}}")
+    elif volume.ephemeral is not None:
         yield from _size(volume.ephemeral.size_limit_bytes, f"{path}.ephemeral.sizeLimit")
-    if volume.secret is not None and not is_dns_label(volume.secret.name):
-        what = f"{volume.secret.name[:80]!r} is not a secret's name" if volume.secret.name else "a name is required"
-        yield Violation(f"{path}.secret.name", what, "name a secret of the workload's namespace")
-    if volume.config is not None:
-        yield from _files(volume.config.files, f"{path}.config.files")
+        yield from mode_violations(volume.ephemeral.mode, f"{path}.ephemeral.mode", highest=0o7777)
 
 
-def _files(files: Mapping[str, str], path: str) -> Iterator[Violation]:
-    if not files:
-        yield Violation(path, "there are no files", "write `name: text` lines under it")
-    size_bytes = sum(len(name.encode()) + len(text.encode()) for name, text in files.items())
-    if size_bytes > FILES_BYTES_MAX or len(files) > FILES_MAX:
-        what = f"{size_bytes} bytes in {len(files)} files are too many"
-        yield Violation(
-            path, what, f"use at most {FILES_BYTES_MAX} bytes in {FILES_MAX} files; put larger data in an image"
-        )
-    for name in sorted(files):
-        if not is_file_name(name):
+def _persistent(
+    source: PersistentVolumeSource, spec: WorkloadSpec, by_name: Mapping[str, Volume], path: str
+) -> Iterator[Violation]:
+    if bool(source.name) == (source.per_replica is not None):
+        yield Violation(path, "exactly one of name and perReplica is required", "write name: VOLUME, or perReplica: {}")
+    elif source.per_replica is not None:
+        if spec.ordinals is None:
             yield Violation(
-                f"{path}.{name[:80]}", f"{name[:80]!r} is not a valid file name", "use letters, digits, -, _ and ."
+                f"{path}.perReplica", "a volume for each replica needs ordinals", "add ordinals: {} to spec"
             )
+        yield from _size(source.per_replica.size_bytes, f"{path}.perReplica.size")
+        for key, value in source.per_replica.labels.items():
+            if not is_label_key(key) or not is_label_value(value):
+                what = f"{key[:80]}={value[:80]} is not a label"
+                yield Violation(f"{path}.perReplica.labels", what, "write it like app: web")
+    elif not is_dns_name(source.name):
+        what = f"{source.name[:80]!r} is not a valid volume name"
+        yield Violation(f"{path}.name", what, "name a Volume of the workload's namespace")
+    if source.copy_from and not is_file_volume(by_name.get(source.copy_from, Volume())):
+        what = f"the workload has no file volume {source.copy_from[:80]!r}"
+        yield Violation(f"{path}.copyFrom", what, "name one of its config, configMap, secret or projected volumes")
 
 
 def mounts_violations(container: Container, path: str) -> Iterator[Violation]:
@@ -124,14 +172,19 @@ def mounts_violations(container: Container, path: str) -> Iterator[Violation]:
         if not mount.name:
             yield Violation(f"{one}.name", "a name is required", "name one of the workload's volumes")
         yield from printable(mount.mount_path, f"{one}.mountPath")
-        if problem := mount_path_problem(mount.mount_path):
+        target = mount_target(mount.mount_path)
+        if problem := volume_mount_problem(mount.mount_path):
             what = f"{mount.mount_path[:80]!r} {problem}" if mount.mount_path else "a path is required"
             yield Violation(f"{one}.mountPath", what, "write a directory in the container, such as /data")
-        elif mount.mount_path in paths:
-            first = f"{here}[{paths[mount.mount_path]}]"
-            what = f"{mount.mount_path[:80]!r} is already used by {first}"
+        elif target in paths:
+            what = f"{mount.mount_path[:80]!r} is already used by {here}[{paths[target]}]"
             yield Violation(f"{one}.mountPath", what, "use another directory")
-        paths.setdefault(mount.mount_path, index)
+        paths.setdefault(target, index)
+        if mount.sub_path and mount.sub_path_expr:
+            yield Violation(one, "a mount has subPath or subPathExpr, not both", "remove one of the two")
+        for key, text in (("subPath", mount.sub_path), ("subPathExpr", mount.sub_path_expr)):
+            if problem := relative_path_problem(text):
+                yield Violation(f"{one}.{key}", f"{text[:80]!r} {problem}", "write a path within the volume")
 
 
 def _size(size_bytes: int, path: str) -> Iterator[Violation]:

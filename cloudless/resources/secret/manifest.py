@@ -43,7 +43,8 @@ class SecretManifest(Document):
     def decode(cls, reader: Reader) -> Self:
         metadata, type, texts = reader.metadata(), reader.text("type") or OPAQUE, _entries(reader, TEXTS)
         data = _entries(reader, DATA) | texts
-        for violation in () if reader.failed else validate_secret(metadata, type, data):
+        stated = DATA in reader.root.items or TEXTS in reader.root.items
+        for violation in () if reader.failed else validate_secret(metadata, type, data, may_be_empty=stated):
             path = violation.path
             key = path.removeprefix(f"{DATA}.")
             if path.startswith(DATA) and (key in texts or (texts and key == path)):

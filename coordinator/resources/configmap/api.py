@@ -96,7 +96,7 @@ class ConfigMaps:
 
 def _key(request: Any) -> tuple[str, str]:
     metadata = Metadata(request.name, namespace_or_default(request.namespace))
-    refuse_violations(validate_metadata(metadata))
+    refuse_violations(validate_metadata(metadata, dotted=True))
     return metadata.namespace, metadata.name
 
 

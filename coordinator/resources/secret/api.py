@@ -31,12 +31,13 @@ from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.core import selectors
-from cloudless.core.labels import NAME_LENGTH_MAX, is_dns_label
+from cloudless.core.labels import NAME_LENGTH_MAX, is_dns_label, is_dns_name
 from cloudless.core.model import Role
 from cloudless.core.replacing import replace
 from cloudless.core.secret import Secret, SecretRecord
 from cloudless.core.secret_rules import validate_secret
 from cloudless.core.spec import Metadata
+from cloudless.core.violations import Violation
 from cloudless.errors import Conflict, NotFound
 
 log = structlog.get_logger(__name__)
@@ -54,7 +55,12 @@ class Secrets:
         metadata = from_proto(request.metadata, Metadata)
         metadata = replace(metadata, namespace=namespace_or_default(metadata.namespace))
         data = dict(request.data)
-        refuse_violations(validate_secret(metadata, request.type, data))
+        # A secret is read without its values, so writing it back must not erase them.
+        before = self._backend.state.table(SecretRecord).get((metadata.namespace, metadata.name))
+        if not data and before is not None and before.secret.entries:
+            what = f"there is no data, and secret {metadata.name} has some"
+            refuse_violations((Violation("data", what, "to empty it, delete it first"),))
+        refuse_violations(validate_secret(metadata, request.type, data, may_be_empty=True))
         if request.dry_run:
             state = self._backend.state
             command = proposals.put_secret(state, self._envelope, metadata, request.type, data)
@@ -96,7 +102,7 @@ class Secrets:
 
     async def DeleteSecret(self, request: Any, context: Any) -> Any:
         namespace, name = namespace_or_default(request.namespace), required(request.name, "name")
-        if not (is_dns_label(namespace) and is_dns_label(name)):
+        if not (is_dns_label(namespace) and is_dns_name(name)):
             raise _missing(namespace, name)
         # Whether it is there is for the log to say: a repeat of the call gets the first answer.
         await self._backend.write(DeleteSecret(namespace, name))

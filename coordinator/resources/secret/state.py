@@ -16,7 +16,7 @@ from cloudless.coordinator.core.preconditions import DECIDED_BEFORE
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key, Table
 from cloudless.coordinator.core.transition import Transition
-from cloudless.core.labels import is_dns_label
+from cloudless.core.labels import is_dns_label, is_dns_name
 from cloudless.core.model import Severity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
@@ -90,7 +90,7 @@ def master_key_of(state: State) -> int:
 def put_secret(t: Transition, command: PutSecret) -> ApplyResult:
     secret, sealed = command.secret, command.sealed
     metadata = secret.metadata
-    if not is_dns_label(metadata.name) or not is_dns_label(metadata.namespace):
+    if not is_dns_name(metadata.name) or not is_dns_label(metadata.namespace):
         raise InvalidArgument(f"{metadata.namespace!r}/{metadata.name!r} is no secret's name", reason="BadName")
     if not sealed.data or not sealed.data_key or len(sealed.data) > SEALED_BYTES_MAX:
         raise InvalidArgument(f"secret {metadata.name} has no data, or too much", reason="BadSecret")
@@ -169,8 +169,14 @@ def _tell(
     t.emit(f"security.secret_{word}", resource, description, namespace=metadata.namespace, severity=severity)
 
 
+def _schema_of(command: PutSecret) -> int:
+    """Older coordinators reject names that are not DNS labels."""
+    name = command.secret.metadata.name
+    return 14 if is_dns_name(name) and not is_dns_label(name) else 5
+
+
 COMMANDS: Final = (
-    CommandType(PutSecret, put_secret, since=5),
+    CommandType(PutSecret, put_secret, since=5, needs=_schema_of),
     CommandType(DeleteSecret, delete_secret, since=5),
     CommandType(RotateMasterKey, rotate_master_key, since=5),
 )

@@ -239,8 +239,8 @@ CASES: dict[str, tuple[str, str, int, str, str, str]] = {
         "'A' is already set by spec.containers[0].env[0]", "remove one of the two",
     ),
     "bad variable name": (
-        "", "      env: [{name: 1A, value: x}]\n", 9, "spec.containers[0].env[0].name",
-        "'1A' is not a valid variable name", "use letters, digits, _, . and -, not starting with a digit",
+        "", "      env: [{name: A=B, value: x}]\n", 9, "spec.containers[0].env[0].name",
+        "'A=B' is not a valid variable name", "use at most 1024 printable characters other than =",
     ),
     "port out of range": (
         "", "      ports: [{containerPort: 70000}]\n", 9, "spec.containers[0].ports[0].containerPort",
@@ -487,12 +487,12 @@ CASES: dict[str, tuple[str, str, int, str, str, str]] = {
     ),
     "volume without a kind": (
         "", "  volumes: [{name: data}]\n", 9, "spec.volumes[0]", "a volume needs a kind",
-        "write one of ephemeral: {}, config: {files: {...}} and secret: {name: ...}",
+        "write one of ephemeral, persistent, config, configMap, secret, projected, hostPath, as in ephemeral: {}",
     ),
     "volume of two kinds": (
         "", "  volumes: [{name: data, ephemeral: {}, secret: {name: a}}]\n", 9, "spec.volumes[0]",
         "a volume has one kind, not ephemeral and secret",
-        "write one of ephemeral: {}, config: {files: {...}} and secret: {name: ...}",
+        "write one of ephemeral, persistent, config, configMap, secret, projected, hostPath, as in ephemeral: {}",
     ),
     "volume of no files": (
         "", "  volumes: [{name: data, config: {}}]\n", 9, "spec.volumes[0].config.files", "there are no files",
