@@ -52,6 +52,10 @@ _MISSED: Final[Mapping[str, tuple[str, str]]] = {
     ),
     "containerd.pids-limit": ("process limits of containers are not enforced", "mount the pids cgroup controller"),
     "containerd.host-ports": ("host ports of containers are not forwarded", "apt-get install nftables"),
+    "containerd.persistent-volumes": (
+        "this node cannot hold persistent volumes",
+        "apt-get install e2fsprogs xfsprogs, then modprobe loop",
+    ),
     "containerd.services": (
         "services have no virtual IPs on this node",
         "apt-get install nftables; the kernel must support it too",

@@ -39,6 +39,7 @@ _EXAMPLES: Final = """examples:
   cloudless-agent owner show
   cloudless-agent owner set --share 0.5 --hours '22:00-06:00,Sat-Sun 00:00-24:00'
   cloudless-agent owner set --battery-floor-percent 40 --allow-metered false
+  cloudless-agent owner set --disk 100Gi
   cloudless-agent owner set --unset hours
   cloudless-agent owner pause --for 2h
   cloudless-agent owner resume
@@ -222,6 +223,8 @@ def _as_json(config: AgentConfig, terms: Terms) -> dict[str, Any]:
         "allowMetered": terms.allow_metered,
         "namespaces": terms.namespaces,
         "allowPrivileged": terms.allow_privileged,
+        "allowVolumes": terms.allow_volumes,
+        "diskBytes": terms.disk_bytes,
     }
 
 
@@ -250,7 +253,16 @@ def _described(config: AgentConfig, terms: Terms) -> list[tuple[str, str]]:
         ("metered link", "new work is accepted" if terms.allow_metered else "no new work"),
         ("namespaces", ", ".join(terms.namespaces) or "all"),
         ("privileged", "allowed" if terms.allow_privileged else "not allowed"),
+        ("volumes", _volumes(terms)),
     ]
+
+
+def _volumes(terms: Terms) -> str:
+    if not terms.allow_volumes:
+        return "no new volumes"
+    if terms.disk_bytes:
+        return f"at most {quantity.format_bytes(terms.disk_bytes)} of disk space"
+    return f"at most {terms.share / 2:.0%} of the disk space that was free at the first start"
 
 
 def _hours(config: AgentConfig, terms: Terms) -> str:

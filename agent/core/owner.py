@@ -36,10 +36,17 @@ class Terms:
     allow_metered: bool = False
     namespaces: tuple[str, ...] = ()
     allow_privileged: bool = False
+    allow_volumes: bool = True
+    disk_bytes: int = 0
 
     @property
     def limits_capacity(self) -> bool:
         return self.share < 1 or bool(self.cpu_millis or self.memory_bytes)
+
+    def volume_bytes(self, *, offered_bytes: int) -> int:
+        """The disk space lent for volumes. `offered_bytes`: the owner's share of the disk, half of which is left for
+        images and replicas unless the owner states an amount."""
+        return (self.disk_bytes or offered_bytes // 2 // 2**20 * 2**20) if self.allow_volumes else 0
 
     def allows_namespace(self, namespace: str) -> bool:
         return not self.namespaces or namespace in self.namespaces
@@ -105,6 +112,8 @@ def terms(
     allow_metered: bool,
     namespaces: tuple[str, ...],
     allow_privileged: bool,
+    allow_volumes: bool = True,
+    disk_bytes: int = 0,
 ) -> Terms:
     """Checked terms. Raises ValueError for hours that are none and a resume level that is below the floor."""
     resume = battery_resume_percent
@@ -123,6 +132,8 @@ def terms(
         allow_metered=allow_metered,
         namespaces=tuple(sorted(set(namespaces))),
         allow_privileged=allow_privileged,
+        allow_volumes=allow_volumes,
+        disk_bytes=disk_bytes,
     )
 
 

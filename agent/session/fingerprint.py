@@ -20,6 +20,7 @@ from cloudless.agent.owner.enforcer import OwnerRules
 from cloudless.agent.owner.watcher import OwnerWatch
 from cloudless.agent.runtime_discovery import Runtimes
 from cloudless.agent.session.client import Session
+from cloudless.agent.volumes.filesystems import FEATURE
 from cloudless.clock import Clock
 from cloudless.config import AgentConfig
 from cloudless.core.model import DeviceInfo, NodeUsage
@@ -48,12 +49,16 @@ class DeviceWatch:
             described = await runtimes.describe()
             config = dataclasses.replace(self._config, owner=owner.limits)
             found = await asyncio.to_thread(device.detect, config, described, clock=self._clock)
-            self.known = dataclasses.replace(found, labels=self._config.labels, owner=owner.told)
+            self.known = dataclasses.replace(found, labels=self._config.labels)
+            self.take_owner(owner)
             self._add_overlay()
 
     def take_owner(self, owner: OwnerWatch) -> None:
         """The owner's terms, as they are now."""
-        self.known = dataclasses.replace(self.known, owner=owner.told)
+        known, lent_bytes = self.known, 0
+        if owner.terms is not None and any(each.name == FEATURE and each.available for each in known.features):
+            lent_bytes = owner.terms.volume_bytes(offered_bytes=known.capacity.storage_bytes)
+        self.known = dataclasses.replace(known, owner=dataclasses.replace(owner.told, volume_bytes=lent_bytes))
 
     def take_overlay(self, overlay: Overlay | None) -> None:
         """What is true of the overlay now; None: there is none."""

@@ -39,6 +39,13 @@ class OwnerTermsConfig:
         "Allow workloads with host access: privileged mode, the host's network, PID or IPC namespace, or capabilities "
         "such as SYS_ADMIN.",
     )
+    allow_volumes: bool = setting(True, "Accept new persistent volumes; existing ones are kept either way.")
+    disk_bytes: int = setting(
+        0,
+        "Disk space lent for persistent volumes; 0: half of the configured share of the space that was free in "
+        "data_dir at the first start.",
+        kinds.SIZE_OR_NONE,
+    )
 
 
 @dataclasses.dataclass(frozen=True)

@@ -13,6 +13,7 @@ from pathlib import Path
 from cloudless.agent.network import egress, families, isolation, load_balancer, ports, shaping
 from cloudless.agent.runtime.containerd import apparmor, cgroups, classes, idmap, init, profiles, security, storage
 from cloudless.agent.runtime.containerd.spec import APP_ARMOR_PROFILE, CONTROLLERS, Host
+from cloudless.agent.volumes import filesystems
 from cloudless.core.model import Feature
 from cloudless.core.security_rules import USER_NAMESPACES_FEATURE, is_profile_name
 from cloudless.errors import FailedPrecondition
@@ -131,6 +132,12 @@ def features(
         _feature("containerd.volume-files", True, "from the manifest and from secrets", ""),
         _feature("containerd.secret-variables", True, "from memory", ""),
         _feature("containerd.volume-from-image", True, "copied at the first start", ""),
+        _feature(
+            filesystems.FEATURE,
+            not (cause := filesystems.why_unavailable()),
+            f"{' and '.join(filesystems.available())} on loop devices",
+            cause,
+        ),
         _feature("containerd.shm-size", True, "tmpfs shared by the replica", ""),
         _feature("containerd.init", bool(host.init_program), host.init_program, _NO_INIT),
         _feature("containerd.volume-limit", True, held, ""),

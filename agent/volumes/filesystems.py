@@ -1,0 +1,130 @@
+"""Formats, checks, mounts and grows the file system of a volume. Every function blocks and raises OSError.
+
+XFS is preferred: it allocates inodes on demand, and it grows while mounted with CAP_SYS_ADMIN alone. ext4 serves small
+volumes, of which the XFS log would take too much, and nodes without XFS. It grows while mounted only if the agent has
+CAP_SYS_RESOURCE, which containers and some virtual machines withhold.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import errno
+import os
+import shutil
+import subprocess
+from pathlib import Path
+from typing import Final
+
+from cloudless.agent.volumes import loop
+
+FEATURE: Final = "containerd.persistent-volumes"
+XFS: Final = "xfs"
+EXT4: Final = "ext4"
+XFS_BYTES_MIN: Final = 512 * 2**20
+_PROGRAMS: Final = {XFS: ("mkfs.xfs", "xfs_growfs"), EXT4: ("mkfs.ext4", "e2fsck", "resize2fs")}
+_BLOCK: Final = str(loop.BLOCK_BYTES)
+# Nothing may be discarded: that punches holes into the image, and gives up the space that was reserved for it.
+_FORMAT: Final = {
+    XFS: ("mkfs.xfs", "-q", "-f", "-K", "-s", f"size={_BLOCK}", "-d", "agcount=2"),
+    EXT4: ("mkfs.ext4", "-q", "-F", "-j", "-m", "0", "-b", _BLOCK, "-i", "8192", "-E", "nodiscard,lazy_itable_init=0"),
+}
+_OPTIONS: Final = {XFS: b"", EXT4: b"errors=remount-ro"}
+_MS_NOSUID, _MS_NODEV, _MNT_DETACH = 2, 4, 2
+_FSCK_CORRECTED: Final = (0, 1, 2)
+_TIMEOUT_S: Final = 1800  # a full check of a large volume on a memory card
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+def why_unavailable() -> str:
+    """Why this node cannot have volumes; empty: it can."""
+    if os.geteuid() != 0:
+        return "the agent does not run as root"
+    try:
+        os.close(os.open(loop.CONTROL, os.O_RDWR | os.O_CLOEXEC))
+    except OSError as error:
+        return f"cannot open {loop.CONTROL}: {error.strerror}"
+    return _why_not(EXT4)
+
+
+def available() -> tuple[str, ...]:
+    """The file systems that new volumes can have."""
+    return tuple(kind for kind in (XFS, EXT4) if not _why_not(kind))
+
+
+def _why_not(kind: str) -> str:
+    for program in _PROGRAMS[kind]:
+        if shutil.which(program) is None:
+            return f"{program} is not installed"
+    with contextlib.suppress(OSError):
+        if kind in Path("/proc/filesystems").read_text().split():
+            return ""
+    # the kernel loads a module at the first mount
+    return "" if Path("/lib/modules", os.uname().release, "kernel/fs", kind).is_dir() else f"the kernel has no {kind}"
+
+
+def choose(size_bytes: int) -> str:
+    return XFS if size_bytes >= XFS_BYTES_MIN and not _why_not(XFS) else EXT4
+
+
+def make(kind: str, image: Path) -> None:
+    _run(*_FORMAT[kind], str(image))
+
+
+def check(kind: str, device: str, *, force: bool = False) -> None:
+    """Replays the journal of an unmounted file system, and repairs what is safe to repair. XFS does both when it is
+    mounted, and refuses the mount if it is damaged."""
+    if kind == EXT4:
+        _run("e2fsck", "-p", *(["-f"] if force else []), device, accepted=_FSCK_CORRECTED)
+
+
+def mount(kind: str, device: str, target: Path) -> None:
+    flags = ctypes.c_ulong(_MS_NOSUID | _MS_NODEV)
+    _checked(_libc.mount(device.encode(), os.fsencode(target), kind.encode(), flags, _OPTIONS[kind]))
+
+
+def unmount(target: Path, *, detach: bool = False) -> None:
+    """`detach`: also while files are open in it. Repeatable."""
+    while is_mounted(target):
+        _checked(_libc.umount2(os.fsencode(target), _MNT_DETACH if detach else 0))
+
+
+def is_mounted(target: Path) -> bool:
+    try:
+        return target.stat().st_dev != target.parent.stat().st_dev
+    except FileNotFoundError:
+        return False
+    except OSError as error:
+        if error.errno != errno.EIO:
+            raise
+        return True  # XFS answers nothing else after it has shut down
+
+
+def grow_mounted(kind: str, device: str, target: Path) -> None:
+    """To the size of the device. Repeatable."""
+    if kind == XFS:
+        _run("xfs_growfs", "-d", str(target))
+    else:
+        _run("resize2fs", device)
+
+
+def grow_unmounted(device: str) -> None:
+    """ext4, to the size of the device."""
+    check(EXT4, device, force=True)
+    _run("resize2fs", device)
+
+
+def _checked(result: int) -> None:
+    if result != 0:
+        number = ctypes.get_errno()
+        raise OSError(number, os.strerror(number))
+
+
+def _run(*command: str, accepted: tuple[int, ...] = (0,)) -> None:
+    try:
+        done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=_TIMEOUT_S)
+    except subprocess.TimeoutExpired:
+        raise OSError(errno.ETIMEDOUT, f"{command[0]} timed out") from None
+    if done.returncode not in accepted:
+        words = " ".join((done.stderr or done.stdout).split())[-300:] or f"exit status {done.returncode}"
+        raise OSError(errno.EIO, f"{command[0]} failed: {words}")
