@@ -11,6 +11,7 @@ from cloudless.build import version
 from cloudless.clock import Clock, SystemClock
 from cloudless.config import AgentConfig
 from cloudless.core.model import DeviceClass, DeviceInfo, Feature, RuntimeInfo
+from cloudless.core.spec_schema import SPEC_SCHEMA
 from cloudless.errors import InvalidArgument
 
 
@@ -73,4 +74,5 @@ def detect(
             *(found for _, found in runtimes),
         ),
         addresses=network.addresses(system, bridge=config.runtime.bridge),
+        spec_schema=SPEC_SCHEMA,
     )

@@ -31,6 +31,12 @@ def meets_all(requirements: Iterable[LabelRequirement], labels: Mapping[str, str
     return all(_meets(requirement, labels.get(requirement.key)) for requirement in requirements)
 
 
+def describe_requirements(requirements: Iterable[LabelRequirement]) -> str:
+    """In the syntax of kubectl's --selector: `tier in (a,b),gpu,!spot,cores>4`."""
+    forms = {"In": "{} in ({})", "NotIn": "{} notin ({})", "DoesNotExist": "!{}", "Gt": "{}>{}", "Lt": "{}<{}"}
+    return ",".join(forms.get(each.operator, "{}").format(each.key, ",".join(each.values)) for each in requirements)
+
+
 def _meets(requirement: LabelRequirement, value: str | None) -> bool:
     operator, values = requirement.operator, requirement.values
     if operator in ("In", "NotIn"):

@@ -69,11 +69,13 @@ from cloudless.core.spec import (
     WorkloadType,
 )
 from cloudless.resources import KINDS, Kind
-from cloudless.testing.fakes.fabric_model import device, service
+from cloudless.testing.fakes import fabric_model
+from cloudless.testing.fakes.fabric_model import service
 from cloudless.testing.fakes.job_fabric import job
 
 TRUST_DOMAIN = "golden.local"
 _START_MS = 1_750_000_000_000
+device = partial(fabric_model.device, spec_schema=0)  # as agents reported it when these logs were released
 
 
 def entries() -> list[bytes]:

@@ -14,11 +14,13 @@ from cloudless.coordinator.core.scheduler import attributes, filters, nomination
 from cloudless.coordinator.core.scheduler.affinity import Term, company
 from cloudless.coordinator.core.scheduler.explain import obstacles
 from cloudless.coordinator.core.scheduler.plan import CANDIDATES_SHOWN
-from cloudless.coordinator.core.scheduler.relations import required_about_others, selects
+from cloudless.coordinator.core.scheduler.preferences import node_preferences
+from cloudless.coordinator.core.scheduler.relations import label_sets, required_about_others, selects
 from cloudless.coordinator.core.scheduler.score import Weights
 from cloudless.coordinator.core.state import State, WorkloadKey
 from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.core.workloads import port_sharing, resources
+from cloudless.core.label_matching import replica_labels
 from cloudless.core.model import (
     CandidateScore,
     FilterRejection,
@@ -42,11 +44,12 @@ class Looked:
         return [
             key
             for key, record in sorted(self._state.workloads.items(), key=lambda item: item[0])
-            if key[0] == namespace and all(record.metadata.labels.get(k) == v for k, v in labels.items())
+            if key[0] == namespace
+            and all(any(own.get(k) == v for own in label_sets(record)) for k, v in labels.items())
         ]
 
     def repulsions(self, record: WorkloadRecord) -> list[tuple[WorkloadKey, int, AntiAffinity]]:
-        me, labels = record.metadata.name, record.metadata.labels
+        me, labels = record.metadata.name, replica_labels(record.metadata, record.spec)
         return [
             (key, generation, term)
             for key, other in sorted(self._state.workloads.items(), key=lambda item: item[0])
@@ -109,7 +112,8 @@ class PlainBoard:
             for key in {term.topology_key for term in around.terms if term.filter == "spread"}
         }
         self._soft = [(term, counts) for term, counts in self._terms if not term.required]
-        self._weight = score.preference_weight(len(self._soft))
+        self._preferences = node_preferences(record.spec)
+        self._weight = score.preference_weight(len(self._soft) + len(self._preferences))
 
     def place(self) -> PlacementDecision:
         failing = {c.node.id: self._failing(c) for c in self._candidates}
@@ -232,12 +236,15 @@ class PlainBoard:
             points += score.points(self._excess(term, counts, c.node)) * term.weight
         points += score.points(int(c.node.id in self._failed_on))
         tolerations = self._spec.placement.tolerations
-        points += score.points(
+        disliked = score.points(
             sum(
                 taint.effect is TaintEffect.PREFER_NO_SCHEDULE and not filters.tolerates(tolerations, taint)
                 for taint in c.node.taints
             )
         )
+        for each in self._preferences:
+            disliked += each.points(attributes.value(each.facet, c.node, c.usage))
+        points += disliked
         values = {
             "locality": score.locality(c.node, c.usage, self._spec.placement),
             "reliability": score.reliability(c.node, now_ms=self._now_ms),

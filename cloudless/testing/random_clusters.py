@@ -31,7 +31,9 @@ from cloudless.core.spec import (
     AntiAffinity,
     Container,
     ContainerPort,
+    LabelRequirement,
     Metadata,
+    NodeAffinity,
     Placement,
     Protocol,
     ResourceAmounts,
@@ -103,6 +105,7 @@ def node(rng: random.Random, name: str) -> Node:
             runtimes=tuple(RuntimeInfo(name, "", rng.random() < 0.8) for name in ("containerd", "process")),
             features=(Feature(FEATURE, rng.random() < 0.8),) if rng.random() < 0.5 else (),
             owner=owner,
+            spec_schema=rng.choice([0, 14, 14, 14]),
         ),
     )
 
@@ -121,6 +124,7 @@ def spec(rng: random.Random) -> WorkloadSpec:
         tolerations=rng.choice([(), (Toleration("k", "Exists"),)]),
         affinity=tuple(_affinity(rng) for _ in range(rng.choice([0, 0, 0, 1, 2]))),
         anti_affinity=tuple(_anti_affinity(rng) for _ in range(rng.choice([0, 0, 1, 2]))),
+        node_affinity=tuple(_node_affinity(rng) for _ in range(rng.choice([0, 0, 0, 1, 3]))),
         spread=tuple(
             SpreadConstraint(key, rng.randrange(3), rng.random() < 0.4)
             for key in rng.sample(KEYS, rng.choice([0, 0, 1, 2]))
@@ -133,7 +137,26 @@ def spec(rng: random.Random) -> WorkloadSpec:
         containers=(Container("main", ports=ports, resources=Resources(asked), **runs),),
         placement=placement,
         rollout=Rollout(min_available=rng.choice([0, 0, 1, 2])),
+        replica_labels=rng.choice([{}, {}, {}, {"tier": "a"}, {"app": "db"}]),
     )
+
+
+def _node_affinity(rng: random.Random) -> NodeAffinity:
+    required = rng.random() < 0.5
+    conditions = [
+        LabelRequirement("rack", "In", ("r1", "r2")),
+        LabelRequirement("zone", "Exists"),
+        LabelRequirement("arch", "NotIn", ("arm64",)),
+    ]
+    return NodeAffinity(
+        tuple(rng.sample(conditions, rng.choice([1, 2]))), required, 0 if required else rng.randrange(101)
+    )
+
+
+def _expressions(rng: random.Random, workload: str) -> tuple[LabelRequirement, ...]:
+    if workload or rng.random() < 0.7:
+        return ()
+    return (rng.choice([LabelRequirement("tier", "In", ("a", "b")), LabelRequirement("app", "DoesNotExist")]),)
 
 
 def _target(rng: random.Random) -> tuple[str, dict[str, str]]:
@@ -143,13 +166,15 @@ def _target(rng: random.Random) -> tuple[str, dict[str, str]]:
 def _affinity(rng: random.Random) -> Affinity:
     workload, labels = _target(rng)
     required = rng.random() < 0.5
-    return Affinity(workload, labels, rng.choice(KEYS), required, 0 if required else rng.choice([0, 1, 50, 100]))
+    weight = 0 if required else rng.choice([0, 1, 50, 100])
+    return Affinity(workload, labels, rng.choice(KEYS), required, weight, _expressions(rng, workload))
 
 
 def _anti_affinity(rng: random.Random) -> AntiAffinity:
     workload, labels = _target(rng)
     required = rng.random() < 0.5
-    return AntiAffinity(workload, rng.choice(KEYS), required, labels, 0 if required else rng.choice([0, 1, 50]))
+    weight = 0 if required else rng.choice([0, 1, 50])
+    return AntiAffinity(workload, rng.choice(KEYS), required, labels, weight, _expressions(rng, workload))
 
 
 def workload(rng: random.Random, name: str, before: WorkloadRecord | None = None) -> WorkloadRecord:

@@ -23,11 +23,14 @@ from cloudless.coordinator.core.commands import (
     RestartWorkload,
     ScaleWorkload,
 )
+from cloudless.core.model import DeviceInfo
 from cloudless.core.remembered import remembered
+from cloudless.core.replacing import replace
 from cloudless.core.spec import AUTO, NO_RETRIES, RolloutStrategy, SecurityContext, WorkloadSpec, WorkloadType
 from cloudless.core.spec_schema import needs_schema_14
 
 SCHEMA: Final = 14  # the newest that this software understands
+DEVICE_SHARE_SCHEMA: Final = 14  # of devices that report their spec schema, or lend disk space, paths or devices
 AUTO_GRACE_SCHEMA: Final = 13  # of workloads with `offlineGrace: auto`, and of the absences of nodes
 REPEATS_SCHEMA: Final = 12  # of entries that say since when an earlier attempt of them may be in the log
 EXISTS_SCHEMA: Final = 12  # of workloads that are put only where they exist
@@ -83,7 +86,15 @@ def of_network_report(command: ReportNetwork) -> int:
     return 9 if command.relays else 1
 
 
+def device_of_13(device: DeviceInfo) -> DeviceInfo:
+    """The description without the fields that schema 13 would lose."""
+    owner = device.owner and replace(device.owner, volume_bytes=0, host_paths=(), devices=())
+    return replace(device, owner=owner, spec_schema=0)
+
+
 def of_node_report(report: ReportNode) -> int:
+    if report.device is not None and report.device != device_of_13(report.device):
+        return DEVICE_SHARE_SCHEMA
     record = report.reliability
     if record is not None and (record.absent_since_ms or record.short_absences_milli or record.short_absence_ms):
         return AUTO_GRACE_SCHEMA

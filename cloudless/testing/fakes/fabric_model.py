@@ -55,13 +55,14 @@ from cloudless.core.spec import (
     WorkloadSpec,
     WorkloadType,
 )
+from cloudless.core.spec_schema import SPEC_SCHEMA
 
 MIB = 2**20
 START_MS = 1_700_000_000_000
 NAMESPACE = "default"
 
 
-def device(*, cpu_millis: int = 4000, memory_bytes: int = 4096 * MIB) -> DeviceInfo:
+def device(*, cpu_millis: int = 4000, memory_bytes: int = 4096 * MIB, spec_schema: int = SPEC_SCHEMA) -> DeviceInfo:
     return DeviceInfo(
         device_class=DeviceClass.SERVER,
         arch="amd64",
@@ -69,6 +70,7 @@ def device(*, cpu_millis: int = 4000, memory_bytes: int = 4096 * MIB) -> DeviceI
         capacity=ResourceAmounts(cpu_millis=cpu_millis, memory_bytes=memory_bytes),
         runtimes=(RuntimeInfo("fake", "1", True),),
         features=(Feature("seccomp", True), Feature("apparmor", False, "not in this kernel")),
+        spec_schema=spec_schema,
     )
 
 

@@ -20,6 +20,7 @@ from cloudless.agent.supervisor.leases import Tenure
 from cloudless.agent.supervisor.supervisor import Supervisor
 from cloudless.core.model import Assignment, DeviceClass, DeviceInfo, NodeUsage, ReplicaPhase, RuntimeInfo
 from cloudless.core.spec import Container, ResourceAmounts
+from cloudless.core.spec_schema import SPEC_SCHEMA
 from cloudless.testing.fakes.runtime import Behaviour, FakeDevice, FakeRuntime
 from cloudless.testing.sim import authority, workloads
 from cloudless.testing.sim.hosts import Host
@@ -185,6 +186,7 @@ class SimAgent(Host):
             capacity=self.capacity,
             runtimes=(RuntimeInfo(name="containerd", version="sim", available=True),),
             owner=self._owner.told,
+            spec_schema=SPEC_SCHEMA,
         )
 
     def _usage(self) -> NodeUsage:

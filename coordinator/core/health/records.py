@@ -13,7 +13,7 @@ from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import ReportNode
 from cloudless.coordinator.core.health import online_hours, reliability
 from cloudless.coordinator.core.health.liveness import LEFT
-from cloudless.coordinator.core.schemas import AUTO_GRACE_SCHEMA
+from cloudless.coordinator.core.schemas import AUTO_GRACE_SCHEMA, DEVICE_SHARE_SCHEMA, device_of_13
 from cloudless.coordinator.core.state import State
 from cloudless.core.labels import RESTRICTED
 from cloudless.core.model import DeviceInfo, Node, NodeState, ReplicaPhase, ReplicaStatus
@@ -36,6 +36,8 @@ def recordable(device: DeviceInfo, state: State) -> DeviceInfo:
     if any(key.startswith(RESTRICTED) for key in device.labels):
         own = {key: value for key, value in device.labels.items() if not key.startswith(RESTRICTED)}
         device = replace(device, labels=own)
+    if versions.schema_of_all(state) < DEVICE_SHARE_SCHEMA:
+        device = device_of_13(device)  # the session records the rest when the last coordinator is upgraded
     return device if device.owner is None or is_understood(state) else replace(device, owner=None)
 
 

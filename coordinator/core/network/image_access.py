@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterable, Mapping
 from cloudless.coordinator.core.policy.images import image_name
 from cloudless.coordinator.core.state import State
 from cloudless.core.model import Node, NodeState, NodeUsage, ReplicaPhase
-from cloudless.core.spec import WorkloadSpec
+from cloudless.core.spec import WorkloadSpec, all_containers
 
 _HAS_IT = frozenset({ReplicaPhase.RUNNING, ReplicaPhase.READY})
 
@@ -72,4 +72,4 @@ def _willing(state: State, usages: Mapping[str, NodeUsage], without: Collection[
 
 
 def _names(spec: WorkloadSpec | None, wanted: tuple[str, str]) -> bool:
-    return spec is not None and any(c.image and repository(c.image) == wanted for c in spec.containers)
+    return spec is not None and any(c.image and repository(c.image) == wanted for c in all_containers(spec))

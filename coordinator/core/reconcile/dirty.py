@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from cloudless.coordinator.core.outcome import Change
-from cloudless.coordinator.core.scheduler.relations import selects
+from cloudless.coordinator.core.scheduler.relations import label_sets, selects
 from cloudless.coordinator.core.state import State, WorkloadKey
 from cloudless.coordinator.core.workloads.runs import is_result
 from cloudless.core.annotation_rules import rebalances
@@ -63,9 +63,10 @@ def _waits_for(state: State, key: WorkloadKey, there: Iterable[WorkloadKey]) -> 
     near = [term for term in state.workloads[key].spec.placement.affinity if term.required]
     others = [(name, state.workloads.get((namespace, name))) for namespace, name in there if namespace == key[0]]
     return any(
-        selects(term, owner=key[1], name=name, labels=record.metadata.labels)
+        selects(term, owner=key[1], name=name, labels=labels)
         for name, record in others
         if record is not None
+        for labels in label_sets(record)
         for term in near
     )
 

@@ -12,12 +12,14 @@ from dataclasses import dataclass
 from typing import Final, Protocol
 
 from cloudless.coordinator.core.scheduler.nominations import claims
-from cloudless.coordinator.core.scheduler.relations import selects
+from cloudless.coordinator.core.scheduler.relations import by_labels, selects
 from cloudless.coordinator.core.state import State, WorkloadKey
+from cloudless.core.label_matching import describe_requirements, replica_labels
 from cloudless.core.model import Replica, ReplicaPhase, WorkloadRecord
 from cloudless.core.spec import Affinity, AntiAffinity
 
 FULL_WEIGHT: Final = 100
+_EXPRESSIONS_MAX: Final = 200  # characters in a reason
 
 
 class Related(Protocol):
@@ -110,16 +112,26 @@ def _counted(
     and from those for whom room is made; to be near them from all that stays.
     """
     namespace, name = record.metadata.namespace, record.metadata.name
-    if term.match_labels:
+    if by_labels(term):
         keys = related.matching(namespace, dict(term.match_labels))
     else:
         keys = [(namespace, term.workload or name)]
-    itself = selects(term, owner=name, name=name, labels=record.metadata.labels)
+    itself = selects(term, owner=name, name=name, labels=replica_labels(record.metadata, record.spec))
     counts = Counter(own) if itself else Counter()
     here = _stays if isinstance(term, Affinity) else _is_there
     for key in keys:
-        if key[1] != name:
-            counts.update(r.node_id for r in _replicas(state, key) if here(r) and r.id not in ignoring)
+        other = state.workloads.get(key)
+        if other is None or key[1] == name:
+            continue
+        specs = {each.generation: each.spec for each in other.history} | {other.generation: other.spec}
+        meant = {
+            generation
+            for generation, spec in specs.items()
+            if selects(term, owner=name, name=key[1], labels=replica_labels(other.metadata, spec))
+        }
+        there = (r for r in _replicas(state, key) if r.generation in meant and here(r))
+        counts.update(r.node_id for r in there if r.id not in ignoring)
+        if other.generation in meant:
             counts.update(node_id for node_id, claimants in claimed.items() if key in claimants)
     return counts, itself
 
@@ -145,7 +157,9 @@ def _weight(term: Affinity | AntiAffinity) -> float:
 
 
 def _who(term: Affinity | AntiAffinity, name: str) -> str:
-    if not term.match_labels:
+    if not by_labels(term):
         return term.workload or name
-    labels = ",".join(f"{key}={value}" for key, value in sorted(term.match_labels.items()))
-    return f"a workload with {labels}"
+    conditions = [f"{key}={value}" for key, value in sorted(term.match_labels.items())]
+    if term.match_expressions:
+        conditions.append(describe_requirements(term.match_expressions)[:_EXPRESSIONS_MAX])
+    return f"a workload with {','.join(conditions)}"

@@ -14,12 +14,18 @@ from cloudless.core.model import Node, NodeUsage
 
 VALUE: Final = "value/"  # of a key, as a node selector compares it: value/arch
 DOMAIN: Final = "domain/"  # the place along a topology key: domain/zone
+LABELS: Final = "labels/"  # the values of several keys, which follow with spaces between them: labels/arch rack
 PRESSURE: Final = "pressure"  # the only one that live use decides
 
 
 def _owner(node: Node) -> Hashable:
     terms = node.device.owner
     return None if terms is None else (terms.accepting, terms.not_accepting_reason, terms.namespaces)
+
+
+def _host_access(node: Node) -> Hashable:
+    terms = node.device.owner
+    return ((), ()) if terms is None else (terms.host_paths, terms.devices)
 
 
 _READERS: Final[dict[str, Callable[[Node], Hashable]]] = {
@@ -29,6 +35,8 @@ _READERS: Final[dict[str, Callable[[Node], Hashable]]] = {
     "taints": lambda node: node.taints,
     "runtimes": lambda node: node.device.runtimes,
     "features": lambda node: node.device.features,
+    "host_access": _host_access,
+    "spec_schema": lambda node: node.device.spec_schema,
     "place": lambda node: (node.region, node.zone),
 }
 
@@ -41,6 +49,9 @@ def reader(facet: str) -> Callable[[Node], Hashable]:
     if facet.startswith(DOMAIN):
         key = facet.removeprefix(DOMAIN)
         return lambda node: topology.domain_of(node, key)
+    if facet.startswith(LABELS):
+        keys = facet.removeprefix(LABELS).split()
+        return lambda node: tuple(topology.label_of(node, key) for key in keys)
     return _READERS[facet]
 
 

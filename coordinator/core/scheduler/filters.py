@@ -11,9 +11,11 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
+from cloudless.coordinator.core.scheduler import node_affinity
 from cloudless.coordinator.core.scheduler.attributes import PRESSURE, VALUE
 from cloudless.coordinator.core.workloads import resources
 from cloudless.core import quantity
+from cloudless.core.host_access import host_access_refusal, uses_host
 from cloudless.core.model import NodeState, Taint
 from cloudless.core.security_rules import (
     CONTAINER_CLASSES,
@@ -24,7 +26,8 @@ from cloudless.core.security_rules import (
     runtime_class_feature,
 )
 from cloudless.core.sources import Source, sources_for
-from cloudless.core.spec import ResourceAmounts, TaintEffect, Toleration, WorkloadSpec
+from cloudless.core.spec import ResourceAmounts, TaintEffect, Toleration, WorkloadSpec, all_containers, secrets_of
+from cloudless.core.spec_schema import SPEC_SCHEMA, needs_schema_14
 
 _RUNTIMES_FOR: Final = {
     Source.IMAGE: ("containerd", "fake"),
@@ -81,8 +84,14 @@ def _kind_filters(spec: WorkloadSpec) -> Iterator[Filter]:
     if placement.node_selector:
         wanted = sorted(placement.node_selector.items())
         yield Filter("selector", tuple(Part(VALUE + key, _equals(key, value), value) for key, value in wanted))
+    if terms := [term for term in placement.node_affinity if term.required]:
+        yield Filter("node_affinity", (Part(node_affinity.facet_of(terms), node_affinity.any_of(terms)),))
     if placement.required and (placement.regions or placement.zones):
         yield Filter("locality", (Part("place", _locality(placement.regions, placement.zones)),))
+    if needs_schema_14(spec):
+        yield Filter("agent", (Part("spec_schema", _agent),))
+    if uses_host(spec):
+        yield Filter("host_access", (Part("host_access", _host_access(spec)),))
     runtime = [Part("runtimes", _runtime(spec))]
     if classes := _container_classes(spec):
         runtime.append(Part("features", _classes(classes)))
@@ -177,13 +186,25 @@ def _locality(regions: tuple[str, ...], zones: tuple[str, ...]) -> Check:
     return check
 
 
+def _agent(spec_schema: int) -> str | None:
+    """An older agent would drop the fields that it does not know, and run something else."""
+    return None if spec_schema >= SPEC_SCHEMA else "its agent is too old for fields of this workload; upgrade the agent"
+
+
+def _host_access(spec: WorkloadSpec) -> Check:
+    def check(listed: tuple[tuple[str, ...], tuple[str, ...]]) -> str | None:
+        return host_access_refusal(spec, host_paths=listed[0], devices=listed[1]) or None
+
+    return check
+
+
 def _runtime(spec: WorkloadSpec) -> Check:
     needs: dict[str, tuple[str, ...]] = {}
     sources = sources_for(spec)
     if sources:
         kinds = " or ".join(_SOURCE_WORDS[source] for source in sources)
         needs[f"no runtime for {kinds}"] = tuple(name for source in sources for name in _RUNTIMES_FOR[source])
-    for container in spec.containers:
+    for container in all_containers(spec):
         for context in (container.security_context, spec.security_context):
             if context is not None and context.runtime_class_name:
                 name = context.runtime_class_name
@@ -206,7 +227,7 @@ def _runtime(spec: WorkloadSpec) -> Check:
 def _container_classes(spec: WorkloadSpec) -> list[str]:
     """The runtime classes asked for that containerd may have or not."""
     wanted = set()
-    for container in spec.containers:
+    for container in all_containers(spec):
         for context in (container.security_context, spec.security_context):
             if context is not None and (name := context.runtime_class_name):
                 if name in CONTAINER_CLASSES and name not in _RUNTIME_OF_CLASS:
@@ -231,7 +252,7 @@ def _classes(wanted: list[str]) -> Check:
 def _needed_features(spec: WorkloadSpec) -> set[str]:
     """What is named is required; what is left out is used where there is it."""
     needed = set()
-    for context in (spec.security_context, *(c.security_context for c in spec.containers)):
+    for context in (spec.security_context, *(c.security_context for c in all_containers(spec))):
         if context is None:
             continue
         for name, profile in (("seccomp", context.seccomp_profile), ("apparmor", context.app_armor_profile)):
@@ -243,7 +264,7 @@ def _needed_features(spec: WorkloadSpec) -> set[str]:
             needed.add("selinux")
     if reaches_out(spec):
         needed.add(PRIVILEGED_FEATURE)
-    for container in spec.containers:
+    for container in all_containers(spec):
         context = merged(spec.security_context, container.security_context)
         if context.privileged:
             needed.add("containerd.privileged")
@@ -253,16 +274,16 @@ def _needed_features(spec: WorkloadSpec) -> set[str]:
         needed.add("containerd.volumes")
     if any(volume.config or volume.secret for volume in spec.volumes):
         needed.add("containerd.volume-files")
-    if any(variable.value_from for container in spec.containers for variable in container.env):
+    if any(map(secrets_of, all_containers(spec))):
         needed.add("containerd.secret-variables")
     if any(volume.ephemeral is not None and volume.ephemeral.from_image for volume in spec.volumes):
         needed.add("containerd.volume-from-image")
     if sources_for(spec) == (Source.IMAGE,):  # neither matters to a process or a module
-        if any(container.init for container in spec.containers):
+        if any(container.init for container in all_containers(spec)):
             needed.add("containerd.init")
         if spec.shm_size_bytes:
             needed.add("containerd.shm-size")
-    limits = [container.resources.limits for container in spec.containers]
+    limits = [container.resources.limits for container in all_containers(spec)]
     if spec.placement.require_limits:
         runtime = "containerd" if Source.IMAGE in sources_for(spec) else "process"
         needed |= {f"{runtime}.memory-limit", f"{runtime}.pids-limit"}

@@ -12,6 +12,7 @@ from cloudless.coordinator.core.policy.placement import why_not_placed
 from cloudless.coordinator.core.scheduler import affinity_columns, columns, explain, filters, nominations, score
 from cloudless.coordinator.core.scheduler.affinity import Term, company
 from cloudless.coordinator.core.scheduler.affinity_columns import Neighbours
+from cloudless.coordinator.core.scheduler.preferences import node_preferences
 from cloudless.coordinator.core.scheduler.rejections import Verdict, Verdicts, judge, judge_room
 from cloudless.coordinator.core.scheduler.relations import relations_of
 from cloudless.coordinator.core.scheduler.score import Weights
@@ -90,7 +91,8 @@ class Board:
         self._moving_verdicts = [(v, terms) for v, terms in companies if any(t.term.own for t in terms)]
         self._soft = [each for each in self._terms if not each.term.required]
         self._moving_points = any(each.term.own for each in self._soft)
-        self._preference_weight = score.preference_weight(len(self._soft))
+        self._preferences = node_preferences(record.spec)
+        self._preference_weight = score.preference_weight(len(self._soft) + len(self._preferences))
         self._set_scores(around.own, around.failed_on)
         self._used: dict[int, ResourceAmounts] = {}  # of the nodes that were placed on
         self._scores: dict[int, tuple[float, float, CandidateScore]] = {}
@@ -220,7 +222,10 @@ class Board:
         self._failed = failed
         taints = table.facet("taints")
         points = [score.points(self._avoided(value)) for value in taints.values]
-        self._tainted: Floats = np.array(points, np.float64)[taints.codes] if any(points) else np.zeros(len(table))
+        self._disliked: Floats = np.array(points, np.float64)[taints.codes] if any(points) else np.zeros(len(table))
+        for each in self._preferences:
+            facet = table.facet(each.facet)
+            self._disliked += np.array([each.points(value) for value in facet.values], np.float64)[facet.codes]
         self._weigh()
 
     def _avoided(self, taints: tuple[Taint, ...]) -> int:
@@ -236,7 +241,7 @@ class Board:
         points: Floats = np.zeros(len(self.table))
         for each in self._soft:
             points = points + each.points()
-        self._preference: Floats = (points + self._failed + self._tainted) / self._preference_weight
+        self._preference: Floats = (points + self._failed + self._disliked) / self._preference_weight
         self._totals: Floats = self._base - self._preference_weight * self._preference
 
     def _weigh_at(self, rows: Ints) -> None:
@@ -244,7 +249,7 @@ class Board:
         points: Floats = np.zeros(len(rows))
         for each in self._soft:
             points = points + each.points_at(rows)
-        self._preference[rows] = (points + self._failed[rows] + self._tainted[rows]) / self._preference_weight
+        self._preference[rows] = (points + self._failed[rows] + self._disliked[rows]) / self._preference_weight
         self._totals[rows] = self._base[rows] - self._preference_weight * self._preference[rows]
 
     # -- while placing ------------------------------------------------------------------------------------

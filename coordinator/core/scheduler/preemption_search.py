@@ -13,7 +13,7 @@ import numpy as np
 from cloudless.coordinator.core.scheduler.filters import rooms
 from cloudless.coordinator.core.scheduler.nominations import CLAIMED
 from cloudless.coordinator.core.scheduler.plan import Board
-from cloudless.coordinator.core.scheduler.relations import selects
+from cloudless.coordinator.core.scheduler.relations import label_sets, selects
 from cloudless.coordinator.core.scheduler.score import Weights
 from cloudless.coordinator.core.scheduler.table import CAPACITY, Ints
 from cloudless.coordinator.core.state import State, WorkloadKey, makes_room
@@ -145,8 +145,11 @@ class Search:
         return {key for key in found if not self._is_wanted(key, near)} if near else found
 
     def _is_wanted(self, key: WorkloadKey, near: Iterable[Affinity]) -> bool:
-        labels = self._state.workloads[key].metadata.labels
-        return key[0] == self._me[0] and any(selects(t, owner=self._me[1], name=key[1], labels=labels) for t in near)
+        return key[0] == self._me[0] and any(
+            selects(term, owner=self._me[1], name=key[1], labels=labels)
+            for term in near
+            for labels in label_sets(self._state.workloads[key])
+        )
 
     def _sorted_out(self, node_id: str, lower: set[WorkloadKey]) -> tuple[list[Replica], list[Replica]]:
         """The replicas of a node that stop already, and those that may have to. What is left of a run holds nothing."""

@@ -19,7 +19,7 @@ MARGIN: Final = 0.15
 
 # Filters that ask where a replica should be, and which its own node may break by now. The others say whether a node
 # takes more work (cordoned, under pressure, full): what is there stays for them.
-_WISHES: Final = frozenset({"selector", "locality", "affinity", "anti_affinity", "spread"})
+_WISHES: Final = frozenset({"selector", "node_affinity", "locality", "affinity", "anti_affinity", "spread"})
 
 
 def better_place(

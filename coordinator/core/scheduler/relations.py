@@ -12,21 +12,36 @@ from typing import Final, TypeAlias, TypeVar
 
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import Ids, State, Touched, WorkloadKey, touched_since
+from cloudless.coordinator.core.workloads import resources
+from cloudless.core.label_matching import meets_all, replica_labels
 from cloudless.core.model import WorkloadRecord
-from cloudless.core.spec import Affinity, AntiAffinity, WorkloadSpec
+from cloudless.core.spec import Affinity, AntiAffinity
 
 Label: TypeAlias = tuple[str, str, str]  # (namespace, key, value)
 Repulsion: TypeAlias = tuple[int, AntiAffinity]  # (generation, required term about others)
 
 _KEPT: Final = 4  # versions; several states are looked at in turns when forecasts are made
 
+_ANY: Final = ("", "")  # a label that every workload has in the indexes
+
 K = TypeVar("K")
 
 
+def by_labels(term: Affinity | AntiAffinity) -> bool:
+    return bool(term.match_labels or term.match_expressions)
+
+
+def label_sets(record: WorkloadRecord) -> list[Mapping[str, str]]:
+    """The replica labels of the present generation and of each one that is kept."""
+    return [replica_labels(record.metadata, each) for each in (record.spec, *(r.spec for r in record.history))]
+
+
 def selects(term: Affinity | AntiAffinity, *, owner: str, name: str, labels: Mapping[str, str]) -> bool:
-    """Whether a term of the workload `owner` is about the workload `name` of the same namespace."""
-    if term.match_labels:
-        return all(labels.get(key) == value for key, value in term.match_labels.items())
+    """Whether a term of the workload `owner` is about the workload `name` of the same namespace, whose
+    replicas have these labels."""
+    if by_labels(term):
+        equal = all(labels.get(key) == value for key, value in term.match_labels.items())
+        return equal and meets_all(term.match_expressions, labels)
     return name == (term.workload or owner)
 
 
@@ -35,23 +50,19 @@ def required_about_others(record: WorkloadRecord) -> Iterator[Repulsion]:
     name = record.metadata.name
     for revision in record.history:
         for term in revision.spec.placement.anti_affinity:
-            if term.required and (term.match_labels or term.workload not in ("", name)):
+            if term.required and (by_labels(term) or term.workload not in ("", name)):
                 yield revision.generation, term
 
 
 def host_ports(record: WorkloadRecord) -> bool:
-    return any(_has_host_ports(revision.spec) for revision in record.history)
-
-
-def _has_host_ports(spec: WorkloadSpec) -> bool:
-    return any(port.host_port for container in spec.containers for port in container.ports)
+    return any(resources.host_ports_of(revision.spec) for revision in record.history)
 
 
 @dataclass(frozen=True, slots=True)
 class Relations:
     workloads: Map[WorkloadKey, WorkloadRecord]
     touched: Touched | None
-    by_label: Map[Label, Ids]  # names of workloads that have it
+    by_label: Map[Label, Ids]  # names of workloads whose replicas may have it
     repelling: Map[WorkloadKey, tuple[Repulsion, ...]]
     repelling_name: Map[WorkloadKey, Ids]  # names of those that repel this workload by its name
     repelling_label: Map[Label, Ids]  # names of those that repel workloads with this label, among others
@@ -62,17 +73,17 @@ class Relations:
         return cls(Map(), None, Map(), Map(), Map(), Map(), Map())
 
     def matching(self, namespace: str, labels: Mapping[str, str]) -> list[WorkloadKey]:
-        """The workloads of the namespace that have all these labels (at least one), in order."""
-        found = [self.by_label.get((namespace, key, value), _NONE) for key, value in labels.items()]
+        """The workloads of the namespace whose replicas may have all these labels, in order."""
+        found = [self.by_label.get((namespace, key, value), _NONE) for key, value in labels.items() or (_ANY,)]
         fewest, *others = sorted(found, key=len)
         return [(namespace, name) for name in sorted(fewest) if all(name in names for names in others)]
 
     def repulsions(self, record: WorkloadRecord) -> list[tuple[WorkloadKey, int, AntiAffinity]]:
         """Required terms of other workloads that are about this one, in order: whose, of which generation."""
         namespace, me = record.metadata.namespace, record.metadata.name
-        labels = record.metadata.labels
+        labels = replica_labels(record.metadata, record.spec)
         names = set(self.repelling_name.get((namespace, me), _NONE))
-        for key, value in labels.items():
+        for key, value in (_ANY, *labels.items()):
             names |= set(self.repelling_label.get((namespace, key, value), _NONE))
         names.discard(me)
         return [
@@ -108,16 +119,18 @@ _NONE: Final[Ids] = Map()
 
 
 def _labels(key: WorkloadKey, record: WorkloadRecord | None) -> list[Label]:
-    return [] if record is None else [(key[0], name, value) for name, value in record.metadata.labels.items()]
+    if record is None:
+        return []
+    return [(key[0], *_ANY), *{(key[0], *label) for labels in label_sets(record) for label in labels.items()}]
 
 
 def _names(key: WorkloadKey, repulsions: Iterable[Repulsion]) -> list[WorkloadKey]:
-    return [(key[0], term.workload) for _, term in repulsions if not term.match_labels]
+    return [(key[0], term.workload) for _, term in repulsions if not by_labels(term)]
 
 
 def _first_labels(key: WorkloadKey, repulsions: Iterable[Repulsion]) -> list[Label]:
     """One label of each term; whoever lacks it is not meant."""
-    return [(key[0], *min(term.match_labels.items())) for _, term in repulsions if term.match_labels]
+    return [(key[0], *min(term.match_labels.items(), default=_ANY)) for _, term in repulsions if by_labels(term)]
 
 
 def _moved(index: Map[K, Ids], name: str, old: Iterable[K], new: Iterable[K]) -> Map[K, Ids]:

@@ -17,9 +17,11 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.workloads import resources as amounts
 from cloudless.coordinator.core.workloads.priority import PRIORITY_GAP
 from cloudless.core.fields import KEY
-from cloudless.core.model import Node, NodeState, NodeUsage, Taint, WorkloadRecord
+from cloudless.core.host_access import READ_ONLY_SUFFIX, device_names, is_written
+from cloudless.core.model import Node, NodeState, NodeUsage, OwnerTerms, Taint, WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Container, ContainerPort, Placement, ResourceAmounts, Toleration, WorkloadSpec
+from cloudless.core.spec_schema import SPEC_SCHEMA
 
 ALTERNATIVES_MAX: Final = 3  # of one kind: taints, labels, nodes
 PRIORITY_MAX: Final = 100
@@ -102,9 +104,12 @@ def _tried(
 def _trials(state: State, record: WorkloadRecord, board: Board) -> Iterator[_Trial]:
     spec = record.spec
     yield from _uncordoned(board)
+    yield from _upgraded(board)
+    yield from _listed(spec, board)
     yield from _tolerating(spec, board)
     yield from _elsewhere(spec, board)
     yield from _selecting(spec, board)
+    yield from _less_node_affinity(spec, board)
     yield from _other_ports(state, spec, board)
     yield from _less_company(spec, board)
     yield from _smaller(spec, board)
@@ -127,6 +132,25 @@ def _uncordoned(board: Board) -> Iterator[_Trial]:
     for node in islice(_nodes(board, "cordoned"), ALTERNATIVES_MAX):
         change = f"uncordon {node.id}" + (", which ends its drain" if node.draining else "")
         yield _Trial(change, node=replace(node, cordoned=False, draining=False))
+
+
+def _upgraded(board: Board) -> Iterator[_Trial]:
+    for node in islice(_nodes(board, "agent"), ALTERNATIVES_MAX):
+        device = replace(node.device, spec_schema=SPEC_SCHEMA)
+        yield _Trial(f"upgrade the agent of {node.id}", node=replace(node, device=device))
+
+
+def _listed(spec: WorkloadSpec, board: Board) -> Iterator[_Trial]:
+    paths = tuple(
+        volume.host_path.path + ("" if is_written(spec, volume) else READ_ONLY_SUFFIX)
+        for volume in spec.volumes
+        if volume.host_path is not None
+    )
+    devices = tuple(dict.fromkeys(device_names(spec)))
+    for node in islice(_nodes(board, "host_access"), ALTERNATIVES_MAX):
+        terms = replace(node.device.owner or OwnerTerms(accepting=True), host_paths=paths, devices=devices)
+        change = f"ask the owner of {node.id} to list {', '.join((*paths, *devices))}"
+        yield _Trial(change, node=replace(node, device=replace(node.device, owner=terms)))
 
 
 def _by_waiting(board: Board) -> Iterator[_Trial]:
@@ -190,6 +214,13 @@ def _selecting(spec: WorkloadSpec, board: Board) -> Iterator[_Trial]:
     if len(wanted) > 1:
         change, path = "drop the node selector", "spec.placement.nodeSelector"
         yield _Trial(change, path, _placed(spec, replace(placement, node_selector={})))
+
+
+def _less_node_affinity(spec: WorkloadSpec, board: Board) -> Iterator[_Trial]:
+    if len(board.verdicts.only("node_affinity")):
+        terms = tuple(replace(term, required=False) for term in spec.placement.node_affinity)
+        relaxed = _placed(spec, replace(spec.placement, node_affinity=terms))
+        yield _Trial("prefer the node affinity instead of requiring it", "spec.placement.nodeAffinity", relaxed)
 
 
 def _elsewhere(spec: WorkloadSpec, board: Board) -> Iterator[_Trial]:
@@ -293,24 +324,25 @@ def _lowered(spec: WorkloadSpec, room: Room, free: int) -> Iterator[_Trial]:
     """The request of the container that asks for the most, so that a replica asks for `free` at most."""
     if room.resource == "memory_bytes" and free >= _MIB:
         free -= free % _MIB
-    asks = [getattr(_requested(container), room.resource) for container in spec.containers]
+    everyone = (*spec.containers, *spec.init_containers)
+    asks = [getattr(amounts.requested(container), room.resource) for container in everyone]
     most = max(range(len(asks)), key=lambda index: (asks[index], -index))
     left = asks[most] - (room.ask - free)
     if left <= 0:
         return
-    container = spec.containers[most]
+    container = everyone[most]
+    field, index = (
+        ("containers", most) if most < len(spec.containers) else ("init_containers", most - len(spec.containers))
+    )
     requests = _with_amount(container.resources.requests, room.resource, left)
     resources = replace(container.resources, requests=requests)
-    changed = replace(spec, containers=_at(spec.containers, most, replace(container, resources=resources)))
+    changed = replace(spec, **{field: _at(getattr(spec, field), index, replace(container, resources=resources))})
     write: Callable[[int], str] = FORMAT[room.resource]
-    whose = "" if len(spec.containers) == 1 else f" of container {container.name}"
+    whose = "" if len(everyone) == 1 else f" of container {container.name}"
     key = ResourceAmounts.__dataclass_fields__[room.resource].metadata.get(KEY, room.resource)
     change = f"lower the {room.name} request{whose} from {write(asks[most])} to {write(left)}"
-    yield _Trial(change, f"spec.containers[{most}].resources.requests.{key}", changed)
-
-
-def _requested(container: Container) -> ResourceAmounts:
-    return amounts.fragment_of(WorkloadSpec(containers=(container,)))
+    listed = "containers" if field == "containers" else "initContainers"
+    yield _Trial(change, f"spec.{listed}[{index}].resources.requests.{key}", changed)
 
 
 def _with_amount(requests: ResourceAmounts, resource: str, value: int) -> ResourceAmounts:

@@ -40,6 +40,12 @@ def value_of(node: Node, key: str) -> str | None:
     return node.device.labels.get(key) if label is None else label
 
 
+def label_of(node: Node, key: str) -> str | None:
+    """What node affinity compares: as `value_of`, but a built-in key without a value does not exist."""
+    value = value_of(node, key)
+    return None if not value and key not in node.labels and built_in(node, key) is not None else value
+
+
 def labels_of(node: Node) -> Mapping[str, str]:
     """The labels that a node is listed by: the device's own under those of administrators."""
     return {**node.device.labels, **node.labels} if node.device.labels else node.labels

@@ -7,7 +7,7 @@ from typing import Final
 
 from cloudless.core.replacing import replace
 from cloudless.core.service import ServiceSpec
-from cloudless.core.spec import Disruption, ResourceAmounts, Rollout, WorkloadSpec
+from cloudless.core.spec import Container, Disruption, ResourceAmounts, Rollout, WorkloadSpec, running_containers
 
 NOTHING: Final = ResourceAmounts()
 _MAX: Final = 2**63 - 1  # what the log can hold; sums stop there
@@ -72,24 +72,33 @@ def exceeded(wanted: ResourceAmounts, capacity: ResourceAmounts) -> tuple[str, .
 
 
 def fragment_of(spec: WorkloadSpec) -> ResourceAmounts:
-    """What one replica reserves: the sum over its containers of what they request.
+    """What one replica reserves: what its containers and sidecars request together, or, where that is more, what one
+    init container requests together with the sidecars that start before it (the rule of Kubernetes).
 
     A container that states only a limit requests that limit, except for pids, where a limit guards against a
     runaway process and says nothing about normal use. Egress is reserved as requested.
     """
-    amounts = []
-    for container in spec.containers:
-        requests, limits = container.resources.requests, container.resources.limits
-        amounts.append(
-            ResourceAmounts(
-                cpu_millis=requests.cpu_millis or limits.cpu_millis,
-                memory_bytes=requests.memory_bytes or limits.memory_bytes,
-                storage_bytes=requests.storage_bytes or limits.storage_bytes,
-                egress_bps=requests.egress_bps or limits.egress_bps,
-                pids=requests.pids,
-            )
-        )
-    return total(amounts)
+    running = total(map(requested, spec.containers))
+    if not spec.init_containers:
+        return running
+    sidecars, stages = NOTHING, []
+    for container in spec.init_containers:
+        stages.append(plus(sidecars, requested(container)))
+        if container.sidecar:
+            sidecars = stages[-1]
+    stages.append(plus(sidecars, running))
+    return ResourceAmounts(*(max(getattr(stage, name) for stage in stages) for name in ACCOUNTED))
+
+
+def requested(container: Container) -> ResourceAmounts:
+    requests, limits = container.resources.requests, container.resources.limits
+    return ResourceAmounts(
+        cpu_millis=requests.cpu_millis or limits.cpu_millis,
+        memory_bytes=requests.memory_bytes or limits.memory_bytes,
+        storage_bytes=requests.storage_bytes or limits.storage_bytes,
+        egress_bps=requests.egress_bps or limits.egress_bps,
+        pids=requests.pids,
+    )
 
 
 def template_of(spec: WorkloadSpec) -> WorkloadSpec:
@@ -112,7 +121,7 @@ def host_ports_of(spec: WorkloadSpec) -> frozenset[tuple[int, str]]:
     """The ports of the node itself that one replica takes, as (port, protocol)."""
     return frozenset(
         (port.host_port, port.protocol or "TCP")
-        for container in spec.containers
+        for container in running_containers(spec)
         for port in container.ports
         if port.host_port
     )

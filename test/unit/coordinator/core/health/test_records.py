@@ -247,7 +247,7 @@ def test_an_older_coordinator_is_not_told(fabric):
     assert node_health.with_health(report, fabric.state, now_ms=fabric.now_ms) == report
     assert node_health.skew_to_record(fabric.state.nodes["n1"], 9_000, fabric.state) is None
     owned = dataclasses.replace(device(), owner=OwnerTerms())
-    assert node_health.recordable(owned, fabric.state) == device()
+    assert node_health.recordable(owned, fabric.state) == device(spec_schema=0)
 
 
 def test_an_owner_is_recorded_where_all_understand_it(fabric):
