@@ -16,7 +16,7 @@ from prometheus_client import Counter
 from cloudless.agent.core.leases import Lease
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1.convert import from_proto
-from cloudless.core.model import Assignment
+from cloudless.core.model import AssignedVolume, Assignment
 from cloudless.errors import Corrupt, Unauthenticated
 from cloudless.identity.signing import ASSIGNMENT_LEASE, Signature, Verifier
 from cloudless.identity.spiffe import COORDINATOR, SpiffeId
@@ -46,6 +46,7 @@ class Granted:
     lease: Lease
     assignments: tuple[Assignment, ...]
     message: pb.SignedAssignments
+    volumes: tuple[AssignedVolume, ...] = ()
 
 
 class Grants:
@@ -82,6 +83,7 @@ class Grants:
         try:
             listed = pb.AssignmentList.FromString(message.assignments)
             assignments = tuple(from_proto(each, Assignment) for each in listed.assignments)
+            volumes = tuple(from_proto(each, AssignedVolume) for each in listed.volumes)
         except (DecodeError, ValueError, TypeError) as error:
             raise Corrupt(f"not a list of assignments: {error}", reason="AssignmentsMalformed") from None
-        return Granted(lease, assignments, message)
+        return Granted(lease, assignments, message, volumes)

@@ -295,6 +295,17 @@ class ReplicaStatus:
 
 
 @quick_frozen
+class VolumeAttachment:
+    """A persistent volume that an assigned replica may write, for as long as `epoch` is the newest on its node.
+    `name` is that of the workload's volume, and `volume` that of the Volume resource."""
+
+    name: str = ""
+    volume: str = ""
+    uid: str = ""
+    epoch: int = 0
+
+
+@quick_frozen
 class Replica:
     id: str = ""
     workload: str = ""
@@ -314,6 +325,7 @@ class Replica:
     run: int = 0  # of a job or cron: the number of its run
     replaces: str = ""  # the id of the replica whose place it took on a better node, which may be gone
     ordinal: int | None = None  # of a workload with ordinals: the replica's stable number
+    volumes: tuple[VolumeAttachment, ...] = ()  # each with the epoch that began when the replica was placed
 
 
 @quick_frozen
@@ -484,14 +496,37 @@ class SignatureDemand:
 
 
 @quick_frozen
-class VolumeAttachment:
-    """A persistent volume that an assigned replica may write, for as long as `epoch` is the newest on its node.
-    `name` is that of the workload's volume, and `volume` that of the Volume resource."""
+class AssignedVolume:
+    """A persistent volume that a node holds. A volume that is not listed is kept: only `deleted` removes one."""
 
-    name: str = ""
-    volume: str = ""
     uid: str = ""
+    namespace: str = ""
+    name: str = ""
+    size_bytes: int = 0
     epoch: int = 0
+    create: bool = False  # it may be created if it is missing, and no replica may use it yet
+    deleted: bool = False
+
+
+class VolumePresence(StrEnum):
+    PRESENT = "Present"  # on the node's disk, whether assigned or not
+    FAILED = "Failed"  # could not be created, opened or deleted
+    MISSING = "Missing"  # assigned without `create`, and not on the disk
+    DELETED = "Deleted"  # assigned as `deleted`, and not on the disk
+
+
+@quick_frozen
+class VolumeObservation:
+    """A node's report on one persistent volume."""
+
+    uid: str = ""
+    namespace: str = ""
+    name: str = ""
+    presence: VolumePresence | None = None
+    size_bytes: int = 0
+    used_bytes: int = 0  # including the file system's overhead: at `size_bytes` it is full
+    epoch: int = 0  # the newest that the node has seen
+    message: str = ""  # the latest error
 
 
 @quick_frozen

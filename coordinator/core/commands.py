@@ -94,10 +94,12 @@ class UpdateNode(Command):
 
 @quick_frozen
 class RemoveNode(Command):
-    """Forgets a node. Refused while replicas are assigned to it, unless `force`, which forgets them too."""
+    """Forgets a node. Refused while replicas are assigned to it, unless `force`, which forgets them too, and while
+    it holds volumes, unless `abandon_volumes`."""
 
     node_id: str = ""
     force: bool = False
+    abandon_volumes: bool = False
 
 
 @quick_frozen
@@ -163,6 +165,7 @@ class PlannedReplica:
     run: int = 0
     shares_host_ports: bool = False  # with others of its workload, on a node that can
     replaces: str = ""  # of a new one: the id of the replica whose place it takes
+    ordinal: int | None = None  # of a new one
 
 
 @quick_frozen

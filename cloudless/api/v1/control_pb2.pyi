@@ -314,12 +314,14 @@ class UpdateNodeResponse(_message.Message):
     def __init__(self, node: _Optional[_Union[NodeView, _Mapping]] = ...) -> None: ...
 
 class RemoveNodeRequest(_message.Message):
-    __slots__ = ("id", "force")
+    __slots__ = ("id", "force", "abandon_volumes")
     ID_FIELD_NUMBER: _ClassVar[int]
     FORCE_FIELD_NUMBER: _ClassVar[int]
+    ABANDON_VOLUMES_FIELD_NUMBER: _ClassVar[int]
     id: str
     force: bool
-    def __init__(self, id: _Optional[str] = ..., force: bool = ...) -> None: ...
+    abandon_volumes: bool
+    def __init__(self, id: _Optional[str] = ..., force: bool = ..., abandon_volumes: bool = ...) -> None: ...
 
 class RemoveNodeResponse(_message.Message):
     __slots__ = ()

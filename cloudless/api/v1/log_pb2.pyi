@@ -180,12 +180,14 @@ class UpdateNode(_message.Message):
     def __init__(self, node_id: _Optional[str] = ..., cordoned: bool = ..., draining: bool = ..., set_labels: _Optional[_Mapping[str, str]] = ..., remove_labels: _Optional[_Iterable[str]] = ..., set_taints: _Optional[_Iterable[_Union[_types_pb2.Taint, _Mapping]]] = ..., remove_taints: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class RemoveNode(_message.Message):
-    __slots__ = ("node_id", "force")
+    __slots__ = ("node_id", "force", "abandon_volumes")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     FORCE_FIELD_NUMBER: _ClassVar[int]
+    ABANDON_VOLUMES_FIELD_NUMBER: _ClassVar[int]
     node_id: str
     force: bool
-    def __init__(self, node_id: _Optional[str] = ..., force: bool = ...) -> None: ...
+    abandon_volumes: bool
+    def __init__(self, node_id: _Optional[str] = ..., force: bool = ..., abandon_volumes: bool = ...) -> None: ...
 
 class ReportNode(_message.Message):
     __slots__ = ("node_id", "state", "reason", "device", "clock_skew_ms", "reliability", "presence")
@@ -266,7 +268,7 @@ class RestartWorkload(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., admission: _Optional[_Union[_policy_pb2.Admission, _Mapping]] = ...) -> None: ...
 
 class PlannedReplica(_message.Message):
-    __slots__ = ("replica_id", "generation", "placement", "attempt", "run", "shares_host_ports", "replaces")
+    __slots__ = ("replica_id", "generation", "placement", "attempt", "run", "shares_host_ports", "replaces", "ordinal")
     REPLICA_ID_FIELD_NUMBER: _ClassVar[int]
     GENERATION_FIELD_NUMBER: _ClassVar[int]
     PLACEMENT_FIELD_NUMBER: _ClassVar[int]
@@ -274,6 +276,7 @@ class PlannedReplica(_message.Message):
     RUN_FIELD_NUMBER: _ClassVar[int]
     SHARES_HOST_PORTS_FIELD_NUMBER: _ClassVar[int]
     REPLACES_FIELD_NUMBER: _ClassVar[int]
+    ORDINAL_FIELD_NUMBER: _ClassVar[int]
     replica_id: str
     generation: int
     placement: _types_pb2.PlacementDecision
@@ -281,7 +284,8 @@ class PlannedReplica(_message.Message):
     run: int
     shares_host_ports: bool
     replaces: str
-    def __init__(self, replica_id: _Optional[str] = ..., generation: _Optional[int] = ..., placement: _Optional[_Union[_types_pb2.PlacementDecision, _Mapping]] = ..., attempt: _Optional[int] = ..., run: _Optional[int] = ..., shares_host_ports: bool = ..., replaces: _Optional[str] = ...) -> None: ...
+    ordinal: int
+    def __init__(self, replica_id: _Optional[str] = ..., generation: _Optional[int] = ..., placement: _Optional[_Union[_types_pb2.PlacementDecision, _Mapping]] = ..., attempt: _Optional[int] = ..., run: _Optional[int] = ..., shares_host_ports: bool = ..., replaces: _Optional[str] = ..., ordinal: _Optional[int] = ...) -> None: ...
 
 class PlannedStop(_message.Message):
     __slots__ = ("replica_id", "reason")

@@ -10,7 +10,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class ConnectRequest(_message.Message):
-    __slots__ = ("hello", "heartbeat", "report", "device", "goodbye", "endpoints", "call_back", "egress_denial")
+    __slots__ = ("hello", "heartbeat", "report", "device", "goodbye", "endpoints", "call_back", "egress_denial", "volumes")
     HELLO_FIELD_NUMBER: _ClassVar[int]
     HEARTBEAT_FIELD_NUMBER: _ClassVar[int]
     REPORT_FIELD_NUMBER: _ClassVar[int]
@@ -19,6 +19,7 @@ class ConnectRequest(_message.Message):
     ENDPOINTS_FIELD_NUMBER: _ClassVar[int]
     CALL_BACK_FIELD_NUMBER: _ClassVar[int]
     EGRESS_DENIAL_FIELD_NUMBER: _ClassVar[int]
+    VOLUMES_FIELD_NUMBER: _ClassVar[int]
     hello: Hello
     heartbeat: Heartbeat
     report: ReplicaReport
@@ -27,7 +28,8 @@ class ConnectRequest(_message.Message):
     endpoints: NodeEndpoints
     call_back: CallBack
     egress_denial: EgressDenial
-    def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., heartbeat: _Optional[_Union[Heartbeat, _Mapping]] = ..., report: _Optional[_Union[ReplicaReport, _Mapping]] = ..., device: _Optional[_Union[_types_pb2.DeviceInfo, _Mapping]] = ..., goodbye: _Optional[_Union[Goodbye, _Mapping]] = ..., endpoints: _Optional[_Union[NodeEndpoints, _Mapping]] = ..., call_back: _Optional[_Union[CallBack, _Mapping]] = ..., egress_denial: _Optional[_Union[EgressDenial, _Mapping]] = ...) -> None: ...
+    volumes: VolumeReport
+    def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., heartbeat: _Optional[_Union[Heartbeat, _Mapping]] = ..., report: _Optional[_Union[ReplicaReport, _Mapping]] = ..., device: _Optional[_Union[_types_pb2.DeviceInfo, _Mapping]] = ..., goodbye: _Optional[_Union[Goodbye, _Mapping]] = ..., endpoints: _Optional[_Union[NodeEndpoints, _Mapping]] = ..., call_back: _Optional[_Union[CallBack, _Mapping]] = ..., egress_denial: _Optional[_Union[EgressDenial, _Mapping]] = ..., volumes: _Optional[_Union[VolumeReport, _Mapping]] = ...) -> None: ...
 
 class EgressDenial(_message.Message):
     __slots__ = ("replica_id", "to", "others")
@@ -249,12 +251,14 @@ class Goodbye(_message.Message):
     def __init__(self, reason: _Optional[str] = ...) -> None: ...
 
 class AssignmentSet(_message.Message):
-    __slots__ = ("revision", "assignments")
+    __slots__ = ("revision", "assignments", "volumes")
     REVISION_FIELD_NUMBER: _ClassVar[int]
     ASSIGNMENTS_FIELD_NUMBER: _ClassVar[int]
+    VOLUMES_FIELD_NUMBER: _ClassVar[int]
     revision: int
     assignments: _containers.RepeatedCompositeFieldContainer[Assignment]
-    def __init__(self, revision: _Optional[int] = ..., assignments: _Optional[_Iterable[_Union[Assignment, _Mapping]]] = ...) -> None: ...
+    volumes: _containers.RepeatedCompositeFieldContainer[AssignedVolume]
+    def __init__(self, revision: _Optional[int] = ..., assignments: _Optional[_Iterable[_Union[Assignment, _Mapping]]] = ..., volumes: _Optional[_Iterable[_Union[AssignedVolume, _Mapping]]] = ...) -> None: ...
 
 class SignedAssignments(_message.Message):
     __slots__ = ("assignments", "lease")
@@ -265,10 +269,12 @@ class SignedAssignments(_message.Message):
     def __init__(self, assignments: _Optional[bytes] = ..., lease: _Optional[_Union[SignedLease, _Mapping]] = ...) -> None: ...
 
 class AssignmentList(_message.Message):
-    __slots__ = ("assignments",)
+    __slots__ = ("assignments", "volumes")
     ASSIGNMENTS_FIELD_NUMBER: _ClassVar[int]
+    VOLUMES_FIELD_NUMBER: _ClassVar[int]
     assignments: _containers.RepeatedCompositeFieldContainer[Assignment]
-    def __init__(self, assignments: _Optional[_Iterable[_Union[Assignment, _Mapping]]] = ...) -> None: ...
+    volumes: _containers.RepeatedCompositeFieldContainer[AssignedVolume]
+    def __init__(self, assignments: _Optional[_Iterable[_Union[Assignment, _Mapping]]] = ..., volumes: _Optional[_Iterable[_Union[AssignedVolume, _Mapping]]] = ...) -> None: ...
 
 class AssignmentLease(_message.Message):
     __slots__ = ("trust_domain", "node_id", "revision", "assignments_sha256", "issued_at_ms", "expires_at_ms")
@@ -296,17 +302,29 @@ class SignedLease(_message.Message):
     certificates: _containers.RepeatedScalarFieldContainer[bytes]
     def __init__(self, lease: _Optional[bytes] = ..., signature: _Optional[bytes] = ..., certificates: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
-class VolumeAttachment(_message.Message):
-    __slots__ = ("name", "volume", "uid", "epoch")
-    NAME_FIELD_NUMBER: _ClassVar[int]
-    VOLUME_FIELD_NUMBER: _ClassVar[int]
+class AssignedVolume(_message.Message):
+    __slots__ = ("uid", "namespace", "name", "size_bytes", "epoch", "create", "deleted")
     UID_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
     EPOCH_FIELD_NUMBER: _ClassVar[int]
-    name: str
-    volume: str
+    CREATE_FIELD_NUMBER: _ClassVar[int]
+    DELETED_FIELD_NUMBER: _ClassVar[int]
     uid: str
+    namespace: str
+    name: str
+    size_bytes: int
     epoch: int
-    def __init__(self, name: _Optional[str] = ..., volume: _Optional[str] = ..., uid: _Optional[str] = ..., epoch: _Optional[int] = ...) -> None: ...
+    create: bool
+    deleted: bool
+    def __init__(self, uid: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., size_bytes: _Optional[int] = ..., epoch: _Optional[int] = ..., create: bool = ..., deleted: bool = ...) -> None: ...
+
+class VolumeReport(_message.Message):
+    __slots__ = ("volumes",)
+    VOLUMES_FIELD_NUMBER: _ClassVar[int]
+    volumes: _containers.RepeatedCompositeFieldContainer[_types_pb2.VolumeObservation]
+    def __init__(self, volumes: _Optional[_Iterable[_Union[_types_pb2.VolumeObservation, _Mapping]]] = ...) -> None: ...
 
 class ConfigMapData(_message.Message):
     __slots__ = ("name", "data", "binary_data")
@@ -363,9 +381,9 @@ class Assignment(_message.Message):
     signatures: _containers.RepeatedCompositeFieldContainer[_types_pb2.SignatureDemand]
     name: str
     labels: _containers.ScalarMap[str, str]
-    volumes: _containers.RepeatedCompositeFieldContainer[VolumeAttachment]
+    volumes: _containers.RepeatedCompositeFieldContainer[_types_pb2.VolumeAttachment]
     config_maps: _containers.RepeatedCompositeFieldContainer[ConfigMapData]
-    def __init__(self, replica_id: _Optional[str] = ..., workload: _Optional[str] = ..., namespace: _Optional[str] = ..., generation: _Optional[int] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., stopping: bool = ..., stop_reason: _Optional[str] = ..., signatures: _Optional[_Iterable[_Union[_types_pb2.SignatureDemand, _Mapping]]] = ..., name: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., volumes: _Optional[_Iterable[_Union[VolumeAttachment, _Mapping]]] = ..., config_maps: _Optional[_Iterable[_Union[ConfigMapData, _Mapping]]] = ...) -> None: ...
+    def __init__(self, replica_id: _Optional[str] = ..., workload: _Optional[str] = ..., namespace: _Optional[str] = ..., generation: _Optional[int] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., stopping: bool = ..., stop_reason: _Optional[str] = ..., signatures: _Optional[_Iterable[_Union[_types_pb2.SignatureDemand, _Mapping]]] = ..., name: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., volumes: _Optional[_Iterable[_Union[_types_pb2.VolumeAttachment, _Mapping]]] = ..., config_maps: _Optional[_Iterable[_Union[ConfigMapData, _Mapping]]] = ...) -> None: ...
 
 class OpenChannel(_message.Message):
     __slots__ = ("channel_id", "logs", "exec", "import_image", "list_images", "pull_image", "prune_images", "serve_blob", "port", "copy", "usage", "meet", "path", "ping", "diagnose")

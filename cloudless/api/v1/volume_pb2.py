@@ -24,43 +24,52 @@ _sym_db = _symbol_database.Default()
 
 from cloudless.api.v1 import control_pb2 as cloudless_dot_api_dot_v1_dot_control__pb2
 from cloudless.api.v1 import spec_pb2 as cloudless_dot_api_dot_v1_dot_spec__pb2
+from cloudless.api.v1 import types_pb2 as cloudless_dot_api_dot_v1_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x63loudless/api/v1/volume.proto\x12\x10\x63loudless.api.v1\x1a\x1e\x63loudless/api/v1/control.proto\x1a\x1b\x63loudless/api/v1/spec.proto\".\n\nVolumeSpec\x12\x12\n\nsize_bytes\x18\x01 \x01(\x03\x12\x0c\n\x04node\x18\x02 \x01(\t\"\xac\x01\n\x10PersistentVolume\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12*\n\x04spec\x18\x02 \x01(\x0b\x32\x1c.cloudless.api.v1.VolumeSpec\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x04 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x05 \x01(\x03\"\xb3\x01\n\x10PutVolumeRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12*\n\x04spec\x18\x02 \x01(\x0b\x32\x1c.cloudless.api.v1.VolumeSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x42\x14\n\x12_expected_revision\"X\n\x11PutVolumeResponse\x12\x32\n\x06volume\x18\x01 \x01(\x0b\x32\".cloudless.api.v1.PersistentVolume\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\"3\n\x10GetVolumeRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"G\n\x11GetVolumeResponse\x12\x32\n\x06volume\x18\x01 \x01(\x0b\x32\".cloudless.api.v1.PersistentVolume\"D\n\x12ListVolumesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\"u\n\x13ListVolumesResponse\x12\x33\n\x07volumes\x18\x01 \x03(\x0b\x32\".cloudless.api.v1.PersistentVolume\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\"\\\n\x13WatchVolumesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\"\x9d\x01\n\x14WatchVolumesResponse\x12\x32\n\x06volume\x18\x01 \x01(\x0b\x32\".cloudless.api.v1.PersistentVolume\x12\x19\n\x11\x64\x65leted_namespace\x18\x02 \x01(\t\x12\x14\n\x0c\x64\x65leted_name\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0e\n\x06synced\x18\x05 \x01(\x08\"6\n\x13\x44\x65leteVolumeRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x16\n\x14\x44\x65leteVolumeResponse\"\x9b\x01\n\tPutVolume\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12*\n\x04spec\x18\x02 \x01(\x0b\x32\x1c.cloudless.api.v1.VolumeSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x14\n\x12_expected_revision\"/\n\x0c\x44\x65leteVolume\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t2\xd7\x03\n\rVolumeService\x12T\n\tPutVolume\x12\".cloudless.api.v1.PutVolumeRequest\x1a#.cloudless.api.v1.PutVolumeResponse\x12T\n\tGetVolume\x12\".cloudless.api.v1.GetVolumeRequest\x1a#.cloudless.api.v1.GetVolumeResponse\x12Z\n\x0bListVolumes\x12$.cloudless.api.v1.ListVolumesRequest\x1a%.cloudless.api.v1.ListVolumesResponse\x12_\n\x0cWatchVolumes\x12%.cloudless.api.v1.WatchVolumesRequest\x1a&.cloudless.api.v1.WatchVolumesResponse0\x01\x12]\n\x0c\x44\x65leteVolume\x12%.cloudless.api.v1.DeleteVolumeRequest\x1a&.cloudless.api.v1.DeleteVolumeResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x63loudless/api/v1/volume.proto\x12\x10\x63loudless.api.v1\x1a\x1e\x63loudless/api/v1/control.proto\x1a\x1b\x63loudless/api/v1/spec.proto\x1a\x1c\x63loudless/api/v1/types.proto\".\n\nVolumeSpec\x12\x12\n\nsize_bytes\x18\x01 \x01(\x03\x12\x0c\n\x04node\x18\x02 \x01(\t\"\xd0\x01\n\x0cVolumeStatus\x12,\n\x05phase\x18\x01 \x01(\x0e\x32\x1d.cloudless.api.v1.VolumePhase\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x0b\n\x03uid\x18\x03 \x01(\t\x12\r\n\x05\x65poch\x18\x04 \x01(\x03\x12\x12\n\nsize_bytes\x18\x05 \x01(\x03\x12\x17\n\x0fnode_size_bytes\x18\x06 \x01(\x03\x12\x12\n\nused_bytes\x18\x07 \x01(\x03\x12\x0f\n\x07message\x18\x08 \x01(\t\x12\x13\n\x0b\x61ttachments\x18\t \x03(\t\"\xee\x01\n\x10PersistentVolume\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12*\n\x04spec\x18\x02 \x01(\x0b\x32\x1c.cloudless.api.v1.VolumeSpec\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x04 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x05 \x01(\x03\x12.\n\x06status\x18\x06 \x01(\x0b\x32\x1e.cloudless.api.v1.VolumeStatus\x12\x10\n\x08\x64\x65leting\x18\x07 \x01(\x08\"\xb3\x01\n\x10PutVolumeRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12*\n\x04spec\x18\x02 \x01(\x0b\x32\x1c.cloudless.api.v1.VolumeSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x42\x14\n\x12_expected_revision\"X\n\x11PutVolumeResponse\x12\x32\n\x06volume\x18\x01 \x01(\x0b\x32\".cloudless.api.v1.PersistentVolume\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\"3\n\x10GetVolumeRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"G\n\x11GetVolumeResponse\x12\x32\n\x06volume\x18\x01 \x01(\x0b\x32\".cloudless.api.v1.PersistentVolume\"D\n\x12ListVolumesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\"u\n\x13ListVolumesResponse\x12\x33\n\x07volumes\x18\x01 \x03(\x0b\x32\".cloudless.api.v1.PersistentVolume\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\"\\\n\x13WatchVolumesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\"\x9d\x01\n\x14WatchVolumesResponse\x12\x32\n\x06volume\x18\x01 \x01(\x0b\x32\".cloudless.api.v1.PersistentVolume\x12\x19\n\x11\x64\x65leted_namespace\x18\x02 \x01(\t\x12\x14\n\x0c\x64\x65leted_name\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0e\n\x06synced\x18\x05 \x01(\x08\"6\n\x13\x44\x65leteVolumeRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x16\n\x14\x44\x65leteVolumeResponse\"\x9b\x01\n\tPutVolume\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12*\n\x04spec\x18\x02 \x01(\x0b\x32\x1c.cloudless.api.v1.VolumeSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x14\n\x12_expected_revision\"/\n\x0c\x44\x65leteVolume\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x86\x01\n\rReportVolumes\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x34\n\x07volumes\x18\x02 \x03(\x0b\x32#.cloudless.api.v1.VolumeObservation\x12.\n\x06growth\x18\x03 \x03(\x0b\x32\x1e.cloudless.api.v1.VolumeGrowth\"C\n\x0cVolumeGrowth\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x12\n\nsize_bytes\x18\x03 \x01(\x03*\xab\x01\n\x0bVolumePhase\x12\x1c\n\x18VOLUME_PHASE_UNSPECIFIED\x10\x00\x12\x18\n\x14VOLUME_PHASE_PENDING\x10\x01\x12\x19\n\x15VOLUME_PHASE_CREATING\x10\x02\x12\x16\n\x12VOLUME_PHASE_READY\x10\x03\x12\x15\n\x11VOLUME_PHASE_LOST\x10\x04\x12\x1a\n\x16VOLUME_PHASE_UNCLAIMED\x10\x05\x32\xd7\x03\n\rVolumeService\x12T\n\tPutVolume\x12\".cloudless.api.v1.PutVolumeRequest\x1a#.cloudless.api.v1.PutVolumeResponse\x12T\n\tGetVolume\x12\".cloudless.api.v1.GetVolumeRequest\x1a#.cloudless.api.v1.GetVolumeResponse\x12Z\n\x0bListVolumes\x12$.cloudless.api.v1.ListVolumesRequest\x1a%.cloudless.api.v1.ListVolumesResponse\x12_\n\x0cWatchVolumes\x12%.cloudless.api.v1.WatchVolumesRequest\x1a&.cloudless.api.v1.WatchVolumesResponse0\x01\x12]\n\x0c\x44\x65leteVolume\x12%.cloudless.api.v1.DeleteVolumeRequest\x1a&.cloudless.api.v1.DeleteVolumeResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.api.v1.volume_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_VOLUMESPEC']._serialized_start=112
-  _globals['_VOLUMESPEC']._serialized_end=158
-  _globals['_PERSISTENTVOLUME']._serialized_start=161
-  _globals['_PERSISTENTVOLUME']._serialized_end=333
-  _globals['_PUTVOLUMEREQUEST']._serialized_start=336
-  _globals['_PUTVOLUMEREQUEST']._serialized_end=515
-  _globals['_PUTVOLUMERESPONSE']._serialized_start=517
-  _globals['_PUTVOLUMERESPONSE']._serialized_end=605
-  _globals['_GETVOLUMEREQUEST']._serialized_start=607
-  _globals['_GETVOLUMEREQUEST']._serialized_end=658
-  _globals['_GETVOLUMERESPONSE']._serialized_start=660
-  _globals['_GETVOLUMERESPONSE']._serialized_end=731
-  _globals['_LISTVOLUMESREQUEST']._serialized_start=733
-  _globals['_LISTVOLUMESREQUEST']._serialized_end=801
-  _globals['_LISTVOLUMESRESPONSE']._serialized_start=803
-  _globals['_LISTVOLUMESRESPONSE']._serialized_end=920
-  _globals['_WATCHVOLUMESREQUEST']._serialized_start=922
-  _globals['_WATCHVOLUMESREQUEST']._serialized_end=1014
-  _globals['_WATCHVOLUMESRESPONSE']._serialized_start=1017
-  _globals['_WATCHVOLUMESRESPONSE']._serialized_end=1174
-  _globals['_DELETEVOLUMEREQUEST']._serialized_start=1176
-  _globals['_DELETEVOLUMEREQUEST']._serialized_end=1230
-  _globals['_DELETEVOLUMERESPONSE']._serialized_start=1232
-  _globals['_DELETEVOLUMERESPONSE']._serialized_end=1254
-  _globals['_PUTVOLUME']._serialized_start=1257
-  _globals['_PUTVOLUME']._serialized_end=1412
-  _globals['_DELETEVOLUME']._serialized_start=1414
-  _globals['_DELETEVOLUME']._serialized_end=1461
-  _globals['_VOLUMESERVICE']._serialized_start=1464
-  _globals['_VOLUMESERVICE']._serialized_end=1935
+  _globals['_VOLUMEPHASE']._serialized_start=1977
+  _globals['_VOLUMEPHASE']._serialized_end=2148
+  _globals['_VOLUMESPEC']._serialized_start=142
+  _globals['_VOLUMESPEC']._serialized_end=188
+  _globals['_VOLUMESTATUS']._serialized_start=191
+  _globals['_VOLUMESTATUS']._serialized_end=399
+  _globals['_PERSISTENTVOLUME']._serialized_start=402
+  _globals['_PERSISTENTVOLUME']._serialized_end=640
+  _globals['_PUTVOLUMEREQUEST']._serialized_start=643
+  _globals['_PUTVOLUMEREQUEST']._serialized_end=822
+  _globals['_PUTVOLUMERESPONSE']._serialized_start=824
+  _globals['_PUTVOLUMERESPONSE']._serialized_end=912
+  _globals['_GETVOLUMEREQUEST']._serialized_start=914
+  _globals['_GETVOLUMEREQUEST']._serialized_end=965
+  _globals['_GETVOLUMERESPONSE']._serialized_start=967
+  _globals['_GETVOLUMERESPONSE']._serialized_end=1038
+  _globals['_LISTVOLUMESREQUEST']._serialized_start=1040
+  _globals['_LISTVOLUMESREQUEST']._serialized_end=1108
+  _globals['_LISTVOLUMESRESPONSE']._serialized_start=1110
+  _globals['_LISTVOLUMESRESPONSE']._serialized_end=1227
+  _globals['_WATCHVOLUMESREQUEST']._serialized_start=1229
+  _globals['_WATCHVOLUMESREQUEST']._serialized_end=1321
+  _globals['_WATCHVOLUMESRESPONSE']._serialized_start=1324
+  _globals['_WATCHVOLUMESRESPONSE']._serialized_end=1481
+  _globals['_DELETEVOLUMEREQUEST']._serialized_start=1483
+  _globals['_DELETEVOLUMEREQUEST']._serialized_end=1537
+  _globals['_DELETEVOLUMERESPONSE']._serialized_start=1539
+  _globals['_DELETEVOLUMERESPONSE']._serialized_end=1561
+  _globals['_PUTVOLUME']._serialized_start=1564
+  _globals['_PUTVOLUME']._serialized_end=1719
+  _globals['_DELETEVOLUME']._serialized_start=1721
+  _globals['_DELETEVOLUME']._serialized_end=1768
+  _globals['_REPORTVOLUMES']._serialized_start=1771
+  _globals['_REPORTVOLUMES']._serialized_end=1905
+  _globals['_VOLUMEGROWTH']._serialized_start=1907
+  _globals['_VOLUMEGROWTH']._serialized_end=1974
+  _globals['_VOLUMESERVICE']._serialized_start=2151
+  _globals['_VOLUMESERVICE']._serialized_end=2622
 # @@protoc_insertion_point(module_scope)

@@ -1,12 +1,29 @@
 from cloudless.api.v1 import control_pb2 as _control_pb2
 from cloudless.api.v1 import spec_pb2 as _spec_pb2
+from cloudless.api.v1 import types_pb2 as _types_pb2
 from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from collections.abc import Iterable as _Iterable, Mapping as _Mapping
 from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
+
+class VolumePhase(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    VOLUME_PHASE_UNSPECIFIED: _ClassVar[VolumePhase]
+    VOLUME_PHASE_PENDING: _ClassVar[VolumePhase]
+    VOLUME_PHASE_CREATING: _ClassVar[VolumePhase]
+    VOLUME_PHASE_READY: _ClassVar[VolumePhase]
+    VOLUME_PHASE_LOST: _ClassVar[VolumePhase]
+    VOLUME_PHASE_UNCLAIMED: _ClassVar[VolumePhase]
+VOLUME_PHASE_UNSPECIFIED: VolumePhase
+VOLUME_PHASE_PENDING: VolumePhase
+VOLUME_PHASE_CREATING: VolumePhase
+VOLUME_PHASE_READY: VolumePhase
+VOLUME_PHASE_LOST: VolumePhase
+VOLUME_PHASE_UNCLAIMED: VolumePhase
 
 class VolumeSpec(_message.Message):
     __slots__ = ("size_bytes", "node")
@@ -16,19 +33,45 @@ class VolumeSpec(_message.Message):
     node: str
     def __init__(self, size_bytes: _Optional[int] = ..., node: _Optional[str] = ...) -> None: ...
 
+class VolumeStatus(_message.Message):
+    __slots__ = ("phase", "node_id", "uid", "epoch", "size_bytes", "node_size_bytes", "used_bytes", "message", "attachments")
+    PHASE_FIELD_NUMBER: _ClassVar[int]
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    UID_FIELD_NUMBER: _ClassVar[int]
+    EPOCH_FIELD_NUMBER: _ClassVar[int]
+    SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    NODE_SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    USED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    ATTACHMENTS_FIELD_NUMBER: _ClassVar[int]
+    phase: VolumePhase
+    node_id: str
+    uid: str
+    epoch: int
+    size_bytes: int
+    node_size_bytes: int
+    used_bytes: int
+    message: str
+    attachments: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, phase: _Optional[_Union[VolumePhase, str]] = ..., node_id: _Optional[str] = ..., uid: _Optional[str] = ..., epoch: _Optional[int] = ..., size_bytes: _Optional[int] = ..., node_size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., message: _Optional[str] = ..., attachments: _Optional[_Iterable[str]] = ...) -> None: ...
+
 class PersistentVolume(_message.Message):
-    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms")
+    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "status", "deleting")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     UPDATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    STATUS_FIELD_NUMBER: _ClassVar[int]
+    DELETING_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: VolumeSpec
     revision: int
     created_at_ms: int
     updated_at_ms: int
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[VolumeSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ...) -> None: ...
+    status: VolumeStatus
+    deleting: bool
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[VolumeSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., status: _Optional[_Union[VolumeStatus, _Mapping]] = ..., deleting: bool = ...) -> None: ...
 
 class PutVolumeRequest(_message.Message):
     __slots__ = ("metadata", "spec", "expected_revision", "dry_run")
@@ -131,3 +174,23 @@ class DeleteVolume(_message.Message):
     namespace: str
     name: str
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
+
+class ReportVolumes(_message.Message):
+    __slots__ = ("node_id", "volumes", "growth")
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    VOLUMES_FIELD_NUMBER: _ClassVar[int]
+    GROWTH_FIELD_NUMBER: _ClassVar[int]
+    node_id: str
+    volumes: _containers.RepeatedCompositeFieldContainer[_types_pb2.VolumeObservation]
+    growth: _containers.RepeatedCompositeFieldContainer[VolumeGrowth]
+    def __init__(self, node_id: _Optional[str] = ..., volumes: _Optional[_Iterable[_Union[_types_pb2.VolumeObservation, _Mapping]]] = ..., growth: _Optional[_Iterable[_Union[VolumeGrowth, _Mapping]]] = ...) -> None: ...
+
+class VolumeGrowth(_message.Message):
+    __slots__ = ("namespace", "name", "size_bytes")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    size_bytes: int
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., size_bytes: _Optional[int] = ...) -> None: ...

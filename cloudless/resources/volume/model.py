@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from enum import StrEnum
 
 from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
@@ -19,6 +20,27 @@ class VolumeSpec:
     node: str = ""
 
 
+class VolumePhase(StrEnum):
+    PENDING = "Pending"  # bound to no node yet
+    CREATING = "Creating"  # bound; its node has not reported it yet, and it holds no data
+    READY = "Ready"
+    LOST = "Lost"  # its node no longer has it, or was removed; it is never created again
+    UNCLAIMED = "Unclaimed"  # found on a node without a record, as after a restore; claimed by setting `spec.node`
+
+
+@quick_frozen
+class VolumeStatus:
+    phase: VolumePhase | None = None
+    node_id: str = ""  # empty while it is pending
+    uid: str = ""  # identifies its data on the node; empty while it is pending
+    epoch: int = 0  # rises with each attachment
+    size_bytes: int = 0  # reserved on the node; never falls
+    node_size_bytes: int = 0  # as last reported; below `size_bytes` while it grows
+    used_bytes: int = 0  # as last reported
+    message: str = ""  # what is wrong; empty: nothing
+    attachments: tuple[str, ...] = ()  # ids of the replicas that hold it; computed when read
+
+
 @quick_frozen
 class PersistentVolume:
     metadata: Metadata = Metadata()
@@ -26,6 +48,8 @@ class PersistentVolume:
     revision: int = 0
     created_at_ms: int = 0
     updated_at_ms: int = 0
+    status: VolumeStatus = VolumeStatus()
+    deleting: bool = False  # until its node confirms that the data is gone
 
 
 def validate_volume(metadata: Metadata, spec: VolumeSpec) -> Iterator[Violation]:

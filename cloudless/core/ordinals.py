@@ -1,0 +1,19 @@
+"""The stable names of replicas with ordinals, and of their volumes."""
+
+from __future__ import annotations
+
+from cloudless.core.model import Replica
+
+
+def ordinal_name(workload: str, ordinal: int) -> str:
+    return f"{workload}-{ordinal}"
+
+
+def replica_name(replica: Replica) -> str:
+    """WORKLOAD-ORDINAL, which a replacement inherits; the id of a replica without an ordinal."""
+    return replica.id if replica.ordinal is None else ordinal_name(replica.workload, replica.ordinal)
+
+
+def replica_volume_name(*, volume: str, workload: str, ordinal: int) -> str:
+    """The name of the Volume that a `perReplica` template creates, as Kubernetes names the claims of a StatefulSet."""
+    return f"{volume}-{ordinal_name(workload, ordinal)}"

@@ -1,0 +1,63 @@
+"""What the persistent volumes of one replica require of its node."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.volumes.inventory import claims
+from cloudless.core.quick import quick_frozen
+from cloudless.core.spec import WorkloadSpec
+from cloudless.resources.volume.model import PersistentVolume, VolumePhase
+
+INITIAL_BYTES: Final = 2**30  # of a volume without a size
+
+
+@quick_frozen
+class VolumeDemand:
+    blocked: str = ""  # why no node will do; empty: the other fields decide
+    node_id: str = ""  # the only node that will do; empty: any
+    pinned_by: str = ""  # the name of a volume on that node
+    new_bytes: int = 0  # to reserve for the volumes that placing the replica binds; see `inventory.free_bytes`
+
+
+NO_DEMAND: Final = VolumeDemand()
+
+
+def volume_demand(
+    state: State, *, namespace: str, workload: str, spec: WorkloadSpec, ordinal: int | None = None
+) -> VolumeDemand:
+    """The demand of a replica that is not placed yet."""
+    volumes = state.table(PersistentVolume)
+    pins: dict[str, str] = {}
+    new: dict[str, int] = {}
+    for source, name in claims(workload, spec, ordinal):
+        volume = volumes.get((namespace, name))
+        if volume is None:
+            template = source.persistent.per_replica if source.persistent else None
+            if template is None:
+                return VolumeDemand(f"volume {name} does not exist; apply a Volume of that name")
+            new[name] = template.size_bytes or INITIAL_BYTES
+        elif why := unusable(volume):
+            return VolumeDemand(why)
+        elif volume.status.node_id:
+            pins.setdefault(volume.status.node_id, name)
+        else:
+            new[name] = volume.status.size_bytes
+    if len(pins) > 1:
+        where = " and ".join(f"volume {name} is on {node_id}" for node_id, name in pins.items())
+        return VolumeDemand(f"{where}; a replica's volumes must be on one node")
+    node_id, pinned_by = next(iter(pins.items()), ("", ""))
+    return VolumeDemand("", node_id, pinned_by, sum(new.values()))
+
+
+def unusable(volume: PersistentVolume) -> str:
+    """Why no replica may be attached to the volume; empty if one may."""
+    name, status = volume.metadata.name, volume.status
+    if volume.deleting:
+        return f"volume {name} is being deleted"
+    if status.phase is VolumePhase.LOST:
+        return f"volume {name} was lost on {status.node_id}; to start with an empty one, delete the volume"
+    if status.phase is VolumePhase.UNCLAIMED:
+        return f"volume {name} was found on {status.node_id}; to use it, apply it with spec.node: {status.node_id}"
+    return ""
