@@ -18,6 +18,7 @@ from cloudless.core.spec import Metadata, Protocol
 DOMAIN: Final = "svc.cloudless"  # a service is NAME.NAMESPACE.svc.cloudless
 EVERYBODY: Final = "*"  # in `allow_from`
 IPV4, IPV6 = IP_FAMILIES = "IPv4", "IPv6"
+WILDCARDS: Final = ("0.0.0.0", "::")  # noqa: S104 (values of `node_address`)
 
 
 def is_reachable(address: str) -> bool:
@@ -28,6 +29,13 @@ def is_reachable(address: str) -> bool:
     except ValueError:
         return False
     return not (ip.is_loopback or ip.is_multicast or ip.is_unspecified or ip.is_link_local or ip.is_reserved)
+
+
+def addresses_overlap(one: str, other: str) -> bool:
+    """Whether two node addresses of one port conflict. Empty is every address; 0.0.0.0 and :: are a whole family."""
+    if not one or not other or one == other:
+        return True
+    return (":" in one) == (":" in other) and (one in WILDCARDS or other in WILDCARDS)
 
 
 class SessionAffinity(StrEnum):
@@ -50,6 +58,10 @@ class ServicePort:
     auto_node_port: bool = False
     node_address: str = ""
     node_only: bool = False
+
+    @property
+    def is_published(self) -> bool:
+        return bool(self.node_port or self.auto_node_port)
 
 
 @quick_frozen
@@ -92,6 +104,10 @@ class ServiceSpec:
     def parts(self) -> tuple[ServiceBackend, ...]:
         """The backends, also where there is but one."""
         return self.backends or (ServiceBackend(self.workload, self.selector),)
+
+    @property
+    def has_virtual_ip(self) -> bool:
+        return not self.headless and not self.external_name
 
 
 @quick_frozen

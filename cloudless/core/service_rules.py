@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from cloudless.core.host_names import HOST_NAME_REMEDY, is_host_name, parse_address
 from cloudless.core.labels import is_dns_label
 from cloudless.core.replacing import replace
 from cloudless.core.service import (
@@ -15,13 +16,16 @@ from cloudless.core.service import (
     ServicePort,
     ServiceSpec,
     SessionAffinity,
+    addresses_overlap,
     is_reachable,
 )
 from cloudless.core.spec import Metadata, Protocol
 from cloudless.core.validation import validate_labels, validate_metadata, validate_name
 from cloudless.core.violations import Violation, bounded
 
-PORTS_MAX: Final = 32
+PORTS_MAX: Final = 1024
+ALIASES_MAX: Final = 64
+ALIAS_LENGTH_MAX: Final = 160  # leaves room for the namespace and the fabric's domain
 ALLOWED_MAX: Final = 64
 BACKENDS_MAX: Final = 16
 WEIGHT_MAX: Final = 1000
@@ -48,14 +52,20 @@ def validate_service(metadata: Metadata, spec: ServiceSpec) -> tuple[Violation, 
 
 
 def _spec(spec: ServiceSpec) -> Iterator[Violation]:
-    if not spec.backends:
+    yield from _aliases(spec.aliases)
+    if spec.external_name:
+        yield from _external_name(spec)
+    elif not spec.backends:
         yield from _whose(ServiceBackend(spec.workload, spec.selector), "spec", "the service")
     elif spec.selector or spec.workload:
         remedy = "move it into backends"
         yield Violation("spec.backends", "a service has backends, or a selector or workload, not both", remedy)
     yield from _backends(spec)
-    if not spec.ports and not spec.headless:
-        yield Violation("spec.ports", "a service needs a port", "write ports: [{port: 80}], or headless: true")
+    if not spec.ports and spec.has_virtual_ip and not spec.all_ports:
+        remedy = "write ports: [{port: 80}], allPorts: true or headless: true"
+        yield Violation("spec.ports", "a service needs a port", remedy)
+    if spec.all_ports and spec.headless:
+        yield Violation("spec.allPorts", "a headless service has no virtual IP", "remove one of the two")
     if len(spec.ports) > PORTS_MAX:
         yield Violation("spec.ports", f"{len(spec.ports)} ports are too many", f"use at most {PORTS_MAX}")
         return
@@ -68,7 +78,7 @@ def _spec(spec: ServiceSpec) -> Iterator[Violation]:
         yield Violation("spec.preferClose", "a headless service does no load balancing", remedy)
     yield from _allowed(spec)
     yield from validate_labels(spec.node_selector, "spec.nodeSelector")
-    if spec.node_selector and not any(port.node_port for port in spec.ports):
+    if spec.node_selector and not any(port.is_published for port in spec.ports):
         yield Violation(
             "spec.nodeSelector", "nodeSelector applies only to node ports, and there are none", "give a port a nodePort"
         )
@@ -79,9 +89,43 @@ def _spec(spec: ServiceSpec) -> Iterator[Violation]:
         )
     if IPV6 in spec.ip_families and all(backend.addresses for backend in spec.parts):
         yield Violation("spec.ipFamilies", "external addresses support only IPv4", "remove IPv6")
-    if spec.headless and any(port.node_port for port in spec.ports):
+    if spec.headless and any(port.is_published for port in spec.ports):
         remedy = "remove headless, or the node ports"
         yield Violation("spec.ports", "a headless service cannot have node ports", remedy)
+
+
+def _aliases(aliases: tuple[str, ...]) -> Iterator[Violation]:
+    if len(aliases) > ALIASES_MAX:
+        yield Violation("spec.aliases", f"{len(aliases)} aliases are too many", f"use at most {ALIASES_MAX}")
+        return
+    for index, alias in enumerate(aliases):
+        if not is_host_name(alias, ALIAS_LENGTH_MAX):
+            remedy = f"{HOST_NAME_REMEDY}, and at most {ALIAS_LENGTH_MAX} characters in all"
+            yield Violation(f"spec.aliases[{index}]", f"{alias[:80]!r} is not a DNS name", remedy)
+
+
+def _external_name(spec: ServiceSpec) -> Iterator[Violation]:
+    name = spec.external_name
+    if parse_address(name) is not None:
+        remedy = "write backends: [{addresses: [ADDRESS]}] instead"
+        yield Violation("spec.externalName", f"{name} is an address, not a DNS name", remedy)
+    elif not is_host_name(name.removesuffix(".")):
+        yield Violation("spec.externalName", f"{name[:80]!r} is not a DNS name", HOST_NAME_REMEDY)
+    excluded = {
+        "selector": spec.selector,
+        "workload": spec.workload,
+        "backends": spec.backends,
+        "headless": spec.headless,
+        "allPorts": spec.all_ports,
+        "publishNotReady": spec.publish_not_ready,
+        "preferClose": spec.prefer_close,
+        "allowFrom": spec.allow_from,
+        "sessionAffinity": spec.session_affinity is SessionAffinity.CLIENT_IP,
+        "ports": any(port.is_published for port in spec.ports),
+    }
+    for key in (key for key, given in excluded.items() if given):
+        remedy = "remove the node ports" if key == "ports" else f"remove {key}"
+        yield Violation(f"spec.{key}", "a service with an externalName is only a DNS alias", remedy)
 
 
 def _whose(backend: ServiceBackend, path: str, what: str) -> Iterator[Violation]:
@@ -92,7 +136,7 @@ def _whose(backend: ServiceBackend, path: str, what: str) -> Iterator[Violation]
         return
     elif backend.selector and backend.workload:
         yield Violation(f"{path}.workload", f"{what} has a selector or a workload, not both", "remove one of the two")
-    elif not backend.selector and not backend.workload:
+    elif not backend.selector and not backend.workload and backend.weight != 0:
         remedy = "write workload: NAME, or selector: with labels of workloads"
         yield Violation(path, f"{what} selects no replicas", remedy)
     yield from validate_labels(backend.selector, f"{path}.selector")
@@ -104,7 +148,7 @@ def _backends(spec: ServiceSpec) -> Iterator[Violation]:
     if len(spec.backends) > BACKENDS_MAX:
         yield Violation("spec.backends", f"{len(spec.backends)} are too many", f"use at most {BACKENDS_MAX}")
         return
-    if spec.backends and spec.headless:
+    if spec.headless and any(backend.selector or backend.workload for backend in spec.backends):
         remedy = "write selector: with a label that all of the workloads have"
         yield Violation("spec.backends", "a headless service does no load balancing", remedy)
     for index, backend in enumerate(spec.backends):
@@ -136,7 +180,7 @@ def _outside(spec: ServiceSpec) -> Iterator[Violation]:
         if port.target_port and not port.target_port.isdigit():
             remedy = "use the numeric id"
             yield Violation(f"spec.ports[{index}].targetPort", "external addresses have no named ports", remedy)
-        if port.node_port:
+        if port.is_published:
             remedy = "remove it, or the addresses"
             yield Violation(f"spec.ports[{index}].nodePort", "node ports route only to replicas", remedy)
 
@@ -156,29 +200,50 @@ def _allowed(spec: ServiceSpec) -> Iterator[Violation]:
 def _ports(ports: tuple[ServicePort, ...]) -> Iterator[Violation]:
     names: set[str] = set()
     numbers: set[tuple[Protocol, int]] = set()
-    node_ports: set[tuple[Protocol, int]] = set()
+    node_ports: dict[tuple[Protocol, int], list[str]] = {}
+    listed = sum(not port.node_only for port in ports)
     for index, port in enumerate(ports):
         path = f"spec.ports[{index}]"
         if port.name and not is_dns_label(port.name):
             yield from validate_name(port.name, f"{path}.name")
-        elif port.name in names:
+        elif port.name and port.name in names:
             yield Violation(f"{path}.name", f"the name {port.name!r} is taken", "give each port its own name")
-        elif not port.name and len(ports) > 1:
+        elif not port.name and not port.node_only and listed > 1:
             yield Violation(f"{path}.name", "a name is required when there are several ports", "name each of them")
         names.add(port.name)
         yield from bounded(port.port, f"{path}.port", lowest=1, highest=_PORT_MAX)
         key = (port.protocol or Protocol.TCP, port.port)
-        if key in numbers:
+        if key in numbers and not port.node_only:
             yield Violation(
                 f"{path}.port", f"{key[0]} port {key[1]} is already listed", "give each port its own number"
             )
-        numbers.add(key)
+        if not port.node_only:
+            numbers.add(key)
         yield from _target(port.target_port, f"{path}.targetPort")
         yield from bounded(port.node_port, f"{path}.nodePort", lowest=0, highest=_PORT_MAX)
         outer = (key[0], port.node_port)
-        if port.node_port and outer in node_ports:
-            yield Violation(f"{path}.nodePort", f"{outer[0]} port {outer[1]} is already listed", "choose another one")
-        node_ports.add(outer)
+        if port.node_port and not port.auto_node_port:
+            others = node_ports.setdefault(outer, [])
+            if any(addresses_overlap(port.node_address, other) for other in others):
+                what = f"{outer[0]} port {outer[1]} is already listed"
+                yield Violation(f"{path}.nodePort", what, "choose another one")
+            others.append(port.node_address)
+        yield from _node_address(port, path)
+
+
+def _node_address(port: ServicePort, path: str) -> Iterator[Violation]:
+    for key, given in (("nodeAddress", port.node_address), ("nodeOnly", port.node_only)):
+        if given and not port.is_published:
+            yield Violation(f"{path}.{key}", f"{key} needs a node port", "add nodePort, or autoNodePort: true")
+    if not port.node_address:
+        return
+    address, path = parse_address(port.node_address), f"{path}.nodeAddress"
+    if address is None or address.is_multicast or getattr(address, "ipv4_mapped", None):
+        yield Violation(path, f"{port.node_address[:80]!r} is not a node's IP address", "write it like 127.0.0.1")
+    elif address.version == 6 and (address.is_loopback or address.is_link_local):
+        yield Violation(path, f"the kernel cannot forward connections to {address}", "use 127.0.0.1")
+    elif str(address) != port.node_address:
+        yield Violation(path, f"{port.node_address} is not in its usual form", f"write {address}")
 
 
 def _target(text: str, path: str) -> Iterator[Violation]:

@@ -24,7 +24,7 @@ class NetworkPolicyManifest(Document):
 
     kind = registered("NetworkPolicy")
     field_docs = {
-        "metadata": "Name, namespace and labels of the networkpolicy.",
+        "metadata": "Name, namespace and labels of the network policy.",
         "spec": "The selected replicas and their allowed connections.",
     }
     spec_docs = {

@@ -9,9 +9,9 @@ from cloudless.core import service
 
 SERVICE_DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
     service.ServiceSpec: {
-        "selector": "Labels of the workloads in the service's namespace whose replicas receive its traffic.",
+        "selector": "Labels of the replicas in the service's namespace that receive its traffic.",
         "workload": "Name of the workload whose replicas receive the traffic, instead of a selector.",
-        "ports": "Ports of the service; optional for a headless service.",
+        "ports": "Ports of the service; optional with allPorts, headless or externalName.",
         "session_affinity": (
             "ClientIP routes a client to the same replica while the set of ready replicas is unchanged."
         ),
@@ -28,9 +28,9 @@ SERVICE_DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
     },
     service.ServiceBackend: {
         "workload": "Name of the backend's workload.",
-        "selector": "Labels of the backend's workloads, instead of a name.",
+        "selector": "Labels of the backend's replicas, instead of a workload.",
         "addresses": "IPv4 addresses outside the fabric, instead of replicas.",
-        "weight": "Relative share of the traffic; 1 when left out, 0 for none.",
+        "weight": "Relative share of the traffic; 1 when left out. A backend of weight 0 gets none and may be empty.",
     },
     service.ServicePort: {
         "name": "Name of the port, for SRV records; required when there are several.",

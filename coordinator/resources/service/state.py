@@ -45,7 +45,7 @@ def _invariants(services: Map[Key, Service], epoch: int) -> None:
     given = [service.virtual_ip for service in services.values() if service.virtual_ip]
     assert len(given) == len(set(given)), "two services have one virtual IP"
     for key, service in services.items():
-        assert service.spec.headless is not bool(service.virtual_ip), f"{key}: {service}"
+        assert service.spec.has_virtual_ip is bool(service.virtual_ip), f"{key}: {service}"
 
 
 TABLE: Final = Table(kind="service", record=Service, field="services", since=6, invariants=_invariants)
@@ -66,8 +66,8 @@ def put_service(t: Transition, command: PutService) -> ApplyResult:
             reason="TooManyServices",
             remedy="delete services that nobody needs",
         )
-    virtual_ip = "" if before is None or spec.headless else before.virtual_ip
-    if not virtual_ip and not spec.headless:
+    virtual_ip = before.virtual_ip if before is not None and spec.has_virtual_ip else ""
+    if not virtual_ip and spec.has_virtual_ip:
         virtual_ip = _lowest_free(t, command.network)
     made = Service(metadata, spec, virtual_ip, created_at_ms=t.now_ms, updated_at_ms=t.now_ms)
     if before is not None:
@@ -132,6 +132,10 @@ def _refuse_shared(taken: frozenset[tuple[int, str]], holder: str) -> None:
 
 def _schema(command: PutService) -> int:
     spec = command.spec
+    if spec.aliases or spec.all_ports or spec.publish_not_ready or spec.external_name:
+        return 14
+    if any(port.auto_node_port or port.node_address or port.node_only for port in spec.ports):
+        return 14
     if spec.ip_families:
         return 9
     if spec.allow_from or spec.backends or spec.prefer_close or any(port.node_port for port in spec.ports):

@@ -11,6 +11,7 @@ from cloudless.manifest.encode import service_manifest, to_yaml
 
 EXAMPLE = Path(__file__).parents[4] / "config" / "examples" / "services" / "web.yaml"
 HEAD = "apiVersion: cloudless.dev/v1\nkind: Service\nmetadata: {name: web}\nspec:\n"
+PUBLISHED = "{port: 80, nodePort: 8080, nodeOnly: true, nodeAddress: '%s'}"
 
 
 @pytest.mark.parametrize(
@@ -80,6 +81,21 @@ HEAD = "apiVersion: cloudless.dev/v1\nkind: Service\nmetadata: {name: web}\nspec
             "spec.ipFamilies: 'IPv5' is not a valid list of IP families",
         ),
         ("  backends: [{addresses: [10.0.0.7]}]\n  ports: [{port: 80}]\n  ipFamilies: [IPv6]\n", "support only IPv4"),
+        ("  workload: web\n  allPorts: true\n  aliases: [My_db, db.example.com]\n", ""),
+        ("  workload: web\n  allPorts: true\n  aliases: ['a b']\n", "spec.aliases[0]: 'a b' is not a DNS name"),
+        ("  workload: web\n  allPorts: true\n  headless: true\n", "spec.allPorts: a headless service has no"),
+        ("  externalName: db.example.com.\n  ports: [{port: 80}]\n", ""),
+        ("  externalName: 192.0.2.1\n", "is an address, not a DNS name"),
+        ("  externalName: a.example\n  workload: web\n", "spec.workload: a service with an externalName is only"),
+        ("  backends: [{weight: 0}]\n  ports: [{port: 80}]\n", ""),
+        ("  backends: [{addresses: [10.0.0.7]}]\n  headless: true\n", ""),
+        ("  backends: [{workload: a}]\n  headless: true\n", "does no load balancing"),
+        ("  workload: web\n  ports: [{port: 80, nodeOnly: true}]\n", "nodeOnly needs a node port"),
+        ("  workload: web\n  ports: [{port: 80, nodePort: 80, nodeAddress: 'a; b'}]\n", "is not a node's IP address"),
+        ("  workload: web\n  ports: [{port: 80, nodePort: 80, nodeAddress: '::1'}]\n", "use 127.0.0.1"),
+        (f"  workload: web\n  ports: [{PUBLISHED % '127.0.0.1'}, {PUBLISHED % '192.0.2.1'}]\n", ""),
+        (f"  workload: web\n  ports: [{PUBLISHED % '0.0.0.0'}, {PUBLISHED % '::'}]\n", ""),
+        (f"  workload: web\n  ports: [{PUBLISHED % '0.0.0.0'}, {PUBLISHED % '127.0.0.1'}]\n", "is already listed"),
         ("  workload: web\n  clusterIP: None\n  ports: [{port: 80}]\n", "did you mean 'headless'?"),
     ],
 )
