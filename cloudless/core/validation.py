@@ -19,6 +19,7 @@ from cloudless.core.container_rules import (
 )
 from cloudless.core.egress_rules import egress_violations
 from cloudless.core.env_rules import downward_violations
+from cloudless.core.host_name_rules import host_name_violations
 from cloudless.core.image_rules import pull_secret_violations
 from cloudless.core.job_rules import job_violations
 from cloudless.core.labels import NAME_LENGTH_MAX, is_dns_label, is_dns_name, is_label_key, is_label_value
@@ -142,6 +143,7 @@ def _spec(spec: WorkloadSpec) -> Iterator[Violation]:
         yield from container_violations(container, f"spec.containers[{index}]")
     yield from replica_violations(spec)
     yield from egress_violations(spec)
+    yield from host_name_violations(spec)
     yield from volumes_violations(spec, "spec")
     yield from downward_violations(spec)
     yield from pull_secret_violations(spec.image_pull_secrets, "spec.imagePullSecrets")
