@@ -45,6 +45,8 @@ class Scalar:
     text: str
     size: int = 1  # values in it, aliases expanded
     depth: int = 1  # levels of nesting
+    tag: str = field(default="", compare=False)  # as written, such as !reset
+    plain: bool = field(default=False, compare=False)  # not quoted, so another schema may read it as a number
 
 
 @dataclass(slots=True)
@@ -54,6 +56,7 @@ class Sequence:
     items: list[Node] = field(default_factory=list)
     size: int = 1
     depth: int = 1
+    tag: str = field(default="", compare=False)
 
 
 @dataclass(slots=True)
@@ -66,6 +69,7 @@ class Mapping:
     keys: dict[str, tuple[int, int]] = field(default_factory=dict)
     size: int = 1
     depth: int = 1
+    tag: str = field(default="", compare=False)
 
 
 Node = Scalar | Sequence | Mapping
@@ -87,14 +91,17 @@ def utf8_length(text: str) -> int:
     return len(text) if text.isascii() else len(text.encode("utf-8", "surrogatepass"))
 
 
-def load(data: bytes | str, file: str, *, standard_tags: bool = False) -> tuple[list[Node], list[Problem]]:
+def load(
+    data: bytes | str, file: str, *, standard_tags: bool = False, own_tags: tuple[str, ...] = ()
+) -> tuple[list[Node], list[Problem]]:
     """The documents of one file, without the empty ones. With problems of syntax, the documents before them.
 
-    With `standard_tags`, !!bool, !!int, !!float, !!seq and !!map are ignored instead of refused."""
+    With `standard_tags`, !!bool, !!int, !!float, !!seq and !!map are ignored instead of refused. `own_tags` are
+    accepted too, and the caller finds them in each node's `tag`."""
     text, problem = _text(data, file)
     if problem is not None:
         return [], [problem]
-    composer = _Composer(file, _STANDARD_TAGS if standard_tags else ())
+    composer = _Composer(file, own_tags + (_STANDARD_TAGS if standard_tags else ()))
     try:
         composer.run(text)
     except _Refused as refused:
@@ -245,7 +252,9 @@ class _Composer:
             self._report_tag(event.tag, line, column)
         # libyaml gives '' for the style of a plain scalar, the Python parser None.
         plain = not event.style and event.tag not in ("!", _STR_TAG)
-        node = Scalar(line, column, plain_kind(event.value) if plain else "str", event.value)
+        node = Scalar(
+            line, column, plain_kind(event.value) if plain else "str", event.value, 1, 1, event.tag or "", plain
+        )
         if event.anchor is not None:
             self._anchors[event.anchor] = node, length
         self._add(node)
@@ -266,7 +275,7 @@ class _Composer:
         if event.tag is not None and event.tag != "!":
             self._report_tag(event.tag, line, column)
         kind = Mapping if isinstance(event, yaml.MappingStartEvent) else Sequence
-        self._stack.append(_Open(kind(line, column), event.anchor, self._bytes))
+        self._stack.append(_Open(kind(line, column, tag=event.tag or ""), event.anchor, self._bytes))
 
     def _end(self, _event: Any, _line: int, _column: int) -> None:
         closed = self._stack.pop()
