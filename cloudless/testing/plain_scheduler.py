@@ -17,6 +17,7 @@ from cloudless.coordinator.core.scheduler.plan import CANDIDATES_SHOWN
 from cloudless.coordinator.core.scheduler.preferences import node_preferences
 from cloudless.coordinator.core.scheduler.relations import label_sets, required_about_others, selects
 from cloudless.coordinator.core.scheduler.score import Weights
+from cloudless.coordinator.core.scheduler.volumes import volume_needs
 from cloudless.coordinator.core.state import State, WorkloadKey
 from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.core.workloads import port_sharing, resources
@@ -82,6 +83,7 @@ class PlainBoard:
         usage: Mapping[str, NodeUsage],
         now_ms: int,
         ignoring: Collection[str] = (),
+        ordinal: int | None = None,
     ) -> None:
         self._spec = record.spec
         self._weights = weights
@@ -103,7 +105,8 @@ class PlainBoard:
             )
             for i in sorted(state.nodes)
         ]
-        self._static = filters.static_filters(record.spec, record.metadata.namespace)
+        self._volumes = volume_needs(state, record, ordinal)
+        self._static = (*self._volumes.filters, *filters.static_filters(record.spec, record.metadata.namespace))
         self._rooms = filters.rooms(self._fragment)
         self._eligible = [c.node for c in self._candidates if all(self._objection(f, c) is None for f in self._static)]
         self._terms = [(term, self._by_place(state, term)) for term in around.terms]
@@ -112,17 +115,19 @@ class PlainBoard:
             for key in {term.topology_key for term in around.terms if term.filter == "spread"}
         }
         self._soft = [(term, counts) for term, counts in self._terms if not term.required]
-        self._preferences = node_preferences(record.spec)
+        self._preferences = [*node_preferences(record.spec), *self._volumes.preferences]
         self._weight = score.preference_weight(len(self._soft) + len(self._preferences))
 
     def place(self) -> PlacementDecision:
+        if self._volumes.blocked:
+            return PlacementDecision("", (), (), 0, self._now_ms, self._volumes.blocked)
         failing = {c.node.id: self._failing(c) for c in self._candidates}
         rejections = self._rejections(failing)
         why = obstacles(Counter(found[0][0] for found in failing.values() if found))
         feasible = [c for c in self._candidates if not failing[c.node.id]]
         considered = len(self._candidates)
         if not feasible:
-            summary = f"no node fits: {why or 'there are no nodes'}"
+            summary = self._volumes.no_fit(why)
             return PlacementDecision("", (), rejections, considered, self._now_ms, summary)
         scored = sorted(((self._score(c), c) for c in feasible), key=lambda item: (-item[0].total, item[0].node_id))
         shown = tuple(candidate for candidate, _ in scored[:CANDIDATES_SHOWN])
@@ -133,6 +138,8 @@ class PlainBoard:
         return PlacementDecision(best.node_id, shown, rejections, considered, self._now_ms, summary)
 
     def place_on(self, node_id: str) -> PlacementDecision:
+        if self._volumes.blocked:
+            return self.place()
         chosen = next((c for c in self._candidates if c.node.id == node_id), None)
         failing = () if chosen is None else self._failing(chosen)
         if chosen is None or failing:

@@ -64,7 +64,8 @@ class Draft:
         self._rollout: RolloutProgress | None = None
         self._roll_back = False
         self._preemptions: list[PlannedStop] = []
-        self._unplaced: Counter[int] = Counter()  # by generation, how many replicas fit nowhere
+        self._unplaced: Counter[tuple[int, int | None]] = Counter()  # by generation and ordinal: how many fit nowhere
+        self._ordinal: int | None = None  # of the newest board
         self._cramped: dict[int, frozenset[str]] = {}  # by generation, the only nodes that would do for those
         self._ignoring: dict[int, frozenset[str]] = {}  # by generation, of its newest board
         self._runs: tuple[JobRun, ...] = ()
@@ -93,8 +94,12 @@ class Draft:
         """Runs that are new or changed, up to when due ones are decided, and whether the workload's time is over."""
         self._runs, self._scheduled_until_ms, self._expired = tuple(runs), scheduled_until_ms, expired
 
-    def board_of(self, revision: WorkloadRevision | None, ignoring: Iterable[Replica]) -> Board:
-        """A working copy of the nodes for replicas of an earlier revision; None: of the present generation."""
+    def board_of(
+        self, revision: WorkloadRevision | None, ignoring: Iterable[Replica], *, ordinal: int | None = None
+    ) -> Board:
+        """A working copy of the nodes for replicas of an earlier revision; None: of the present generation. With
+        an `ordinal` it is for that replica alone, which is to be placed before the next board is made."""
+        self._ordinal = ordinal
         record = self.record
         if revision is not None:
             record = replace(record, spec=revision.spec, generation=revision.generation)
@@ -106,6 +111,7 @@ class Draft:
             usage=self._usage,
             now_ms=self.now_ms,
             ignoring=ignored,
+            ordinal=ordinal,
         )
         self._denied = self._denied or bool(board.denied)
         return board
@@ -118,7 +124,7 @@ class Draft:
     def place_pending(self, replica: Replica, decision: PlacementDecision) -> None:
         """A replica that is placed nowhere yet; left out when it stays so for the same reasons."""
         if not decision.node_id:
-            self._unplaced[replica.generation] += 1
+            self._unplaced[replica.generation, self._ordinal] += 1
         if decision.node_id or decision.summary != replica.placement.summary:
             self._place(replica.id, replica.generation, decision, replica.attempt, replica.run)
 
@@ -133,7 +139,7 @@ class Draft:
         """A new replica, of the present generation unless another is named; `run` is for jobs and crons."""
         generation = generation or self.record.generation
         if not decision.node_id:
-            self._unplaced[generation] += 1
+            self._unplaced[generation, self._ordinal] += 1
         self._place(next(self._ids), generation, decision, attempt, run)
 
     def move_if_better(self, replica: Replica) -> None:
@@ -181,7 +187,7 @@ class Draft:
         if not any(other.spec.priority <= highest for other in self.state.workloads.values()):
             return
         left = PREEMPTIONS_MAX
-        for generation, count in self._unplaced.items():
+        for (generation, ordinal), count in self._unplaced.items():
             spec = spec_of_generation(self.record, generation) or self.record.spec
             spec = replace(spec, priority=self.record.spec.priority)  # the log compares the present one
             found = preemptions(
@@ -194,6 +200,7 @@ class Draft:
                 now_ms=self.now_ms,
                 ignoring=self._ignoring.get(generation, ()),
                 stopping={*self._stops, *(planned.replica_id for planned in self._preemptions)},
+                ordinal=ordinal,
             )
             self._preemptions += [PlannedStop(each, PREEMPTED) for one in found for each in one.replica_ids]
             left -= len(found)

@@ -20,6 +20,8 @@ _WORDS: Final[Mapping[str, str]] = {
     "node_affinity": "node affinity does not match",
     "agent": "agent too old",
     "host_access": "host path or device not listed by the owner",
+    "volume": "not the volume's node",
+    "volume_space": "too little lent disk space",
     "locality": "outside the required regions and zones",
     "runtime": "no suitable runtime",
     "features": "a required feature is missing",

@@ -17,10 +17,11 @@ from cloudless.coordinator.core.scheduler.rejections import Verdict, Verdicts, j
 from cloudless.coordinator.core.scheduler.relations import relations_of
 from cloudless.coordinator.core.scheduler.score import Weights
 from cloudless.coordinator.core.scheduler.table import COST, NETWORK, Bools, Floats, Ints, table_of
+from cloudless.coordinator.core.scheduler.volumes import volume_needs
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.core.workloads import port_sharing, resources
-from cloudless.core.model import CandidateScore, NodeUsage, PlacementDecision, Taint, WorkloadRecord
+from cloudless.core.model import CandidateScore, FilterRejection, NodeUsage, PlacementDecision, Taint, WorkloadRecord
 from cloudless.core.spec import ResourceAmounts, TaintEffect
 
 CANDIDATES_SHOWN: Final = 5
@@ -37,6 +38,7 @@ def place(
     usage: Mapping[str, NodeUsage],
     now_ms: int,
     ignoring: Collection[str] = (),
+    ordinal: int | None = None,
 ) -> list[PlacementDecision]:
     """Where `count` more replicas of the workload's present spec would go.
 
@@ -45,14 +47,17 @@ def place(
     are gone). A decision without a node says why in its summary and rejections, which cover every node. Nothing
     is reserved by this.
     """
-    board = Board(state, record, weights=weights, usage=usage, now_ms=now_ms, ignoring=ignoring, ids_max=None)
+    board = Board(
+        state, record, weights=weights, usage=usage, now_ms=now_ms, ignoring=ignoring, ids_max=None, ordinal=ordinal
+    )
     return [board.place() for _ in range(count)]
 
 
 class Board:
     """The working copy: what every filter says of every node, and how good each is for this workload.
 
-    With `ids_max`, each rejection names that many nodes at most (and counts all); None: every one.
+    With `ids_max`, each rejection names that many nodes at most (and counts all); None: every one. `ordinal`
+    selects the per-replica volumes. A board does not account for volumes that its own placements would bind.
     """
 
     def __init__(
@@ -65,6 +70,7 @@ class Board:
         now_ms: int,
         ignoring: Collection[str] = (),
         ids_max: int | None = explain.NODE_IDS_STORED,
+        ordinal: int | None = None,
     ) -> None:
         self._spec = record.spec
         self._weights = weights
@@ -73,7 +79,8 @@ class Board:
         self._ports = resources.host_ports_of(record.spec)
         self.table = table = table_of(state, usage)
         around = company(state, record, relations_of(state), ignoring=ignoring)
-        static = judge(table, filters.static_filters(record.spec, record.metadata.namespace))
+        self._volumes = volume_needs(state, record, ordinal)
+        static = judge(table, (*self._volumes.filters, *filters.static_filters(record.spec, record.metadata.namespace)))
         self._terms = self._neighbours(around.terms, static)
         companies = affinity_columns.verdicts(self._terms, nodes=len(table))
         rooms = [judge_room(table, room) for room in filters.rooms(self._fragment)]
@@ -91,7 +98,7 @@ class Board:
         self._moving_verdicts = [(v, terms) for v, terms in companies if any(t.term.own for t in terms)]
         self._soft = [each for each in self._terms if not each.term.required]
         self._moving_points = any(each.term.own for each in self._soft)
-        self._preferences = node_preferences(record.spec)
+        self._preferences = [*node_preferences(record.spec), *self._volumes.preferences]
         self._preference_weight = score.preference_weight(len(self._soft) + len(self._preferences))
         self._set_scores(around.own, around.failed_on)
         self._used: dict[int, ResourceAmounts] = {}  # of the nodes that were placed on
@@ -101,9 +108,14 @@ class Board:
         self._stale = True  # the best nodes are to be looked for anew
         self._moved = False  # and so is what all nodes are like
         self._nowhere: PlacementDecision | None = None
-        self.denied = why_not_placed(state, record)  # what policies say against it
-        if self.denied:
-            self._nowhere = PlacementDecision("", (), (), 0, now_ms, self.denied)
+        self.denied = ""  # why nothing is placed, whatever the nodes are like
+        if why := why_not_placed(state, record) or self._volumes.blocked:
+            self.deny(why)
+
+    def deny(self, why: str, rejections: tuple[FilterRejection, ...] = ()) -> None:
+        """From now on no replica is placed, and `why` is the summary of each decision."""
+        self.denied = why
+        self._nowhere = PlacementDecision("", (), rejections, 0, self._now_ms, why)
 
     def place(self) -> PlacementDecision:
         """Puts one replica on the best node of the working copy, or says why there is none."""
@@ -113,7 +125,7 @@ class Board:
         rejections, obstacles = self.verdicts.rejections(), self.verdicts.obstacles()
         considered = len(self.table)
         if not self.feasible:
-            summary = f"no node fits: {obstacles or 'there are no nodes'}"
+            summary = self._volumes.no_fit(obstacles)
             self._nowhere = PlacementDecision("", (), rejections, considered, self._now_ms, summary)
             return self._nowhere
         if self._stale or (len(self._front) < CANDIDATES_SHOWN and self._cutoff is not None):

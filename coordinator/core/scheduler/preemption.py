@@ -27,6 +27,7 @@ def victims(
     ignoring: Collection[str] = (),
     stopping: Collection[str] = (),
     ahead: int = 0,
+    ordinal: int | None = None,
 ) -> Preemption | None:
     """What to stop so that one replica of the workload's present spec, which fits nowhere, has room.
 
@@ -36,7 +37,7 @@ def victims(
     ids of replicas that are to stop beside those that do so in the state, `ahead` is how many replicas of the workload
     will have been given room before this one. `ignoring` as for `plan.place`. Stopping a victim is up to the caller.
     """
-    search = Search(state, record, weights, usage, now_ms, ignoring, stopping)
+    search = Search(state, record, weights, usage, now_ms, ignoring, stopping, ordinal)
     return None if search.room_to_come(ahead + 1) else search.least_harm()
 
 
@@ -51,13 +52,14 @@ def preemptions(
     now_ms: int,
     ignoring: Collection[str] = (),
     stopping: Collection[str] = (),
+    ordinal: int | None = None,
 ) -> list[Preemption]:
     """As `victims`, for `count` replicas. With `only_on` one is wanted on each of these nodes and belongs nowhere else:
     then `count` is for how many of them something stops, those first that lack the least; the nodes where nothing would
     help, or room is to come, do not count."""
     if count <= 0:
         return []
-    search = Search(state, record, weights, usage, now_ms, ignoring, stopping)
+    search = Search(state, record, weights, usage, now_ms, ignoring, stopping, ordinal)
     return list(islice(search.for_several(count) if only_on is None else search.for_nodes(only_on), count))
 
 

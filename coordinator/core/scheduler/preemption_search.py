@@ -53,6 +53,7 @@ class Search:
         now_ms: int,
         ignoring: Collection[str],
         stopping: Collection[str],
+        ordinal: int | None = None,
     ) -> None:
         self._state = state
         self._record = record
@@ -60,7 +61,7 @@ class Search:
         self._stopping = frozenset(stopping)
         self._fragment = resources.fragment_of(record.spec)
         self._ports = resources.host_ports_of(record.spec)
-        board = Board(state, record, weights=weights, usage=usage, now_ms=now_ms, ignoring=ignoring)
+        board = Board(state, record, weights=weights, usage=usage, now_ms=now_ms, ignoring=ignoring, ordinal=ordinal)
         self._shares = board.shares_ports
         self._table = board.table
         self._rooms = rooms(self._fragment)
@@ -267,7 +268,7 @@ class Search:
     def _harm(self, chosen: Sequence[Replica]) -> tuple[int, int, int, int, int, str]:
         priorities = [self._priority(replica) for replica in chosen]
         youngest = -sum(replica.assigned_at_ms for replica in chosen)
-        broken = len(self._broken(chosen))
+        broken = len(self._broken(chosen)) + sum(bool(replica.volumes) for replica in chosen)  # these cannot move
         return broken, len(chosen), max(priorities), sum(priorities), youngest, min(replica.id for replica in chosen)
 
     def _broken(self, chosen: Iterable[Replica]) -> list[WorkloadKey]:

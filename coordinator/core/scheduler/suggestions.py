@@ -13,6 +13,7 @@ from cloudless.coordinator.core.scheduler.filters import FORMAT, Room, rooms, un
 from cloudless.coordinator.core.scheduler.plan import Board
 from cloudless.coordinator.core.scheduler.preemption import victims
 from cloudless.coordinator.core.scheduler.score import Weights
+from cloudless.coordinator.core.scheduler.volumes import SPACE
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.workloads import resources as amounts
 from cloudless.coordinator.core.workloads.priority import PRIORITY_GAP
@@ -26,6 +27,7 @@ from cloudless.core.spec_schema import SPEC_SCHEMA
 ALTERNATIVES_MAX: Final = 3  # of one kind: taints, labels, nodes
 PRIORITY_MAX: Final = 100
 _MIB: Final = 2**20
+_PLENTY_BYTES: Final = 2**62
 _PORTS_TRIED: Final = 1000
 
 T = TypeVar("T")
@@ -57,26 +59,27 @@ def would_fit_if(
     weights: Weights,
     usage: Mapping[str, NodeUsage],
     now_ms: int,
+    ordinal: int | None = None,
 ) -> tuple[Fit, ...]:
     """Single changes after which one more replica of the workload's present spec would fit, cheapest first: what
     people do to a node, then what the manifest gives up, then what others give up for it, then what time may bring.
     Empty where it fits already, and where nothing that is known helps. The work is bounded: some thirty placements."""
-    board = Board(state, record, weights=weights, usage=usage, now_ms=now_ms)
+    board = Board(state, record, weights=weights, usage=usage, now_ms=now_ms, ordinal=ordinal)
     if board.feasible:
         return ()
     found = []
     for trial in _trials(state, record, board):
-        fit = _tried(state, record, trial, weights=weights, usage=usage, now_ms=now_ms)
+        fit = _tried(state, record, trial, weights=weights, usage=usage, now_ms=now_ms, ordinal=ordinal)
         if fit is not None:
             found.append(fit)
-    found += _by_priority(state, record, weights=weights, usage=usage, now_ms=now_ms)
+    found += _by_priority(state, record, weights=weights, usage=usage, now_ms=now_ms, ordinal=ordinal)
     for trial in _by_waiting(board):
-        fit = _tried(state, record, trial, weights=weights, usage=usage, now_ms=now_ms)
+        fit = _tried(state, record, trial, weights=weights, usage=usage, now_ms=now_ms, ordinal=ordinal)
         if fit is not None:
             found.append(fit)
     if not found:
         for trial in _smaller_in_all(record.spec, board):
-            fit = _tried(state, record, trial, weights=weights, usage=usage, now_ms=now_ms)
+            fit = _tried(state, record, trial, weights=weights, usage=usage, now_ms=now_ms, ordinal=ordinal)
             if fit is not None:
                 found.append(fit)
     return tuple(found)
@@ -90,6 +93,7 @@ def _tried(
     weights: Weights,
     usage: Mapping[str, NodeUsage],
     now_ms: int,
+    ordinal: int | None,
 ) -> Fit | None:
     if trial.spec is not None:
         record = replace(record, spec=trial.spec)
@@ -97,7 +101,7 @@ def _tried(
         state = state.with_node(trial.node)
     if trial.at_ease:
         usage = {**usage, trial.at_ease: replace(usage[trial.at_ease], pressure=())}
-    decision = Board(state, record, weights=weights, usage=usage, now_ms=now_ms).place()
+    decision = Board(state, record, weights=weights, usage=usage, now_ms=now_ms, ordinal=ordinal).place()
     return Fit(trial.change, decision.node_id, trial.path) if decision.node_id else None
 
 
@@ -106,6 +110,7 @@ def _trials(state: State, record: WorkloadRecord, board: Board) -> Iterator[_Tri
     yield from _uncordoned(board)
     yield from _upgraded(board)
     yield from _listed(spec, board)
+    yield from _lending(board)
     yield from _tolerating(spec, board)
     yield from _elsewhere(spec, board)
     yield from _selecting(spec, board)
@@ -150,6 +155,13 @@ def _listed(spec: WorkloadSpec, board: Board) -> Iterator[_Trial]:
     for node in islice(_nodes(board, "host_access"), ALTERNATIVES_MAX):
         terms = replace(node.device.owner or OwnerTerms(accepting=True), host_paths=paths, devices=devices)
         change = f"ask the owner of {node.id} to list {', '.join((*paths, *devices))}"
+        yield _Trial(change, node=replace(node, device=replace(node.device, owner=terms)))
+
+
+def _lending(board: Board) -> Iterator[_Trial]:
+    for node in islice(_nodes(board, SPACE), ALTERNATIVES_MAX):
+        terms = replace(node.device.owner or OwnerTerms(accepting=True), volume_bytes=_PLENTY_BYTES)
+        change = f"ask the owner of {node.id} to lend more disk space for volumes"
         yield _Trial(change, node=replace(node, device=replace(node.device, owner=terms)))
 
 
@@ -353,7 +365,13 @@ def _with_amount(requests: ResourceAmounts, resource: str, value: int) -> Resour
 
 
 def _by_priority(
-    state: State, record: WorkloadRecord, *, weights: Weights, usage: Mapping[str, NodeUsage], now_ms: int
+    state: State,
+    record: WorkloadRecord,
+    *,
+    weights: Weights,
+    usage: Mapping[str, NodeUsage],
+    now_ms: int,
+    ordinal: int | None,
 ) -> Sequence[Fit]:
     """The least priority with which replicas of others would make room."""
     here = {state.workloads[key].spec.priority + PRIORITY_GAP for key in state.replicas_by_workload}
@@ -361,7 +379,7 @@ def _by_priority(
 
     def tried(priority: int) -> Fit | None:
         raised = replace(record, spec=replace(record.spec, priority=priority))
-        found = victims(state, raised, weights=weights, usage=usage, now_ms=now_ms)
+        found = victims(state, raised, weights=weights, usage=usage, now_ms=now_ms, ordinal=ordinal)
         if found is None:
             return None
         return Fit(f"raise the priority to {priority}: {found.summary}", found.node_id, "spec.priority")

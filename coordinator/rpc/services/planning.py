@@ -112,6 +112,9 @@ class Planning:
 
 def _explain(ground: _Ground, record: WorkloadRecord, replica: Replica | None) -> Any:
     arguments: dict[str, Any] = {"weights": ground.weights, "usage": ground.usage, "now_ms": ground.now_ms}
+    waiting = (r for r in ground.state.replicas_of(record.metadata.namespace, record.metadata.name) if not r.node_id)
+    meant = replica or next(waiting, None)
+    arguments["ordinal"] = None if meant is None else meant.ordinal
     decision = place(ground.state, record, 1, **arguments)[0]
     answer = control_pb2.ExplainPlacementResponse(decision=to_proto(decision, types_pb2.PlacementDecision))
     if replica is not None:

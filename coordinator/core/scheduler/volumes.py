@@ -1,0 +1,125 @@
+"""Turns a replica's persistent volumes into filters and preferences.
+
+A bound volume pins the replica to its node. An unbound one needs lent disk space, and its data will stay wherever the
+replica is placed. It therefore prefers a stable node, and one that suits the other workloads that will use it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Final
+
+from cloudless.coordinator.core.scheduler import attributes, filters, score
+from cloudless.coordinator.core.scheduler.filters import Filter, Part
+from cloudless.coordinator.core.scheduler.preferences import Preference
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.volumes.demand import volume_demand
+from cloudless.coordinator.core.volumes.inventory import claims, free_bytes, has_volumes, lent_bytes
+from cloudless.coordinator.core.workloads import resources
+from cloudless.core.model import DeviceClass, Node, WorkloadRecord
+from cloudless.core.quantity import format_bytes
+
+PINNED: Final = "volume"  # the names of the filters
+SPACE: Final = "volume_space"
+# An unstable node loses more than the whole range of the score, and less than by one broken preference of the spec.
+STABILITY_WEIGHT: Final = 0.7
+_AVAILABLE_PERMILLE_MIN: Final = 900
+_LOSSES_MILLI_MAX: Final = 4_000
+_MOBILITY: Final[dict[DeviceClass | None, int]] = {DeviceClass.LAPTOP: 2, DeviceClass.PHONE: 4}
+_NODE_ID: Final = attributes.DOMAIN + "node"
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeNeeds:
+    blocked: str = ""  # why no node will do
+    pin: str = ""  # which volume is on which node, in words; empty: none is bound
+    filters: tuple[Filter, ...] = ()
+    preferences: tuple[Preference, ...] = ()
+
+    def no_fit(self, obstacles: str) -> str:
+        """The summary of a decision without a node."""
+        return f"{self.pin}{', and ' if self.pin else ''}no node fits: {obstacles or 'there are no nodes'}"
+
+
+_NO_NEEDS: Final = VolumeNeeds()
+
+
+def volume_needs(state: State, record: WorkloadRecord, ordinal: int | None) -> VolumeNeeds:
+    if not has_volumes(record.spec):
+        return _NO_NEEDS
+    namespace, name = record.metadata.namespace, record.metadata.name
+    demand = volume_demand(state, namespace=namespace, workload=name, spec=record.spec, ordinal=ordinal)
+    if demand.blocked:
+        return VolumeNeeds(demand.blocked)
+    space = (Filter(SPACE, (Part(_NODE_ID, _space(state, demand.new_bytes)),)),) if demand.new_bytes else ()
+    if demand.node_id:
+        pin = f"volume {demand.pinned_by} is on {demand.node_id}"
+        there = Part(_NODE_ID, lambda node_id: None if node_id == demand.node_id else pin, demand.node_id)
+        return VolumeNeeds("", pin, (Filter(PINNED, (there,)), *space))
+    preferences = [Preference(_NODE_ID, lambda i: STABILITY_WEIGHT * score.points(instability(state.nodes[i])))]
+    if others := _sharers(state, record):
+        preferences.append(Preference(_NODE_ID, _unsuitability(state, record, others)))
+    return VolumeNeeds("", "", space, tuple(preferences))
+
+
+def instability(node: Node) -> int:
+    """0 for a stationary device on mains power with a good record; more for each reason to expect absences."""
+    record = node.reliability
+    observed = record is not None and record.updated_at_ms - record.first_ready_at_ms >= score.HOUR_MS
+    absent = observed and record is not None and record.available_permille < _AVAILABLE_PERMILLE_MIN
+    flaky = record is not None and record.losses_milli > _LOSSES_MILLI_MAX
+    return _MOBILITY.get(node.device.device_class, 0) + (node.device.power_source == "battery") + absent + flaky
+
+
+def _space(state: State, new_bytes: int) -> filters.Check:
+    def check(node_id: str) -> str | None:
+        node = state.nodes[node_id]
+        if not lent_bytes(node):
+            return "it lends no disk space for volumes"
+        if free_bytes(state, node) < new_bytes:
+            return f"less than {format_bytes(new_bytes)} of its lent disk space is free"
+        return None
+
+    return check
+
+
+def _shared_names(record: WorkloadRecord) -> set[str]:
+    return {name for _, name in claims(record.metadata.name, record.spec, None)}
+
+
+def _sharers(state: State, record: WorkloadRecord) -> list[WorkloadRecord]:
+    """The other workloads that must end up on this one's node, through a chain of shared volumes."""
+    wanted = _shared_names(record)
+    if not wanted:
+        return []
+    users: dict[str, list[WorkloadRecord]] = {}
+    for (namespace, _), other in state.workloads.items():
+        if namespace == record.metadata.namespace and not other.deleting:
+            for name in _shared_names(other):
+                users.setdefault(name, []).append(other)
+    found = {record.metadata.name: record}
+    while wanted:
+        for other in users.pop(wanted.pop(), ()):
+            if found.setdefault(other.metadata.name, other) is other:
+                wanted |= _shared_names(other) & users.keys()
+    return [found[name] for name in sorted(found) if name != record.metadata.name]
+
+
+def _unsuitability(state: State, record: WorkloadRecord, others: list[WorkloadRecord]) -> Callable[[str], float]:
+    """Counts the sharers that a node's kind excludes, and whether it lacks the capacity or the ports for all."""
+    kinds = [[part for each in filters.kind_filters(other.spec) for part in each.parts] for other in others]
+    everyone = (record, *others)
+    asked = resources.total(
+        resources.fragment_of(each.spec) for each in everyone for _ in range(max(1, each.spec.replicas))
+    )
+    ports = {port for each in others for port in resources.host_ports_of(each.spec)}
+
+    def points(node_id: str) -> float:
+        node = state.nodes[node_id]
+        excluded = sum(any(part.check(attributes.value(part.facet, node, None)) for part in parts) for parts in kinds)
+        used = resources.plus(state.reserved.get(node_id, resources.NOTHING), asked)
+        cramped = resources.exceeded(used, node.device.capacity) or (ports and ports & state.host_ports_on(node_id))
+        return score.points(excluded + bool(cramped))
+
+    return points
