@@ -37,7 +37,7 @@ from cloudless.agent.core.model import ContainerFacts
 from cloudless.agent.state.signed_assignments import Granted, Grants, Renewal
 from cloudless.api.v1 import session_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
-from cloudless.core.model import Assignment
+from cloudless.core.model import AssignedVolume, Assignment
 from cloudless.errors import Corrupt, Unauthenticated
 from cloudless.identity.files import make_private_directory, write_private
 
@@ -73,6 +73,7 @@ class Remembered:
     coordinators: tuple[str, ...] = ()
     lease: Lease | None = None
     time: TimePoint | None = None
+    volumes: tuple[AssignedVolume, ...] = ()
 
 
 def fabric_of(bundle_pem: bytes) -> str:
@@ -192,7 +193,7 @@ class Journal:
         make_private_directory(self._directory)
         for leftover in self._directory.glob(".*.*"):  # of a write that a crash interrupted
             leftover.unlink(missing_ok=True)
-        revision, assignments, lease = self._read(ASSIGNMENTS, self._decode_set) or (0, None, None)
+        revision, assignments, lease, volumes = self._read(ASSIGNMENTS, self._decode_set) or (0, None, None, ())
         renewed = self._read(LEASE, self._decode_lease) if lease is not None else None
         if lease is not None and renewed is not None and _renews(renewed, lease):
             revision, lease = renewed.revision, renewed
@@ -200,7 +201,7 @@ class Journal:
         self._facts, self._coordinators = self._read(
             FACTS, lambda data: decode_facts(unframe(data, fabric=self._fabric))
         ) or ({}, ())
-        return Remembered(revision, assignments, dict(self._facts), self._coordinators, lease, time)
+        return Remembered(revision, assignments, dict(self._facts), self._coordinators, lease, time, volumes)
 
     def _read(self, name: str, decode: Callable[[bytes], Any]) -> Any:
         path = self._directory / name
@@ -215,15 +216,15 @@ class Journal:
             log.warning("journal.set_aside", file=str(path), moved_to=str(aside), reason=error.reason, cause=str(error))
             return None
 
-    def _decode_set(self, data: bytes) -> tuple[int, tuple[Assignment, ...], Lease | None]:
+    def _decode_set(self, data: bytes) -> tuple[int, tuple[Assignment, ...], Lease | None, tuple[AssignedVolume, ...]]:
         if data.startswith(b"%s %d " % (_MAGIC, _SIGNED)) and self._grants is not None:
             payload = unframe(data, fabric=self._fabric, version=_SIGNED)
             granted = self._grants.granted(_message(session_pb2.SignedAssignments, payload))
-            return granted.lease.revision, granted.assignments, granted.lease
+            return granted.lease.revision, granted.assignments, granted.lease, granted.volumes
         revision, assignments = decode_assignments(unframe(data, fabric=self._fabric))
         if self._grants is not None:
             raise Unauthenticated("no coordinator has signed these assignments", reason=UNSIGNED)
-        return revision, assignments, None
+        return revision, assignments, None, ()
 
     def _decode_lease(self, data: bytes) -> Lease | None:
         payload = unframe(data, fabric=self._fabric, version=_SIGNED)

@@ -27,6 +27,7 @@ from cloudless.agent.supervisor.operations import Operator
 from cloudless.agent.supervisor.probes import Prober
 from cloudless.agent.supervisor.resync import Looking
 from cloudless.agent.supervisor.tracing import ReplicaTrace
+from cloudless.agent.supervisor.volumes import Volumes
 from cloudless.core.model import ReplicaPhase, ReplicaStatus
 from cloudless.core.replacing import replace
 from cloudless.core.spec import WorkloadSpec
@@ -73,6 +74,7 @@ class Effects:
         post: Callable[[str, m.Event], None],
         remember: Callable[[str, tuple[m.ContainerFacts, ...]], None],
         drop: Callable[[str], None],
+        volumes: Volumes | None = None,
     ) -> None:
         self._replicas = replicas
         self._operator = operator
@@ -85,6 +87,7 @@ class Effects:
         self._post_event = post
         self._remember = remember
         self._drop = drop
+        self._volumes = volumes
         self._tasks: set[asyncio.Task[Any]] = set()
 
     def carry_out(self, replica_id: str, local: LocalReplica, effects: Iterable[m.Effect]) -> None:
@@ -199,13 +202,19 @@ class Effects:
             self._post(replica_id, event)
 
     async def _prepare_image(self, replica_id: str, local: LocalReplica, operation: m.StartContainer) -> m.Event | None:
-        """None: the image is there. What is stopped, held or failed meanwhile does not wait for it."""
+        """None: the image and the volumes are ready. What is stopped, held or failed meanwhile does not wait for it."""
 
         def tell(reason: str, message: str) -> None:
             if self._replicas.get(replica_id) is local:
                 self._post(replica_id, m.ImageAwaited(operation.container, reason, message))
 
-        preparing = asyncio.ensure_future(self._operator.prepare_image(operation, tell=tell, parent=local.trace.parent))
+        async def prepare() -> m.OperationFailed | None:
+            failure = await self._operator.prepare_image(operation, tell=tell, parent=local.trace.parent)
+            if failure is None and operation.assignment.volumes and self._volumes is not None:
+                await self._volumes.admit(lambda: local.state.assignment, tell=tell)
+            return failure
+
+        preparing = asyncio.ensure_future(prepare())
         local.preparing.add(preparing)
         try:
             await asyncio.wait([preparing])

@@ -31,6 +31,7 @@ from cloudless.agent.supervisor.operations import Operator
 from cloudless.agent.supervisor.probes import Prober
 from cloudless.agent.supervisor.resync import Looking
 from cloudless.agent.supervisor.tracing import Causes
+from cloudless.agent.supervisor.volumes import VolumeDisk, Volumes
 from cloudless.clock import Clock
 from cloudless.core.model import Assignment, ReplicaPhase
 from cloudless.core.spec import WorkloadSpec, all_containers
@@ -69,6 +70,7 @@ class Supervisor:
         tenure: Tenure | None = None,
         logbook: LogBook | None = None,
         withdrawn: Callable[[str], Awaitable[None]] | None = None,
+        volume_disk: VolumeDisk | None = None,
         operations_at_once: int = 4,
         resync_interval_s: float = RESYNC_INTERVAL_S,
     ) -> None:
@@ -89,6 +91,11 @@ class Supervisor:
             resyncing=self._resyncing,
         )
         self._replicas: dict[str, LocalReplica] = {}
+        self.volumes = Volumes(
+            volume_disk,
+            replicas=lambda: (local.state for local in self._replicas.values()),
+            epochs_changed=self._apply_hold,
+        )
         self._effects = Effects(
             self._replicas,
             operator=Operator(runtime, operations_at_once=operations_at_once, logbook=logbook),
@@ -101,6 +108,7 @@ class Supervisor:
             post=self._post,
             remember=self._remember,
             drop=self._drop,
+            volumes=self.volumes,
         )
         self._facts: dict[str, tuple[m.ContainerFacts, ...]] = {}
         self._assignments: dict[str, Assignment] | None = None
@@ -120,6 +128,7 @@ class Supervisor:
         self.revision = remembered.revision
         if remembered.assignments is not None:
             self._assignments = {a.replica_id: a for a in remembered.assignments}
+        self.volumes.assign(remembered.volumes)
         self._tenure.resume(remembered.lease, remembered.time)
         assigned = None if self._assignments is None else len(self._assignments)
         log.info("supervisor.loaded", revision=self.revision, assignments=assigned)
@@ -131,6 +140,7 @@ class Supervisor:
                 group.create_task(self._journal.run())
                 group.create_task(self._looking.run())
                 group.create_task(self._serving.run(self.ready))
+                group.create_task(self.volumes.run(self.ready))
                 group.create_task(
                     self._tenure.run(
                         lambda: (self._assignments or {}).values(), self._apply_hold, self._journal.save_time
@@ -168,11 +178,14 @@ class Supervisor:
                 log.error("journal.write_failed", file="assignments", revision=revision, cause=str(error))
             self.revision = revision
             self._assignments = wanted
+            self.volumes.assign(granted.volumes if granted else ())
             self._tenure.take(granted.lease if granted else None)
             log.info("assignments.received", revision=revision, assignments=len(wanted))
             if self.ready.is_set():
                 self._carry_out(self._strangers)
                 self._strangers = frozenset()
+                if granted is not None and granted.volumes:
+                    self._apply_hold()
             return True
 
     async def renew(self, renewal: Renewal) -> bool:
@@ -246,6 +259,11 @@ class Supervisor:
         hold = self._hold
         if assignment is not None and self._tenure.expired(assignment):
             return m.Held(LEASE_EXPIRED, "no coordinator has renewed its lease in time")
+        if assignment is not None and assignment.volumes:
+            # By the newest set: it raises the epochs of a volume and of its remaining holders together.
+            fenced = self.volumes.hold_on((self._assignments or {}).get(assignment.replica_id, assignment))
+            if fenced is not None:
+                return fenced
         if hold is None or assignment is None or (hold.only is not None and not hold.only(assignment)):
             return m.Released()
         return m.Held(hold.reason, hold.message)
@@ -367,6 +385,7 @@ class Supervisor:
                 self._step(*self._inbox.popleft())
         finally:
             self._stepping = False
+        self.volumes.replicas_changed()
 
     def _step(self, replica_id: str, event: m.Event) -> None:
         local = self._replicas.get(replica_id)

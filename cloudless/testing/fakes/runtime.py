@@ -34,6 +34,7 @@ from cloudless.core.model import Feature, PortBinding, RuntimeInfo
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Container
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound, Unavailable
+from cloudless.testing.fakes.volume_disk import FakeVolumeDisk
 
 
 @dataclass(frozen=True, slots=True)
@@ -194,6 +195,7 @@ class FakeDevice:
         self.calls: deque[tuple[str, str]] = deque(maxlen=10_000)
         self.sandboxes: dict[str, _FakeSandbox] = {}
         self.over_limit: dict[str, str] = {}  # what replicas have stored beyond their limits, in words
+        self.volume_disk = FakeVolumeDisk()
         self.events = EventHub()
         self._failures: dict[str, deque[CloudlessError]] = {}
         self._next_pid = 1000
@@ -337,6 +339,9 @@ class FakeRuntime:
                 await asyncio.sleep(behaviour.start_delay_ms / 1000)
             if self.device.sandboxes.get(sandbox.replica_id) is not held:
                 raise NotFound(f"replica {sandbox.replica_id} was removed meanwhile")
+            for attachment in sandbox.volumes:
+                if attachment.uid not in self.device.volume_disk.volumes:
+                    raise FailedPrecondition(f"volume {attachment.volume} is missing", reason="VolumeMissing")
             if behaviour.start_error:
                 raise behaviour.start_error
             view = ContainerView(

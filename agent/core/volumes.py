@@ -1,0 +1,125 @@
+"""Decides what a node does with its persistent volumes, and which replicas may write them.
+
+Each attachment of a volume carries an epoch from the log. Replicas with the newest epoch share the volume. The fence
+has two rules: a replica with an older epoch does not run (`stale`), and a replica starts only when every replica with
+an older epoch has stopped (`older_writer`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from enum import StrEnum
+from typing import Final
+
+from cloudless.agent.core.model import ReplicaState, SandboxStage, Stage
+from cloudless.core.model import AssignedVolume, Assignment, VolumeAttachment, VolumeObservation, VolumePresence
+from cloudless.core.quick import quick_frozen
+
+STALE_ATTACHMENT: Final = "StaleAttachment"
+VOLUME_IN_USE: Final = "VolumeInUse"
+VOLUME_CREATING: Final = "VolumeCreating"
+VOLUME_MISSING: Final = "VolumeMissing"
+VOLUME_UNAVAILABLE: Final = "VolumeUnavailable"
+
+
+@quick_frozen
+class StoredVolume:
+    """A volume on the node's disk."""
+
+    uid: str
+    namespace: str = ""
+    name: str = ""
+    size_bytes: int = 0
+    used_bytes: int = 0
+    epoch: int = 0  # the newest that was recorded with it
+    error: str = ""  # why it cannot be used; empty: it can
+
+
+class Action(StrEnum):
+    CREATE = "create"
+    RECORD_EPOCH = "record"
+    GROW = "grow"
+    DELETE = "delete"
+
+
+def next_action(assigned: AssignedVolume, stored: StoredVolume | None, *, in_use: bool) -> Action | None:
+    """The next step towards `assigned`. A volume that has held data is never created again."""
+    if assigned.deleted:
+        return Action.DELETE if stored is not None and not in_use else None
+    if stored is None:
+        return Action.CREATE if assigned.create else None
+    if stored.error:
+        return None
+    if assigned.epoch > stored.epoch:
+        return Action.RECORD_EPOCH
+    return Action.GROW if assigned.size_bytes > stored.size_bytes else None
+
+
+def observation(
+    assigned: AssignedVolume | None, stored: StoredVolume | None, *, error: str
+) -> VolumeObservation | None:
+    """The report on a volume that is assigned, stored or both; None while it is being created. `error`: of the last
+    action on it."""
+    known = assigned or stored
+    assert known is not None
+    deleted = assigned is not None and assigned.deleted
+    if stored is not None:
+        presence = VolumePresence.FAILED if stored.error or (deleted and error) else VolumePresence.PRESENT
+    elif deleted:
+        presence = VolumePresence.DELETED
+    elif assigned is not None and not assigned.create:
+        presence = VolumePresence.MISSING
+    elif error:
+        presence = VolumePresence.FAILED
+    else:
+        return None
+    stored = stored or StoredVolume(known.uid)
+    epoch = max(known.epoch, stored.epoch)
+    message = error or stored.error
+    return VolumeObservation(
+        known.uid, known.namespace, known.name, presence, stored.size_bytes, stored.used_bytes, epoch, message
+    )
+
+
+def stale(assignment: Assignment, epochs: Mapping[str, int]) -> VolumeAttachment | None:
+    """An attachment that a newer one has superseded. `epochs`: the newest that the node has seen, by uid."""
+    return next((each for each in assignment.volumes if each.epoch < epochs.get(each.uid, 0)), None)
+
+
+def older_writer(attachment: VolumeAttachment, replicas: Iterable[ReplicaState]) -> str:
+    """The id of a replica that may still write the volume under an older epoch; empty: there is none."""
+    for state in replicas:
+        if state.assignment is None:  # found on the node after a restart, so its volumes are unknown
+            if state.sandbox is not SandboxStage.GONE:
+                return state.replica_id
+        elif _may_run(state) and any(
+            each.uid == attachment.uid and each.epoch < attachment.epoch for each in state.assignment.volumes
+        ):
+            return state.replica_id
+    return ""
+
+
+def in_use(assigned: AssignedVolume, replicas: Iterable[ReplicaState]) -> bool:
+    """Whether a replica may be using the volume, under any epoch."""
+    return bool(older_writer(VolumeAttachment(uid=assigned.uid, epoch=2**63), replicas))
+
+
+def unusable(name: str, assigned: AssignedVolume | None, stored: StoredVolume | None, *, error: str) -> tuple[str, str]:
+    """Why the volume cannot be mounted or copied now, as a reason and a message; empty: it can."""
+    if assigned is None or assigned.deleted:
+        return VOLUME_MISSING, f"volume {name} is not assigned to this node"
+    if assigned.create:
+        return VOLUME_CREATING, f"cannot create volume {name}: {error}" if error else f"volume {name} is being created"
+    if stored is None:
+        return VOLUME_MISSING, f"volume {name} is missing from this node's disk, and is not replaced by an empty one"
+    if stored.error:
+        return VOLUME_UNAVAILABLE, f"cannot open volume {name}: {stored.error}"
+    return "", ""
+
+
+def _may_run(state: ReplicaState) -> bool:
+    if state.sandbox is SandboxStage.GONE:
+        return False
+    # A start that failed may have happened all the same; the next look tells.
+    unsure = state.must_look or state.looking or state.sandbox in (SandboxStage.UNKNOWN, SandboxStage.REMOVING)
+    return unsure or any(track.busy or track.stage not in (Stage.WAITING, Stage.EXITED) for track in state.containers)

@@ -1,0 +1,224 @@
+"""Reconciles the node's persistent volumes with its assignments, reports them, and fences their writers.
+
+The decisions are those of `core.volumes`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final, Protocol
+
+import structlog
+
+from cloudless.agent.core import model as m
+from cloudless.agent.core import volumes as rules
+from cloudless.agent.core.volumes import Action, StoredVolume
+from cloudless.core.model import AssignedVolume, Assignment, VolumeObservation
+from cloudless.errors import FailedPrecondition
+
+log = structlog.get_logger(__name__)
+
+_RETRY_S: Final = 5.0
+_IDLE_SAMPLE_S: Final = 5.0
+
+
+class VolumeDisk(Protocol):
+    """Where volumes are kept. Every call is repeatable and raises OSError."""
+
+    sample_interval_s: float  # between two scans while a replica uses a volume
+
+    async def scan(self) -> Sequence[StoredVolume]:
+        """Every volume, with its present use."""
+        ...
+
+    async def create(self, volume: AssignedVolume) -> None:
+        """Whole or not at all."""
+        ...
+
+    async def record_epoch(self, uid: str, epoch: int) -> None: ...
+
+    async def grow(self, uid: str, size_bytes: int, *, in_use: bool) -> None: ...
+
+    async def delete(self, uid: str) -> None: ...
+
+
+class Volumes:
+    """Of one agent. Event loop only. `replicas` gives the states of the node's replicas; `epochs_changed` is called
+    when the disk has a newer epoch than the assignments. Without a `disk` the node has no volumes."""
+
+    def __init__(
+        self,
+        disk: VolumeDisk | None,
+        *,
+        replicas: Callable[[], Iterable[m.ReplicaState]],
+        epochs_changed: Callable[[], None],
+    ) -> None:
+        self.version = 0  # of `reports`
+        self._disk = disk
+        self._replicas = replicas
+        self._epochs_changed = epochs_changed
+        self._assigned: dict[str, AssignedVolume] = {}
+        self._stored: dict[str, StoredVolume] = {}
+        self._epochs: dict[str, int] = {}  # the newest seen; an entry never falls
+        self._errors: dict[str, tuple[str, float]] = {}  # by uid: of the last action, and when to try again
+        self._reports: tuple[VolumeObservation, ...] = ()
+        self._scanned = False
+        self._assigned_changed = asyncio.Event()
+        self._reported = asyncio.Event()
+        self._changed = asyncio.Event()  # set and cleared at once, to wake the starts that wait
+
+    # For the supervisor
+
+    def assign(self, volumes: Sequence[AssignedVolume]) -> None:
+        assigned = {volume.uid: volume for volume in volumes}
+        if assigned != self._assigned:
+            self._errors = {
+                uid: error for uid, error in self._errors.items() if assigned.get(uid) == self._assigned[uid]
+            }
+            self._assigned = assigned
+            self._see(volumes)
+            self._assigned_changed.set()
+            self.replicas_changed()
+
+    def replicas_changed(self) -> None:
+        self._changed.set()
+        self._changed.clear()
+
+    def hold_on(self, assignment: Assignment) -> m.Held | None:
+        """Why the replica must not run; None: its attachments are the newest."""
+        if (attachment := rules.stale(assignment, self._epochs)) is None:
+            return None
+        return m.Held(rules.STALE_ATTACHMENT, f"volume {attachment.volume} has been attached to a newer replica")
+
+    async def admit(self, assignment: Callable[[], Assignment | None], *, tell: Callable[[str, str], None]) -> None:
+        """Returns when a container of the replica may start. `assignment` gives its current one, whose epochs may rise
+        meanwhile. `tell` gets the reason and message of each new obstacle, and empty ones when the last is gone."""
+        told = ("", "")
+        while True:
+            current = assignment()
+            obstacle = self._obstacle(current) if current is not None else ("", "")
+            if obstacle != told:
+                told = obstacle
+                tell(*obstacle)
+            elif obstacle[0]:
+                await self._changed.wait()
+            else:
+                return
+
+    def require(self, uid: str, name: str) -> None:
+        """Raises FailedPrecondition unless the volume's files may be used."""
+        reason, message = self._unusable(uid, name)
+        if reason:
+            raise FailedPrecondition(message, reason=reason)
+
+    # For the session
+
+    def reports(self) -> Sequence[VolumeObservation]:
+        """Empty until the disk has been scanned."""
+        return self._reports
+
+    async def wait_beyond(self, version: int) -> None:
+        while self.version <= version:
+            self._reported.clear()
+            await self._reported.wait()
+
+    # Reconciling
+
+    async def run(self, ready: asyncio.Event) -> None:
+        """Until cancelled. `ready` is set once `replicas` is complete."""
+        disk = self._disk
+        if disk is None:
+            return
+        await ready.wait()
+        while True:
+            self._assigned_changed.clear()
+            try:
+                self._stored = {volume.uid: volume for volume in await disk.scan()}
+            except OSError as error:  # an unreadable directory is no evidence that a volume is missing
+                log.error("volumes.scan_failed", cause=str(error))
+                await asyncio.sleep(_RETRY_S)
+                continue
+            self._scanned = True
+            if self._see(self._stored.values()):
+                self._epochs_changed()
+            self._report()
+            if any([await self._act(disk, uid) for uid in sorted(self._assigned)]):
+                continue
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(self._interval_s(disk)):
+                    await self._assigned_changed.wait()
+
+    def _interval_s(self, disk: VolumeDisk) -> float | None:
+        if not self._assigned and not self._stored:
+            return None
+        return disk.sample_interval_s if self._assigned else _IDLE_SAMPLE_S
+
+    async def _act(self, disk: VolumeDisk, uid: str) -> bool:
+        """Whether it tried anything."""
+        volume, loop = self._assigned.get(uid), asyncio.get_running_loop()
+        if volume is None:
+            return False
+        in_use = rules.in_use(volume, self._replicas())
+        action = rules.next_action(volume, self._stored.get(uid), in_use=in_use)
+        if action is None:
+            return self._errors.pop(uid, None) is not None
+        if loop.time() < self._errors.get(uid, ("", 0.0))[1]:
+            return False
+        labels = {"volume": f"{volume.namespace}/{volume.name}", "uid": uid, "action": action.value}
+        try:
+            match action:
+                case Action.CREATE:
+                    await disk.create(volume)
+                case Action.RECORD_EPOCH:
+                    await disk.record_epoch(uid, volume.epoch)
+                case Action.GROW:
+                    await disk.grow(uid, volume.size_bytes, in_use=in_use)
+                case Action.DELETE:
+                    await disk.delete(uid)
+        except OSError as error:
+            cause = error.strerror or str(error)
+            if cause != self._error(uid):
+                log.error("volume.action_failed", cause=cause, **labels)
+            if self._assigned.get(uid) == volume:
+                self._errors[uid] = cause, loop.time() + _RETRY_S
+        else:
+            self._errors.pop(uid, None)
+            log.info("volume.changed", size_bytes=volume.size_bytes, epoch=volume.epoch, **labels)
+        return True
+
+    def _see(self, volumes: Iterable[AssignedVolume | StoredVolume]) -> bool:
+        newer = {volume.uid: volume.epoch for volume in volumes if volume.epoch > self._epochs.get(volume.uid, 0)}
+        self._epochs |= newer
+        return bool(newer)
+
+    def _report(self) -> None:
+        found = (
+            rules.observation(self._assigned.get(uid), self._stored.get(uid), error=self._error(uid))
+            for uid in sorted({*self._assigned, *self._stored})
+        )
+        reports = tuple(report for report in found if report is not None)
+        if reports != self._reports:
+            self._reports = reports
+            self.version += 1
+            self._reported.set()
+        self.replicas_changed()
+
+    def _obstacle(self, assignment: Assignment) -> tuple[str, str]:
+        if (held := self.hold_on(assignment)) is not None:
+            return held.reason, held.message
+        for attachment in assignment.volumes:
+            if (unusable := self._unusable(attachment.uid, attachment.volume))[0]:
+                return unusable
+            if writer := rules.older_writer(attachment, self._replicas()):
+                return rules.VOLUME_IN_USE, f"waiting for replica {writer} to release volume {attachment.volume}"
+        return "", ""
+
+    def _unusable(self, uid: str, name: str) -> tuple[str, str]:
+        if not self._scanned:
+            return rules.VOLUME_UNAVAILABLE, f"volume {name} has not been opened yet"
+        return rules.unusable(name, self._assigned.get(uid), self._stored.get(uid), error=self._error(uid))
+
+    def _error(self, uid: str) -> str:
+        return self._errors.get(uid, ("", 0.0))[0]
