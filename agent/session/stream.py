@@ -17,6 +17,7 @@ from typing import Final, Protocol, TypeAlias
 import structlog
 
 from cloudless.agent import metrics
+from cloudless.agent.state.config_maps import ReceivedConfigMaps
 from cloudless.agent.state.signed_assignments import REFUSED, Granted, Grants, Renewal
 from cloudless.agent.state.status import Observation, ReportBook
 from cloudless.api.v1 import session_pb2 as pb
@@ -123,6 +124,7 @@ class Link:
         self._assignments: asyncio.Queue[pb.ConnectResponse] = asyncio.Queue(maxsize=16)
         self._catalogue: list[pb.Catalogue] = []  # parts, until the last one is there
         self._certificates: tuple[bytes, ...] = ()  # of the coordinator that signs on this stream
+        self._config_maps = ReceivedConfigMaps()
 
     @property
     def doubt(self) -> str:
@@ -383,7 +385,12 @@ class Link:
                     if sent_s is not None:
                         self._rtt_us = max(1, int((self._heard_s - sent_s) * 1e6))
                         metrics.SESSION_RTT.set(self._rtt_us / 1e6)
-                case "assignments" | "signed_assignments" | "lease_renewal":
+                case "config_map_part":
+                    self._config_maps.add(message.config_map_part)
+                case "signed_assignments":
+                    self._config_maps.complete(message.signed_assignments)
+                    await self._assignments.put(message)
+                case "assignments" | "lease_renewal":
                     await self._assignments.put(message)
                 case "report_ack":
                     sequence = message.report_ack.sequence

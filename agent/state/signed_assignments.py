@@ -14,6 +14,7 @@ from google.protobuf.message import DecodeError
 from prometheus_client import Counter
 
 from cloudless.agent.core.leases import Lease
+from cloudless.agent.state.config_maps import with_contents
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1.convert import from_proto
 from cloudless.core.model import AssignedVolume, Assignment
@@ -83,6 +84,7 @@ class Grants:
         try:
             listed = pb.AssignmentList.FromString(message.assignments)
             assignments = tuple(from_proto(each, Assignment) for each in listed.assignments)
+            assignments = with_contents(assignments, listed.config_maps, message.config_maps)
             volumes = tuple(from_proto(each, AssignedVolume) for each in listed.volumes)
         except (DecodeError, ValueError, TypeError) as error:
             raise Corrupt(f"not a list of assignments: {error}", reason="AssignmentsMalformed") from None

@@ -536,6 +536,7 @@ class ConfigMapData:
     name: str = ""
     data: Mapping[str, str] = dataclasses.field(default_factory=dict)
     binary_data: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    immutable: bool = False
 
 
 @quick_frozen

@@ -55,7 +55,7 @@ KINDS: Final[tuple[Kind, ...]] = (
     Kind("Policy", "policies", 20, ("pol",), namespace_optional=True, command_help="Manage and test policies."),
     Kind("Secret", "secrets", 30, command_help="Manage secrets and their master key."),
     Kind("Service", "services", 40, ("svc",), in_get_all=True),
-    Kind("ConfigMap", "configmaps", 32, ("cm",)),
+    Kind("ConfigMap", "configmaps", 32, ("cm",), command_help="Manage config maps."),
     Kind("Volume", "volumes", 34, ("vol", "pvc")),
     Kind("NetworkPolicy", "networkpolicies", 36, ("netpol",)),
     Kind("DisruptionBudget", "disruptionbudgets", 38, ("pdb",)),

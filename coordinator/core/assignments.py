@@ -2,24 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 
+from cloudless.coordinator.core.config_maps import config_maps_of, nodes_using
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.policy.placement import policies_of
 from cloudless.coordinator.core.policy.signing import asks_for_signatures, signatures_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.workloads.runs import is_result
+from cloudless.core.label_matching import replica_labels
 from cloudless.core.model import Assignment, Replica, SignatureDemand
 from cloudless.core.policy import Policy
+from cloudless.core.references import reads_labels, secret_names
 from cloudless.core.replacing import replace
 from cloudless.core.spec import (
     Rollout,
-    SecretKeyReference,
-    SecretReference,
-    SecretVolume,
     WorkloadSpec,
-    all_containers,
-    secrets_of,
 )
 
 
@@ -46,9 +44,18 @@ def assignments_for(state: State, node_id: str) -> tuple[Assignment, ...]:
                 stopping=replica.stopping,
                 stop_reason=replica.stop_reason,
                 signatures=_signatures(state, replica, spec),
+                labels=_labels(state, replica, spec),
+                config_maps=config_maps_of(state, replica.namespace, spec),
             )
         )
     return tuple(assignments)
+
+
+def _labels(state: State, replica: Replica, spec: WorkloadSpec) -> Mapping[str, str]:
+    if not reads_labels(spec):
+        return {}
+    record = state.workloads.get((replica.namespace, replica.workload))
+    return spec.replica_labels if record is None else replica_labels(record.metadata, spec)
 
 
 def _signatures(state: State, replica: Replica, spec: WorkloadSpec) -> tuple[SignatureDemand, ...]:
@@ -60,37 +67,31 @@ def _signatures(state: State, replica: Replica, spec: WorkloadSpec) -> tuple[Sig
 
 def may_have_secrets(state: State, node_id: str, *, namespace: str, names: Iterable[str]) -> bool:
     """Whether what the node shall run names all of these secrets for its images."""
-    return _secrets(state, node_id, namespace, lambda spec: spec.image_pull_secrets).issuperset(names)
+    return _secrets(state, node_id, namespace, _pull_secrets).issuperset(names)
 
 
 def may_have_data(state: State, node_id: str, *, namespace: str, name: str) -> bool:
     """Whether something that the node shall run has this secret as a volume, or a value of it in its environment."""
-    return name in _secrets(state, node_id, namespace, _given)
+    return name in _secrets(state, node_id, namespace, secret_names)
 
 
-def _given(spec: WorkloadSpec) -> Iterator[SecretVolume | SecretKeyReference]:
-    yield from (volume.secret for volume in spec.volumes if volume.secret)
-    for container in all_containers(spec):
-        yield from secrets_of(container).values()
+def _pull_secrets(spec: WorkloadSpec) -> Iterator[str]:
+    return (reference.name for reference in spec.image_pull_secrets)
 
 
-def _secrets(
-    state: State,
-    node_id: str,
-    namespace: str,
-    named: Callable[[WorkloadSpec], Iterable[SecretReference | SecretVolume | SecretKeyReference]],
-) -> set[str]:
+def _secrets(state: State, node_id: str, namespace: str, named: Callable[[WorkloadSpec], Iterable[str]]) -> set[str]:
     return {
-        reference.name
+        name
         for replica in state.replicas_on(node_id)
         if replica.namespace == namespace and not replica.stopping and not is_result(replica)
-        for reference in named(state.spec_of(replica) or WorkloadSpec())
+        for name in named(state.spec_of(replica) or WorkloadSpec())
     }
 
 
 def nodes_to_tell(before: State, after: State, changes: Iterable[Change]) -> tuple[str, ...]:
     """The nodes, by id, whose assignments may differ between two states. Reports of what runs change none."""
     nodes: set[str] = set()
+    config_maps: dict[str, set[str]] = {}  # by namespace
     for change in changes:
         if change.kind == "replica":
             old, new = before.replicas.get(change.key), after.replicas.get(change.key)
@@ -101,6 +102,10 @@ def nodes_to_tell(before: State, after: State, changes: Iterable[Change]) -> tup
                 nodes.add(after.replicas[replica_id].node_id)
         elif change.kind == "policy" and _signatures_change(before, after, change):
             nodes.update(after.replicas_by_node)
+        elif change.kind == "configmap":
+            config_maps.setdefault(change.namespace, set()).add(change.key)
+    for namespace, names in config_maps.items():
+        nodes.update(nodes_using(after, namespace, names))
     return tuple(sorted(nodes - {""}))
 
 

@@ -17,6 +17,7 @@ from prometheus_client import Counter
 from cloudless.api.v1 import session_pb2
 from cloudless.api.v1.convert import fill
 from cloudless.clock import Clock
+from cloudless.coordinator.sessions.config_map_transfer import ConfigMapTransfer, without_contents
 from cloudless.core.leases import lease_ms, renewal_ms
 from cloudless.core.model import Assignment
 from cloudless.identity.signing import ASSIGNMENT_LEASE, Signer
@@ -30,6 +31,7 @@ class Granting:
     """What one node was told last in this session, and when that has to be renewed. Event loop only."""
 
     def __init__(self, signer: Signer, node_id: str, clock: Clock) -> None:
+        self.config_maps = ConfigMapTransfer()
         self._signer = signer
         self._node_id = node_id
         self._clock = clock
@@ -40,11 +42,12 @@ class Granting:
         self._shown: tuple[bytes, ...] = ()  # the certificates that the node has
 
     def grant(self, revision: int, assignments: Iterable[Assignment]) -> session_pb2.SignedAssignments:
-        """The set to send now, in place of the one before."""
+        """The set to send now, in place of the one before, after `config_maps.parts()`."""
         assignments = tuple(assignments)
         listed = session_pb2.AssignmentList()
         for assignment in assignments:
-            fill(assignment, listed.assignments.add())
+            fill(without_contents(assignment), listed.assignments.add())
+        listed.config_maps.extend(self.config_maps.follow(assignments))
         data = listed.SerializeToString(deterministic=True)
         self._longest_ms = max((lease_ms(each.spec) for each in assignments), default=0)
         self._interval_ms = renewal_ms(assignments)
@@ -54,7 +57,8 @@ class Granting:
             revision=revision,
             assignments_sha256=hashlib.sha256(data).digest(),
         )
-        return session_pb2.SignedAssignments(assignments=data, lease=self._signed(self._lease))
+        contents = [session_pb2.ConfigMapContent(sha256=each.sha256) for each in listed.config_maps]
+        return session_pb2.SignedAssignments(assignments=data, lease=self._signed(self._lease), config_maps=contents)
 
     def renewal_due(self) -> bool:
         """Whether it is time for `renewal`."""

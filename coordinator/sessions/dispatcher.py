@@ -21,6 +21,7 @@ from cloudless.coordinator.sessions.session import AgentSession
 from cloudless.coordinator.store.store import Store
 from cloudless.core.model import NodeState
 from cloudless.core.policy import Policy
+from cloudless.core.references import reads_labels
 from cloudless.core.service import Service
 from cloudless.errors import Compacted, Unavailable, WatchLagged
 
@@ -163,11 +164,18 @@ class Follower:
 
 def _tells_nobody(changes: Sequence[Change], state: State) -> bool:
     """Whether a batch concerns no session, as most do that are about workloads alone: services choose those by their
-    labels, and what runs of them hears of other labels only where policies may look at them."""
+    labels, and what runs of them hears of other labels only where policies or the downward API may read them."""
     if state.table(Service):
         return False
     for change in changes:
         runs = (change.namespace, change.key) in state.replicas_by_workload
         if change.kind != "workload" or (runs and (state.table(Policy) or not change.metadata_only)):
             return False
+        if runs and _reads_labels(state, change):
+            return False
     return True
+
+
+def _reads_labels(state: State, workload: Change) -> bool:
+    replicas = (state.replicas[each] for each in state.replicas_by_workload[workload.namespace, workload.key])
+    return any(reads_labels(spec) for replica in replicas if (spec := state.spec_of(replica)) is not None)

@@ -362,6 +362,8 @@ class AgentSession:
         ) as traceparents:
             if self._granting is not None:
                 granted = self._granting.grant(snapshot.index, assignments)
+                for part in self._granting.config_maps.parts():
+                    await self._send(config_map_part=part)
                 await self._send(signed_assignments=granted, traceparents=traceparents)
             else:
                 message = session_pb2.AssignmentSet(revision=snapshot.index)

@@ -78,6 +78,7 @@ _ELSEWHERE: Final[Mapping[str, Mapping[str, str]]] = {
     "alloc": {"exec": "exec", "fs": "exec", "logs": "logs", "restart": "rollout restart", "status": "describe replica"},
     "auth": {"can-i": "user whoami", "whoami": "user whoami"},
     "create": {
+        "configmap": "configmap create",
         "cronjob": "apply -f FILE",
         "deployment": "apply -f FILE",
         "job": "run NAME",

@@ -33,18 +33,20 @@ class ConfigMapSpec(_message.Message):
     def __init__(self, data: _Optional[_Mapping[str, str]] = ..., binary_data: _Optional[_Mapping[str, str]] = ..., immutable: bool = ...) -> None: ...
 
 class ConfigMap(_message.Message):
-    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms")
+    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "size_bytes")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     UPDATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: ConfigMapSpec
     revision: int
     created_at_ms: int
     updated_at_ms: int
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[ConfigMapSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ...) -> None: ...
+    size_bytes: int
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[ConfigMapSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., size_bytes: _Optional[int] = ...) -> None: ...
 
 class PutConfigMapRequest(_message.Message):
     __slots__ = ("metadata", "spec", "expected_revision", "dry_run")

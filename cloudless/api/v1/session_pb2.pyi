@@ -42,7 +42,7 @@ class EgressDenial(_message.Message):
     def __init__(self, replica_id: _Optional[str] = ..., to: _Optional[_Iterable[str]] = ..., others: _Optional[int] = ...) -> None: ...
 
 class ConnectResponse(_message.Message):
-    __slots__ = ("welcome", "assignments", "heartbeat_ack", "open_channel", "report_ack", "coordinators", "signed_assignments", "lease_renewal", "catalogue", "network", "traceparents")
+    __slots__ = ("welcome", "assignments", "heartbeat_ack", "open_channel", "report_ack", "coordinators", "signed_assignments", "lease_renewal", "catalogue", "network", "config_map_part", "traceparents")
     class TraceparentsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -60,6 +60,7 @@ class ConnectResponse(_message.Message):
     LEASE_RENEWAL_FIELD_NUMBER: _ClassVar[int]
     CATALOGUE_FIELD_NUMBER: _ClassVar[int]
     NETWORK_FIELD_NUMBER: _ClassVar[int]
+    CONFIG_MAP_PART_FIELD_NUMBER: _ClassVar[int]
     TRACEPARENTS_FIELD_NUMBER: _ClassVar[int]
     welcome: Welcome
     assignments: AssignmentSet
@@ -71,8 +72,9 @@ class ConnectResponse(_message.Message):
     lease_renewal: SignedLease
     catalogue: Catalogue
     network: NetworkMap
+    config_map_part: ConfigMapContent
     traceparents: _containers.ScalarMap[str, str]
-    def __init__(self, welcome: _Optional[_Union[Welcome, _Mapping]] = ..., assignments: _Optional[_Union[AssignmentSet, _Mapping]] = ..., heartbeat_ack: _Optional[_Union[HeartbeatAck, _Mapping]] = ..., open_channel: _Optional[_Union[OpenChannel, _Mapping]] = ..., report_ack: _Optional[_Union[ReportAck, _Mapping]] = ..., coordinators: _Optional[_Union[CoordinatorList, _Mapping]] = ..., signed_assignments: _Optional[_Union[SignedAssignments, _Mapping]] = ..., lease_renewal: _Optional[_Union[SignedLease, _Mapping]] = ..., catalogue: _Optional[_Union[Catalogue, _Mapping]] = ..., network: _Optional[_Union[NetworkMap, _Mapping]] = ..., traceparents: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    def __init__(self, welcome: _Optional[_Union[Welcome, _Mapping]] = ..., assignments: _Optional[_Union[AssignmentSet, _Mapping]] = ..., heartbeat_ack: _Optional[_Union[HeartbeatAck, _Mapping]] = ..., open_channel: _Optional[_Union[OpenChannel, _Mapping]] = ..., report_ack: _Optional[_Union[ReportAck, _Mapping]] = ..., coordinators: _Optional[_Union[CoordinatorList, _Mapping]] = ..., signed_assignments: _Optional[_Union[SignedAssignments, _Mapping]] = ..., lease_renewal: _Optional[_Union[SignedLease, _Mapping]] = ..., catalogue: _Optional[_Union[Catalogue, _Mapping]] = ..., network: _Optional[_Union[NetworkMap, _Mapping]] = ..., config_map_part: _Optional[_Union[ConfigMapContent, _Mapping]] = ..., traceparents: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class Catalogue(_message.Message):
     __slots__ = ("revision", "full", "more", "network", "services", "removed", "nodes", "isolated")
@@ -261,20 +263,42 @@ class AssignmentSet(_message.Message):
     def __init__(self, revision: _Optional[int] = ..., assignments: _Optional[_Iterable[_Union[Assignment, _Mapping]]] = ..., volumes: _Optional[_Iterable[_Union[AssignedVolume, _Mapping]]] = ...) -> None: ...
 
 class SignedAssignments(_message.Message):
-    __slots__ = ("assignments", "lease")
+    __slots__ = ("assignments", "lease", "config_maps")
     ASSIGNMENTS_FIELD_NUMBER: _ClassVar[int]
     LEASE_FIELD_NUMBER: _ClassVar[int]
+    CONFIG_MAPS_FIELD_NUMBER: _ClassVar[int]
     assignments: bytes
     lease: SignedLease
-    def __init__(self, assignments: _Optional[bytes] = ..., lease: _Optional[_Union[SignedLease, _Mapping]] = ...) -> None: ...
+    config_maps: _containers.RepeatedCompositeFieldContainer[ConfigMapContent]
+    def __init__(self, assignments: _Optional[bytes] = ..., lease: _Optional[_Union[SignedLease, _Mapping]] = ..., config_maps: _Optional[_Iterable[_Union[ConfigMapContent, _Mapping]]] = ...) -> None: ...
+
+class ConfigMapContent(_message.Message):
+    __slots__ = ("sha256", "data")
+    SHA256_FIELD_NUMBER: _ClassVar[int]
+    DATA_FIELD_NUMBER: _ClassVar[int]
+    sha256: bytes
+    data: bytes
+    def __init__(self, sha256: _Optional[bytes] = ..., data: _Optional[bytes] = ...) -> None: ...
+
+class ConfigMapDigest(_message.Message):
+    __slots__ = ("namespace", "name", "sha256")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    SHA256_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    sha256: bytes
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., sha256: _Optional[bytes] = ...) -> None: ...
 
 class AssignmentList(_message.Message):
-    __slots__ = ("assignments", "volumes")
+    __slots__ = ("assignments", "volumes", "config_maps")
     ASSIGNMENTS_FIELD_NUMBER: _ClassVar[int]
     VOLUMES_FIELD_NUMBER: _ClassVar[int]
+    CONFIG_MAPS_FIELD_NUMBER: _ClassVar[int]
     assignments: _containers.RepeatedCompositeFieldContainer[Assignment]
     volumes: _containers.RepeatedCompositeFieldContainer[AssignedVolume]
-    def __init__(self, assignments: _Optional[_Iterable[_Union[Assignment, _Mapping]]] = ..., volumes: _Optional[_Iterable[_Union[AssignedVolume, _Mapping]]] = ...) -> None: ...
+    config_maps: _containers.RepeatedCompositeFieldContainer[ConfigMapDigest]
+    def __init__(self, assignments: _Optional[_Iterable[_Union[Assignment, _Mapping]]] = ..., volumes: _Optional[_Iterable[_Union[AssignedVolume, _Mapping]]] = ..., config_maps: _Optional[_Iterable[_Union[ConfigMapDigest, _Mapping]]] = ...) -> None: ...
 
 class AssignmentLease(_message.Message):
     __slots__ = ("trust_domain", "node_id", "revision", "assignments_sha256", "issued_at_ms", "expires_at_ms")
@@ -327,7 +351,7 @@ class VolumeReport(_message.Message):
     def __init__(self, volumes: _Optional[_Iterable[_Union[_types_pb2.VolumeObservation, _Mapping]]] = ...) -> None: ...
 
 class ConfigMapData(_message.Message):
-    __slots__ = ("name", "data", "binary_data")
+    __slots__ = ("name", "data", "binary_data", "immutable")
     class DataEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -345,10 +369,12 @@ class ConfigMapData(_message.Message):
     NAME_FIELD_NUMBER: _ClassVar[int]
     DATA_FIELD_NUMBER: _ClassVar[int]
     BINARY_DATA_FIELD_NUMBER: _ClassVar[int]
+    IMMUTABLE_FIELD_NUMBER: _ClassVar[int]
     name: str
     data: _containers.ScalarMap[str, str]
     binary_data: _containers.ScalarMap[str, str]
-    def __init__(self, name: _Optional[str] = ..., data: _Optional[_Mapping[str, str]] = ..., binary_data: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    immutable: bool
+    def __init__(self, name: _Optional[str] = ..., data: _Optional[_Mapping[str, str]] = ..., binary_data: _Optional[_Mapping[str, str]] = ..., immutable: bool = ...) -> None: ...
 
 class Assignment(_message.Message):
     __slots__ = ("replica_id", "workload", "namespace", "generation", "spec", "stopping", "stop_reason", "signatures", "name", "labels", "volumes", "config_maps")

@@ -16,7 +16,7 @@ class ConfigMapManifest(Document):
     spec: ConfigMapSpec
 
     kind = registered("ConfigMap")
-    field_docs = {"metadata": "Name, namespace and labels of the configmap.", "spec": "The values of the config map."}
+    field_docs = {"metadata": "Name, namespace and labels of the config map.", "spec": "The values, at most 1 MiB."}
     spec_docs = {
         ConfigMapSpec: {
             "data": "Text values by key.",

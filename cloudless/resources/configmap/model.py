@@ -33,6 +33,7 @@ class ConfigMap:
     revision: int = 0
     created_at_ms: int = 0
     updated_at_ms: int = 0
+    size_bytes: int = 0
 
 
 def size_bytes(spec: ConfigMapSpec) -> int:

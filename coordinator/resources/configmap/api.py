@@ -58,7 +58,7 @@ class ConfigMaps:
         namespace, name = key = _key(request)
         configmap = self._backend.state.table(ConfigMap).get(key)
         if configmap is None:
-            raise NotFound(f"configmap {name!r} was not found in namespace {namespace}", reason="ConfigMapNotFound")
+            raise NotFound(f"config map {name!r} was not found in namespace {namespace}", reason="ConfigMapNotFound")
         return configmap_pb2.GetConfigMapResponse(configmap=_to_proto(configmap))
 
     async def ListConfigMaps(self, request: Any, context: Any) -> Any:
@@ -89,7 +89,7 @@ class ConfigMaps:
             yield response
 
     async def DeleteConfigMap(self, request: Any, context: Any) -> Any:
-        # The apply function decides whether the configmap exists, so a retry gets the result of the first attempt.
+        # The apply function decides whether the config map exists, so a retry gets the result of the first attempt.
         await self._backend.write(DeleteConfigMap(*_key(request)))
         return configmap_pb2.DeleteConfigMapResponse()
 

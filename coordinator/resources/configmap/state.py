@@ -1,4 +1,4 @@
-"""Stores configmaps."""
+"""Stores config maps."""
 
 from __future__ import annotations
 
@@ -12,10 +12,13 @@ from cloudless.coordinator.core.table import Table
 from cloudless.coordinator.core.transition import Transition
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Metadata
-from cloudless.errors import NotFound, ResourceExhausted
-from cloudless.resources.configmap.model import ConfigMap, ConfigMapSpec
+from cloudless.errors import FailedPrecondition, NotFound, ResourceExhausted
+from cloudless.resources.configmap.model import ConfigMap, ConfigMapSpec, size_bytes
 
 CONFIGMAPS_MAX: Final = 1000  # every coordinator holds all records in memory
+# Of all config maps. A node that uses them all keeps them in its journal.
+TOTAL_BYTES_MAX: Final = 64 * 2**20
+_KEY_BYTES: Final = 64  # roughly what a key costs in memory besides its text
 
 
 @quick_frozen
@@ -39,18 +42,36 @@ def put_config_map(t: Transition, command: PutConfigMap) -> ApplyResult:
     before = configmaps.get((metadata.namespace, metadata.name))
     expect_revision(before, command.expected_revision, resource=f"configmap {metadata.namespace}/{metadata.name}")
     if before is None and len(configmaps) >= CONFIGMAPS_MAX:
-        raise ResourceExhausted(f"the limit of {CONFIGMAPS_MAX} configmaps is reached", reason="TooManyConfigMaps")
+        what = f"the limit of {CONFIGMAPS_MAX} config maps is reached"
+        raise ResourceExhausted(what, reason="TooManyConfigMaps", remedy="delete those that no workload uses")
     if before is not None and (before.metadata, before.spec) == (metadata, spec):
         return t.accepted("unchanged", revision=before.revision)
+    if before is not None and before.spec.immutable and before.spec != spec:
+        raise FailedPrecondition(
+            f"config map {metadata.namespace}/{metadata.name} is immutable",
+            reason="Immutable",
+            remedy="use another name for the new values, or delete it first",
+        )
     created_at_ms = t.now_ms if before is None else before.created_at_ms
-    t.put(TABLE, ConfigMap(metadata, spec, created_at_ms=created_at_ms, updated_at_ms=t.now_ms))
+    record = ConfigMap(metadata, spec, created_at_ms=created_at_ms, updated_at_ms=t.now_ms, size_bytes=size_bytes(spec))
+    if _cost(record) + sum(_cost(each) for each in configmaps.values() if each is not before) > TOTAL_BYTES_MAX:
+        raise ResourceExhausted(
+            f"the fabric's config maps would exceed the limit of {TOTAL_BYTES_MAX >> 20} MiB in all",
+            reason="TooManyConfigMaps",
+            remedy="delete those that no workload uses; `cloudlessctl get configmaps -A` shows their sizes",
+        )
+    t.put(TABLE, record)
     return t.accepted("created" if before is None else "updated")
+
+
+def _cost(record: ConfigMap) -> int:
+    return record.size_bytes + _KEY_BYTES * (len(record.spec.data) + len(record.spec.binary_data))
 
 
 def delete_config_map(t: Transition, command: DeleteConfigMap) -> ApplyResult:
     key = (command.namespace, command.name)
     if key not in t.state.table(ConfigMap):
-        raise NotFound(f"configmap {command.namespace}/{command.name} does not exist", reason="ConfigMapNotFound")
+        raise NotFound(f"config map {command.namespace}/{command.name} does not exist", reason="ConfigMapNotFound")
     t.remove(TABLE, key)
     return t.accepted("deleted")
 

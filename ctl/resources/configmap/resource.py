@@ -1,20 +1,56 @@
-"""The table columns of configmaps."""
+"""The table columns and the description of config maps."""
 
 from __future__ import annotations
 
-from typing import Final
+import base64
+from collections.abc import Iterator
+from typing import Any, Final
 
 from cloudless.api.v1 import configmap_pb2
+from cloudless.ctl.app import App
 from cloudless.ctl.output.times import age
+from cloudless.ctl.resources import cells
+from cloudless.ctl.resources.describe import block, labels, pair, rows
 from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.standard import standard
 from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
 
+_PREVIEW_LENGTH_MAX: Final = 60
+
+
+def _preview(text: str) -> str:
+    """One line without control characters."""
+    shown = text[:_PREVIEW_LENGTH_MAX]
+    return "".join(c if c.isprintable() else repr(c)[1:-1] for c in shown) + ("..." if shown != text else "")
+
+
+def _describe(app: App, config_map: Any) -> Iterator[str]:
+    spec = config_map.spec
+    yield pair("Name", config_map.metadata.name)
+    yield pair("Namespace", config_map.metadata.namespace)
+    yield pair("Labels", labels(config_map.metadata.labels))
+    yield pair("Immutable", "yes" if spec.immutable else "no")
+    yield pair("Changed", f"{age(config_map.updated_at_ms, app.clock.now_ms())} ago")
+    entries = [(key, f"{len(text.encode())} bytes", _preview(text)) for key, text in spec.data.items()]
+    entries += [(key, f"{len(base64.b64decode(text))} bytes", "(binary)") for key, text in spec.binary_data.items()]
+    yield from block("Data", rows(("KEY", "SIZE", "VALUE"), sorted(entries)))
+
+
+def _size(size_bytes: int) -> str:
+    return f"{size_bytes}B" if size_bytes < 2**10 else f"{size_bytes / 2**10:.0f}Ki"
+
+
+STUB: Final = Stub(registered("ConfigMap"), "ConfigMap", configmap_pb2)
 CONFIGMAP: Final = standard(
-    Stub(registered("ConfigMap"), "ConfigMap", configmap_pb2),
+    STUB,
     (
-        Column("NAME", lambda configmap, _: configmap.metadata.name),
-        Column("AGE", lambda configmap, at: age(configmap.created_at_ms, at.now_ms)),
+        Column("NAME", lambda each, _: each.metadata.name),
+        Column("KEYS", lambda each, _: str(len(each.spec.data) + len(each.spec.binary_data))),
+        Column("SIZE", lambda each, _: _size(each.size_bytes)),
+        Column("AGE", lambda each, at: age(each.created_at_ms, at.now_ms)),
+        Column("IMMUTABLE", lambda each, _: "yes" if each.spec.immutable else "no", wide=True),
+        Column("LABELS", lambda each, _: cells.labels(each.metadata.labels), wide=True),
     ),
+    describe=_describe,
 )

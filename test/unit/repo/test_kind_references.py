@@ -39,6 +39,10 @@ PUBLIC = "a released module of the shared package keeps its path and its public 
 HOMONYM = "the word means something else here"
 # By kind and reason: paths separated by spaces, with alternatives in braces.
 EXCEPTIONS: dict[str, dict[str, str]] = {
+    "ConfigMap": {
+        "assignments carry the config maps that replicas use": "coordinator/core/{assignments,config_maps}.py",
+        "hints for the commands of other tools": "ctl/cli/suggestions.py",
+    },
     "Secret": {
         PUBLIC: "cloudless/core/{secret,secret_rules}.py cloudless/manifest/{documents,secrets}.py",
         "workloads mount secrets as volumes": (

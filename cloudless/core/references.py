@@ -1,0 +1,58 @@
+"""Finds what a workload spec reads from outside itself: config maps, secrets and its replicas' labels."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from cloudless.core.remembered import remembered
+from cloudless.core.spec import ConfigMapVolume, Container, SecretVolume, Volume, WorkloadSpec, all_containers
+
+
+def config_map_sources(volume: Volume) -> tuple[ConfigMapVolume, ...]:
+    if volume.projected is not None:
+        return volume.projected.config_maps
+    return () if volume.config_map is None else (volume.config_map,)
+
+
+def secret_sources(volume: Volume) -> tuple[SecretVolume, ...]:
+    if volume.projected is not None:
+        return volume.projected.secrets
+    return () if volume.secret is None else (volume.secret,)
+
+
+def environment_secrets(container: Container) -> Iterator[str]:
+    """The names of the secrets in a container's `envFrom` and `env`."""
+    yield from (source.secret_ref.name for source in container.env_from if source.secret_ref is not None)
+    for variable in container.env:
+        if variable.value_from is not None and variable.value_from.secret_key_ref is not None:
+            yield variable.value_from.secret_key_ref.name
+
+
+def secret_names(spec: WorkloadSpec) -> set[str]:
+    """The secrets in volumes and environments; not those for pulling images."""
+    names = {source.name for volume in spec.volumes for source in secret_sources(volume)}
+    return names.union(*map(environment_secrets, all_containers(spec)))
+
+
+@remembered
+def config_map_names(spec: WorkloadSpec) -> tuple[str, ...]:
+    """Sorted."""
+    names = {source.name for volume in spec.volumes for source in config_map_sources(volume)}
+    for container in all_containers(spec):
+        names.update(source.config_map_ref.name for source in container.env_from if source.config_map_ref is not None)
+        sources = (variable.value_from for variable in container.env if variable.value_from is not None)
+        names.update(source.config_map_key_ref.name for source in sources if source.config_map_key_ref is not None)
+    return tuple(sorted(names))
+
+
+def shows_labels(volume: Volume) -> bool:
+    files = volume.projected.downward if volume.projected is not None else ()
+    return any(file.field_ref is not None and file.field_ref.field_path.startswith("metadata.labels") for file in files)
+
+
+@remembered
+def reads_labels(spec: WorkloadSpec) -> bool:
+    """Whether the downward API gives the replica's labels to a container."""
+    sources = (variable.value_from for container in all_containers(spec) for variable in container.env)
+    fields = (source.field_ref.field_path for source in sources if source is not None and source.field_ref is not None)
+    return any(map(shows_labels, spec.volumes)) or any(field.startswith("metadata.labels") for field in fields)

@@ -1,0 +1,154 @@
+"""`configmap`: creates config maps from files and literals, and shows and deletes them."""
+
+from __future__ import annotations
+
+import base64
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import pairs, usage
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command, group
+from cloudless.ctl.commands import delete as delete_
+from cloudless.ctl.commands import describe as describe_
+from cloudless.ctl.commands import get as get_
+from cloudless.ctl.resources.configmap.resource import STUB
+from cloudless.errors import InvalidArgument
+
+configmap = group("configmap", "Manage config maps.")
+_Names = Annotated[tuple[str, ...], typer.Argument(metavar="NAME...", autocompletion=options.names_of("configmap"))]
+
+
+@command("create")
+def create(
+    app: App,
+    *,
+    name: Annotated[str, typer.Argument(metavar="NAME")],
+    files: Annotated[
+        tuple[str, ...],
+        typer.Option(
+            "--from-file",
+            metavar="[KEY=]PATH",
+            help="Read a value from a file or stdin (KEY=-), or one from each file of a directory. Repeatable.",
+        ),
+    ] = (),
+    literals: Annotated[
+        tuple[str, ...], typer.Option("--from-literal", metavar="KEY=VALUE", help="Set one value. Repeatable.")
+    ] = (),
+    lists: Annotated[
+        tuple[str, ...], typer.Option("--from-env-file", metavar="FILE", help="Read KEY=VALUE lines. Repeatable.")
+    ] = (),
+    immutable: Annotated[bool, typer.Option("--immutable", help="Refuse later changes of the values.")] = False,
+    labels: Annotated[
+        tuple[str, ...], typer.Option("--label", metavar="KEY=VALUE", help="Label of the config map. Repeatable.")
+    ] = (),
+) -> None:
+    """Create a config map, or replace all its values.
+
+    A workload reads them as files from a volume such as `{name: conf, configMap: {name: web}}`, or as variables with
+    `envFrom: [{configMapRef: {name: web}}]`. Mounted files follow changes. Use a secret for passwords.
+
+    \b
+    cloudlessctl configmap create web --from-file nginx.conf --from-file site.conf=prod/site.conf
+    cloudlessctl configmap create settings --from-literal LOG_LEVEL=info --from-env-file app.env
+    """
+    from cloudless.core.spec import Metadata
+    from cloudless.resources.configmap.manifest import ConfigMapManifest
+    from cloudless.resources.configmap.model import ConfigMapSpec
+
+    if not (files or literals or lists):
+        raise usage("no values were given", "give --from-file, --from-literal or --from-env-file")
+    if sum(file.endswith("=-") or file == "-" for file in files) + lists.count("-") > 1:
+        raise usage("only one value can be read from stdin")
+    text: dict[str, str] = {}
+    binary: dict[str, str] = {}
+    for key, value in _values(files, literals, lists):
+        if key in text or key in binary:
+            raise usage(f"the key {key[:80]!r} is given twice", "remove one, or rename it with --from-file KEY=FILE")
+        try:
+            text[key] = value.decode()
+        except UnicodeDecodeError:
+            binary[key] = base64.b64encode(value).decode()
+    metadata = Metadata(name, app.namespace, pairs(labels, "--label"))
+    manifest = ConfigMapManifest("", 0, metadata, ConfigMapSpec(text, binary, immutable))
+    for violation in manifest.violations():
+        raise InvalidArgument(violation.message, remedy=violation.remedy)
+    answer = STUB.put(app, manifest)
+    app.print(f"configmap/{name} {'configured' if answer.changed == 'updated' else answer.changed}")
+
+
+@command("describe")
+def describe(app: App, *, names: _Names) -> None:
+    """Show the keys of config maps, and how their values begin.
+
+    \b
+    cloudlessctl configmap describe web
+    cloudlessctl get configmap web -o yaml      # the whole values
+    """
+    describe_.show(app, tuple(f"configmap/{name}" for name in names))
+
+
+@command("delete")
+def delete(app: App, *, names: _Names, ignore_not_found: options.IgnoreNotFound = False) -> int:
+    """Delete config maps. Running containers keep their files; the next start waits for the config map.
+
+    \b
+    cloudlessctl configmap delete web
+    """
+    return delete_.run(app, tuple(f"configmap/{name}" for name in names), ignore_not_found=ignore_not_found)
+
+
+for _command in (create, get_.lister("configmaps"), describe, delete):
+    configmap.add_command(_command)
+
+
+def _values(files: tuple[str, ...], literals: tuple[str, ...], lists: tuple[str, ...]) -> Iterator[tuple[str, bytes]]:
+    for literal in literals:
+        key, equals, value = literal.partition("=")
+        if not equals:
+            raise usage(f"--from-literal {literal[:80]!r} has no value", "write KEY=VALUE")
+        yield key, value.encode(errors="surrogateescape")
+    for file in lists:
+        for number, line in enumerate(_read(file).splitlines(), 1):
+            if line.strip() and not line.lstrip().startswith(b"#"):
+                if b"=" not in line:
+                    raise InvalidArgument(f"{file}:{number}: expected KEY=VALUE", remedy="write one pair per line")
+                name, _, data = line.partition(b"=")
+                yield name.strip().decode("utf-8-sig", "replace"), data
+    for file in files:
+        key, _, path = file.partition("=") if "=" in file else ("", "", file)
+        if path == "-" and not key:
+            raise usage("a value from stdin needs a key", "write --from-file KEY=-")
+        if not key and Path(path).expanduser().is_dir():
+            yield from ((each.name, _read(str(each))) for each in _files_of(path))
+        else:
+            yield key or Path(path).name, _read(path)
+
+
+def _files_of(directory: str) -> list[Path]:
+    try:
+        return sorted(each for each in Path(directory).expanduser().iterdir() if each.is_file())
+    except OSError as error:
+        raise InvalidArgument(f"cannot read {directory}: {error.strerror}", remedy="check the path") from None
+
+
+def _read(name: str) -> bytes:
+    from cloudless.resources.configmap.model import DATA_BYTES_MAX
+
+    try:
+        if name == "-":
+            data = sys.stdin.buffer.read(DATA_BYTES_MAX + 1)
+        else:
+            with Path(name).expanduser().open("rb") as file:
+                data = file.read(DATA_BYTES_MAX + 1)
+    except OSError as error:
+        raise InvalidArgument(f"cannot read {name}: {error.strerror}", remedy="check the path") from None
+    if len(data) > DATA_BYTES_MAX:
+        what = f"{name} is larger than the 1 MiB that a config map holds"
+        raise InvalidArgument(what, remedy="put it in an image or a volume")
+    return data
