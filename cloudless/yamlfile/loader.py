@@ -13,6 +13,7 @@ from typing import Any, Final
 
 import yaml
 
+from cloudless.yamlfile import pasted
 from cloudless.yamlfile.problem import Problem
 
 BYTES_MAX: Final = 16 * 2**20
@@ -107,7 +108,7 @@ def load(
     except _Refused as refused:
         composer.problems.append(refused.problem)
     except yaml.MarkedYAMLError as error:
-        composer.problems.append(_syntax(error, file))
+        composer.problems.append(pasted.syntax_error_cause(text, _syntax(error, file)))
     except yaml.YAMLError as error:
         message = str(getattr(error, "reason", "") or error).splitlines()[0]
         before = text.encode()[: max(0, getattr(error, "position", 0))]
@@ -252,6 +253,10 @@ class _Composer:
             self._report_tag(event.tag, line, column)
         # libyaml gives '' for the style of a plain scalar, the Python parser None.
         plain = not event.style and event.tag not in ("!", _STR_TAG)
+        if plain and length > len(event.value):
+            follows_key = bool(self._stack) and self._stack[-1].key is not None and self._stack[-1].key_at[0] == line
+            if problem := pasted.misplaced_space(self.file, line, column, event.value, follows_key=follows_key):
+                raise _Refused(problem)
         node = Scalar(
             line, column, plain_kind(event.value) if plain else "str", event.value, 1, 1, event.tag or "", plain
         )
