@@ -84,6 +84,10 @@ class Document:
         """The validation errors that can be found without a coordinator."""
         return ()
 
+    def schema(self) -> int:
+        """The log schema of fields that an older coordinator would drop unnoticed; 0 if there are none."""
+        return 0
+
     def with_defaults(self) -> Self:
         """The document as the coordinator would store it."""
         return self

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from cloudless.api.v1 import control_pb2, types_pb2
+from cloudless.core.spec_schema import SPEC_SCHEMA
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound, Unavailable
 from cloudless.testing.fake_control.handlers import NOW_MS, Handlers, refuse
 
@@ -31,6 +32,7 @@ class FakeCluster:
     said: dict[str, Any] = field(default_factory=dict)
     backup: bytes = b""
     break_after: int = -1
+    schema: int = SPEC_SCHEMA
 
     def fill(self, answer: Any, revision: int) -> None:
         """What GetStatus says of coordinators."""
@@ -54,6 +56,13 @@ class FakeCluster:
 
 
 class ClusterHandlers(Handlers):
+    def _ListCoordinators(self, _request: Any) -> Any:
+        answer = control_pb2.ListCoordinatorsResponse()
+        for name in self._c.cluster.roles:
+            version = self._c.cluster.versions.get(name, "0.1.0")
+            answer.coordinators.add(id=name, version=version, schema=self._c.cluster.schema)
+        return answer
+
     def _GetStatus(self, _request: Any) -> Any:
         answer = control_pb2.GetStatusResponse(
             version="0.1.0",
