@@ -31,6 +31,7 @@ from cloudless.agent.images.settings import Host, hosts_of
 from cloudless.agent.images.slow_source import Pace
 from cloudless.agent.images.transport import UNAVAILABLE, Transport, read_all, unreachable
 from cloudless.config import RegistriesConfig
+from cloudless.core.image_rules import BUILT_REGISTRY
 from cloudless.core.signatures import SIGNATURE_INVALID, SIGNATURE_MISSING
 from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
 
@@ -285,6 +286,10 @@ class Registry:
         self, host: Host, reference: Reference, what: str, *, method: str = "GET", accept: str = "", start: int = 0
     ) -> AsyncIterator[Any]:
         """The answer 200 (or 206 to a range), logged in where that is asked for. Any other is raised."""
+        if reference.registry == BUILT_REGISTRY:
+            remedy = "start a node that has it, or run `cloudlessctl apply` again to send it"
+            what = "the image was built by `cloudlessctl apply` and is in no registry"
+            raise Unavailable(what, reason=UNAVAILABLE, remedy=remedy)
         url = f"{host.url}/v2/{reference.repository}/{what}"
         if host.mirrors:
             url += f"?ns={host.mirrors}"

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from cloudless.agent.images.reference import Reference
 from cloudless.config import RegistriesConfig
+from cloudless.core.image_rules import BUILT_REGISTRY
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,7 +27,8 @@ class Host:
 def hosts_of(reference: Reference, config: RegistriesConfig) -> tuple[Host, ...]:
     """Those to ask, in order: the mirrors of the registry (or of `*`, all registries), then the registry itself."""
     insecure = dict(_insecure(entry) for entry in config.insecure)
-    named = config.mirrors.get(reference.registry, config.mirrors.get("*", ""))
+    for_all = "" if reference.registry == BUILT_REGISTRY else config.mirrors.get("*", "")
+    named = config.mirrors.get(reference.registry, for_all)
     hosts = [_host(address, address, insecure, mirrors=reference.registry) for address in named.split()]
     return (*hosts, _host(reference.host, reference.registry, insecure))
 

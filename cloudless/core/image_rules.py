@@ -20,6 +20,8 @@ _IMAGE: Final = re.compile(
 )
 _IMAGE_LENGTH_MAX: Final = 512
 PULL_SECRETS_MAX: Final = 16
+# Names the images that `apply` builds. There is no such registry (RFC 6761): nodes get these images from each other.
+BUILT_REGISTRY: Final = "built.cloudless.invalid"
 
 
 def is_image_reference(text: str) -> bool:

@@ -19,6 +19,7 @@ from cloudless.ctl.output import formats
 from cloudless.ctl.resources import manifests
 from cloudless.ctl.resources.namespace import manifests as namespaces
 from cloudless.ctl.resources.node import manifests as nodes
+from cloudless.ctl.resources.schema_check import check_coordinators
 from cloudless.ctl.resources.stub import fill_spec
 from cloudless.ctl.resources.workload import compose_projects
 from cloudless.ctl.resources.workload import status as verdicts
@@ -54,13 +55,17 @@ def apply(
     ] = "none",
     wait: Annotated[bool, typer.Option("--wait", help="Wait until replicas are ready and jobs have finished.")] = False,
     timeout: options.Timeout = "5m",
+    no_build: Annotated[
+        bool, typer.Option("--no-build", help="Keep the deployed images of Compose services with `build:`.")
+    ] = False,
     format: Annotated[
         str, typer.Option("-o", "--output", metavar="FORMAT", help="table, name, json or yaml.")
     ] = "table",
 ) -> int:
     """Create or update resources from manifests.
 
-    Kubernetes manifests and Compose files are accepted too.
+    Kubernetes manifests and Compose files are accepted too. A Compose service with `build:` is built by the local
+    docker, podman or buildah (CLOUDLESS_BUILDER chooses one), and its image is sent to the nodes.
 
     All documents are validated first. If one is invalid, every problem is printed and nothing is applied. Policies,
     secrets and services are applied before workloads. A Node manifest sets labels and taints, and keeps those that it
@@ -77,16 +82,20 @@ def apply(
     timeout_ms = duration_ms(timeout, "--timeout")
     read = manifests.read_all(app, files, recursive=recursive, consequence=_NOTHING)
     namespaces.told(app, read.namespaces)
-    parsed = read.manifests
     suffix = f" ({dry_run} dry run)" if dry_run != "none" else ""
     if dry_run == "client":
         _print_manifests(app, [each for each in read.documents if each.kind is not NAMESPACE], format, suffix)
         return 0
     server = dry_run == "server"
-    batches = list(_batches(parsed, dry_run=server))
+    check_coordinators(app, read.documents, consequence=_NOTHING)
+    compose_projects.check_projects(app, read.manifests, consequence=_NOTHING)
+    if read.builds:
+        from cloudless.ctl.commands.image import compose_builds
+
+        read = compose_builds.without_building(app, read) if no_build or server else compose_builds.build(app, read)
+    batches = list(_batches(read.manifests, dry_run=server))
     for batch in batches:  # before the first write
         check_request_size(batch)
-    compose_projects.check_projects(app, parsed, consequence=_NOTHING)
     still_open = compose_projects.left_open(app, read)
     changes = nodes.changes(app, read.nodes, consequence=_NOTHING)
     if server and any(change.is_due for change in changes):

@@ -37,10 +37,13 @@ def diff(
     \b
     cloudlessctl diff -f web.yaml
     """
+    from cloudless.ctl.commands.image import compose_builds
     from cloudless.manifest import encode
 
     read = manifests.read_all(app, files, recursive=recursive)
     namespaces.told(app, read.namespaces)
+    if read.builds:
+        read = compose_builds.without_building(app, read)
     applied = [(resources.load(each.kind), each) for each in read.documents if each.kind in kinds.APPLIED]
     pairs = [(*_versions(app, resource, each), each) for resource, each in applied if resource.to_manifest]
     for change in nodes.changes(app, read.nodes):

@@ -108,6 +108,10 @@ def _workloads(app: App, files: Sequence[str], *, recursive: bool) -> Sequence[A
     """The workloads in the files. Raises InvalidArgument for another resource that would affect their placement."""
     parsed = manifests.read_all(app, files, recursive=recursive)
     namespaces.told(app, parsed.namespaces)
+    if parsed.builds:
+        from cloudless.ctl.commands.image import compose_builds
+
+        parsed = compose_builds.without_building(app, parsed)
     for other in parsed.others:
         if other.affects_placement:
             raise InvalidArgument(

@@ -150,14 +150,11 @@ class ImageStore:
 
     async def resolve(self, reference: str) -> ResolvedImage:
         """The image that a workload names, unpacked. Raises FailedPrecondition(ImageMissing)."""
-        for name in reference_candidates(reference):
-            try:
-                answer = await self._client.call(self._client.images.Get, images_pb2.GetImageRequest(name=name))
-            except NotFound:
-                continue
+        if (stored := await self._find(reference)) is not None:
+            name = stored.name
             for names in self._noting:
                 names.add(name)
-            target = answer.image.target
+            target = stored.target
             known = self._resolved.get(target.digest)
             if known is not None and known.name == name:
                 return known
@@ -202,11 +199,24 @@ class ImageStore:
 
     async def target(self, reference: str) -> str:
         """The digest of what the name stands for here, an index's where it has one; empty: it is not here."""
-        for name in reference_candidates(reference):
+        stored = await self._find(reference)
+        return "" if stored is None else str(stored.target.digest)
+
+    async def _find(self, reference: str) -> Any | None:
+        """As in Docker, NAME@DIGEST also finds an image of that name that was imported or pulled under a tag."""
+        names = reference_candidates(reference)
+        for name in names:
             with contextlib.suppress(NotFound):
-                answer = await self._client.call(self._client.images.Get, images_pb2.GetImageRequest(name=name))
-                return str(answer.image.target.digest)
-        return ""
+                return (await self._client.call(self._client.images.Get, images_pb2.GetImageRequest(name=name))).image
+        digest = reference.partition("@")[2]
+        if not digest:
+            return None
+        prefixes = tuple(f"{name.partition('@')[0]}:" for name in names)
+        for image in (await self._client.call(self._client.images.List, images_pb2.ListImagesRequest())).images:
+            same_name = image.name.startswith(prefixes) and "/" not in image.name.rpartition(":")[2]
+            if same_name and digest in (image.target.digest, (await self._describe(image)).digest):
+                return image
+        return None
 
     async def made_of(self, reference: str) -> str:
         """Of the manifest that this device runs. Raises as `resolve`."""

@@ -53,6 +53,8 @@ class Pruner:
         answer = await self._client.call(self._client.images.List, images_pb2.ListImagesRequest())
         ages = {image.name: used_at_ms(image.labels) for image in answer.images if PINNED not in image.labels}
         sizes = {image.reference: image for image in await self._store.list()}
+        digests = {each.partition("@")[2] for each in keep if "@" in each}  # NAME@DIGEST may be stored under a tag
+        kept |= {name for name, image in sizes.items() if image.digest in digests}
         removed: list[Image] = []
         now_ms = self._store.now_ms()
         for name in sorted(ages, key=lambda name: (ages[name], name)):

@@ -3,29 +3,23 @@
 from __future__ import annotations
 
 import json
-import threading
-from collections.abc import Callable, Iterator
 from typing import Annotated, Any, Final
 
 import typer
 
-from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.client.client import gather
 from cloudless.ctl.commands.image.pulls import prefetch, prune, pull
+from cloudless.ctl.commands.image.transfer import NODES_AT_ONCE, lister, ready_nodes, send
 from cloudless.ctl.output import formats, table
-from cloudless.ctl.output.formats import field_word
-from cloudless.ctl.output.progress import Progress
 from cloudless.ctl.output.times import age
-from cloudless.ctl.resources import Query
 from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.ctl.resources.node.resource import NODE, exact_node
-from cloudless.errors import CloudlessError, FailedPrecondition
+from cloudless.errors import CloudlessError
 
-NODES_AT_ONCE: Final = 4
 _MODULE: Final = b"\0asm"  # how a WebAssembly module begins
 
 image = group("image", "Manage images on nodes.")
@@ -70,14 +64,8 @@ def import_(
         module = source.starts_with(_MODULE)
         if module and not reference:
             raise usage(f"{source.name} is a WebAssembly module, which has no name: set one with --reference")
-        wanted = named or _ready_nodes(app, module=module)
-        unreadable: list[CloudlessError] = []
-        with Progress(app) as progress:
-            meter = _Meter(progress, total=source.size_bytes * len(wanted))
-            importers = [_importer(app, source.chunks(meter.add), node, reference, unreadable) for node in wanted]
-            outcomes = gather(importers, threads=NODES_AT_ONCE)
-    if unreadable:
-        raise unreadable[0]
+        wanted = named or ready_nodes(app, module=module)
+        outcomes = send(app, source, wanted, reference)
     code = 0
     for node, outcome in zip(wanted, outcomes, strict=True):
         if isinstance(outcome, CloudlessError):
@@ -89,74 +77,6 @@ def import_(
         names = ", ".join(found.reference or found.digest for found in outcome) or "nothing new"
         app.print(f"node/{node}: imported {names}")
     return code
-
-
-def _ready_nodes(app: App, *, module: bool = False) -> list[str]:
-    """Those that are ready and have a runtime for images, or for modules. Raises FailedPrecondition when there are
-    none."""
-    views, _ = NODE.items(app, Query())
-    found = [
-        view.node.id
-        for view in views
-        if field_word(view.node, "state") == "Ready"
-        and any(r.available and _keeps(r.name, module=module) for r in view.node.device.runtimes)
-    ]
-    if not found:
-        raise FailedPrecondition(
-            f"no ready node has a runtime for {'modules' if module else 'images'}",
-            reason="NoNode",
-            remedy="`cloudlessctl get nodes -o wide` shows nodes and their runtimes",
-        )
-    return found
-
-
-def _keeps(runtime: str, *, module: bool) -> bool:
-    return runtime in ("wasm", "fake") if module else runtime not in ("process", "wasm")
-
-
-class _Meter:
-    """Progress over all nodes together."""
-
-    def __init__(self, progress: Progress, *, total: int) -> None:
-        self._progress, self._total, self._sent = progress, total, 0
-        self._lock = threading.Lock()
-
-    def add(self, count: int) -> None:
-        with self._lock:
-            self._sent += count
-            percent = 100 * self._sent // max(self._total, 1)
-            self._progress.show(f"{rough_bytes(self._sent)} of {rough_bytes(self._total)} sent ({percent} %)")
-
-
-def _importer(
-    app: App, chunks: Iterator[bytes], node: str, reference: str, unreadable: list[CloudlessError]
-) -> Callable[[], list[Any]]:
-    """`unreadable` collects the errors of `chunks`: gRPC would only log what a request iterator raises."""
-
-    def requests() -> Iterator[Any]:
-        start = control_pb2.ImportStart(node_id=node, reference=reference)
-        yield control_pb2.ImportImageRequest(start=start)
-        try:
-            for data in chunks:
-                yield control_pb2.ImportImageRequest(data=data)
-        except CloudlessError as error:
-            unreadable.append(error)
-            return  # without `end`, the node discards what it has received
-        yield control_pb2.ImportImageRequest(end=True)
-
-    def run() -> list[Any]:
-        if unreadable:
-            return []
-        messages, cancel = app.client.stream("Image", "ImportImage", requests())
-        found: list[Any] = []
-        try:
-            for message in messages:
-                found += message.images
-        finally:
-            cancel()
-        return found
-
-    return run
 
 
 @command("list")
@@ -179,8 +99,8 @@ def list_(
     """
     if format not in ("table", "wide", "json", "yaml", "name"):
         raise usage(f"-o: unknown format {format!r}", "use table, wide, json, yaml or name")
-    wanted = [NODE.get(app, name).node.id for name in nodes] or _ready_nodes(app)
-    answers = gather([_lister(app, node) for node in wanted], threads=NODES_AT_ONCE)
+    wanted = [NODE.get(app, name).node.id for name in nodes] or ready_nodes(app)
+    answers = gather([lister(app, node) for node in wanted], threads=NODES_AT_ONCE)
     code = 0
     rows: list[dict[str, Any]] = []
     for node, answer in zip(wanted, answers, strict=True):
@@ -219,11 +139,6 @@ def _last_used(app: App, row: dict[str, Any]) -> str:
     """How long ago, within a few minutes; and whether it is never removed to make room."""
     used = age(row["usedAtMs"], app.clock.now_ms())
     return f"{used} (pinned)" if row["pinned"] else used
-
-
-def _lister(app: App, node: str) -> Callable[[], list[Any]]:
-    request = control_pb2.ListImagesRequest(node_id=node)
-    return lambda: list(app.client.call("Image", "ListImages", request).images)
 
 
 image.add_command(import_)

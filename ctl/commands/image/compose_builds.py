@@ -1,0 +1,132 @@
+"""Builds the images of a Compose file's `build:` sections, sends them to the nodes and points the workloads at them.
+
+A built image is named by its digest under `BUILT_REGISTRY`. A new build therefore starts a rollout, `rollout undo`
+returns to the earlier build, and a node that was offline fetches the image from another node.
+"""
+
+from __future__ import annotations
+
+import re
+import tempfile
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from cloudless.core.image_rules import BUILT_REGISTRY
+from cloudless.ctl.app import App
+from cloudless.ctl.client.client import gather
+from cloudless.ctl.commands.image import builder as builders
+from cloudless.ctl.commands.image import source as image_source
+from cloudless.ctl.commands.image.transfer import NODES_AT_ONCE, lister, ready_nodes, send
+from cloudless.ctl.resources.workload.resource import WORKLOAD
+from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
+
+if TYPE_CHECKING:
+    from cloudless.manifest import Manifest, Parsed
+    from cloudless.manifest.local_work import ImageBuild
+
+_ARCH: Final = "arch"  # the node label
+
+
+@dataclass(frozen=True, slots=True)
+class _Pinned:
+    reference: str  # with a digest
+    architecture: str
+
+
+def build(app: App, parsed: Parsed) -> Parsed:
+    """`parsed` with the images as they are built now. Raises CloudlessError before anything is applied."""
+    try:
+        builder = builders.find(app.environment)
+    except FailedPrecondition as error:
+        if not all(each.may_pull for each in parsed.builds):
+            raise
+        app.note(f"warning: {error.message}; nodes will pull the images that `image:` names")
+        return parsed
+    pinned: dict[str, _Pinned] = {}
+    for each in parsed.builds:
+        if each.image not in pinned:
+            app.note(f"building {each.image} with {builder.name}")
+            with tempfile.TemporaryDirectory(prefix="cloudless-build-") as work:
+                image = builder.build(each, Path(work))
+                pinned[each.image] = _distribute(app, builder, each, image, Path(work) / "image.tar")
+    return replace(parsed, manifests=tuple(_using(manifest, pinned) for manifest in parsed.manifests))
+
+
+def without_building(app: App, parsed: Parsed) -> Parsed:
+    """`parsed` with the images of the last `apply` that built them, for commands that build nothing."""
+    names = {each.image for each in parsed.builds}
+    app.note(f"note: not building {', '.join(sorted(names))}; changes to their sources are not considered")
+    return replace(parsed, manifests=tuple(_using(each, _deployed(app, each, names)) for each in parsed.manifests))
+
+
+def _deployed(app: App, manifest: Manifest, names: set[str]) -> dict[str, _Pinned]:
+    wanted = {container.name: container.image for container in manifest.spec.containers if container.image in names}
+    assert WORKLOAD.stub is not None
+    try:
+        stored = WORKLOAD.stub.get(app, *manifest.key).spec if wanted else None
+    except NotFound:
+        stored = None
+    if stored is None:
+        return {}
+    return {
+        wanted[container.name]: _Pinned(container.image, stored.placement.node_selector.get(_ARCH, ""))
+        for container in stored.containers
+        if container.name in wanted and container.image.startswith(f"{BUILT_REGISTRY}/")
+    }
+
+
+def _distribute(
+    app: App, builder: builders.Builder, build: ImageBuild, image: builders.BuiltImage, archive: Path
+) -> _Pinned:
+    nodes = ready_nodes(app, architecture=image.architecture)
+    repository = _repository(build.image)
+    tagged = f"{repository}:{image.id[:16]}"
+    digests = _already_there(app, nodes, tagged)
+    missing = [node for node in nodes if node not in digests]
+    if missing:
+        builder.save(image, tagged, archive)
+        with image_source.opened(str(archive)) as source:
+            outcomes = send(app, source, missing)
+        for node, outcome in zip(missing, outcomes, strict=True):
+            if not isinstance(outcome, CloudlessError):
+                digests[node] = outcome[0].digest
+            elif digests or any(not isinstance(other, CloudlessError) for other in outcomes):
+                app.note(f"warning: node/{node} did not take {build.image}: {outcome.message}")
+            else:
+                raise outcome
+    app.note(f"{build.image} is on {len(digests)} of {len(nodes)} ready {image.architecture} nodes")
+    return _Pinned(f"{repository}@{next(iter(digests.values()))}", image.architecture)
+
+
+def _already_there(app: App, nodes: list[str], reference: str) -> dict[str, str]:
+    """The image's digest, by the nodes that have it."""
+    answers = gather([lister(app, node) for node in nodes], threads=NODES_AT_ONCE)
+    return {
+        node: image.digest
+        for node, images in zip(nodes, answers, strict=True)
+        if not isinstance(images, CloudlessError)
+        for image in images
+        if image.reference == reference
+    }
+
+
+def _repository(image: str) -> str:
+    name = re.sub(r"(:[^/]*)?(@.*)?$", "", image)
+    return f"{BUILT_REGISTRY}/{re.sub(r'[^a-z0-9]+', '-', name.lower()).strip('-')}"
+
+
+def _using(manifest: Manifest, pinned: Mapping[str, _Pinned]) -> Manifest:
+    spec = manifest.spec
+    used = [pinned[container.image] for container in spec.containers if container.image in pinned]
+    if not used:
+        return manifest
+    containers = tuple(
+        replace(each, image=pinned[each.image].reference, image_pull_policy=None) if each.image in pinned else each
+        for each in spec.containers
+    )
+    # The image exists for one architecture only.
+    selector = {**spec.placement.node_selector, **({_ARCH: used[0].architecture} if used[0].architecture else {})}
+    placement = replace(spec.placement, node_selector=selector)
+    return replace(manifest, spec=replace(spec, containers=containers, placement=placement))

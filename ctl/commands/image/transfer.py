@@ -1,0 +1,115 @@
+"""Sends an image archive to nodes through the coordinator, and lists what they have."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from typing import TYPE_CHECKING, Any, Final
+
+from cloudless.api.v1 import control_pb2
+from cloudless.ctl.app import App
+from cloudless.ctl.client.client import gather
+from cloudless.ctl.output.formats import field_word
+from cloudless.ctl.output.progress import Progress
+from cloudless.ctl.resources import Query
+from cloudless.ctl.resources.cells import rough_bytes
+from cloudless.ctl.resources.node.resource import NODE
+from cloudless.errors import CloudlessError, FailedPrecondition
+
+if TYPE_CHECKING:
+    from cloudless.ctl.commands.image.source import ImageSource
+
+NODES_AT_ONCE: Final = 4
+
+
+def send(app: App, source: ImageSource, nodes: Sequence[str], reference: str = "") -> list[list[Any] | CloudlessError]:
+    """For each node, the images that it imported, or its error. Raises InvalidArgument if `source` is unreadable."""
+    unreadable: list[CloudlessError] = []
+    with Progress(app) as progress:
+        meter = _Meter(progress, total=source.size_bytes * len(nodes))
+        importers = [_importer(app, source.chunks(meter.add), node, reference, unreadable) for node in nodes]
+        outcomes = gather(importers, threads=NODES_AT_ONCE)
+    if unreadable:
+        raise unreadable[0]
+    return outcomes
+
+
+def ready_nodes(app: App, *, module: bool = False, architecture: str = "") -> list[str]:
+    """Those that are ready and have a runtime for images, or for modules. Raises FailedPrecondition when there are
+    none."""
+    views, _ = NODE.items(app, Query())
+    found = [
+        view.node
+        for view in views
+        if field_word(view.node, "state") == "Ready"
+        and any(r.available and _keeps(r.name, module=module) for r in view.node.device.runtimes)
+    ]
+    if not found:
+        raise FailedPrecondition(
+            f"no ready node has a runtime for {'modules' if module else 'images'}",
+            reason="NoNode",
+            remedy="`cloudlessctl get nodes -o wide` shows nodes and their runtimes",
+        )
+    matching = [node.id for node in found if architecture in ("", node.device.arch)]
+    if not matching:
+        others = sorted({node.device.arch for node in found})
+        raise FailedPrecondition(
+            f"the image is for {architecture}, and the ready nodes are {' and '.join(others)}",
+            reason="NoNode",
+            remedy=f"set `platform: linux/{others[0]}` on the service",
+        )
+    return matching
+
+
+def _keeps(runtime: str, *, module: bool) -> bool:
+    return runtime in ("wasm", "fake") if module else runtime not in ("process", "wasm")
+
+
+class _Meter:
+    """Progress over all nodes together."""
+
+    def __init__(self, progress: Progress, *, total: int) -> None:
+        self._progress, self._total, self._sent = progress, total, 0
+        self._lock = threading.Lock()
+
+    def add(self, count: int) -> None:
+        with self._lock:
+            self._sent += count
+            percent = 100 * self._sent // max(self._total, 1)
+            self._progress.show(f"{rough_bytes(self._sent)} of {rough_bytes(self._total)} sent ({percent} %)")
+
+
+def _importer(
+    app: App, chunks: Iterator[bytes], node: str, reference: str, unreadable: list[CloudlessError]
+) -> Callable[[], list[Any]]:
+    """`unreadable` collects the errors of `chunks`: gRPC would only log what a request iterator raises."""
+
+    def requests() -> Iterator[Any]:
+        start = control_pb2.ImportStart(node_id=node, reference=reference)
+        yield control_pb2.ImportImageRequest(start=start)
+        try:
+            for data in chunks:
+                yield control_pb2.ImportImageRequest(data=data)
+        except CloudlessError as error:
+            unreadable.append(error)
+            return  # without `end`, the node discards what it has received
+        yield control_pb2.ImportImageRequest(end=True)
+
+    def run() -> list[Any]:
+        if unreadable:
+            return []
+        messages, cancel = app.client.stream("Image", "ImportImage", requests())
+        found: list[Any] = []
+        try:
+            for message in messages:
+                found += message.images
+        finally:
+            cancel()
+        return found
+
+    return run
+
+
+def lister(app: App, node: str) -> Callable[[], list[Any]]:
+    request = control_pb2.ListImagesRequest(node_id=node)
+    return lambda: list(app.client.call("Image", "ListImages", request).images)
