@@ -29,6 +29,7 @@ x-device: &device
   cap_add: [SYS_ADMIN, NET_ADMIN, SYS_PTRACE]
   security_opt: ["seccomp=unconfined", "apparmor=unconfined"]
   devices: [/dev/net/tun]
+  device_cgroup_rules: ["c 10:237 rwm", "b 7:* rwm"]  # loop devices, for volumes
   tmpfs: [/run, /tmp]
   init: true
   restart: unless-stopped

@@ -164,6 +164,7 @@ class Agent:
             runtime_name=router.runtime_name,
             tenure=tenure,
             logbook=logbook,
+            volume_disk=runtimes.volume_store,
             withdrawn=network.services.withdrawn if network.services is not None else None,
         )
         supervisor.load()
@@ -175,6 +176,7 @@ class Agent:
         conditions.metered = device.known.metered
         await owner.start()  # once more, now that the link is known
         device.take_owner(owner)
+        runtimes.volume_store.lent_bytes = lambda: device.known.owner.volume_bytes if device.known.owner else 0
         rules = OwnerRules(owner, supervisor)
         rules.apply()  # before anything is started
         rules.fit(device.known.capacity)

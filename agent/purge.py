@@ -4,7 +4,8 @@
 
 It takes the agent's settings (flags, environment, `--config`). It removes containers, images and the containerd
 namespace, processes, networks with their bridge and nftables table, cgroups and logs. It keeps the identity and the
-journal in the data directory, and leaves net.ipv4.ip_forward unchanged. The agent must not be running.
+journal in the data directory, and leaves net.ipv4.ip_forward unchanged. Persistent volumes are unmounted and kept,
+unless `--delete-volumes` is given. The agent must not be running.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ from cloudless.agent.runtime.containerd.sandbox_files import Folders
 from cloudless.agent.runtime.containerd.storage import Storage
 from cloudless.agent.runtime.process.runtime import ProcessRuntime
 from cloudless.agent.runtime.wasm.runtime import WasmRuntime
+from cloudless.agent.volumes.store import VolumeStore
 from cloudless.clock import SystemClock
 from cloudless.config import AgentConfig, load
 from cloudless.errors import CloudlessError, Unavailable
@@ -33,9 +35,9 @@ from cloudless.errors import CloudlessError, Unavailable
 _PROGRAM = "cloudless-agent purge"
 
 
-async def remove_all(config: AgentConfig) -> list[str]:
-    """Removes all of it; repeatable. Returns what could not be looked at, for people: a containerd that does not answer
-    (its containers are left then). Raises CloudlessError when something refuses to go."""
+async def remove_all(config: AgentConfig, *, delete_volumes: bool = False) -> list[str]:
+    """Removes all of it; repeatable. Returns what was left, for users: the containers of a containerd that does not
+    respond, and persistent volumes. Raises CloudlessError when something refuses to go."""
     skipped: list[str] = []
     runtime = config.runtime
     folders = Folders(config.data_dir)
@@ -58,6 +60,12 @@ async def remove_all(config: AgentConfig) -> list[str]:
             await networks.close()
     await asyncio.to_thread(Storage(folders.volumes).remove_all)
     await asyncio.to_thread(folders.remove_all)
+    volumes = VolumeStore(config.data_dir)
+    await asyncio.to_thread(volumes.unmount_all)
+    if delete_volumes:
+        await asyncio.to_thread(volumes.remove_all)
+    elif kept := await asyncio.to_thread(lambda: [volumes.describe(uid) for uid in volumes.uids()]):
+        skipped.append(f"the persistent volumes in {volumes.root} are kept: {', '.join(kept)}")
     processes = config.data_dir / "process"
     if await asyncio.to_thread(processes.is_dir):
         await ProcessRuntime(processes, clock=SystemClock(), cgroup_prefix=runtime.cgroup_prefix).purge()
@@ -76,14 +84,16 @@ def main(argv: Sequence[str] | None = None) -> int:
     arguments = list(sys.argv[1:] if argv is None else argv)
     confirmed = "--yes" in arguments
     try:
-        config = load(AgentConfig, _PROGRAM, [a for a in arguments if a != "--yes"], os.environ)
+        config = load(
+            AgentConfig, _PROGRAM, [a for a in arguments if a not in ("--yes", "--delete-volumes")], os.environ
+        )
         if not confirmed:
             print(  # noqa: T201 - this is a program
                 f"This removes every container, image and network of the agent in {config.data_dir}: add --yes",
                 file=sys.stderr,
             )
             return 2
-        skipped = asyncio.run(remove_all(config))
+        skipped = asyncio.run(remove_all(config, delete_volumes="--delete-volumes" in arguments))
     except CloudlessError as error:
         print(f"error: {error}", file=sys.stderr)  # noqa: T201
         return error.exit_code

@@ -19,6 +19,7 @@ from cloudless.agent.network.addresses import ServerFor
 from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.runtime.router import RouterRuntime
 from cloudless.agent.runtime_api import Runtime
+from cloudless.agent.volumes.store import VolumeStore
 from cloudless.clock import Clock
 from cloudless.config import AgentConfig
 from cloudless.core.model import Feature, RuntimeInfo
@@ -55,6 +56,7 @@ class Runtimes:
     ) -> None:
         """`resolver` gives the DNS server that a replica with an address of its own asks; None or empty: the host's."""
         self.router = RouterRuntime(())
+        self.volume_store = VolumeStore(config.data_dir, floor_bytes=2 * config.pressure.disk_bytes)
         self._ask_secrets = ask_secrets
         self._read_secret = read_secret
         self._neighbours = neighbours
@@ -138,6 +140,7 @@ class Runtimes:
                 resolver=self._resolver,
                 subnets=self._subnets,
                 isolation=self._isolation,
+                volume_store=self.volume_store,
             )
         if name == "wasm":
             from cloudless.agent.runtime.wasm.runtime import WasmRuntime

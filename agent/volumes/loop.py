@@ -27,25 +27,24 @@ _ATTEMPTS: Final = 64  # other programs compete for the same free device
 
 
 @contextlib.contextmanager
-def attached(image: Path) -> Iterator[tuple[str, bool]]:
-    """The device of `image`, and whether this call attached it. The device detaches itself once the context has ended
-    and nothing has it mounted."""
-    found = _open_existing(image)
-    path, descriptor = found or _attach(image)
+def attached(image: Path) -> Iterator[str]:
+    """The device of `image`, attached now if it has none. The device detaches itself once the context has ended and
+    nothing has it mounted."""
+    path, descriptor = _open_existing(image) or _attach(image)
     try:
-        yield path, found is None
+        yield path
     finally:
         os.close(descriptor)
 
 
-def is_attached(image: Path) -> bool:
-    """Whether a device has the file, as it does while the file system is mounted anywhere."""
-    with image.open("rb") as file:
-        try:
-            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            return True
-        fcntl.flock(file, fcntl.LOCK_UN)  # a child that another thread is starting may hold a copy of the descriptor
+def is_mounted(device: str) -> bool:
+    """In any mount namespace."""
+    try:
+        os.close(os.open(device, os.O_RDONLY | os.O_EXCL | os.O_CLOEXEC))
+    except OSError as error:
+        if error.errno != errno.EBUSY:
+            raise
+        return True
     return False
 
 

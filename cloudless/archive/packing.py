@@ -20,8 +20,9 @@ class Packer:
     """`stream` yields the archive. What cannot be read is left out and named in `report`; so are sockets, pipes and
     devices. Links are stored as links, never followed."""
 
-    def __init__(self, *, told: Callable[[int], None] = lambda count: None) -> None:
-        """`told` hears of content as it is read, in bytes."""
+    def __init__(self, *, told: Callable[[int], None] = lambda count: None, owners: bool = False) -> None:
+        """`told` hears of content as it is read, in bytes. Without `owners`, everything belongs to root."""
+        self._owners = owners
         self.report = Report()
         self._told = told
 
@@ -34,7 +35,7 @@ class Packer:
         elif stat.S_ISDIR(status.st_mode):
             prefix = "" if contents else f"{name}/"
             if not contents:
-                yield header(_entry(name, Kind.DIRECTORY, status))
+                yield header(self._entry(name, Kind.DIRECTORY, status))
             yield from self._tree(descriptor, prefix)
         else:
             self.report.leave_out(name, "not a file or directory")
@@ -59,7 +60,7 @@ class Packer:
                     elif len(levels) >= DEPTH_MAX:
                         self.report.leave_out(path, f"directories are nested more than {DEPTH_MAX} levels deep")
                     else:
-                        head = header(_entry(path, Kind.DIRECTORY, status))
+                        head = header(self._entry(path, Kind.DIRECTORY, status))
                         below = os.open(item.name, _FOLDER, dir_fd=folder)
                         try:
                             levels.append((below, f"{path}/", os.scandir(below)))
@@ -76,7 +77,7 @@ class Packer:
 
     def _leaf(self, folder: int, name: str, path: str, status: os.stat_result) -> Iterator[bytes]:
         if stat.S_ISLNK(status.st_mode):
-            entry = _entry(path, Kind.SYMLINK, status, target=os.readlink(name, dir_fd=folder))
+            entry = self._entry(path, Kind.SYMLINK, status, target=os.readlink(name, dir_fd=folder))
             yield header(entry)
             self.report.files += 1
         elif stat.S_ISREG(status.st_mode):
@@ -95,7 +96,7 @@ class Packer:
         if not status.st_size and os.read(file, 1):
             self.report.leave_out(path, "the file does not report its size; read it with `exec -- cat`")
             return
-        yield header(_entry(path, Kind.FILE, status))
+        yield header(self._entry(path, Kind.FILE, status))
         left = status.st_size
         while left:
             try:
@@ -117,13 +118,14 @@ class Packer:
             self.report.files += 1
         yield padding(status.st_size)
 
-
-def _entry(path: str, kind: Kind, status: os.stat_result, *, target: str = "") -> Entry:
-    return Entry(
-        path,
-        kind,
-        mode=stat.S_IMODE(status.st_mode),
-        size=status.st_size if kind is Kind.FILE else 0,
-        mtime_s=int(status.st_mtime),
-        target=target,
-    )
+    def _entry(self, path: str, kind: Kind, status: os.stat_result, *, target: str = "") -> Entry:
+        return Entry(
+            path,
+            kind,
+            mode=stat.S_IMODE(status.st_mode),
+            size=status.st_size if kind is Kind.FILE else 0,
+            mtime_s=int(status.st_mtime),
+            target=target,
+            uid=status.st_uid if self._owners else 0,
+            gid=status.st_gid if self._owners else 0,
+        )

@@ -6,6 +6,7 @@ progress. Names are strings with surrogate escapes, so any file name round-trips
 
 from __future__ import annotations
 
+import dataclasses
 import enum
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
@@ -17,6 +18,8 @@ NAME_BYTES_MAX: Final = 4096
 _META_BYTES_MAX: Final = 256 * 1024  # a pax header or a long name
 _NAME: Final = 100  # bytes that ustar has for a name
 _OCTAL_MAX: Final = 8**11 - 1
+_OCTAL_ID_MAX: Final = 8**7 - 1
+_ID_MAX: Final = 2**32 - 2
 _SIZE_MAX: Final = 1 << 62
 _LONG_NAME, _LONG_LINK, _PAX, _PAX_GLOBAL, _SPARSE = b"L", b"K", b"x", b"g", b"S"
 
@@ -48,6 +51,8 @@ class Entry:
     size: int = 0
     mtime_s: int = 0
     target: str = ""
+    uid: int = dataclasses.field(default=0, compare=False)
+    gid: int = dataclasses.field(default=0, compare=False)
 
 
 class Done(enum.Enum):
@@ -89,7 +94,11 @@ def header(entry: Entry) -> bytes:
         records += _record(b"linkpath", target)
     if entry.size > _OCTAL_MAX:
         records += _record(b"size", str(entry.size).encode())
-    block = _block(name, target, entry.kind.value, mode=entry.mode, size=entry.size, mtime_s=entry.mtime_s)
+    for key, number in ((b"uid", entry.uid), (b"gid", entry.gid)):
+        if number > _OCTAL_ID_MAX:
+            records += _record(key, str(number).encode())
+    owner = entry.uid, entry.gid
+    block = _block(name, target, entry.kind.value, mode=entry.mode, size=entry.size, mtime_s=entry.mtime_s, owner=owner)
     if not records:
         return block
     extra = _block(b"pax", b"", _PAX, mode=0o644, size=len(records), mtime_s=0)
@@ -117,11 +126,13 @@ def _octal(value: int, width: int) -> bytes:
     return b"%0*o\0" % (width - 1, value)
 
 
-def _block(name: bytes, target: bytes, kind: bytes, *, mode: int, size: int, mtime_s: int) -> bytes:
+def _block(
+    name: bytes, target: bytes, kind: bytes, *, mode: int, size: int, mtime_s: int, owner: tuple[int, int] = (0, 0)
+) -> bytes:
     fields = (
         name[:_NAME].ljust(_NAME, b"\0"),
         _octal(mode & 0o7777, 8),
-        _octal(0, 8) * 2,  # owners are the business of whoever unpacks it
+        *(_octal(number if number <= _OCTAL_ID_MAX else 0, 8) for number in owner),
         _octal(size if size <= _OCTAL_MAX else 0, 12),
         _octal(min(max(mtime_s, 0), _OCTAL_MAX), 12),
         b" " * 8,
@@ -232,6 +243,8 @@ class Decoder:
             size=size,
             mtime_s=min(mtime_s, _OCTAL_MAX),
             target=target,
+            uid=_id(said.get("uid"), block[108:116]),
+            gid=_id(said.get("gid"), block[116:124]),
         )
         if entry.kind is Kind.FILE and path.endswith("/"):
             entry = replace(entry, kind=Kind.DIRECTORY)
@@ -247,7 +260,7 @@ class Decoder:
             for key, value in _records(content):
                 if key.startswith("GNU.sparse"):
                     raise BadArchive("sparse files are not supported")
-                if key in ("path", "linkpath", "size", "mtime"):
+                if key in ("path", "linkpath", "size", "mtime", "uid", "gid"):
                     self._next[key] = value
 
 
@@ -280,6 +293,15 @@ def _decimal(text: str) -> int:
     if not (text.isascii() and text.isdigit() and len(text) < 20):
         raise BadArchive("a pax header is damaged")
     return int(text)
+
+
+def _id(extended: str | None, digits: bytes) -> int:
+    """0 for an id that no file can have: most readers ignore owners, so it does not spoil the archive."""
+    try:
+        number = _number(digits, "owner") if extended is None else _decimal(extended)
+    except BadArchive:
+        return 0
+    return number if number <= _ID_MAX else 0
 
 
 def _number(field: bytes, what: str) -> int:

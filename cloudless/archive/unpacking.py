@@ -6,6 +6,7 @@ change to the directory can redirect a write. A file appears under its name only
 
 from __future__ import annotations
 
+import enum
 import errno
 import os
 import secrets
@@ -21,6 +22,7 @@ _FOLDER: Final = getattr(os, "O_PATH", os.O_RDONLY) | os.O_DIRECTORY | os.O_NOFO
 _READABLE_FOLDER: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 _NEW: Final = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 _PRESENT: Final = os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
+_SHARED: Final = stat.S_ISGID | stat.S_IWGRP  # a directory whose group may write all that is in it
 _COPY_BYTES: Final = 1 << 20
 _CLOSED_FOLDERS_MAX: Final = 100_000
 # What concerns one name only: it is left out, and the rest is copied.
@@ -33,6 +35,14 @@ _OF_THE_NAME: Final = frozenset(
 )  # fmt: skip
 
 
+class Owners(enum.Enum):
+    """Who gets the new files."""
+
+    PROCESS = "process"
+    ARCHIVE = "archive"  # the numeric ids in the archive
+    DIRECTORY = "directory"  # the owner of the file that is replaced, or else of the directory
+
+
 class Unpacker:
     """Feed it the archive; then `finish`, or `abandon`, which removes the file that was under way.
 
@@ -43,7 +53,14 @@ class Unpacker:
     """
 
     def __init__(
-        self, base: int, *, rename: str | None = None, only: str = "", mode_mask: int = 0o7777, inward: bool = False
+        self,
+        base: int,
+        *,
+        rename: str | None = None,
+        only: str = "",
+        mode_mask: int = 0o7777,
+        inward: bool = False,
+        owners: Owners = Owners.PROCESS,
     ) -> None:
         """`base`: an open folder, which stays open."""
         self.report = Report()
@@ -52,6 +69,7 @@ class Unpacker:
         self._one_name = rename is not None or bool(only)  # at the top
         self._mode_mask = mode_mask
         self._inward = inward
+        self._owners = owners
         self._decoder = Decoder()
         self._first = only
         self._file: _File | None = None
@@ -98,13 +116,13 @@ class Unpacker:
             return  # the folder itself
         try:
             if entry.kind is Kind.DIRECTORY:
-                self._folder(path, entry.mode & self._mode_mask)
+                self._folder(path, entry)
             elif entry.kind is Kind.FILE:
                 parent = self._open(path[:-1])
-                self._file = _File(path[-1], entry, entry.mode & self._mode_mask)  # known before there is anything
+                self._file = _File(path[-1], entry, *self._access(parent, path[-1], entry))  # before it is opened
                 self._file.open(parent)
             elif entry.kind is Kind.SYMLINK:
-                self._symlink(path, entry.target)
+                self._symlink(path, entry)
             elif entry.kind is Kind.HARDLINK:
                 self._hardlink(path, entry.target)
             else:
@@ -112,6 +130,18 @@ class Unpacker:
         except OSError as error:
             self._file = None
             self._left_out("/".join(path), error)
+
+    def _access(self, parent: int, name: str, entry: Entry) -> tuple[int, tuple[int, int] | None]:
+        """The mode and the owner of a new entry; None: this process."""
+        mode = entry.mode & self._mode_mask
+        if self._owners is not Owners.DIRECTORY:
+            return mode, (entry.uid, entry.gid) if self._owners is Owners.ARCHIVE else None
+        model = os.fstat(parent)
+        if model.st_mode & _SHARED == _SHARED:
+            mode |= _SHARED | 0o050 if entry.kind is Kind.DIRECTORY else 0o060
+        with suppress(FileNotFoundError):
+            model = os.stat(name, dir_fd=parent, follow_symlinks=False)
+        return mode, (model.st_uid, model.st_gid)
 
     def _renamed(self, path: tuple[str, ...]) -> tuple[str, ...]:
         if not self._one_name or not path:
@@ -145,8 +175,9 @@ class Unpacker:
         self.report.files += 1
         self.report.bytes += file.size
 
-    def _folder(self, path: tuple[str, ...], mode: int) -> None:
+    def _folder(self, path: tuple[str, ...], entry: Entry) -> None:
         parent = self._open(path[:-1])
+        mode, owner = self._access(parent, path[-1], entry)
         try:
             os.mkdir(path[-1], 0o700, dir_fd=parent)
         except FileExistsError:
@@ -154,18 +185,24 @@ class Unpacker:
             return
         made = os.open(path[-1], _READABLE_FOLDER, dir_fd=parent)
         try:
+            if owner is not None:
+                os.fchown(made, *owner)
             os.fchmod(made, mode | 0o700)
         finally:
             os.close(made)
         if mode | 0o700 != mode and len(self._closed) < _CLOSED_FOLDERS_MAX:
             self._closed.append((path, mode))
 
-    def _symlink(self, path: tuple[str, ...], target: str) -> None:
+    def _symlink(self, path: tuple[str, ...], entry: Entry) -> None:
+        target = entry.target
         if self._inward and not _leads_inward(path[1:] if self._one_name else path, target):
             self.report.leave_out("/".join(path), f"a link to {target!r}, which is outside the directory")
             return
         parent = self._open(path[:-1])
+        _, owner = self._access(parent, path[-1], entry)
         _place(parent, path[-1], lambda temporary: os.symlink(target, temporary, dir_fd=parent))
+        if owner is not None:
+            os.chown(path[-1], *owner, dir_fd=parent, follow_symlinks=False)
         self.report.files += 1
 
     def _hardlink(self, path: tuple[str, ...], target: str) -> None:
@@ -202,6 +239,9 @@ class Unpacker:
                     if not make:
                         raise
                     os.mkdir(name, 0o755, dir_fd=here)
+                    if self._owners is not Owners.PROCESS:
+                        above = os.fstat(here)
+                        os.chown(name, above.st_uid, above.st_gid, dir_fd=here, follow_symlinks=False)
                     below = os.open(name, _FOLDER, dir_fd=here)
                 os.close(here)
                 here = below
@@ -228,7 +268,8 @@ class _File:
     """A file that is being written: beside its place, and moved there when it is whole. Where the folder cannot be
     written but the file can (it is mounted, say), in its place."""
 
-    def __init__(self, name: str, entry: Entry, mode: int) -> None:
+    def __init__(self, name: str, entry: Entry, mode: int, owner: tuple[int, int] | None = None) -> None:
+        self._owner = owner
         self.name = name
         self.size = entry.size
         self._mode = mode
@@ -262,6 +303,8 @@ class _File:
     def complete(self) -> None:
         try:
             if self._temporary:
+                if self._owner is not None:
+                    os.fchown(self._descriptor, *self._owner)
                 os.fchmod(self._descriptor, self._mode)
                 os.utime(self._descriptor, (self._mtime_s, self._mtime_s))
                 try:

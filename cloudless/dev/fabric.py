@@ -372,11 +372,12 @@ class LocalFabric:
         self.spawn(f"agent-{plan.name}", [*enter, _program("cloudless-agent"), *_flags(flags)])
 
     def purge_agent(self, plan: AgentPlan) -> None:
-        """Removes everything that this agent left on the machine: containers, images, network, cgroups, files."""
+        """Removes everything that this agent left on the machine: containers, images, network, cgroups, volumes."""
         data = self.directory / "agents" / plan.name
         enter = [] if self._agent_hosts is None else self._agent_hosts.enter(plan.name)
+        flags = ["--yes", "--delete-volumes", *_flags(self.purge_flags(plan, data))]
         done = subprocess.run(
-            [*enter, sys.executable, "-m", "cloudless.agent.purge", "--yes", *_flags(self.purge_flags(plan, data))],
+            [*enter, sys.executable, "-m", "cloudless.agent.purge", *flags],
             check=False,
             capture_output=True,
             text=True,

@@ -82,6 +82,12 @@ def shifted(mounts: Sequence[Any], users: Users) -> Sequence[Any]:
     return [changed]
 
 
+def mount_mapped(source: Path, target: Path, users: Users) -> None:
+    """Mounts a directory whose owners are the ids that the replica sees. Raises OSError."""
+    with users.namespace.open("rb", buffering=0) as namespace:
+        _clone(str(source), target, namespace.fileno())
+
+
 def release(layers: Path) -> None:
     """Takes the clones away; what is mounted of them keeps what it needs. Repeatable."""
     with contextlib.suppress(FileNotFoundError):

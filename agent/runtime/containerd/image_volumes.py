@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from cloudless.agent.runtime.containerd import storage
 from cloudless.agent.runtime.containerd.rootfs import Entry, RootFilesystem
+from cloudless.agent.volumes import fs_group
 from cloudless.core.spec import Container
 from cloudless.core.volume_rules import mount_path_problem
 from cloudless.errors import FailedPrecondition, InvalidArgument
@@ -28,6 +29,7 @@ class Seed:
     path: str
     volume: Path
     marker: Path
+    group: int | None = None  # fsGroup, as the host numbers it
 
 
 def declared(image_config: Mapping[str, Any], container: Container) -> list[str]:
@@ -69,7 +71,9 @@ def fill(seed: Seed, image: RootFilesystem, *, first_id: int) -> None:
                 remedy="name a directory in the image's VOLUME or in mountPath",
             )
         if source is not None:
-            _copy_tree(image, source, seed.volume, first_id)
+            copy_tree(image, source, seed.volume, first_id)
+        if seed.group is not None:
+            fs_group.apply(seed.volume, seed.group)
         storage.mark(seed.marker)
     except OSError as error:
         raise FailedPrecondition(
@@ -79,7 +83,7 @@ def fill(seed: Seed, image: RootFilesystem, *, first_id: int) -> None:
         ) from None
 
 
-def _copy_tree(image: RootFilesystem, source: Entry, target: Path, first_id: int) -> None:
+def copy_tree(image: RootFilesystem, source: Entry, target: Path, first_id: int) -> None:
     """Symbolic links are copied as links, never followed. Devices and sockets are left out."""
     directories = [(source, target)]
     copies: dict[tuple[int, int], Path] = {}  # by device and inode, so that hard links stay links
@@ -100,12 +104,12 @@ def _copy_tree(image: RootFilesystem, source: Entry, target: Path, first_id: int
                 os.link(first, path)
             else:
                 shutil.copyfile(entry.paths[0], path)
-            _copy_metadata(entry, path, first_id)
+            copy_metadata(entry, path, first_id)
     for directory, destination in directories:  # last, because each new entry changes its directory's time
-        _copy_metadata(directory, destination, first_id)
+        copy_metadata(directory, destination, first_id)
 
 
-def _copy_metadata(entry: Entry, path: Path, first_id: int) -> None:
+def copy_metadata(entry: Entry, path: Path, first_id: int) -> None:
     status = entry.status
     os.chown(path, first_id + status.st_uid, first_id + status.st_gid, follow_symlinks=False)
     if not stat.S_ISLNK(status.st_mode):

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import stat
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, TypeAlias
 
 from cloudless.agent.runtime.containerd.image_volumes import Seed, declared
-from cloudless.agent.runtime.containerd.plans import Room
+from cloudless.agent.runtime.containerd.plans import Room, fs_group_of
 from cloudless.agent.runtime.containerd.storage import VARIABLES, Storage
 from cloudless.agent.runtime.variables import check_secrets
 from cloudless.agent.runtime_api import Sandbox
+from cloudless.agent.volumes import fs_group
 from cloudless.core.spec import Container, Volume, secrets_of
 from cloudless.errors import FailedPrecondition, InvalidArgument
 
@@ -75,7 +77,11 @@ class Rooms:
         the host's count. Raises FailedPrecondition (SecretUnavailable: `read_secrets` comes first)."""
         volumes = {}
         for volume in _mounted(sandbox, container):
+            if volume.persistent is not None:
+                continue  # `PersistentVolumes` adds these, once the image is known
             volumes[volume.name] = await asyncio.to_thread(self._volume, sandbox.replica_id, volume, owner)
+            if volume.ephemeral is not None and (group := fs_group_of(sandbox.spec)) is not None:
+                await asyncio.to_thread(_give_to_group, volumes[volume.name], owner + group)
         layer = None
         if limit := container.resources.limits.storage_bytes:
             layer = await asyncio.to_thread(self._storage.layer, sandbox.replica_id, container.name, size_bytes=limit)
@@ -88,8 +94,9 @@ class Rooms:
         InvalidArgument, FailedPrecondition (StorageUnavailable)."""
         replica = sandbox.replica_id
         from_image = {each.name for each in sandbox.spec.volumes if each.ephemeral and each.ephemeral.from_image}
+        group = None if (gid := fs_group_of(sandbox.spec)) is None else owner + gid
         seeds = [
-            Seed(mount.mount_path, room.volumes[mount.name], self._storage.seed_marker(replica, mount.name))
+            Seed(mount.mount_path, room.volumes[mount.name], self._storage.seed_marker(replica, mount.name), group)
             for mount in container.volume_mounts
             if mount.name in from_image
         ]
@@ -126,9 +133,24 @@ class Rooms:
         return self._storage.volume(replica_id, volume.name, size_bytes=size_bytes, owner=owner)
 
 
+def _give_to_group(directory: Path, gid: int) -> None:
+    """An ephemeral volume is empty when it gets its group, and its files inherit that."""
+    try:
+        if not fs_group.is_applied(directory, gid):
+            if directory.stat().st_gid == gid:  # it is in use, and the modes below it are the application's
+                directory.chmod(directory.stat().st_mode | stat.S_ISGID)
+            else:
+                fs_group.apply(directory, gid)
+    except OSError as error:
+        raise FailedPrecondition(f"cannot apply fsGroup: {error.strerror}", reason="StorageUnavailable") from None
+
+
 def _mounted(sandbox: Sandbox, container: Container) -> list[Volume]:
+    """With the volumes that these copy from."""
     volumes = {volume.name: volume for volume in sandbox.spec.volumes}
     for mount in container.volume_mounts:
         if mount.name not in volumes:
             raise InvalidArgument(f"there is no volume {mount.name!r}", reason="UnknownVolume")
-    return [volumes[name] for name in dict.fromkeys(mount.name for mount in container.volume_mounts)]
+    names = [mount.name for mount in container.volume_mounts]
+    names += [source.copy_from for name in names if (source := volumes[name].persistent) and source.copy_from]
+    return [volumes[name] for name in dict.fromkeys(names)]

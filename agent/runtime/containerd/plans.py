@@ -21,7 +21,7 @@ from cloudless.agent.runtime.containerd.tasks import Plan
 from cloudless.agent.runtime.variables import apart
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.core import security_rules
-from cloudless.core.spec import Container, SecurityContext
+from cloudless.core.spec import Container, SecurityContext, WorkloadSpec
 from cloudless.errors import FailedPrecondition
 
 # glibc's range, which Docker also assumes; the agent's own C library may reserve more
@@ -70,15 +70,7 @@ def make_plan(
     InvalidArgument where the container can never start, FailedPrecondition where another node could start it."""
     context = security_rules.merged(sandbox.spec.security_context, container.security_context)
     chosen = classes.choose(context.runtime_class_name)
-    passwd, group = accounts
-    user = users.resolve(
-        str(image.config.get("User") or ""),
-        run_as_user=context.run_as_user,
-        run_as_group=context.run_as_group,
-        non_root=bool(context.run_as_non_root),
-        passwd=passwd,
-        group=group,
-    )
+    user = user_of(sandbox, container, image, accounts)
     container_id = labels.container_id(sandbox.replica_id, container.name)
     environment = {
         "CLOUDLESS_REPLICA": sandbox.replica_id,
@@ -135,6 +127,26 @@ def make_plan(
         users=own_users,
         secrets=secrets,
     )
+
+
+def user_of(sandbox: Sandbox, container: Container, image: ResolvedImage, accounts: tuple[str, str]) -> users.User:
+    """The user that the container runs as, who is a member of the replica's `fsGroup`. Raises InvalidArgument."""
+    context = security_rules.merged(sandbox.spec.security_context, container.security_context)
+    passwd, group = accounts
+    user = users.resolve(
+        str(image.config.get("User") or ""),
+        run_as_user=context.run_as_user,
+        run_as_group=context.run_as_group,
+        non_root=bool(context.run_as_non_root),
+        passwd=passwd,
+        group=group,
+    )
+    shared = fs_group_of(sandbox.spec)
+    return user if shared is None or shared in user.groups else replace(user, groups=(*user.groups, shared))
+
+
+def fs_group_of(workload: WorkloadSpec) -> int | None:
+    return workload.security_context.fs_group if workload.security_context is not None else None
 
 
 def signal_number(name: str) -> int:

@@ -37,10 +37,11 @@ from cloudless.agent.runtime.containerd.containers import Containers
 from cloudless.agent.runtime.containerd.events import subscribe
 from cloudless.agent.runtime.containerd.execs import ContainerdExec
 from cloudless.agent.runtime.containerd.image_service import ImageService
-from cloudless.agent.runtime.containerd.images import ImageStore, this_platform
+from cloudless.agent.runtime.containerd.images import ImageStore, ResolvedImage, this_platform
 from cloudless.agent.runtime.containerd.mounts import ReadSecret, Rooms, no_secrets
+from cloudless.agent.runtime.containerd.persistent_volumes import PersistentVolumes, image_files
 from cloudless.agent.runtime.containerd.pipes import AbandonedFifos
-from cloudless.agent.runtime.containerd.plans import make_plan, signal_number
+from cloudless.agent.runtime.containerd.plans import Room, make_plan, signal_number, user_of
 from cloudless.agent.runtime.containerd.sandbox_files import Folders
 from cloudless.agent.runtime.containerd.sandboxes import Sandboxes
 from cloudless.agent.runtime.containerd.secret_env import Process, Starter, with_secrets
@@ -59,6 +60,7 @@ from cloudless.agent.runtime_api import (
     Sandbox,
     SandboxView,
 )
+from cloudless.agent.volumes.store import VolumeStore
 from cloudless.clock import Clock
 from cloudless.config import RegistriesConfig, RuntimeConfig
 from cloudless.core.model import Feature, RuntimeInfo
@@ -108,6 +110,7 @@ class ContainerdRuntime:
         resolver: ServerFor | None = None,
         subnets: Subnets | None = None,
         isolation: Isolation | None = None,
+        volume_store: VolumeStore | None = None,
     ) -> None:
         """Connects to nothing yet. `data_dir` is the agent's; `node_name` is told to the replicas; `ask_secrets` gives
         what workloads' `imagePullSecrets` hold, `read_secret` what their volumes do, `neighbours` what registries do
@@ -123,6 +126,7 @@ class ContainerdRuntime:
         self._folders = Folders(data_dir)
         self._storage = Storage(self._folders.volumes)
         self._rooms = Rooms(self._storage, read_secret)
+        self._persistent = PersistentVolumes(volume_store or VolumeStore(data_dir), self._storage)
         self._starter = Starter(self._folders.starts)
         self._host = self._detect()
         self._app_armor = apparmor.DefaultProfile()
@@ -265,6 +269,7 @@ class ContainerdRuntime:
                 self._processes.pop(record.id, None)
                 self._starter.forget(record.id)
             await self._images.store.let_go(record.image for record in mine)
+            await self._persistent.release(keep=lambda other: other != replica_id)
             await self._sandboxes.remove(self._tasks, replica_id)
 
     async def set_serving(self, replica_ids: frozenset[str]) -> None:
@@ -437,6 +442,7 @@ class ContainerdRuntime:
                     continue
                 self._containers.forget(record.id)
                 log.info("container.stray_removed", container=record.id)
+        await self._persistent.release(keep=frozenset(self._sandboxes).__contains__)
         await self._sandboxes.remove_strays()
 
     async def _start(self, sandbox: Sandbox, container: Container, container_id: str, attempt: int) -> ContainerView:
@@ -458,6 +464,7 @@ class ContainerdRuntime:
             if present is None or present.image_digest != image.digest:
                 await self._images.keeper.verify(container.image, image.target, sandbox.signatures)
             await images.touch(image.name, now_ms=self._clock.now_ms())
+            room = await self._with_persistent(room, sandbox, container, image)
             room = await self._rooms.with_image_volumes(room, sandbox, container, image.config, owner=owner)
             plan = make_plan(
                 sandbox,
@@ -498,6 +505,21 @@ class ContainerdRuntime:
             image=image.digest,
         )
         return labels.container_view(plan.labels, pid=pid)
+
+    async def _with_persistent(self, room: Room, sandbox: Sandbox, container: Container, image: ResolvedImage) -> Room:
+        if not any(volume.persistent for volume in sandbox.spec.volumes):
+            return room
+        images = self._images.store
+        user = user_of(sandbox, container, image, await images.account_files(image))
+        paths = await self._persistent.prepare(
+            sandbox,
+            container,
+            sources=room.volumes,
+            open_image=lambda: image_files(self._client, snapshotter=images.snapshotter, chain_id=image.chain_id),
+            user=(user.uid, user.gid),
+            users=self._sandboxes.users(sandbox.replica_id),
+        )
+        return replace(room, volumes={**room.volumes, **paths})
 
     def _with_secrets(self, plan: Plan, replica_id: str, container: str) -> tuple[Plan, Process]:
         """The plan with a program that adds the secrets to the environment, and the process that comes of it."""

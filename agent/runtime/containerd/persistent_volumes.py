@@ -1,0 +1,226 @@
+"""Prepares the persistent volumes of a container: first contents, `copyFrom`, `fsGroup` and mapped owners.
+
+Owners in a volume are the ids that containers see, whether or not they have a user namespace.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import stat
+import uuid
+from collections import defaultdict
+from collections.abc import AsyncIterator, Callable, Mapping
+from pathlib import Path
+from typing import Final
+
+import structlog
+
+from cloudless import linux
+from cloudless.agent.core.volumes import VOLUME_MISSING, VOLUME_UNAVAILABLE
+from cloudless.agent.runtime.containerd import idmap, image_volumes, storage
+from cloudless.agent.runtime.containerd.api import snapshots_pb2
+from cloudless.agent.runtime.containerd.client import Client
+from cloudless.agent.runtime.containerd.plans import fs_group_of
+from cloudless.agent.runtime.containerd.rootfs import Entry, RootFilesystem
+from cloudless.agent.runtime_api import Sandbox
+from cloudless.agent.volumes import copy_from, filesystems, fs_group
+from cloudless.agent.volumes.store import NEW_ROOT_MODE, VolumeStore
+from cloudless.core.spec import Container, Volume, all_containers
+from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound
+
+log = structlog.get_logger(__name__)
+
+# Beside the directory that containers see: a copy in progress, a complete copy, and the mark that none is needed.
+_COPYING, _COPIED, _SEEDED = "seed.partial", "seed", "seeded"
+_FILES: Final = "..data"  # of a file volume: the directory with its real files
+
+OpenImage = Callable[[], contextlib.AbstractAsyncContextManager[RootFilesystem]]
+
+
+class PersistentVolumes:
+    """Event loop only."""
+
+    def __init__(self, store: VolumeStore, replica_storage: storage.Storage) -> None:
+        self._store = store
+        self._storage = replica_storage
+        self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)  # by uid: replicas share volumes
+
+    async def prepare(
+        self,
+        sandbox: Sandbox,
+        container: Container,
+        *,
+        sources: Mapping[str, Path],
+        open_image: OpenImage,
+        user: tuple[int, int],
+        users: idmap.Users | None,
+    ) -> dict[str, Path]:
+        """The directory of each persistent volume that the container mounts, by name. `sources`: the directories of
+        the volumes that `copyFrom` names; `user`: the container's uid and gid. Raises FailedPrecondition, and
+        InvalidArgument where the image has a file at a mount path."""
+        attachments = {attachment.name: attachment for attachment in sandbox.volumes}
+        mounted = {mount.name for mount in container.volume_mounts}
+        paths = {}
+        for volume in sandbox.spec.volumes:
+            if volume.persistent is None or volume.name not in mounted:
+                continue
+            if (attachment := attachments.get(volume.name)) is None:
+                raise FailedPrecondition(f"volume {volume.name} is not attached", reason=VOLUME_MISSING)
+            uid, name = attachment.uid, attachment.volume
+            # Shielded: a start that times out must not release the lock while its thread is still writing.
+            work = self._prepare(sandbox, container, volume, uid, name, sources, open_image, user)
+            try:
+                data = await asyncio.shield(work)
+                if users is not None:
+                    data = await asyncio.to_thread(_map, data, self._store.mapped(uid, sandbox.replica_id), users)
+            except OSError as error:
+                raise FailedPrecondition(
+                    f"cannot prepare volume {name}: {error.strerror}",
+                    reason=VOLUME_UNAVAILABLE,
+                    remedy=f"if it is full, run `cloudlessctl volume resize {name} SIZE`",
+                ) from None
+            paths[volume.name] = data
+        return paths
+
+    async def release(self, *, keep: Callable[[str], bool]) -> None:
+        """Removes the mounts of every replica id that is not to be kept."""
+        await asyncio.to_thread(self._store.release_mapped, keep=keep)
+
+    async def _prepare(
+        self,
+        sandbox: Sandbox,
+        container: Container,
+        volume: Volume,
+        uid: str,
+        name: str,
+        sources: Mapping[str, Path],
+        open_image: OpenImage,
+        user: tuple[int, int],
+    ) -> Path:
+        source = volume.persistent
+        assert source is not None
+        async with self._locks[uid]:
+            data = await asyncio.to_thread(self._store.open, uid, name=name)
+            changed = await asyncio.to_thread(_finish_seed, data)
+            whole = [
+                m for m in container.volume_mounts if m.name == volume.name and not (m.sub_path or m.sub_path_expr)
+            ]
+            if whole and not source.start_empty and not await asyncio.to_thread((data.parent / _SEEDED).exists):
+                async with open_image() as image:
+                    changed |= await asyncio.to_thread(seed, data, image, whole[0].mount_path)
+            group = fs_group_of(sandbox.spec) if _is_written(sandbox, volume) else None
+            if source.copy_from:
+                files = sources[source.copy_from] / _FILES
+                blocked = await asyncio.to_thread(
+                    copy_from.copy_changed,
+                    files if await asyncio.to_thread(files.exists) else files.parent,
+                    data,
+                    workload=sandbox.workload,
+                    uid=user[0],
+                    gid=user[1] if group is None else group,
+                )
+                if blocked:
+                    log.warning("volume.not_copied", volume=name, files=blocked[:10], cause="the path is taken")
+            if group is not None:
+                marker = self._storage.seed_marker(sandbox.replica_id, f"_group-{volume.name}")
+                await asyncio.to_thread(apply_group_once, data, group, marker, force=changed)
+            return data
+
+
+@contextlib.asynccontextmanager
+async def image_files(client: Client, *, snapshotter: str, chain_id: str) -> AsyncIterator[RootFilesystem]:
+    """Raises FailedPrecondition (ImageMissing)."""
+    if not chain_id:  # an image without layers
+        yield RootFilesystem(())
+        return
+    key = f"seed-{uuid.uuid4()}"
+    async with client.lease():
+        view = snapshots_pb2.ViewSnapshotRequest(snapshotter=snapshotter, key=key, parent=chain_id)
+        try:
+            mounts = (await client.call(client.snapshots.View, view)).mounts
+        except NotFound:
+            raise FailedPrecondition("the image is not unpacked", reason="ImageMissing") from None
+        try:
+            yield RootFilesystem(mounts)
+        finally:
+            with contextlib.suppress(CloudlessError):  # it goes with the lease
+                await client.call(
+                    client.snapshots.Remove, snapshots_pb2.RemoveSnapshotRequest(snapshotter=snapshotter, key=key)
+                )
+
+
+def seed(data: Path, image: RootFilesystem, path: str) -> bool:
+    """Fills a volume that has never had files with the image's directory at `path`; whether that changed anything. As
+    in Docker, an image that has no files there leaves the volume to the next one. Blocks. Raises OSError,
+    InvalidArgument."""
+    source = image.resolve(path)
+    if source is None:
+        return False
+    if not source.is_directory:
+        raise InvalidArgument(
+            f"cannot mount a volume at {path!r}: the image has a file there",
+            reason="BadMountPath",
+            remedy="name a directory in mountPath, or mount one file of the volume with subPath",
+        )
+    root = data.stat()
+    adopted = (root.st_uid, root.st_gid, stat.S_IMODE(root.st_mode)) == (0, 0, NEW_ROOT_MODE)
+    if adopted:
+        image_volumes.copy_metadata(source, data, 0)
+    if any(data.iterdir()):
+        storage.mark(data.parent / _SEEDED)
+    elif image.children(source):
+        _stage(data.parent, image, source)
+        return _finish_seed(data)
+    return adopted
+
+
+def _stage(top: Path, image: RootFilesystem, source: Entry) -> None:
+    partial = top / _COPYING
+    partial.mkdir(mode=0o700, exist_ok=True)
+    try:
+        storage.empty(partial)
+        image_volumes.copy_tree(image, source, partial, 0)
+    except OSError:
+        storage.empty(partial)  # gives the space back
+        raise
+    linux.sync_filesystem(str(top))
+    partial.rename(top / _COPIED)
+
+
+def _finish_seed(data: Path) -> bool:
+    """Moves a complete copy into the volume, also one that a crash left; whether there was one. `data` itself stays,
+    because another container may have it mounted."""
+    copied = data.parent / _COPIED
+    if not copied.exists():
+        return False
+    for entry in copied.iterdir():
+        if not os.path.lexists(data / entry.name):
+            entry.rename(data / entry.name)
+    storage.mark(data.parent / _SEEDED)
+    storage.empty(copied)
+    copied.rmdir()
+    return True
+
+
+def apply_group_once(root: Path, gid: int, marker: Path, *, force: bool = False) -> None:
+    """Once for each replica: an application may then narrow the modes, as PostgreSQL does, and keep running while
+    another container of the replica starts. Raises OSError."""
+    if force or not (marker.exists() or fs_group.is_applied(root, gid)):
+        fs_group.apply(root, gid)
+    if not marker.exists():
+        marker.parent.parent.mkdir(parents=True, exist_ok=True, mode=0o711)
+        storage.mark(marker)
+
+
+def _is_written(sandbox: Sandbox, volume: Volume) -> bool:
+    mounts = (mount for container in all_containers(sandbox.spec) for mount in container.volume_mounts)
+    return any(mount.name == volume.name and not mount.read_only for mount in mounts)
+
+
+def _map(data: Path, target: Path, users: idmap.Users) -> Path:
+    if not filesystems.is_mounted(target):
+        target.mkdir(parents=True, exist_ok=True, mode=0o711)
+        idmap.mount_mapped(data, target, users)
+    return target
