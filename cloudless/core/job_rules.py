@@ -1,4 +1,4 @@
-"""Validates workloads that run to completion: the types job and cron.
+"""Validates workloads that run to completion: the types job and cron, and services that keep finished replicas.
 
 Fields for long-running replicas (`replicas`, `rollout`, the restart policy Always) are rejected for these types, and
 `schedule` and `completion` are rejected for all others. No manifest field is silently ignored.
@@ -10,6 +10,7 @@ import difflib
 from collections.abc import Iterator
 from typing import Final
 
+from cloudless.core.dependency_rules import dependency_violations
 from cloudless.core.spec import (
     NO_RETRIES,
     Completion,
@@ -17,6 +18,7 @@ from cloudless.core.spec import (
     MissedRuns,
     RestartPolicyKind,
     Rollout,
+    RolloutStrategy,
     Schedule,
     WorkloadSpec,
     WorkloadType,
@@ -37,6 +39,9 @@ def job_violations(spec: WorkloadSpec) -> Iterator[Violation]:
     if spec.completion is not None and spec.type not in RUN_TYPES:
         remedy = "remove it, or set type: job or type: cron"
         yield Violation("spec.completion", "only the types job and cron have completion settings", remedy)
+    if spec.restart_policy.keep_finished:
+        yield from _keep_finished(spec, "spec.restartPolicy.keepFinished")
+    yield from dependency_violations(spec.depends_on, "spec.dependsOn")
     retries = "spec.restartPolicy.maxRetries"
     if spec.type not in RUN_TYPES:
         if spec.restart_policy.max_retries == NO_RETRIES:
@@ -58,6 +63,16 @@ def job_violations(spec: WorkloadSpec) -> Iterator[Violation]:
         yield from _schedule(spec.schedule, "spec.schedule")
     if spec.completion is not None:
         yield from _completion(spec.completion, spec.type, "spec.completion")
+
+
+def _keep_finished(spec: WorkloadSpec, path: str) -> Iterator[Violation]:
+    if spec.type in RUN_TYPES:
+        yield Violation(path, f"a {spec.type} retries by restartPolicy.maxRetries", "remove keepFinished")
+    elif spec.restart_policy.policy in (None, RestartPolicyKind.ALWAYS):
+        yield Violation(path, "a replica that is always restarted never finishes", "set policy to Never or OnFailure")
+    elif spec.rollout.strategy in (RolloutStrategy.CANARY, RolloutStrategy.BLUE_GREEN):
+        what = f"the strategy {spec.rollout.strategy} needs replicas that keep running"
+        yield Violation(path, what, "use RollingUpdate or Recreate")
 
 
 def _schedule(schedule: Schedule | None, path: str) -> Iterator[Violation]:

@@ -326,6 +326,7 @@ class Replica:
     replaces: str = ""  # the id of the replica whose place it took on a better node, which may be gone
     ordinal: int | None = None  # of a workload with ordinals: the replica's stable number
     volumes: tuple[VolumeAttachment, ...] = ()  # each with the epoch that began when the replica was placed
+    finished: bool = False  # it has exited under `restartPolicy.keepFinished`, and is kept for its status and logs
 
 
 @quick_frozen
@@ -373,6 +374,9 @@ class WorkloadStatus:
     pending: int = 0
     updated: int = 0
     message: str = ""
+    completed: int = 0  # finished replicas of the current generation that exited with 0
+    failed: int = 0  # finished replicas of the current generation that failed
+    exit_code: int = 0  # of the first of those that failed; 0: it has none, as after a failed start
 
 
 @quick_frozen

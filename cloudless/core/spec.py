@@ -544,6 +544,7 @@ class RestartPolicy:
     policy: RestartPolicyKind | None = None
     max_retries: int = 0
     backoff: Backoff = Backoff()
+    keep_finished: bool = False
 
 
 MANUAL: int = -1  # the pause of a canary step that lasts until it is promoted

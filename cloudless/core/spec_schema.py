@@ -28,6 +28,7 @@ FIELDS_OF_14: Final[Mapping[type, tuple[str, ...]]] = {
     s.EphemeralVolume: ("memory", "mode"),
     s.ConfigVolume: ("default_mode",),
     s.SecretVolume: ("items", "default_mode", "optional"),
+    s.RestartPolicy: ("keep_finished",),
     s.Placement: ("node_affinity",),
     s.Affinity: ("match_expressions",),
     s.AntiAffinity: ("match_expressions",),
@@ -46,6 +47,7 @@ def needs_schema_14(spec: s.WorkloadSpec) -> bool:
 
 def _parts(spec: s.WorkloadSpec) -> Iterator[Any]:
     yield from (spec, spec.security_context, spec.placement, *spec.placement.affinity, *spec.placement.anti_affinity)
+    yield spec.restart_policy
     for volume in spec.volumes:
         yield from (volume, volume.ephemeral, volume.config, volume.secret)
     for container in spec.containers:

@@ -217,6 +217,10 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
             "6 by default, -1 for none."
         ),
         "backoff": "Time between restarts.",
+        "keep_finished": (
+            "Whether a replica that has exited stays Completed or Failed until the next generation, instead of being "
+            "replaced after a failure. Needs the policy Never or OnFailure."
+        ),
     },
     spec.Backoff: {
         "initial_ms": "Time before the first restart; it doubles with each one.",

@@ -1,4 +1,4 @@
-"""The golden log of disruptionbudgets."""
+"""The golden log of disruption budgets."""
 
 from __future__ import annotations
 
@@ -6,13 +6,16 @@ from collections.abc import Iterator
 
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.resources.disruptionbudget.state import DeleteDisruptionBudget, PutDisruptionBudget
-from cloudless.core.spec import Metadata
+from cloudless.core.spec import LabelRequirement, LabelSelector, Metadata
 from cloudless.resources.disruptionbudget.model import DisruptionBudgetSpec
 
 
 def commands() -> Iterator[tuple[str, Command]]:
     """The actor and command of each entry, from index 1. Append only."""
-    alice, todo = "user/alice", Metadata("todo", "team")
-    yield alice, PutDisruptionBudget(todo, DisruptionBudgetSpec(), 0)
-    yield alice, PutDisruptionBudget(todo, DisruptionBudgetSpec(), 0)  # rejected: it exists
-    yield alice, DeleteDisruptionBudget("team", "todo")
+    alice, shop = "user/alice", Metadata("shop", "team")
+    selector = LabelSelector({"app": "shop"}, (LabelRequirement("tier", "In", ("web", "api")),))
+    yield alice, PutDisruptionBudget(shop, DisruptionBudgetSpec(selector, min_available="2"), 0)
+    yield alice, PutDisruptionBudget(shop, DisruptionBudgetSpec(selector, min_available="2"), 0)  # rejected: it exists
+    yield alice, PutDisruptionBudget(shop, DisruptionBudgetSpec(selector, max_unavailable="25%"))
+    yield alice, DeleteDisruptionBudget("team", "shop")
+    yield alice, DeleteDisruptionBudget("team", "shop")  # rejected: it is gone

@@ -115,7 +115,7 @@ class State:
     making_room: Map[str, Ids]  # per node, the replicas that were preempted and have not stopped yet; no entry: none
     pending: Map[WorkloadKey, int]  # how many of its replicas are placed nowhere; no entry: none
     system_workloads: Map[WorkloadKey, bool]  # those of type system
-    near_workloads: Map[WorkloadKey, bool]  # those that have to be where others are
+    near_workloads: Map[WorkloadKey, bool]  # those that have to be where others are, or start after them
     reserved: Map[str, ResourceAmounts]  # per node, the sum of the fragments of its replicas
     first_token_end_ms: int  # the earliest `expires_at_ms` of all tokens, which for a token never changes
     subnets: Map[int, str]  # the node that has each block of addresses (`core.overlay.subnets`)
@@ -420,7 +420,7 @@ def _indexed(replica: Replica) -> tuple[str, str, str, ResourceAmounts, bool, bo
 
 def has_to_be_near(spec: WorkloadSpec) -> bool:
     """Whether a replica has no place before those of another workload have one."""
-    return any(term.required for term in spec.placement.affinity)
+    return bool(spec.depends_on) or any(term.required for term in spec.placement.affinity)
 
 
 def _listed(index: Map[WorkloadKey, bool], key: WorkloadKey, wanted: bool) -> Map[WorkloadKey, bool]:

@@ -77,15 +77,26 @@ def workload_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
         ready += phase is ReplicaPhase.READY and _reachable(state, replica)
         pending += not replica.node_id
         updated += replica.generation == record.generation
+    finished = [replica for replica in replicas if replica.finished and replica.generation == record.generation]
+    failed = [replica for replica in finished if replica.status.phase is ReplicaPhase.FAILED]
+    completed = len(finished) - len(failed)
+    rollout, why = _rollout(record), _message(state, replicas)
     return WorkloadStatus(
-        phase=_phase(record, replicas, desired=desired, ready=ready, updated=updated),
+        phase=_phase(record, replicas, desired=desired, ready=ready + completed, updated=updated),
         desired=desired,
         ready=ready,
         running=running,
         pending=pending,
         updated=updated,
-        message="; ".join(words for words in (_rollout(record), _message(state, replicas)) if words),
+        message=why if why.endswith(rollout) else "; ".join(words for words in (rollout, why) if words),
+        completed=completed,
+        failed=len(failed),
+        exit_code=_exit_code(failed[0]) if failed else 0,
     )
+
+
+def _exit_code(replica: Replica) -> int:
+    return next((container.exit_code for container in replica.status.containers if container.exit_code), 0)
 
 
 def _rollout(record: WorkloadRecord) -> str:
@@ -131,17 +142,18 @@ def _message(state: State, replicas: Sequence[Replica]) -> str:
     failed = [r for r in replicas if r.status.phase is ReplicaPhase.FAILED]
     if failed:
         why = failed[0].status.message or failed[0].status.reason or "no reason given"
-        return f"{len(failed)} failed: {why}"
+        code = _exit_code(failed[0]) if failed[0].finished else 0
+        return f"{len(failed)} failed{f' with exit code {code}' if code else ''}: {why}"
     pending = [r for r in replicas if not r.node_id]
     if pending:
         leaving = sorted({r.node_id for r in replicas if r.node_id and _drains(state, r)})
         whose = f" to replace replicas on draining {', '.join(leaving[:5])}" if leaving else ""
         return f"{len(pending)} pending{whose}: {pending[0].placement.summary or 'not placed yet'}"
-    away = [r for r in replicas if not _reachable(state, r)]
+    away = [r for r in replicas if not _reachable(state, r) and not r.finished]
     if away:
         nodes = sorted({r.node_id for r in away})
         return f"{len(away)} unreachable on {', '.join(nodes[:5])}{' ...' if len(nodes) > 5 else ''}"
-    waiting = [r for r in replicas if r.status.reason and r.status.phase is not ReplicaPhase.READY]
+    waiting = [r for r in replicas if r.status.reason and r.status.phase is not ReplicaPhase.READY and not r.finished]
     if waiting:
         return f"{waiting[0].id}: {waiting[0].status.message or waiting[0].status.reason}"
     return ""

@@ -130,6 +130,7 @@ class WhatIf:
                 usage=self._usage,
                 id_seed=plans,
                 rebalancing=False,
+                dry_run=True,
             )
             self._wakes.pop(key, None)
             if plan.wake_at_ms is not None and plan.wake_at_ms <= self._end_ms:

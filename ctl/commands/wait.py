@@ -28,7 +28,7 @@ def wait(
     ],
     condition: Annotated[
         Literal["available", "complete", "deleted", "ready", "drained"],
-        typer.Option("--for", help="Workloads: available, deleted. Jobs and crons: complete. Nodes: ready, drained."),
+        typer.Option("--for", help="Workloads: available, complete, deleted. Nodes: ready, drained."),
     ],
     timeout: options.Timeout = "5m",
 ) -> None:
@@ -51,8 +51,9 @@ def wait(
             waiting.available(app, [key], timeout_ms=timeout_ms, done=lambda workload: None)
         elif resource is WORKLOAD and condition == "complete":
             found = resource.get(app, name)
-            if not status.has_runs(found):
-                raise usage(f"workload/{name} is not a job or cron, so it never completes", "use --for available")
+            if not status.can_complete(found):
+                what_is = "is not a job or cron, so it never completes"
+                raise usage(f"workload/{name} {what_is}", "use --for available, or set restartPolicy.keepFinished")
             waiting.complete(app, (app.namespace, found.metadata.name), timeout_ms=timeout_ms)
         elif resource is WORKLOAD and condition == "deleted":
             waiting.gone(app, (app.namespace, name), timeout_ms=timeout_ms)

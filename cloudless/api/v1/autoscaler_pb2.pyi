@@ -57,18 +57,34 @@ class AutoscalerSpec(_message.Message):
     def __init__(self, workload: _Optional[str] = ..., min_replicas: _Optional[int] = ..., max_replicas: _Optional[int] = ..., metrics: _Optional[_Iterable[_Union[AutoscalerMetric, _Mapping]]] = ..., scale_up: _Optional[_Union[ScalingRules, _Mapping]] = ..., scale_down: _Optional[_Union[ScalingRules, _Mapping]] = ...) -> None: ...
 
 class Autoscaler(_message.Message):
-    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms")
+    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "status")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     UPDATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    STATUS_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: AutoscalerSpec
     revision: int
     created_at_ms: int
     updated_at_ms: int
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[AutoscalerSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ...) -> None: ...
+    status: AutoscalerStatus
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[AutoscalerSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., status: _Optional[_Union[AutoscalerStatus, _Mapping]] = ...) -> None: ...
+
+class AutoscalerStatus(_message.Message):
+    __slots__ = ("replicas", "current", "message", "observed_at_ms", "scaled_at_ms")
+    REPLICAS_FIELD_NUMBER: _ClassVar[int]
+    CURRENT_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    OBSERVED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    SCALED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    replicas: int
+    current: _containers.RepeatedScalarFieldContainer[int]
+    message: str
+    observed_at_ms: int
+    scaled_at_ms: int
+    def __init__(self, replicas: _Optional[int] = ..., current: _Optional[_Iterable[int]] = ..., message: _Optional[str] = ..., observed_at_ms: _Optional[int] = ..., scaled_at_ms: _Optional[int] = ...) -> None: ...
 
 class PutAutoscalerRequest(_message.Message):
     __slots__ = ("metadata", "spec", "expected_revision", "dry_run")
@@ -163,6 +179,20 @@ class PutAutoscaler(_message.Message):
     spec: AutoscalerSpec
     expected_revision: int
     def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[AutoscalerSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ...) -> None: ...
+
+class ReportAutoscaler(_message.Message):
+    __slots__ = ("namespace", "name", "decided_on_revision", "status", "scaled_because")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    DECIDED_ON_REVISION_FIELD_NUMBER: _ClassVar[int]
+    STATUS_FIELD_NUMBER: _ClassVar[int]
+    SCALED_BECAUSE_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    decided_on_revision: int
+    status: AutoscalerStatus
+    scaled_because: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., decided_on_revision: _Optional[int] = ..., status: _Optional[_Union[AutoscalerStatus, _Mapping]] = ..., scaled_because: _Optional[str] = ...) -> None: ...
 
 class DeleteAutoscaler(_message.Message):
     __slots__ = ("namespace", "name")

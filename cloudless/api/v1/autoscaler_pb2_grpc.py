@@ -65,7 +65,7 @@ class AutoscalerServiceServicer(object):
     """Missing associated documentation comment in .proto file."""
 
     def PutAutoscaler(self, request, context):
-        """Creates or replaces a autoscaler.
+        """Creates or replaces an autoscaler.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -19,18 +19,34 @@ class DisruptionBudgetSpec(_message.Message):
     def __init__(self, selector: _Optional[_Union[_spec_pb2.LabelSelector, _Mapping]] = ..., min_available: _Optional[str] = ..., max_unavailable: _Optional[str] = ...) -> None: ...
 
 class DisruptionBudget(_message.Message):
-    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms")
+    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "status")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     UPDATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    STATUS_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: DisruptionBudgetSpec
     revision: int
     created_at_ms: int
     updated_at_ms: int
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[DisruptionBudgetSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ...) -> None: ...
+    status: DisruptionBudgetStatus
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[DisruptionBudgetSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., status: _Optional[_Union[DisruptionBudgetStatus, _Mapping]] = ...) -> None: ...
+
+class DisruptionBudgetStatus(_message.Message):
+    __slots__ = ("expected", "healthy", "required", "allowed", "held")
+    EXPECTED_FIELD_NUMBER: _ClassVar[int]
+    HEALTHY_FIELD_NUMBER: _ClassVar[int]
+    REQUIRED_FIELD_NUMBER: _ClassVar[int]
+    ALLOWED_FIELD_NUMBER: _ClassVar[int]
+    HELD_FIELD_NUMBER: _ClassVar[int]
+    expected: int
+    healthy: int
+    required: int
+    allowed: int
+    held: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, expected: _Optional[int] = ..., healthy: _Optional[int] = ..., required: _Optional[int] = ..., allowed: _Optional[int] = ..., held: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class PutDisruptionBudgetRequest(_message.Message):
     __slots__ = ("metadata", "spec", "expected_revision", "dry_run")

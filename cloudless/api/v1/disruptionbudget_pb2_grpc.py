@@ -65,7 +65,7 @@ class DisruptionBudgetServiceServicer(object):
     """Missing associated documentation comment in .proto file."""
 
     def PutDisruptionBudget(self, request, context):
-        """Creates or replaces a disruptionbudget.
+        """Creates or replaces a disruption budget.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -84,7 +84,7 @@ class DisruptionBudgetServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def WatchDisruptionBudgets(self, request, context):
-        """Streams the current disruptionbudgets, then each change.
+        """Streams the current disruption budgets, then each change.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -782,14 +782,16 @@ class Backoff(_message.Message):
     def __init__(self, initial_ms: _Optional[int] = ..., max_ms: _Optional[int] = ..., reset_ms: _Optional[int] = ...) -> None: ...
 
 class RestartPolicy(_message.Message):
-    __slots__ = ("policy", "max_retries", "backoff")
+    __slots__ = ("policy", "max_retries", "backoff", "keep_finished")
     POLICY_FIELD_NUMBER: _ClassVar[int]
     MAX_RETRIES_FIELD_NUMBER: _ClassVar[int]
     BACKOFF_FIELD_NUMBER: _ClassVar[int]
+    KEEP_FINISHED_FIELD_NUMBER: _ClassVar[int]
     policy: RestartPolicyKind
     max_retries: int
     backoff: Backoff
-    def __init__(self, policy: _Optional[_Union[RestartPolicyKind, str]] = ..., max_retries: _Optional[int] = ..., backoff: _Optional[_Union[Backoff, _Mapping]] = ...) -> None: ...
+    keep_finished: bool
+    def __init__(self, policy: _Optional[_Union[RestartPolicyKind, str]] = ..., max_retries: _Optional[int] = ..., backoff: _Optional[_Union[Backoff, _Mapping]] = ..., keep_finished: bool = ...) -> None: ...
 
 class CanaryStep(_message.Message):
     __slots__ = ("weight", "pause_ms")

@@ -3,12 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Final
 
 from cloudless.core.fields import quantity
+from cloudless.core.quantity import format_bytes, format_cpu, parse_bytes, parse_cpu
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Metadata
-from cloudless.core.validation import validate_metadata
-from cloudless.core.violations import Violation
+from cloudless.core.validation import REPLICAS_MAX, validate_metadata, validate_name
+from cloudless.core.violations import Violation, bounded
+from cloudless.errors import InvalidArgument
+
+UNKNOWN: Final = -1
+METRICS_MAX: Final = 16
+POLICIES_MAX: Final = 16
+WINDOW_S_MAX: Final = 3600  # as in Kubernetes
+PERIOD_MS_MAX: Final = 1_800_000  # likewise
+_PERCENT_MAX: Final = 100_000
 
 
 @quick_frozen
@@ -52,13 +62,92 @@ class AutoscalerSpec:
 
 
 @quick_frozen
+class AutoscalerStatus:
+    """The leader's latest finding."""
+
+    replicas: int = 0  # the workload's count after the decision
+    current: tuple[int, ...] = ()  # for each metric, in the unit of its target; UNKNOWN if it was not measured
+    message: str = ""  # why the count is not what the metrics ask for; empty: it is
+    observed_at_ms: int = 0
+    scaled_at_ms: int = 0  # 0: never
+
+
+@quick_frozen
 class Autoscaler:
     metadata: Metadata = Metadata()
     spec: AutoscalerSpec = AutoscalerSpec()
     revision: int = 0
     created_at_ms: int = 0
     updated_at_ms: int = 0
+    status: AutoscalerStatus | None = None  # None: the spec was not evaluated yet
+
+
+def metrics_of(spec: AutoscalerSpec) -> tuple[AutoscalerMetric, ...]:
+    return spec.metrics or (AutoscalerMetric("cpu", utilization=80),)
+
+
+def target_of(metric: AutoscalerMetric) -> int:
+    """Percent of the request, milli-CPUs or bytes. Raises InvalidArgument for an `average` that is no quantity."""
+    if metric.utilization:
+        return metric.utilization
+    return parse_cpu(metric.average) if metric.resource == "cpu" else parse_bytes(metric.average)
+
+
+def describe_use(metric: AutoscalerMetric, current: int) -> str:
+    """The use against the target, as in `cpu: 35%/80%`."""
+    write = "{}%".format if metric.utilization else format_cpu if metric.resource == "cpu" else format_bytes
+    whose = f" of {metric.container}" if metric.container else ""
+    if current > 2**20 and metric.resource == "memory" and not metric.utilization:
+        current -= current % 2**20
+    return f"{metric.resource}{whose}: {'?' if current == UNKNOWN else write(current)}/{write(target_of(metric))}"
 
 
 def validate_autoscaler(metadata: Metadata, spec: AutoscalerSpec) -> Iterator[Violation]:
     yield from validate_metadata(metadata)
+    yield from validate_name(spec.workload, "spec.workload")
+    yield from bounded(spec.min_replicas, "spec.minReplicas", lowest=0, highest=REPLICAS_MAX)
+    least = max(1, spec.min_replicas)
+    if not least <= spec.max_replicas <= REPLICAS_MAX:
+        what = f"{spec.max_replicas} is out of range" if spec.max_replicas else "maxReplicas is required"
+        yield Violation("spec.maxReplicas", what, f"use a number from minReplicas ({least}) to {REPLICAS_MAX}")
+    if len(spec.metrics) > METRICS_MAX:
+        yield Violation("spec.metrics", f"{len(spec.metrics)} metrics are too many", f"use at most {METRICS_MAX}")
+    for index, metric in enumerate(spec.metrics[:METRICS_MAX]):
+        yield from _metric(metric, f"spec.metrics[{index}]")
+    for key, rules in (("scaleUp", spec.scale_up), ("scaleDown", spec.scale_down)):
+        if rules is not None:
+            yield from _rules(rules, f"spec.{key}")
+
+
+def _metric(metric: AutoscalerMetric, path: str) -> Iterator[Violation]:
+    if metric.container:
+        yield from validate_name(metric.container, f"{path}.container")
+    if metric.resource not in ("cpu", "memory"):
+        yield Violation(f"{path}.resource", f"{metric.resource[:40]!r} is not measured", "use cpu or memory")
+    elif bool(metric.utilization) is bool(metric.average):
+        yield Violation(path, "a metric needs exactly one of utilization and average", "set one of the two")
+    elif metric.utilization:
+        yield from bounded(metric.utilization, f"{path}.utilization", lowest=1, highest=_PERCENT_MAX)
+    else:
+        try:
+            if target_of(metric) <= 0:
+                yield Violation(f"{path}.average", "the target must be above 0", "write it like 200m or 500Mi")
+        except InvalidArgument as error:
+            yield Violation(f"{path}.average", error.message, error.remedy)
+
+
+def _rules(rules: ScalingRules, path: str) -> Iterator[Violation]:
+    yield from bounded(rules.stabilization_seconds or 0, f"{path}.stabilizationSeconds", lowest=0, highest=WINDOW_S_MAX)
+    if rules.select not in ("", "Max", "Min", "Disabled"):
+        yield Violation(f"{path}.select", f"{rules.select[:40]!r} is not a choice", "use Max, Min or Disabled")
+    if len(rules.policies) > POLICIES_MAX:
+        what = f"{len(rules.policies)} policies are too many"
+        yield Violation(f"{path}.policies", what, f"use at most {POLICIES_MAX}")
+    for index, policy in enumerate(rules.policies[:POLICIES_MAX]):
+        here = f"{path}.policies[{index}]"
+        if bool(policy.replicas) is bool(policy.percent):
+            yield Violation(here, "a policy needs exactly one of replicas and percent", "set one of the two")
+        yield from bounded(policy.replicas, f"{here}.replicas", lowest=0, highest=REPLICAS_MAX)
+        yield from bounded(policy.percent, f"{here}.percent", lowest=0, highest=_PERCENT_MAX)
+        if not 0 < policy.period_ms <= PERIOD_MS_MAX:
+            yield Violation(f"{here}.period", "a policy needs a period of at most 30m", "write it like 15s")

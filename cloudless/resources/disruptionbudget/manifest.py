@@ -17,7 +17,7 @@ class DisruptionBudgetManifest(Document):
 
     kind = registered("DisruptionBudget")
     field_docs = {
-        "metadata": "Name, namespace and labels of the disruptionbudget.",
+        "metadata": "Name, namespace and labels of the disruption budget.",
         "spec": "The covered replicas and how many must stay available.",
     }
     spec_docs = {

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from cloudless.coordinator.core.outcome import Change
+from cloudless.coordinator.core.reconcile.dependencies import has_begun
 from cloudless.coordinator.core.scheduler.relations import label_sets, selects
 from cloudless.coordinator.core.state import State, WorkloadKey
 from cloudless.coordinator.core.workloads.runs import is_result
@@ -50,7 +51,15 @@ def dirty_keys(changes: Iterable[Change], state: State) -> set[WorkloadKey]:
         keys.update(state.pending)
     elif there and state.near_workloads:
         keys.update(key for key in state.near_workloads if key in state.pending and _waits_for(state, key, there))
+    if keys and state.near_workloads:
+        keys.update([key for key in state.near_workloads if _depends_on(state, key, keys)])
     return {key for key in keys if key in state.workloads} if keys else keys
+
+
+def _depends_on(state: State, key: WorkloadKey, changed: set[WorkloadKey]) -> bool:
+    """Whether the workload may be waiting for one of these to start, be ready or complete."""
+    record = state.workloads[key]
+    return any((key[0], each.workload) in changed for each in record.spec.depends_on) and not has_begun(state, record)
 
 
 def _rebalances(state: State, key: WorkloadKey) -> bool:

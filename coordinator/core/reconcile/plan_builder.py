@@ -8,6 +8,7 @@ from typing import Final
 
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import ApplyPlan, PlannedReplica, PlannedStop
+from cloudless.coordinator.core.disruption_budgets import Allowance
 from cloudless.coordinator.core.reconcile.ids import new_ids
 from cloudless.coordinator.core.reconcile.replica_groups import Census
 from cloudless.coordinator.core.scheduler.explain import compact
@@ -18,7 +19,9 @@ from cloudless.coordinator.core.scheduler.score import Weights
 from cloudless.coordinator.core.state import State, spec_of_generation
 from cloudless.coordinator.core.workloads import port_sharing
 from cloudless.coordinator.core.workloads.priority import PREEMPTED, PRIORITY_GAP
+from cloudless.coordinator.core.workloads.start_order import DEPENDENCY
 from cloudless.core.model import (
+    FilterRejection,
     JobRun,
     NodeUsage,
     PlacementDecision,
@@ -48,7 +51,11 @@ class Draft:
         usage: Mapping[str, NodeUsage],
         now_ms: int,
         id_seed: int,
+        waits: str = "",
     ) -> None:
+        self.waits = waits  # why no replica of the present generation may be placed yet (`dependencies`)
+        self.withheld: set[str] = set()  # ids of the replicas that a disruption budget keeps from stopping
+        self._allowance = Allowance(state)
         self.state = state
         self.record = record
         self.census = census
@@ -76,9 +83,14 @@ class Draft:
     def give_up(self, replicas: Iterable[Replica]) -> None:
         self._lost += [replica.id for replica in replicas]
 
-    def stop(self, replica: Replica, reason: str) -> None:
-        """`reason` is a CamelCase word; the first one that is given for a replica holds."""
+    def stop(self, replica: Replica, reason: str) -> bool:
+        """`reason` is a CamelCase word; the first one that is given for a replica holds. False if a disruption budget
+        keeps the replica running."""
+        if replica.id not in self._stops and not self._allowance.take(replica, reason):
+            self.withheld.add(replica.id)
+            return False
         self._stops.setdefault(replica.id, PlannedStop(replica.id, reason))
+        return True
 
     def note_rollout(self, progress: RolloutProgress, *, roll_back: bool = False) -> None:
         """What is to be remembered of the rollout; with `roll_back` the stable generation's spec comes back."""
@@ -113,6 +125,8 @@ class Draft:
             ignoring=ignored,
             ordinal=ordinal,
         )
+        if self.waits and record.generation == self.record.generation:
+            board.deny(self.waits, (FilterRejection(DEPENDENCY, self.waits),))
         self._denied = self._denied or bool(board.denied)
         return board
 

@@ -63,7 +63,7 @@ class Census:
     outdated_pending: list[Replica] = field(default_factory=list)
     failed: list[Replica] = field(default_factory=list)  # ended in failure, to be replaced now
     backing_off: list[Replica] = field(default_factory=list)  # ended in failure, to be replaced later
-    succeeded: list[Replica] = field(default_factory=list)
+    succeeded: list[Replica] = field(default_factory=list)  # exited with 0, or `finished`; not to be replaced
     away: list[Replica] = field(default_factory=list)  # on a node that has been unreachable for too long
     current: list[Replica] = field(default_factory=list)  # of the present generation, to stay where they are
     leaving: list[Replica] = field(default_factory=list)  # of the present generation, to move off their node
@@ -75,6 +75,11 @@ class Census:
     unsettled: set[str] = field(default_factory=set)  # ids of which nothing fresh is known
     moves: dict[str, Replica] = field(default_factory=dict)  # id of one that leaves for a better node: its successor
 
+    def completed(self, generation: int) -> int:
+        """How many replicas of the generation have finished with exit code 0. A rollout counts them as available."""
+        done = (r for r in self.succeeded if r.finished and r.status.phase is ReplicaPhase.SUCCEEDED)
+        return sum(replica.generation == generation for replica in done)
+
 
 def take(state: State, record: WorkloadRecord, deadlines: Deadlines) -> Census:
     census = Census()
@@ -82,6 +87,8 @@ def take(state: State, record: WorkloadRecord, deadlines: Deadlines) -> Census:
         node = state.nodes.get(replica.node_id)
         if replica.status.phase is ReplicaPhase.LOST:
             census.given_up.append(replica)
+        elif replica.finished and not replica.stopping:
+            census.succeeded.append(replica)  # even on a lost node: its work is done
         elif node is not None and node.state is NodeState.LOST:
             census.lost.append(replica)
         elif replica.stopping:

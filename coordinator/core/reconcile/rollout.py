@@ -6,7 +6,7 @@
     Progressing -> RolledBack                   the same with autoRollback: the stable spec becomes a new generation
 
 Only a new maximum of available replicas counts as progress, so flapping replicas do not extend the deadline. Time spent
-waiting for a user or in a canary step's pause does not count.
+waiting for a user, for a dependency or in a canary step's pause does not count.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from cloudless.coordinator.core import versions
+from cloudless.coordinator.core.reconcile.dependencies import WAITS
 from cloudless.coordinator.core.reconcile.plan_builder import Draft
 from cloudless.coordinator.core.reconcile.replica_groups import Deadlines
 from cloudless.coordinator.core.workloads import rollouts
@@ -36,11 +37,12 @@ class Course:
     progress: RolloutProgress
     stable: WorkloadRevision | None = None
     rolls_back: bool = False
+    waits: bool = False  # for a dependency
 
     @property
     def holds(self) -> bool:
-        """Whether people have paused it and there is something to hold on to."""
-        return self.progress.paused and self.stable is not None
+        """Whether it is paused or waits for a dependency, and there is something to hold on to."""
+        return (self.progress.paused or self.waits) and self.stable is not None
 
 
 def follow(draft: Draft, deadlines: Deadlines, *, desired: int, available: int, outdated: int) -> Course:
@@ -58,11 +60,20 @@ def follow(draft: Draft, deadlines: Deadlines, *, desired: int, available: int, 
     before = rollouts.progress_of(record, replicas, now_ms=draft.now_ms)
     if unknown and desired == 0 and not replicas:
         return Course(before)  # of what never ran nothing needs to be remembered
+    if draft.waits and desired:
+        waiting = before if before.paused else replace(before, message=draft.waits)
+        draft.note_rollout(waiting)
+        return Course(waiting, rollouts.stable_revision(record, waiting), waits=True)
+    if before.message.startswith(WAITS):
+        before = replace(before, progressed_at_ms=draft.now_ms, message="")  # the deadline runs from here
+    available += draft.census.completed(record.generation)
     progress, rolls_back = _advanced(record, before, deadlines, desired=desired, available=available, outdated=outdated)
     if progress.message != before.message and (rolls_back or progress.phase is RolloutPhase.FAILED):
         progress = replace(progress, message=progress.message + _said_by_one(draft))
     if rolls_back or before is not record.rollout or progress != before:
         draft.note_rollout(progress, roll_back=rolls_back)
+    if record.spec.restart_policy.keep_finished and not progress.paused:
+        return Course(progress, None, rolls_back)  # restoring the old version would repeat work that it has finished
     return Course(progress, rollouts.stable_revision(record, progress), rolls_back)
 
 

@@ -162,7 +162,8 @@ def release(draft: Draft, deadlines: Deadlines, aim: Targets, serving: Serving) 
     census, record = draft.census, draft.record
     desired = record.spec.replicas
     least = min(desired, max(0, record.spec.rollout.min_available))
-    floor = max(least, desired - len(census.backing_off))  # what keeps failing holds a drain up for no more than that
+    # What keeps failing, or has finished, holds a drain up for no more than that.
+    floor = max(least, desired - len(census.backing_off) - sum(replica.finished for replica in census.succeeded))
     if census.outdated or census.outdated_leaving:
         floor = min(floor, aim.floor)
     nowhere = _without_room(draft)
@@ -177,8 +178,8 @@ def release(draft: Draft, deadlines: Deadlines, aim: Targets, serving: Serving) 
             continue
         node = draft.state.nodes.get(replica.node_id)
         waits = patient and not (nowhere and node is not None and owner_evicts(node))
-        if serving.may_lose(replica, floor=floor if waits else min(floor, least)):
-            draft.stop(replica, why(draft, replica))
+        spared = serving.may_lose(replica, floor=floor if waits else min(floor, least))
+        if spared and draft.stop(replica, why(draft, replica)):
             serving.without(replica)
     _release_moved(draft, serving, floor=floor)
 
@@ -191,8 +192,7 @@ def _release_moved(draft: Draft, serving: Serving, *, floor: int) -> None:
         successor = census.moves.get(replica.id)
         if successor is None or successor.id not in census.available or replica.id in census.unsettled:
             continue
-        if serving.may_lose(replica, floor=floor):
-            draft.stop(replica, why(draft, replica))
+        if serving.may_lose(replica, floor=floor) and draft.stop(replica, why(draft, replica)):
             serving.without(replica)
             note_success(draft)
 

@@ -41,13 +41,15 @@ def plan_service(draft: Draft, deadlines: Deadlines, *, rebalancing: bool = True
     course = _course(draft, deadlines)
     if course.rolls_back:
         return  # the next plan is for the generation that this one makes
+    kept_finished = [r for r in _of_older(census.succeeded, record.generation) if r.finished and course.holds]
     for replica in (*_of_older(census.succeeded, record.generation), *_of_older(census.away, record.generation)):
-        draft.stop(replica, "Replaced")
+        if replica not in kept_finished:  # or a held rollout would run the old version again in its place
+            draft.stop(replica, "Replaced")
     for replica in census.failed:
         draft.stop(replica, "Failed")
     note_failures(draft, deadlines)
     if record.spec.rollout.strategy is RolloutStrategy.RECREATE:
-        course = _without_hold(course) if not _outdated(census) else course
+        course = _without_hold(course) if not _outdated(census) and not kept_finished else course
         if not course.holds and _recreate(draft):
             return  # never two copies of one replica: the new ones wait until the last old one is gone
     finished = [r for r in census.succeeded if r.generation == record.generation]
@@ -60,14 +62,18 @@ def plan_service(draft: Draft, deadlines: Deadlines, *, rebalancing: bool = True
         old=len(census.outdated) + len(census.outdated_backing_off) + len(census.outdated_pending),
         available=_available(census),
     )
+    if completed := census.completed(record.generation):
+        aim = replace(aim, floor=max(0, aim.floor - completed))
     serving = Serving(census)
     missing = aim.new - len(held) - len(census.pending)
     if missing < 0:
         remove_surplus(draft, serving, held, -missing, floor=aim.floor)
     old, old_pending = _kept_old(draft, course, aim)
     room = aim.total - len(held) - min(len(census.pending), max(0, aim.new - len(held))) - len(old) - len(old_pending)
-    room -= _place_old(draft, course, old_pending, wanted=aim.old - len(old), room=room)
+    room -= _place_old(draft, course, old_pending, wanted=aim.old - len(old) - len(kept_finished), room=room)
     retried = [next_attempt(r, record) for r in census.failed if r.generation == record.generation]
+    if record.spec.rollout.strategy is RolloutStrategy.RECREATE:
+        missing -= len(draft.withheld)  # these still run
     fresh = max(0, min(missing, room))
     attempts = [*sorted(retried, reverse=True), *([0] * fresh)][:fresh]
     draft.place_all(_kept_pending(draft, aim.new - len(held)), attempts, ignoring=_going(census))
@@ -121,7 +127,7 @@ def _recreate(draft: Draft) -> bool:
     going = [*census.outdated, *census.outdated_leaving, *census.outdated_backing_off, *census.leaving]
     for replica in (*census.outdated_pending, *going):
         draft.stop(replica, why(draft, replica))
-    return bool(going) or any(map(_still_runs, census.stopping))
+    return any(replica.id not in draft.withheld for replica in going) or any(map(_still_runs, census.stopping))
 
 
 def _of_older(replicas: Iterable[Replica], generation: int) -> list[Replica]:

@@ -9,6 +9,7 @@ from typing import Final
 from cloudless.coordinator.core.commands import ApplyPlan, Command
 from cloudless.coordinator.core.fabric_time import Steadiness
 from cloudless.coordinator.core.reconcile import replica_groups as censuses
+from cloudless.coordinator.core.reconcile.dependencies import waits_for
 from cloudless.coordinator.core.reconcile.jobs import plan_runs
 from cloudless.coordinator.core.reconcile.plan_builder import Draft
 from cloudless.coordinator.core.reconcile.service import plan_service
@@ -23,6 +24,7 @@ from cloudless.core.spec import WorkloadType
 _EASED_PART: Final = 4
 _EASED_MS_MIN: Final = 5_000
 _EASED_MS_MAX: Final = 60_000
+_BUDGET_POLL_MS: Final = 1_000  # a budget also counts the replicas of other workloads, whose changes mark only those
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +48,7 @@ def reconcile(
     usage: Mapping[str, NodeUsage],
     id_seed: int,
     rebalancing: bool = True,
+    dry_run: bool = False,
     steadiness: Steadiness = Steadiness(),  # noqa: B008 (frozen)
 ) -> Plan:
     """What brings the workload nearer to what is wanted of it; an empty plan when nothing does.
@@ -54,13 +57,15 @@ def reconcile(
     known. `id_seed` names new replicas; a fresh random number for each call keeps their ids from being used
     twice. Without `rebalancing` no move to a better node is begun, and none waited for. A plan is bounded; when more is
     to do, the changes that it causes lead to the next one. `steadiness` is that of the clock which gave `now_ms`.
+    A `dry_run` assumes that dependencies succeed, and does not poll disruption budgets.
     """
     record = state.workloads.get((namespace, name))
     if record is None:
         return Plan()
     deadlines = censuses.Deadlines(now_ms, steadiness)
     census = censuses.take(state, record, deadlines)
-    draft = Draft(state, record, census, weights=weights, usage=usage, now_ms=now_ms, id_seed=id_seed)
+    waits = waits_for(state, record, assume_success=dry_run)
+    draft = Draft(state, record, census, weights=weights, usage=usage, now_ms=now_ms, id_seed=id_seed, waits=waits)
     draft.give_up(replica for replica in census.lost if not is_result(replica))
     if record.deleting:
         draft.give_up(census.given_up)
@@ -72,6 +77,8 @@ def reconcile(
         plan_runs(draft, deadlines)
     draft.make_room()
     _await_ease(census, deadlines)
+    if draft.withheld and not dry_run:
+        deadlines.passed(now_ms + _BUDGET_POLL_MS)
     command = draft.command()
     empty = ApplyPlan(namespace=namespace, workload=name)
     return Plan(() if command == empty else (command,), deadlines.earliest_ms)

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from cloudless.core.job_rules import RUN_RETRIES
-from cloudless.core.model import JobRun, Replica, ReplicaPhase, RunPhase, WorkloadRecord
+from cloudless.core.model import JobRun, Replica, ReplicaPhase, ReplicaStatus, RunPhase, WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Completion, WorkloadSpec, WorkloadType
 
@@ -27,6 +27,7 @@ CLOCK_TOLERANCE_MS: Final = 3_600_000
 _OF_THE_DEVICE: Final = frozenset(
     {"Evicted", "OwnerTerms", "OwnerTermsUnreadable", "Paused", "OutsideHours", "BatteryLow", "LeaseExpired"}
 )
+_REBOOTED: Final = "DeviceRebooted"
 
 
 def completion_of(spec: WorkloadSpec) -> Completion:
@@ -45,8 +46,16 @@ def is_unfinished(run: JobRun) -> bool:
 
 
 def is_result(replica: Replica) -> bool:
-    """Whether a replica is what is left of a run: it ended, holds no resources, and is kept for its logs."""
-    return replica.run > 0 and replica.status.phase in ENDED and not replica.stopping
+    """Whether a replica is what is left of a run, or has finished under `restartPolicy.keepFinished`: it ended,
+    holds no resources, and is kept for its logs."""
+    return (replica.run > 0 or replica.finished) and replica.status.phase in ENDED and not replica.stopping
+
+
+def finishes(spec: WorkloadSpec | None, status: ReplicaStatus) -> bool:
+    """Whether a replica of this spec is not to be replaced after this status. One that its device ended is."""
+    if spec is None or not spec.restart_policy.keep_finished or status.phase not in ENDED:
+        return False
+    return status.reason not in _OF_THE_DEVICE and status.reason != _REBOOTED
 
 
 def failures_of(replica: Replica) -> int:

@@ -11,6 +11,7 @@ from typing import Final
 from cloudless.coordinator.core import schemas, versions
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import ApplyPlan, PlannedReplica
+from cloudless.coordinator.core.disruption_budgets import Allowance
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.rebalance import may_replace
 from cloudless.coordinator.core.state import WorkloadKey, spec_of_generation
@@ -19,6 +20,7 @@ from cloudless.coordinator.core.workloads import resources
 from cloudless.coordinator.core.workloads.port_sharing import can_share, may_share
 from cloudless.coordinator.core.workloads.priority import CAPACITY_REDUCED, PREEMPTED, PRIORITY_GAP
 from cloudless.coordinator.core.workloads.runs import RUN_TYPES, is_result
+from cloudless.coordinator.core.workloads.start_order import DEPENDENCY
 from cloudless.coordinator.fsm.apply.rollouts import record_progress, roll_back
 from cloudless.coordinator.fsm.apply.runs import check_stops, expire, may_place, take_runs
 from cloudless.core.labels import is_dns_label
@@ -213,12 +215,13 @@ def _tell_of_move(t: Transition, replica: Replica, decision: PlacementDecision) 
 
 
 def _leave_pending(t: Transition, replica: Replica, decision: PlacementDecision) -> None:
+    waits = any(rejection.filter == DEPENDENCY for rejection in decision.rejections)
     t.put_replica(
         replace(
             replica,
             status=ReplicaStatus(
                 phase=ReplicaPhase.PENDING,
-                reason="Unplaceable",
+                reason="WaitingForDependency" if waits else "Unplaceable",
                 message=decision.summary,
                 since_ms=replica.status.since_ms or t.now_ms,
             ),
@@ -227,11 +230,11 @@ def _leave_pending(t: Transition, replica: Replica, decision: PlacementDecision)
         )
     )
     t.emit(
-        "scheduling.placement_failed",
+        "scheduling.waiting" if waits else "scheduling.placement_failed",
         f"replica/{replica.id}",
         decision.summary or "no node fits",
         namespace=replica.namespace,
-        severity=Severity.WARNING,
+        severity=Severity.INFO if waits else Severity.WARNING,
         metadata={"workload": replica.workload},
     )
 
@@ -260,6 +263,7 @@ def _serving_since(t: Transition, record: WorkloadRecord, command: ApplyPlan) ->
 def _stop(t: Transition, record: WorkloadRecord, command: ApplyPlan, left_out: frozenset[str]) -> None:
     namespace, name = record.metadata.namespace, record.metadata.name
     stale = command.stops and lost_availability_since(t, record, command.planned_at_index)
+    allowance = Allowance(t.state)
     for planned in command.stops:
         replica = t.state.replicas.get(planned.replica_id)
         if replica is None or (replica.namespace, replica.workload) != (namespace, name) or replica.stopping:
@@ -271,6 +275,8 @@ def _stop(t: Transition, record: WorkloadRecord, command: ApplyPlan, left_out: f
             continue
         if stale and replica.status.phase is ReplicaPhase.READY:
             continue  # planned on an availability that is no more; the next plan decides again
+        if not allowance.take(replica, planned.reason):
+            continue  # another workload's plan has used up the budget meanwhile
         t.put_replica(replace(replica, stopping=True, stop_reason=planned.reason))
         t.emit(
             "scheduling.reschedule",

@@ -48,12 +48,14 @@ def _report(t: Transition, node_id: str, report: ReportedReplica) -> str:
         return f"replica {replica.id} cannot go from {was} to {phase}"
     if report.status == replica.status:
         return ""
+    finished = replica.finished or (not replica.stopping and runs.finishes(t.state.spec_of(replica), report.status))
     t.put_replica(
         replace(
             replica,
+            finished=finished,
             status=report.status,
             phase_since_ms=replica.phase_since_ms if phase is was else t.now_ms,
-            fragment=resources.NOTHING if replica.run and phase in runs.ENDED else replica.fragment,
+            fragment=resources.NOTHING if finished or (replica.run and phase in runs.ENDED) else replica.fragment,
         )
     )
     _tell(t, replica, report.status)

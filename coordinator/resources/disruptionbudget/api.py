@@ -9,6 +9,8 @@ from typing import Any, Final
 
 from cloudless.api.v1 import disruptionbudget_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
+from cloudless.coordinator.core.disruption_budgets import budget_status
+from cloudless.coordinator.core.state import State
 from cloudless.coordinator.resources.disruptionbudget.state import TABLE, DeleteDisruptionBudget, PutDisruptionBudget
 from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.access import (
@@ -25,6 +27,7 @@ from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.core import defaults
+from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.core.validation import validate_metadata
 from cloudless.errors import NotFound
@@ -59,7 +62,7 @@ class DisruptionBudgets:
             metadata, spec, result.revision
         )
         return disruptionbudget_pb2.PutDisruptionBudgetResponse(
-            disruptionbudget=_to_proto(disruptionbudget), changed=result.changed
+            disruptionbudget=_to_proto(self._backend.state, disruptionbudget), changed=result.changed
         )
 
     async def GetDisruptionBudget(self, request: Any, context: Any) -> Any:
@@ -67,9 +70,11 @@ class DisruptionBudgets:
         disruptionbudget = self._backend.state.table(DisruptionBudget).get(key)
         if disruptionbudget is None:
             raise NotFound(
-                f"disruptionbudget {name!r} was not found in namespace {namespace}", reason="DisruptionBudgetNotFound"
+                f"disruption budget {name!r} was not found in namespace {namespace}", reason="DisruptionBudgetNotFound"
             )
-        return disruptionbudget_pb2.GetDisruptionBudgetResponse(disruptionbudget=_to_proto(disruptionbudget))
+        return disruptionbudget_pb2.GetDisruptionBudgetResponse(
+            disruptionbudget=_to_proto(self._backend.state, disruptionbudget)
+        )
 
     async def ListDisruptionBudgets(self, request: Any, context: Any) -> Any:
         snapshot, options = self._backend.store.snapshot, request.options
@@ -80,7 +85,7 @@ class DisruptionBudgets:
             query=listing.query(current(), options),
             page_size=options.page_size,
             page_token=options.page_token,
-            render=_to_proto,
+            render=lambda budget: _to_proto(snapshot.state, budget),
         )
         return disruptionbudget_pb2.ListDisruptionBudgetsResponse(
             disruptionbudgets=page.items, next_page_token=page.next_page_token, revision=page.revision
@@ -93,7 +98,7 @@ class DisruptionBudgets:
         ):
             response = disruptionbudget_pb2.WatchDisruptionBudgetsResponse(revision=event.revision)
             if isinstance(event, watching.Present):
-                response.disruptionbudget.CopyFrom(_to_proto(event.item))
+                response.disruptionbudget.CopyFrom(_to_proto(event.state, event.item))
             elif isinstance(event, watching.Gone):
                 response.deleted_namespace, response.deleted_name = event.key[0], event.key[1]
             else:
@@ -112,8 +117,8 @@ def _key(request: Any) -> tuple[str, str]:
     return metadata.namespace, metadata.name
 
 
-def _to_proto(disruptionbudget: DisruptionBudget) -> Any:
-    return to_proto(disruptionbudget, disruptionbudget_pb2.DisruptionBudget)
+def _to_proto(state: State, budget: DisruptionBudget) -> Any:
+    return to_proto(replace(budget, status=budget_status(state, budget)), disruptionbudget_pb2.DisruptionBudget)
 
 
 SERVICERS: Final = (

@@ -1,4 +1,4 @@
-"""Stores disruptionbudgets."""
+"""Stores disruption budgets."""
 
 from __future__ import annotations
 
@@ -38,11 +38,11 @@ def put_disruption_budget(t: Transition, command: PutDisruptionBudget) -> ApplyR
     metadata, spec, disruptionbudgets = command.metadata, command.spec, t.state.table(DisruptionBudget)
     before = disruptionbudgets.get((metadata.namespace, metadata.name))
     expect_revision(
-        before, command.expected_revision, resource=f"disruptionbudget {metadata.namespace}/{metadata.name}"
+        before, command.expected_revision, resource=f"disruption budget {metadata.namespace}/{metadata.name}"
     )
     if before is None and len(disruptionbudgets) >= DISRUPTIONBUDGETS_MAX:
         raise ResourceExhausted(
-            f"the limit of {DISRUPTIONBUDGETS_MAX} disruptionbudgets is reached", reason="TooManyDisruptionBudgets"
+            f"the limit of {DISRUPTIONBUDGETS_MAX} disruption budgets is reached", reason="TooManyDisruptionBudgets"
         )
     if before is not None and (before.metadata, before.spec) == (metadata, spec):
         return t.accepted("unchanged", revision=before.revision)
@@ -55,7 +55,7 @@ def delete_disruption_budget(t: Transition, command: DeleteDisruptionBudget) -> 
     key = (command.namespace, command.name)
     if key not in t.state.table(DisruptionBudget):
         raise NotFound(
-            f"disruptionbudget {command.namespace}/{command.name} does not exist", reason="DisruptionBudgetNotFound"
+            f"disruption budget {command.namespace}/{command.name} does not exist", reason="DisruptionBudgetNotFound"
         )
     t.remove(TABLE, key)
     return t.accepted("deleted")

@@ -13,9 +13,11 @@ from typing import Any, Final
 from cloudless.api.v1 import control_pb2, spec_pb2, types_pb2
 from cloudless.api.v1.convert import decode, encode, fill, from_proto, to_proto
 from cloudless.coordinator.core import schemas, versions
+from cloudless.coordinator.core.autoscaling.targets import with_autoscaled_count
 from cloudless.coordinator.core.commands import EXISTS, DeleteWorkload, PutWorkload, RestartWorkload, ScaleWorkload
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.views import workload_view
+from cloudless.coordinator.core.workloads.start_order import waves
 from cloudless.coordinator.fsm import log_entry, machine
 from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.access import namespace_or_default
@@ -121,11 +123,14 @@ class Workloads:
         if request.dry_run:
             outcomes = _dry_run(self._backend, self._admissions, puts)
         else:
-            writes = (self._apply(put, suffix=f"/{number}") for number, put in enumerate(puts))
-            outcomes = await asyncio.gather(*writes, return_exceptions=True)
-            for outcome in outcomes:
-                if isinstance(outcome, BaseException):
-                    raise outcome
+            outcomes = [None] * len(puts)
+            # A dependent that was written first would find the old generation of its dependency ready, and start.
+            for wave in waves([(put.metadata, put.spec) for put in puts]):
+                writes = (self._apply(puts[number], suffix=f"/{number}") for number in wave)
+                for number, outcome in zip(wave, await asyncio.gather(*writes, return_exceptions=True), strict=True):
+                    if isinstance(outcome, BaseException):
+                        raise outcome
+                    outcomes[number] = outcome
         return control_pb2.ApplyWorkloadsResponse(outcomes=outcomes)
 
     async def DeleteWorkload(self, request: Any, context: Any) -> Any:
@@ -246,6 +251,7 @@ def _filled(
     stored = state.workloads.get((metadata.namespace, metadata.name))
     if stored is not None:
         spec = stored_defaults.kept(metadata, spec, asked=asked.spec, stored=stored.spec)
+        spec = with_autoscaled_count(state, stored, spec)
     if updating and stored is not None and not metadata.annotations:
         violations = validation.validate_labels(metadata.labels, "metadata.labels") + spec_violations
     else:

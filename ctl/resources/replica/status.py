@@ -37,6 +37,11 @@ def replica_status(replica: Any, away: Mapping[str, str] | None = None) -> str:
         phase = "Stopping"
     waiting = [c.reason for c in replica.status.containers if c.state != "running" and c.reason]
     reason = replica.status.reason or (waiting[0] if waiting else "")
+    if replica.finished and not replica.stopping:
+        code = next((container.exit_code for container in replica.status.containers if container.exit_code), 0)
+        if phase == "Succeeded":
+            return "Completed"
+        reason = f"{reason or 'Error'}, exit code {code}" if code else reason
     if phase in ("Ready", "Running") or not reason or reason == phase:
         return phase
     return f"{phase} ({reason})"

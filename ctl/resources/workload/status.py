@@ -15,6 +15,10 @@ def has_runs(workload: Any) -> bool:
     return field_word(workload.spec, "type") in RUN_TYPES
 
 
+def can_complete(workload: Any) -> bool:
+    return has_runs(workload) or workload.spec.restart_policy.keep_finished
+
+
 def newest_run(workload: Any) -> Any | None:
     """The newest run that was not left out."""
     return next((run for run in reversed(workload.runs) if field_word(run, "phase") != "Skipped"), None)
@@ -36,7 +40,9 @@ def is_available(workload: Any) -> bool:
 
 
 def is_complete(workload: Any) -> bool:
-    """Whether the newest run of a job or cron succeeded, and none goes on."""
+    """Whether the newest run of a job or cron succeeded, and none goes on; or every replica has exited with 0."""
+    if not has_runs(workload):
+        return 0 < workload.status.desired <= workload.status.completed and is_available(workload)
     run = newest_run(workload)
     return run is not None and field_word(run, "phase") == "Succeeded" and _stands(workload)
 
@@ -64,6 +70,13 @@ def failure(workload: Any, *, since_generation: int = 0, of_runs: bool = False) 
                 "again",
             )
         return None
+    if workload.status.failed and not workload.deleting:
+        return FailedPrecondition(
+            f"workload/{name} failed: {workload.status.message}",
+            reason="RunFailed",
+            remedy=f"`cloudlessctl logs workload/{name}` shows its output; `cloudlessctl rollout restart {name}` runs "
+            "it again",
+        )
     return _rollout_failure(workload, since_generation)
 
 
@@ -106,7 +119,9 @@ def status(workload: Any) -> str:
     phase = field_word(workload.status, "phase")
     kind = field_word(workload.spec, "type")
     if kind not in RUN_TYPES:
-        return phase
+        if phase == "Failed" and workload.status.exit_code:
+            return f"Failed (exit code {workload.status.exit_code})"
+        return "Completed" if is_complete(workload) else phase
     if phase == "Progressing":
         return "Running"
     if kind == "cron" and phase in ("Available", "Degraded"):

@@ -40,7 +40,7 @@ def rolled_out(app: App, key: Key, *, timeout_ms: int) -> None:
 
 
 def complete(app: App, key: Key, *, timeout_ms: int) -> None:
-    """Until the newest run of a job or cron succeeded. Raises as `available`."""
+    """Until `verdicts.is_complete`. Raises as `available`."""
     _until(app, [key], verdicts.is_complete, timeout_ms=timeout_ms, done=lambda workload: None, of_runs=True)
 
 

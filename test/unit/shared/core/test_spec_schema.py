@@ -15,6 +15,7 @@ def _in_volume(**fields):
 
 
 HOLDERS = {
+    s.RestartPolicy: lambda part: s.WorkloadSpec(restart_policy=part),
     s.WorkloadSpec: lambda part: part,
     s.Container: lambda part: s.WorkloadSpec(containers=(part,)),
     s.Resources: lambda part: _in_container(resources=part),

@@ -1,0 +1,29 @@
+"""Orders the workloads of one write so that each follows those that it depends on."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from graphlib import CycleError, TopologicalSorter
+from typing import Final
+
+from cloudless.core.spec import Metadata, WorkloadSpec
+
+DEPENDENCY: Final = "dependency"  # the filter that a replica's decision names while it waits for one
+
+
+def waves(workloads: Sequence[tuple[Metadata, WorkloadSpec]]) -> list[list[int]]:
+    """The positions of the workloads, in groups that depend on earlier groups only. Cycles form the last group."""
+    positions = {(metadata.namespace, metadata.name): at for at, (metadata, _) in enumerate(workloads)}
+    sorter: TopologicalSorter[int] = TopologicalSorter()
+    for at, (metadata, spec) in enumerate(workloads):
+        keys = ((metadata.namespace, dependency.workload) for dependency in spec.depends_on)
+        sorter.add(at, *(positions[key] for key in keys if key in positions))
+    with suppress(CycleError):
+        sorter.prepare()
+    found = []
+    while ready := sorter.get_ready():
+        found.append(sorted(ready))
+        sorter.done(*ready)
+    rest = sorted(set(range(len(workloads))).difference(*found))
+    return [*found, rest] if rest else found
