@@ -39,7 +39,7 @@ def build_python_image(out_tar: Path, reference: str, *, program: Path) -> str:
     files: dict[str, bytes | str] = {"/program.py": program.read_bytes()}
     python = interpreter()
     modules = _modules(program)
-    for path in (python, *modules, *_libraries((python, *(m for m in modules if m.endswith(".so"))))):
+    for path in (python, *modules, *libraries((python, *(m for m in modules if m.endswith(".so"))))):
         files[path] = Path(path).read_bytes()
     files["/mnt/.keep"] = ""
     files["/data/.keep"] = ""
@@ -57,7 +57,7 @@ def _modules(program: Path) -> tuple[str, ...]:
     return tuple(json.loads(done.stdout))
 
 
-def _libraries(objects: Iterable[str]) -> tuple[str, ...]:
+def libraries(objects: Iterable[str]) -> tuple[str, ...]:
     """The shared libraries of these objects and the program that loads them, by the names under which they are looked
     for. A statically linked object has none."""
     found: set[str] = set()
