@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from cloudless.core.model import ConfigMapData, Feature, PortBinding, RuntimeInfo, SignatureDemand, VolumeAttachment
-from cloudless.core.spec import Container, WorkloadSpec
+from cloudless.core.spec import Container, HealthCheck, WorkloadSpec
 from cloudless.errors import Unavailable
 
 
@@ -62,6 +62,7 @@ class ContainerView:
     started_at_ms: int = 0
     finished_at_ms: int = 0
     image_digest: str = ""
+    image_health_check: HealthCheck | None = None  # of a running container that has a `health_check`
 
 
 @dataclass(frozen=True, slots=True)

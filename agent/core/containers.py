@@ -5,11 +5,20 @@ from __future__ import annotations
 from typing import Any, Final
 
 from cloudless.agent.core import backoff, probes
-from cloudless.agent.core.model import ContainerFacts, ContainerTrack, Stage
+from cloudless.agent.core.model import ContainerFacts, ContainerTrack, Role, Stage
 from cloudless.agent.runtime_api import ContainerState, ContainerView
+from cloudless.core.defaults import MEMORY_LIMIT_FACTOR
 from cloudless.core.quantity import format_bytes
 from cloudless.core.replacing import replace
-from cloudless.core.spec import Container, RestartPolicy, RestartPolicyKind, WorkloadSpec, WorkloadType
+from cloudless.core.spec import (
+    Container,
+    Resources,
+    RestartPolicy,
+    RestartPolicyKind,
+    WorkloadSpec,
+    WorkloadType,
+    all_containers,
+)
 
 EXIT_CODE_UNKNOWN: Final = 255
 
@@ -29,9 +38,17 @@ _NOT_STOPPING: Final[dict[str, Any]] = {
     "stop_until_ms": 0,
     "held": False,
     "pre_stop_done": False,
+    "pre_stops_done": 0,
+    "pre_stop_sleep_until_ms": 0,
 }
 LIVENESS_FAILED: Final = "LivenessProbeFailed"
 STARTUP_FAILED: Final = "StartupProbeFailed"
+POST_START_FAILED: Final = "PostStartHookFailed"
+FAILURE_OF: Final = {
+    probes.ProbeKind.POST_START: POST_START_FAILED,
+    probes.ProbeKind.STARTUP: STARTUP_FAILED,
+    probes.ProbeKind.LIVENESS: LIVENESS_FAILED,
+}
 
 
 def policy_of(spec: WorkloadSpec) -> RestartPolicyKind:
@@ -41,6 +58,16 @@ def policy_of(spec: WorkloadSpec) -> RestartPolicyKind:
     return (
         RestartPolicyKind.ON_FAILURE if spec.type in (WorkloadType.JOB, WorkloadType.CRON) else RestartPolicyKind.ALWAYS
     )
+
+
+def _policy_for(role: Role, spec: WorkloadSpec | None) -> RestartPolicyKind:
+    """An init container is not run again after a success. A sidecar always is."""
+    if spec is None:
+        return RestartPolicyKind.NEVER
+    if role is Role.SIDECAR:
+        return RestartPolicyKind.ALWAYS
+    policy = policy_of(spec)
+    return RestartPolicyKind.ON_FAILURE if role is Role.INIT and policy is RestartPolicyKind.ALWAYS else policy
 
 
 def recalled(
@@ -72,9 +99,13 @@ def recalled(
         stop_cause=facts.stop_cause,
         held=facts.held,
         pre_stop_done=facts.pre_stop_done,
+        pre_stops_done=facts.pre_stops_done,
+        passed=facts.passed,
         # The probes of the run that was under way, until it is known whether that run is still the one.
         probes=probes.ContainerProbes(
-            started=facts.started, readiness=probes.ProbeTrack(due_at_ms=0, passing=facts.ready)
+            started=facts.started,
+            readiness=probes.ProbeTrack(due_at_ms=0, passing=facts.ready),
+            hooks_done=facts.hooks_done,
         ),
     )
 
@@ -101,6 +132,9 @@ def facts_of(track: ContainerTrack) -> ContainerFacts:
         stop_cause=track.stop_cause,
         held=track.held,
         pre_stop_done=track.pre_stop_done,
+        pre_stops_done=track.pre_stops_done,
+        passed=track.passed,
+        hooks_done=track.probes.hooks_done,
     )
 
 
@@ -145,6 +179,8 @@ def running(
             age_ms=age_ms(adopted, wall_ms=wall_ms),
             started=same_run and track.probes.started,
             ready=same_run and probes.ready(track.probes),
+            hooks_done=track.probes.hooks_done if same_run else 0,
+            image_health_check=view.image_health_check,
         ),
     )
 
@@ -249,7 +285,7 @@ def _ended(
         probes=probes.ContainerProbes(),
         **_NOT_STOPPING,
     )
-    policy = policy_of(spec) if spec is not None else RestartPolicyKind.NEVER
+    policy = _policy_for(track.role, spec)
     if track.held and reason == track.stop_cause and policy is not RestartPolicyKind.NEVER:
         after = replace(after, stage=Stage.WAITING, failures=track.failures, reason=reason)
         return replace(after, retry_at_ms=now_ms, retry_at_wall_ms=wall_ms)
@@ -258,7 +294,7 @@ def _ended(
         return replace(after, stage=Stage.EXITED, reason=reason, terminal_failure=not completed)
     if with_device:
         return replace(after, stage=Stage.WAITING, reason=reason, retry_at_ms=now_ms, retry_at_wall_ms=wall_ms)
-    if 0 < rules.max_retries < failures:
+    if 0 < rules.max_retries < failures and track.role is not Role.SIDECAR:
         message = f"exited {failures} times in a row, last with {_in_words(after)}"
         return replace(after, stage=Stage.EXITED, reason=RETRIES_EXHAUSTED, message=message, terminal_failure=True)
     wait = backoff.delay_ms(delays, failures=failures, jitter=jitter)
@@ -286,18 +322,32 @@ def _in_words(ended: ContainerTrack) -> str:
 
 def _cause(track: ContainerTrack, spec: WorkloadSpec | None, reason: str) -> str:
     """What the reason of an end does not say."""
-    if reason in (LIVENESS_FAILED, STARTUP_FAILED):
+    if reason in FAILURE_OF.values():
         kind = probes.failed(track.probes)
         checked = track.probes.track(kind) if kind is not None else None
         return checked.detail if checked is not None else ""
     if reason == DEVICE_REBOOTED:
         return "the device was restarted"
     if reason == OOM_KILLED:
-        containers = spec.containers if spec is not None else ()
-        limits = (c.resources.limits.memory_bytes for c in containers if c.name == track.name)
-        limit = next(limits, 0)
-        return f"it exceeded its memory limit of {format_bytes(limit)}" if limit else "it ran out of memory"
+        containers = all_containers(spec) if spec is not None else ()
+        return _out_of_memory(next((c.resources for c in containers if c.name == track.name), Resources()))
     return ""
+
+
+def _out_of_memory(resources: Resources) -> str:
+    limit = resources.limits.memory_bytes
+    if not limit and resources.unlimited:
+        return (
+            "the memory that the node's owner lends ran out, and containers without a limit are killed first; "
+            "reserve what it needs with resources.requests.memory"
+        )
+    if not limit:
+        return "it ran out of memory"
+    exceeded = f"it exceeded its memory limit of {format_bytes(limit)}"
+    # A stored spec has its defaults filled in, so a default is known only by its value.
+    if not resources.unlimited and limit == resources.requests.memory_bytes * MEMORY_LIMIT_FACTOR:
+        return f"{exceeded}, the default of twice its request; set resources.limits.memory or resources.unlimited"
+    return exceeded
 
 
 def start_refused(

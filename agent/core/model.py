@@ -27,6 +27,12 @@ class Stage(StrEnum):
     EXITED = "exited"  # for good, by policy or by failure
 
 
+class Role(StrEnum):
+    MAIN = "main"
+    INIT = "init"  # runs to completion before the later ones start
+    SIDECAR = "sidecar"  # an init container that keeps running
+
+
 class SandboxStage(StrEnum):
     UNKNOWN = "unknown"  # not observed yet
     ABSENT = "absent"
@@ -61,7 +67,9 @@ class ContainerTrack:
     stop_cause: str = ""  # with STOPPING: why
     stop_since_wall_ms: int = 0  # with STOPPING: when it began
     stop_until_ms: int = 0  # with STOPPING: when the grace is over
-    pre_stop_done: bool = False  # with STOPPING: the hook has ended, well or not
+    pre_stop_done: bool = False  # with STOPPING: the last hook has ended, well or not
+    pre_stops_done: int = 0  # with STOPPING: how many of the container's own hooks have ended
+    pre_stop_sleep_until_ms: int = 0  # with STOPPING: the end of the hook that waits; 0: none does
     held: bool = False  # with STOPPING: it is stopped because its replica is held, and starts again afterwards
     evicted_reason: str = ""  # its replica was ended for good on this node; the same for all its containers
     evicted_message: str = ""
@@ -69,6 +77,8 @@ class ContainerTrack:
     image_reason: str = ""  # with STARTING: what the start waits for; with RUNNING: IMAGE_NOTED, if so
     image_message: str = ""
     probes: ContainerProbes = ContainerProbes()
+    role: Role = Role.MAIN
+    passed: bool = False  # of an init container: later containers may start
 
 
 @quick_frozen
@@ -96,6 +106,9 @@ class ContainerFacts:
     stop_cause: str = ""
     held: bool = False
     pre_stop_done: bool = False
+    pre_stops_done: int = 0
+    passed: bool = False
+    hooks_done: int = 0  # of run `attempt`: its postStart hooks that have succeeded
 
 
 @quick_frozen

@@ -115,6 +115,7 @@ class Candidate:
     used_bytes: int
     requested_bytes: int
     since_ms: int
+    unlimited: bool = False  # memory is short, and one of its containers has no memory limit
 
 
 def step(state: State, reading: Reading, limits: Limits, *, now_ms: int) -> Decision:
@@ -141,11 +142,18 @@ def evicted(state: State, *, now_ms: int) -> State:
 
 
 def victim(candidates: Iterable[Candidate]) -> Candidate | None:
-    """The one that goes first: the lowest priority, then the one that is furthest above its request, then the youngest;
-    those that run on every node (system) after all others."""
+    """The one that goes first: one without a memory limit, then the lowest priority, then the one that is furthest
+    above its request, then the youngest. Among equally limited ones, system replicas go last."""
     return min(
         candidates,
-        key=lambda c: (c.system, c.priority, c.requested_bytes - c.used_bytes, -c.since_ms, c.replica_id),
+        key=lambda c: (
+            not c.unlimited,
+            c.system,
+            c.priority,
+            c.requested_bytes - c.used_bytes,
+            -c.since_ms,
+            c.replica_id,
+        ),
         default=None,
     )
 

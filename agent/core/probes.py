@@ -1,8 +1,9 @@
 """Schedules one container's probes and applies their thresholds. Pure.
 
-Liveness and readiness probes do not run until the startup probe has passed. A startup or liveness probe that fails
-`failure_threshold` times in a row requests a restart; readiness only gates traffic. At most one check of each kind runs
-at a time. The supervisor runs each check once and feeds the result back.
+The postStart hooks run first, in order, then the startup probe. Liveness and readiness probes do not run until that has
+passed. A failed hook, or a startup or liveness probe that fails `failure_threshold` times in a row, requests a restart;
+readiness only gates traffic. A Docker health check takes the place of the readiness probe. At most one check of each
+kind runs at a time. The supervisor runs each check once and feeds the result back.
 """
 
 from __future__ import annotations
@@ -11,18 +12,22 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final
 
-from cloudless.core.spec import Container, Probe
+from cloudless.agent.core import health_checks
+from cloudless.core.spec import Container, ExecProbe, HealthCheck, Probe
 
 DEFAULT_PERIOD_MS: Final = 10_000
 DEFAULT_TIMEOUT_MS: Final = 1_000
 DEFAULT_SUCCESS_THRESHOLD: Final = 1
 DEFAULT_FAILURE_THRESHOLD: Final = 3
+HOOK_TIMEOUT_MS: Final = 600_000
+_HOOK_RETRY_MS: Final = 1_000  # of a hook that the runtime could not run
 
 
 class ProbeKind(StrEnum):
     STARTUP = "startup"
     LIVENESS = "liveness"
     READINESS = "readiness"
+    POST_START = "postStart"
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,12 +50,16 @@ class ContainerProbes:
     liveness: ProbeTrack | None = None
     readiness: ProbeTrack | None = None
     started: bool = False
+    hook: ProbeTrack | None = None  # of the postStart hook number `hooks_done`
+    hooks_done: int = 0
+    health_check: HealthCheck | None = None  # with all fields set; `readiness` then tracks its results
 
     def track(self, kind: ProbeKind) -> ProbeTrack | None:
         return {
             ProbeKind.STARTUP: self.startup,
             ProbeKind.LIVENESS: self.liveness,
             ProbeKind.READINESS: self.readiness,
+            ProbeKind.POST_START: self.hook,
         }[kind]
 
 
@@ -60,7 +69,17 @@ def probe_of(container: Container, kind: ProbeKind) -> Probe | None:
         ProbeKind.STARTUP: container.startup_probe,
         ProbeKind.LIVENESS: container.liveness_probe,
         ProbeKind.READINESS: container.readiness_probe,
-    }[kind]
+    }.get(kind)
+
+
+def check_of(probes: ContainerProbes, container: Container, kind: ProbeKind) -> Probe | None:
+    """What to run for a check of that kind that is due."""
+    if kind is ProbeKind.POST_START:
+        hook = container.post_start[probes.hooks_done]
+        return Probe(exec=hook.exec, http=hook.http, timeout_ms=HOOK_TIMEOUT_MS)
+    if kind is ProbeKind.READINESS and (check := probes.health_check) is not None:
+        return Probe(exec=ExecProbe(check.command), timeout_ms=check.timeout_ms)
+    return probe_of(container, kind)
 
 
 def timeout_ms(probe: Probe) -> int:
@@ -72,21 +91,30 @@ def period_ms(probe: Probe) -> int:
 
 
 def begin(
-    container: Container, *, now_ms: int, age_ms: int = 0, started: bool = False, ready: bool = False
+    container: Container,
+    *,
+    now_ms: int,
+    age_ms: int = 0,
+    started: bool = False,
+    ready: bool = False,
+    hooks_done: int = 0,
+    image_health_check: HealthCheck | None = None,
 ) -> ContainerProbes:
     """The probes of a container that began to run `age_ms` ago.
 
-    `started` and `ready` carry over what was known of this very run before the agent restarted, so that an
-    agent's restart does not take a healthy replica out of traffic. Its checks keep their rhythm: those of all replicas
-    that an agent finds would otherwise be made at one moment, now and in every period from now on.
+    `started`, `ready` and `hooks_done` carry over what was known of this very run before the agent restarted, so that
+    an agent's restart does not take a healthy replica out of traffic. Its checks keep their rhythm: those of all
+    replicas that an agent finds would otherwise be made at one moment, now and in every period from now on.
     """
-    if container.startup_probe is not None and not started:
-        return ContainerProbes(startup=_track(container.startup_probe, now_ms=now_ms, age_ms=age_ms))
-    gate = _open_gate(container, now_ms=now_ms, age_ms=age_ms)
+    check = health_checks.effective(container.health_check, image_health_check)
+    fresh = ContainerProbes(hooks_done=hooks_done, health_check=check)
     if not started:
-        return gate
+        return _next_hook(fresh, container, now_ms=now_ms, age_ms=age_ms)
+    gate = _open_gate(fresh, container, now_ms=now_ms, age_ms=age_ms)
     readiness = gate.readiness
-    if ready and readiness is not None:  # one that is not ready is checked at once
+    if ready and check is not None:
+        readiness = ProbeTrack(due_at_ms=now_ms + -age_ms % check.interval_ms, passing=True)
+    elif ready and readiness is not None:  # one that is not ready is checked at once
         readiness = _in_rhythm(readiness, container.readiness_probe, now_ms=now_ms, age_ms=age_ms)
         readiness = replace(readiness, passing=True)
     liveness = gate.liveness and _in_rhythm(gate.liveness, container.liveness_probe, now_ms=now_ms, age_ms=age_ms)
@@ -106,12 +134,29 @@ def _in_rhythm(track: ProbeTrack, probe: Probe | None, *, now_ms: int, age_ms: i
     return replace(track, due_at_ms=now_ms + (probe.initial_delay_ms - age_ms) % period_ms(probe))
 
 
-def _open_gate(container: Container, *, now_ms: int, age_ms: int) -> ContainerProbes:
-    return ContainerProbes(
-        liveness=_track(container.liveness_probe, now_ms=now_ms, age_ms=age_ms),
-        readiness=_track(container.readiness_probe, now_ms=now_ms, age_ms=age_ms),
-        started=True,
-    )
+def _next_hook(probes: ContainerProbes, container: Container, *, now_ms: int, age_ms: int) -> ContainerProbes:
+    """Schedules the next hook; after the last one, the probes."""
+    if probes.hooks_done < len(container.post_start):
+        return replace(probes, hook=ProbeTrack(due_at_ms=now_ms + container.post_start[probes.hooks_done].sleep_ms))
+    if container.startup_probe is not None:
+        return replace(probes, hook=None, startup=_track(container.startup_probe, now_ms=now_ms, age_ms=age_ms))
+    return _open_gate(probes, container, now_ms=now_ms, age_ms=age_ms)
+
+
+def _open_gate(probes: ContainerProbes, container: Container, *, now_ms: int, age_ms: int) -> ContainerProbes:
+    readiness = _track(container.readiness_probe, now_ms=now_ms, age_ms=age_ms)
+    if probes.health_check is not None:
+        first_ms = health_checks.delay_ms(probes.health_check, healthy=None, age_ms=0)
+        readiness = ProbeTrack(due_at_ms=now_ms + max(0, first_ms - age_ms))
+    liveness = _track(container.liveness_probe, now_ms=now_ms, age_ms=age_ms)
+    return replace(probes, hook=None, startup=None, liveness=liveness, readiness=readiness, started=True)
+
+
+def after_sleeps(probes: ContainerProbes, container: Container, *, now_ms: int, age_ms: int) -> ContainerProbes:
+    """Moves past a hook that only waits, once its time is over."""
+    if probes.hook is None or probes.hook.due_at_ms > now_ms or not container.post_start[probes.hooks_done].sleep_ms:
+        return probes
+    return _next_hook(replace(probes, hooks_done=probes.hooks_done + 1), container, now_ms=now_ms, age_ms=age_ms)
 
 
 def take_due(probes: ContainerProbes, *, now_ms: int) -> tuple[ContainerProbes, tuple[ProbeKind, ...]]:
@@ -138,7 +183,17 @@ def record(
     """Folds one result in; None, a check that could not be made, counts for nothing and is made again when due.
     A result of a probe that is not in flight is ignored."""
     track, probe = probes.track(kind), probe_of(container, kind)
-    if track is None or probe is None or not track.in_flight:
+    if track is None or not track.in_flight:
+        return probes
+    if kind is ProbeKind.POST_START:
+        if ok:
+            done = replace(probes, hooks_done=probes.hooks_done + 1)
+            return _next_hook(done, container, now_ms=now_ms, age_ms=age_ms)
+        return replace(probes, hook=ProbeTrack(due_at_ms=now_ms + _HOOK_RETRY_MS, passing=ok, detail=detail))
+    if kind is ProbeKind.READINESS and probes.health_check is not None:
+        checked = _health(track, probes.health_check, ok=ok, detail=detail, now_ms=now_ms, age_ms=age_ms)
+        return replace(probes, readiness=checked)
+    if probe is None:
         return probes
     next_due = max(track.due_at_ms + period_ms(probe), now_ms)
     if ok is None:
@@ -150,7 +205,7 @@ def record(
     elif failures >= (probe.failure_threshold or DEFAULT_FAILURE_THRESHOLD):
         passing = False
     if kind is ProbeKind.STARTUP and passing:
-        return _open_gate(container, now_ms=now_ms, age_ms=age_ms)
+        return _open_gate(probes, container, now_ms=now_ms, age_ms=age_ms)
     return _put(
         probes,
         kind,
@@ -158,6 +213,21 @@ def record(
             due_at_ms=next_due, successes=successes, failures=failures, passing=passing, detail="" if ok else detail
         ),
     )
+
+
+def _health(
+    track: ProbeTrack, check: HealthCheck, *, ok: bool | None, detail: str, now_ms: int, age_ms: int
+) -> ProbeTrack:
+    """A failure counts unless its check began in the start period."""
+    healthy, failures = track.passing, track.failures
+    began_at_age_ms = max(0, age_ms - (now_ms - track.due_at_ms))
+    if ok:
+        healthy, failures = True, 0
+    elif ok is False and not health_checks.is_starting_up(check, healthy=healthy, age_ms=began_at_age_ms):
+        failures += 1
+        healthy = False if failures >= check.retries else healthy
+    due_at_ms = now_ms + health_checks.delay_ms(check, healthy=healthy, age_ms=age_ms)
+    return ProbeTrack(due_at_ms=due_at_ms, failures=failures, passing=healthy, detail="" if ok else detail)
 
 
 def _put(probes: ContainerProbes, kind: ProbeKind, track: ProbeTrack) -> ContainerProbes:
@@ -168,10 +238,14 @@ def _put(probes: ContainerProbes, kind: ProbeKind, track: ProbeTrack) -> Contain
             return replace(probes, liveness=track)
         case ProbeKind.READINESS:
             return replace(probes, readiness=track)
+        case ProbeKind.POST_START:
+            return replace(probes, hook=track)
 
 
 def failed(probes: ContainerProbes) -> ProbeKind | None:
     """The probe that asks for a restart, if one does."""
+    if probes.hook is not None and probes.hook.passing is False:
+        return ProbeKind.POST_START
     if probes.startup is not None and probes.startup.passing is False:
         return ProbeKind.STARTUP
     if probes.liveness is not None and probes.liveness.passing is False:
@@ -184,7 +258,13 @@ def ready(probes: ContainerProbes) -> bool:
     return probes.started and (probes.readiness is None or probes.readiness.passing is True)
 
 
+def is_unhealthy(probes: ContainerProbes) -> bool:
+    """Whether its health check has failed `retries` times in a row."""
+    return probes.health_check is not None and probes.readiness is not None and probes.readiness.passing is False
+
+
 def wake_at_ms(probes: ContainerProbes) -> int | None:
     """When the next check is due; None while every check is in flight or there is none."""
-    times = [t.due_at_ms for t in (probes.startup, probes.liveness, probes.readiness) if t and not t.in_flight]
+    tracks = (probes.hook, probes.startup, probes.liveness, probes.readiness)
+    times = [track.due_at_ms for track in tracks if track and not track.in_flight]
     return min(times, default=None)

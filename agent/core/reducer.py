@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from cloudless.agent.core import backoff, containers, probes
+from cloudless.agent.core import backoff, containers, initialization, probes
 from cloudless.agent.core import model as m
 from cloudless.agent.core.model import ContainerTrack, Event, ReplicaState, SandboxStage, Stage
 from cloudless.agent.runtime_api import ContainerState, ContainerView, SandboxView
 from cloudless.core.model import Assignment
 from cloudless.core.replacing import replace
-from cloudless.core.spec import Container, WorkloadSpec
+from cloudless.core.spec import Container, WorkloadSpec, all_containers
 
 _OPERATION_DELAYS: Final = backoff.Delays(initial_ms=1_000, max_ms=60_000)
 
@@ -66,7 +66,9 @@ def fold(state: ReplicaState, event: Event, *, now_ms: int, wall_ms: int, jitter
             track = track_of(state, name)
             if track is None or track.attempt != attempt or track.stage is not Stage.STOPPING or track.pre_stop_done:
                 return state
-            return with_track(state, replace(track, busy=False, pre_stop_done=True))
+            container, done = container_of(state, name), track.pre_stops_done + 1
+            is_last = container is None or done >= len(container.pre_stop)
+            return with_track(state, replace(track, busy=False, pre_stops_done=done, pre_stop_done=is_last))
         case m.ProbeFinished(name, attempt, kind, ok, detail):
             track, container = track_of(state, name), container_of(state, name)
             if track is None or container is None or track.attempt != attempt or track.stage is not Stage.RUNNING:
@@ -106,6 +108,7 @@ def _observe(
             state = replace(state, reason="", message="")
     state = replace(state, address=view.address if view else "", ports=view.ports if view else ())
     views = {v.name: v for v in view.containers} if view else {}
+    is_lost = view is None or any(track.rebooted for track in state.containers)
     if state.assignment is None:  # a stranger: its containers are known from here alone
         names = [t.name for t in state.containers]
         state = replace(
@@ -122,7 +125,7 @@ def _observe(
             jitter=jitter,
         )
         state = with_track(state, seen)
-    return state
+    return initialization.begun_again(state) if is_lost else state
 
 
 def _operation_failed(
@@ -216,7 +219,7 @@ def rules_of(state: ReplicaState) -> WorkloadSpec | None:
 
 
 def container_of(state: ReplicaState, name: str) -> Container | None:
-    found = state.assignment.spec.containers if state.assignment else ()
+    found = all_containers(state.assignment.spec) if state.assignment else ()
     return next((c for c in found if c.name == name), None)
 
 

@@ -7,7 +7,9 @@ therefore harmless: the next resync gives the same result. Invariants:
 - At most one operation runs per container, and one per sandbox.
 - A run's number (`attempt`) is used once. The next start has a higher number, unless the runtime reported that the
   start did not happen.
-- A container that has exited permanently stays exited across restarts of the agent and the device.
+- A container that has exited permanently stays exited across restarts of the agent and the device. Only init containers
+  run again after a reboot.
+- Init containers run first and in order, and sidecars stop last (`initialization`).
 - A held replica runs nothing and keeps its state. It resumes when released.
 - Stopping is irreversible: containers get their grace period, then the sandbox is removed, then the replica is gone.
 - An evicted replica keeps its sandbox until the coordinator removes it, unless the node needs the space.
@@ -18,7 +20,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from cloudless.agent.core import backoff, containers, lifecycle, probes, termination
+from cloudless.agent.core import backoff, containers, initialization, lifecycle, probes, termination
 from cloudless.agent.core import model as m
 from cloudless.agent.core.model import ContainerTrack, Effect, Event, ReplicaState, SandboxStage, Stage
 from cloudless.agent.core.reducer import any_busy, container_of, fold, follow, is_evicted, note_failure, with_track
@@ -40,7 +42,8 @@ def assigned(
     grace = termination.grace_ms(assignment)
     known = {f.name: containers.recalled(f, delays, grace_ms=grace, now_ms=now_ms, wall_ms=wall_ms) for f in facts}
     tracks = tuple(
-        replace(known.get(c.name, ContainerTrack(c.name)), rebooted=rebooted) for c in assignment.spec.containers
+        replace(known.get(name, ContainerTrack(name)), rebooted=rebooted, role=role)
+        for name, role in initialization.roles_of(assignment.spec).items()
     )
     state = ReplicaState(assignment.replica_id, assignment, containers=tracks, since_wall_ms=wall_ms)
     return follow(note_failure(state), assignment)
@@ -58,7 +61,7 @@ def step(
 
     Never raises but for a bug (`lifecycle.IllegalTransition`).
     """
-    folded = note_failure(fold(state, event, now_ms=now_ms, wall_ms=wall_ms, jitter=jitter))
+    folded = initialization.advanced(note_failure(fold(state, event, now_ms=now_ms, wall_ms=wall_ms, jitter=jitter)))
     # A look whose answer may be older than a hint is acted on, and followed by another: were it only repeated, a
     # replica that gives hints without end could not be stopped.
     again = folded.must_look and isinstance(event, m.Observed) and folded.sandbox is not SandboxStage.GONE
@@ -89,7 +92,11 @@ def wake_at_ms(state: ReplicaState) -> int | None:
         running = track.stage in (Stage.RUNNING, Stage.STOPPING)
         if _leaves(state) and track.start_failures >= _STOPS_BEFORE_REMOVAL:
             continue
-        over = state.stopping or state.failed or bool(state.held)
+        over = state.stopping or state.failed or bool(state.held) or initialization.is_finished(state)
+        if (track.stage is Stage.WAITING and initialization.is_blocked(state, track)) or (
+            over and _stops_later(state, track)
+        ):
+            continue  # another container's change ends its wait
         if (track.stage is Stage.WAITING and not over) or (running and (over or track.stage is Stage.STOPPING)):
             times.append(track.retry_at_ms)
         elif track.stage is Stage.RUNNING and (due := probes.wake_at_ms(track.probes)) is not None:
@@ -102,6 +109,10 @@ def wake_at_ms(state: ReplicaState) -> int | None:
 def _leaves(state: ReplicaState) -> bool:
     """Whether its sandbox is to be removed."""
     return state.stopping or state.clearing
+
+
+def _stops_later(state: ReplicaState, track: ContainerTrack) -> bool:
+    return initialization.stops_later(state, track, failed_stops_max=_STOPS_BEFORE_REMOVAL)
 
 
 # Deciding -------------------------------------------------------------------------------------------------
@@ -123,8 +134,8 @@ def _decide(state: ReplicaState, *, now_ms: int, wall_ms: int) -> tuple[ReplicaS
         return _stop_running(state, cause, now_ms=now_ms, wall_ms=wall_ms)
     if state.held:
         return _stop_running(state, state.held, now_ms=now_ms, wall_ms=wall_ms)
-    if all(track.stage is Stage.EXITED for track in state.containers):
-        return state, []
+    if initialization.is_finished(state):  # only sidecars may still run
+        return _stop_running(state, containers.COMPLETED, now_ms=now_ms, wall_ms=wall_ms)
     if state.sandbox is SandboxStage.ABSENT and now_ms >= state.retry_at_ms and not any_busy(state):
         assert state.assignment is not None
         return replace(state, sandbox=SandboxStage.PREPARING), [m.EnsureSandbox(state.assignment)]
@@ -137,11 +148,12 @@ def _decide_run(state: ReplicaState, *, now_ms: int, wall_ms: int) -> tuple[Repl
     assignment = state.assignment
     assert assignment is not None, "only what is assigned runs"
     effects: list[Effect] = []
+    state = _after_sleeps(state, now_ms=now_ms, wall_ms=wall_ms)
     for track in state.containers:
         if track.busy or now_ms < track.retry_at_ms:
             continue
         match track.stage:
-            case Stage.WAITING:
+            case Stage.WAITING if not initialization.is_blocked(state, track):
                 attempt = track.attempt + 1
                 state = with_track(
                     state, replace(track, stage=Stage.STARTING, busy=True, image_reason="", image_message="")
@@ -151,8 +163,7 @@ def _decide_run(state: ReplicaState, *, now_ms: int, wall_ms: int) -> tuple[Repl
                 state, stop = _stop(state, track, track.stop_cause, now_ms=now_ms, wall_ms=wall_ms)
                 effects += stop
             case Stage.RUNNING if (kind := probes.failed(track.probes)) is not None:
-                cause = containers.STARTUP_FAILED if kind is probes.ProbeKind.STARTUP else containers.LIVENESS_FAILED
-                state, stop = _stop(state, track, cause, now_ms=now_ms, wall_ms=wall_ms)
+                state, stop = _stop(state, track, containers.FAILURE_OF[kind], now_ms=now_ms, wall_ms=wall_ms)
                 effects += stop
             case Stage.RUNNING:
                 checked, due = probes.take_due(track.probes, now_ms=now_ms)
@@ -163,11 +174,21 @@ def _decide_run(state: ReplicaState, *, now_ms: int, wall_ms: int) -> tuple[Repl
     return state, effects
 
 
+def _after_sleeps(state: ReplicaState, *, now_ms: int, wall_ms: int) -> ReplicaState:
+    """Ends the postStart hooks that only wait. That may let a sidecar pass."""
+    for track in state.containers:
+        if track.stage is Stage.RUNNING and track.probes.hook and (container := container_of(state, track.name)):
+            age_ms = containers.age_ms(track, wall_ms=wall_ms)
+            slept = probes.after_sleeps(track.probes, container, now_ms=now_ms, age_ms=age_ms)
+            state = initialization.advanced(with_track(state, replace(track, probes=slept)))
+    return state
+
+
 def _probe_effects(state: ReplicaState, track: ContainerTrack, due: Iterable[probes.ProbeKind]) -> list[Effect]:
     container = container_of(state, track.name)
     if container is None:
         return []
-    found = [(kind, probes.probe_of(container, kind)) for kind in due]
+    found = [(kind, probes.check_of(track.probes, container, kind)) for kind in due]
     return [m.RunProbe(track.name, track.attempt, kind, probe, state.address) for kind, probe in found if probe]
 
 
@@ -198,16 +219,23 @@ def _stop_running(state: ReplicaState, cause: str, *, now_ms: int, wall_ms: int)
             continue
         if track.start_failures >= _STOPS_BEFORE_REMOVAL and _leaves(state):
             continue
+        if _stops_later(state, track):  # its wait counts against the replica's grace period
+            waiting = termination.begun(state, track, cause, held=_is_held(state), now_ms=now_ms, wall_ms=wall_ms)
+            state = with_track(state, waiting)
+            continue
         state, stop = _stop(state, track, cause, now_ms=now_ms, wall_ms=wall_ms)
         effects += stop
     return state, effects
 
 
+def _is_held(state: ReplicaState) -> bool:
+    return bool(state.held) and not state.failed and not state.stopping
+
+
 def _stop(
     state: ReplicaState, track: ContainerTrack, cause: str, *, now_ms: int, wall_ms: int
 ) -> tuple[ReplicaState, list[Effect]]:
-    held = bool(state.held) and not state.failed and not state.stopping
-    track, effect = termination.advance(state, track, cause, held=held, now_ms=now_ms, wall_ms=wall_ms)
+    track, effect = termination.advance(state, track, cause, held=_is_held(state), now_ms=now_ms, wall_ms=wall_ms)
     return with_track(state, track), [effect] if effect is not None else []
 
 

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from cloudless.agent.core import probes
-from cloudless.agent.core.model import IMAGE_NOTED, ContainerTrack, ReplicaState, SandboxStage, Stage
+from cloudless.agent.core import initialization, probes
+from cloudless.agent.core.health_checks import UNHEALTHY
+from cloudless.agent.core.model import IMAGE_NOTED, ContainerTrack, ReplicaState, Role, SandboxStage, Stage
 from cloudless.core.model import ContainerStatus, ReplicaPhase, ReplicaStatus
 
 
@@ -20,24 +21,33 @@ def phase_of(state: ReplicaState) -> ReplicaPhase:
         return state.phase
     if state.sandbox in (SandboxStage.ABSENT, SandboxStage.PREPARING):
         return ReplicaPhase.PREPARING
-    if not all(track.stage is Stage.EXITED or _started(track) for track in tracks):
+    if tracks and initialization.is_finished(state):  # its sidecars are being stopped
+        return ReplicaPhase.RUNNING
+    if not all(track.stage is Stage.EXITED or _started(track) for track in tracks) or initialization.awaited(state):
         return ReplicaPhase.STARTING
-    return ReplicaPhase.READY if all(_ready(track) for track in tracks) else ReplicaPhase.RUNNING
+    is_ready = all(_ready(track) for track in tracks if track.role is not Role.INIT)
+    return ReplicaPhase.READY if is_ready else ReplicaPhase.RUNNING
 
 
 def status_of(state: ReplicaState) -> ReplicaStatus:
-    """The report. `runtime` is for the shell to fill in."""
+    """The report. `runtime` is for the shell to fill in. Init containers are listed after the others."""
     reason, message = _why(state)
+    tracks = sorted(state.containers, key=lambda track: track.role is not Role.MAIN)
     return ReplicaStatus(
         phase=state.phase,
         reason=reason,
         message=message,
         address=state.address,
-        containers=tuple(_container(track, held=state.held) for track in state.containers),
+        containers=tuple(_container(track, held=state.held or _blocked(state, track)) for track in tracks),
         ports=state.ports,
         since_ms=state.since_wall_ms,
         restart_count=sum(max(0, track.attempt) for track in state.containers),
     )
+
+
+def _blocked(state: ReplicaState, track: ContainerTrack) -> str:
+    is_blocked = track.stage is Stage.WAITING and initialization.is_blocked(state, track)
+    return initialization.INITIALIZING if is_blocked else ""
 
 
 def _started(track: ContainerTrack) -> bool:
@@ -56,12 +66,20 @@ def _why(state: ReplicaState) -> tuple[str, str]:
     if state.reason:
         return state.reason, state.message
     for track in state.containers:
+        if _blocked(state, track):
+            break
         if _awaits_image(track):
             return track.image_reason, f"{track.name}: {track.image_message}"
         if track.reason and (track.stage is not Stage.EXITED or track.terminal_failure):
             return track.reason, f"{track.name}: {track.message}" if track.message else ""
+    if state.phase is ReplicaPhase.STARTING and (awaited := initialization.awaited(state)) is not None:
+        return initialization.progress(state), f"waiting for init container {awaited.name}{_startup(awaited)}"
     for track in state.containers:
-        if track.stage is Stage.RUNNING and not probes.ready(track.probes):
+        if track.stage is Stage.RUNNING and track.probes.health_check and track.probes.readiness is not None:
+            if not probes.ready(track.probes) and (detail := track.probes.readiness.detail):
+                reason = UNHEALTHY if probes.is_unhealthy(track.probes) else "NotReady"
+                return reason, f"{track.name}: health check: {detail}"
+        elif track.stage is Stage.RUNNING and not probes.ready(track.probes):
             kind = probes.ProbeKind.READINESS if track.probes.started else probes.ProbeKind.STARTUP
             checked = track.probes.track(kind)
             if checked is not None and checked.detail:
@@ -69,6 +87,11 @@ def _why(state: ReplicaState) -> tuple[str, str]:
     if state.phase is ReplicaPhase.SUCCEEDED:
         return "Completed", ""
     return "", ""
+
+
+def _startup(track: ContainerTrack) -> str:
+    checked = track.probes.startup
+    return f": startup probe: {checked.detail}" if checked is not None and checked.detail else ""
 
 
 def _awaits_image(track: ContainerTrack) -> bool:
@@ -84,17 +107,19 @@ def _container(track: ContainerTrack, *, held: str) -> ContainerStatus:
         waits_because, message = track.image_reason, track.image_message
     elif running and track.image_reason == IMAGE_NOTED:
         message = track.image_message
+    completed = exited and track.role is not Role.MAIN and not track.terminal_failure  # not a cause of restarts
+    unhealthy = UNHEALTHY if probes.is_unhealthy(track.probes) else ""
     return ContainerStatus(
         name=track.name,
         state="running" if running else "exited" if exited else "waiting",
-        reason=track.stop_cause if running else waits_because,
+        reason=(track.stop_cause or unhealthy) if running else waits_because,
         exit_code=track.exit_code if exited else 0,
         restart_count=max(0, track.attempt),
         started_at_ms=track.started_at_wall_ms,
         finished_at_ms=track.finished_at_wall_ms,
-        ready=_ready(track),
+        ready=_ready(track) and track.role is not Role.INIT,
         image_digest=track.image_digest,
-        last_reason=track.last_reason,
+        last_reason="" if completed else track.last_reason,
         last_exit_code=track.last_exit_code,
         message=message,
         # Of a crash loop. A start that the runtime refuses is repeated without a word each time.

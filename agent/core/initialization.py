@@ -1,0 +1,105 @@
+"""Orders the init containers and sidecars of a replica, by the rules of Kubernetes.
+
+A container starts only when every init container before it has *passed*: an ordinary one has exited with 0, a sidecar
+has started and passed its hooks and startup probe. Having passed is journaled, so a restarted agent runs nothing again,
+and a sidecar that restarts later delays nobody. Initialization is repeated after a reboot and when the sandbox was
+lost, because its results may be gone. Sidecars stop last, in reverse order.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.agent.core.containers import COMPLETED
+from cloudless.agent.core.model import ContainerTrack, ReplicaState, Role, Stage
+from cloudless.core.replacing import replace
+from cloudless.core.spec import WorkloadSpec
+
+INITIALIZING: Final = "Initializing"  # the reason of a container that waits for an init container
+
+_ALIVE: Final = (Stage.RUNNING, Stage.STOPPING)
+
+
+def roles_of(spec: WorkloadSpec) -> dict[str, Role]:
+    """The role of each container by name, in the order of their start."""
+    roles = {each.name: Role.SIDECAR if each.sidecar else Role.INIT for each in spec.init_containers}
+    return roles | {each.name: Role.MAIN for each in spec.containers}
+
+
+def awaited(state: ReplicaState) -> ContainerTrack | None:
+    """The first init container that has not passed; None: the replica is initialized."""
+    return next((track for track in state.containers if track.role is not Role.MAIN and not track.passed), None)
+
+
+def is_blocked(state: ReplicaState, track: ContainerTrack) -> bool:
+    """Whether an init container before this one has not passed."""
+    for earlier in state.containers:
+        if earlier.name == track.name or earlier.role is Role.MAIN:
+            break
+        if not earlier.passed:
+            return True
+    return False
+
+
+def is_finished(state: ReplicaState) -> bool:
+    """Whether all containers other than init containers have exited permanently."""
+    return all(track.stage is Stage.EXITED for track in state.containers if track.role is Role.MAIN)
+
+
+def stops_later(state: ReplicaState, track: ContainerTrack, *, failed_stops_max: int) -> bool:
+    """Whether this is a sidecar that waits for a later container to exit. One that cannot be stopped is not awaited."""
+    if track.role is not Role.SIDECAR:
+        return False
+    position = [each.name for each in state.containers].index(track.name)
+    return any(
+        later.stage is Stage.STARTING or (later.stage in _ALIVE and later.start_failures < failed_stops_max)
+        for later in state.containers[position + 1 :]
+    )
+
+
+def progress(state: ReplicaState) -> str:
+    """`Init:1/2`, as kubectl shows it."""
+    passed = [track.passed for track in state.containers if track.role is not Role.MAIN]
+    return f"Init:{sum(passed)}/{len(passed)}"
+
+
+def advanced(state: ReplicaState) -> ReplicaState:
+    """Notes which init containers have passed, and ends the sidecars that a finished replica does not start again."""
+    if not state.containers or state.containers[0].role is Role.MAIN:
+        return state
+    finished, later_runs = is_finished(state), False
+    tracks = []
+    for track in reversed(state.containers):
+        tracks.append(_advanced(track, later_runs=later_runs, finished=finished, held=bool(state.held)))
+        later_runs = later_runs or track.stage in _ALIVE
+    return replace(state, containers=tuple(reversed(tracks)))
+
+
+def _advanced(track: ContainerTrack, *, later_runs: bool, finished: bool, held: bool) -> ContainerTrack:
+    """`later_runs` proves that this one passed, even if the agent was killed before it had journaled that."""
+    if track.role is Role.MAIN:
+        return track
+    if finished and track.stage is Stage.WAITING:
+        return replace(track, stage=Stage.EXITED, passed=True, reason=COMPLETED, message="", retry_at_wall_ms=0)
+    if track.role is Role.INIT:
+        if later_runs and track.stage is Stage.WAITING:
+            return replace(track, stage=Stage.EXITED, passed=True, reason=COMPLETED, message="", retry_at_wall_ms=0)
+        return replace(track, passed=track.stage is Stage.EXITED and not track.terminal_failure)
+    if later_runs or (track.stage is Stage.RUNNING and track.probes.started):
+        return replace(track, passed=True)
+    return replace(track, passed=False) if held and track.stage is Stage.WAITING else track
+
+
+def begun_again(state: ReplicaState) -> ReplicaState:
+    """The replica with all its init containers to run again; unchanged if it has ended or something of it runs."""
+    if state.stopping or state.failed or is_finished(state):
+        return state
+    if any(track.terminal_failure or track.stage in _ALIVE for track in state.containers):
+        return state
+    return replace(state, containers=tuple(map(_reset, state.containers)))
+
+
+def _reset(track: ContainerTrack) -> ContainerTrack:
+    if track.role is Role.INIT and track.stage is Stage.EXITED:
+        return replace(track, stage=Stage.WAITING, passed=False, failures=0, retry_at_ms=0, reason="", message="")
+    return replace(track, passed=False)
