@@ -46,27 +46,38 @@ _PORT_NAME: Final = re.compile(r"(?=.*[a-z])[a-z0-9](?:[a-z0-9-]{0,13}[a-z0-9])?
 _HEADER_NAME: Final = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 
 
-def containers_violations(containers: Sequence[Container], path: str) -> Iterator[Violation]:
+def containers_violations(
+    containers: Sequence[Container], path: str, init_containers: Sequence[Container] = ()
+) -> Iterator[Violation]:
     """Rules that hold between the containers of one workload, which share a network and a runtime."""
     if not containers:
         yield Violation(path, "a workload needs at least one container", "add one with a name and an image")
     if len(containers) > CONTAINERS_MAX:
         yield Violation(path, f"{len(containers)} containers are too many", f"use at most {CONTAINERS_MAX}")
-    names: dict[str, int] = {}
+    if len(init_containers) > CONTAINERS_MAX:
+        what = f"{len(init_containers)} init containers are too many"
+        yield Violation("spec.initContainers", what, f"use at most {CONTAINERS_MAX}")
+    names: dict[str, str] = {}
     common = set(Source)
     ports: dict[tuple[Protocol, int], str] = {}
     host_ports: dict[tuple[Protocol, int], str] = {}
-    for index, container in enumerate(containers):
-        here = f"{path}[{index}]"
+    placed = [(f"{path}[{index}]", each, True) for index, each in enumerate(containers)]
+    placed += [(f"spec.initContainers[{index}]", each, each.sidecar) for index, each in enumerate(init_containers)]
+    for here, container, keeps_running in placed:
         if container.name in names:
-            first = f"{path}[{names[container.name]}]"
+            first = names[container.name]
             yield Violation(f"{here}.name", f"the name {container.name!r} is already used by {first}", "rename one")
         elif container.name:
-            names[container.name] = index
+            names[container.name] = here
         if sources_of(container) and common and not (common := common & set(sources_of(container))):
             what = "a workload cannot mix images, modules and processes"
             yield Violation(here, what, "split it into two workloads, or give all containers the same kind")
         for number, port in enumerate(container.ports):
+            if not keeps_running:  # it has exited before the others listen
+                if port.host_port:
+                    what = "an init container that runs to completion cannot have a host port"
+                    yield Violation(f"{here}.ports[{number}].hostPort", what, "remove it, or set sidecar: true")
+                continue
             yield from _taken(ports, port, port.container_port, f"{here}.ports[{number}].containerPort")
             if port.host_port:
                 yield from _taken(host_ports, port, port.host_port, f"{here}.ports[{number}].hostPort")

@@ -11,6 +11,7 @@ import dataclasses
 from functools import cache
 from typing import Any, Final, TypeVar
 
+from cloudless.core.host_access_rules import normalized
 from cloudless.core.job_rules import RUN_RETRIES
 from cloudless.core.leases import LEASE_MS
 from cloudless.core.quick import replace
@@ -24,7 +25,9 @@ from cloudless.core.spec import (
     ConcurrencyPolicy,
     Container,
     ContainerPort,
+    Device,
     Disruption,
+    Hook,
     HttpProbe,
     Metadata,
     MissedRuns,
@@ -42,6 +45,7 @@ from cloudless.core.spec import (
     SpreadConstraint,
     Termination,
     Toleration,
+    Volume,
     WorkloadSpec,
     WorkloadType,
 )
@@ -96,11 +100,13 @@ def spec_of(spec: WorkloadSpec) -> WorkloadSpec:
         disruption=_unstated(spec.disruption, _SERVICE_DISRUPTION if is_service else DISRUPTION),
         termination=_termination(spec.termination),
     )
+    if any(volume.host_path for volume in filled.volumes):
+        filled = replace(filled, volumes=tuple(map(_host_path, filled.volumes)))
     if spec.security_context is not None and spec.security_context.host_network:
         filled = replace(
             filled,
             containers=tuple(map(_on_the_host, filled.containers)),
-            init_containers=tuple(map(_on_the_host, filled.init_containers)),
+            init_containers=tuple(_on_the_host(each) if each.sidecar else each for each in filled.init_containers),
         )
     return _of_runs(spec, filled) if spec.type in (WorkloadType.JOB, WorkloadType.CRON) else filled
 
@@ -153,7 +159,24 @@ def _container(container: Container) -> Container:
         startup_probe=_probe(container.startup_probe),
         liveness_probe=_probe(container.liveness_probe),
         readiness_probe=_probe(container.readiness_probe),
+        post_start=tuple(map(_hook, container.post_start)),
+        pre_stop=tuple(map(_hook, container.pre_stop)),
+        devices=tuple(map(_device, container.devices)),
     )
+
+
+def _hook(hook: Hook) -> Hook:
+    return replace(hook, http=_unstated(hook.http, HTTP_PROBE)) if hook.http else hook
+
+
+def _device(device: Device) -> Device:
+    return replace(device, host_path=normalized(device.host_path), container_path=normalized(device.container_path))
+
+
+def _host_path(volume: Volume) -> Volume:
+    """Normalized, because policies and owners' terms compare paths as text."""
+    source = volume.host_path
+    return replace(volume, host_path=replace(source, path=normalized(source.path))) if source else volume
 
 
 def _port(port: ContainerPort) -> ContainerPort:

@@ -88,7 +88,7 @@ class PrivilegedCondition:
 
 @quick_frozen
 class HostNamespaceCondition:
-    """The host's namespaces; none stated: all of them."""
+    """The host's namespaces; none stated: all of them, and host paths and devices too."""
 
     network: bool = False
     pid: bool = False
@@ -101,6 +101,15 @@ class HostPortCondition:
 
     ports: tuple[str, ...] = ()
     protocols: tuple[str, ...] = ()
+
+
+@quick_frozen
+class HostAccessCondition:
+    """Host paths and devices, by patterns; neither stated: all of both. `require_read_only` applies to host paths."""
+
+    paths: tuple[str, ...] = ()
+    devices: tuple[str, ...] = ()
+    require_read_only: bool = False
 
 
 @quick_frozen
@@ -209,6 +218,7 @@ class PolicyRule:
     security_context: SecurityContextCondition | None = None
     sources: SourceCondition | None = None
     cel: str = ""
+    host_access: HostAccessCondition | None = None
 
 
 @quick_frozen

@@ -71,6 +71,8 @@ SYSCTLS: Final = {
     "kernel.shmmax": "ipc",
     "kernel.shmmni": "ipc",
     "net.core.somaxconn": "network",
+    "net.ipv4.conf.all.src_valid_mark": "network",
+    "net.ipv4.ip_forward": "network",
     "net.ipv4.ip_local_port_range": "network",
     "net.ipv4.ip_local_reserved_ports": "network",
     "net.ipv4.ip_unprivileged_port_start": "network",
@@ -83,6 +85,8 @@ SYSCTLS: Final = {
     "net.ipv4.tcp_rmem": "network",
     "net.ipv4.tcp_syncookies": "network",
     "net.ipv4.tcp_wmem": "network",
+    "net.ipv6.conf.all.disable_ipv6": "network",
+    "net.ipv6.conf.all.forwarding": "network",
 }
 
 
@@ -103,7 +107,19 @@ def merged(workload: SecurityContext | None, container: SecurityContext | None) 
     for field in dataclasses.fields(SecurityContext):
         value = getattr(over, field.name)
         fields[field.name] = value if value not in (None, "", ()) else getattr(base, field.name)
-    return SecurityContext(**fields)
+    return SecurityContext(**(fields | displaced_by(over)))
+
+
+def displaced_by(context: SecurityContext) -> dict[str, Any]:
+    """The workload's fields that a container's context unsets: a user or group by name displaces one by number, and
+    the other way round."""
+    found: dict[str, Any] = {}
+    for name, number in (("user", "run_as_user"), ("group", "run_as_group")):
+        if getattr(context, name):
+            found[number] = None
+        elif getattr(context, number) is not None:
+            found[name] = ""
+    return found
 
 
 def reaches_out(spec: WorkloadSpec) -> str:

@@ -447,6 +447,7 @@ class Container:
     ulimits: tuple[Ulimit, ...] = ()
     devices: tuple[Device, ...] = ()
     sidecar: bool = False
+    pre_stop: tuple[Hook, ...] = ()
 
 
 @quick_frozen

@@ -17,7 +17,7 @@ FIELDS_OF_14: Final[Mapping[type, tuple[str, ...]]] = {
     ),
     s.Container: (
         "env_from", "substitution", "health_check", "post_start", "stop_signal", "stdin", "tty", "ulimits", "devices",
-        "sidecar",
+        "sidecar", "pre_stop",
     ),
     s.Resources: ("unlimited",),
     s.ValueSource: ("config_map_key_ref", "field_ref", "resource_field_ref"),

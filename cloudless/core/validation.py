@@ -19,11 +19,13 @@ from cloudless.core.container_rules import (
 )
 from cloudless.core.egress_rules import egress_violations
 from cloudless.core.env_rules import downward_violations
+from cloudless.core.host_access_rules import host_access_violations
 from cloudless.core.host_name_rules import host_name_violations
 from cloudless.core.image_rules import pull_secret_violations
 from cloudless.core.job_rules import job_violations
 from cloudless.core.labels import NAME_LENGTH_MAX, is_dns_label, is_dns_name, is_label_key, is_label_value
 from cloudless.core.lease_rules import lease_violations
+from cloudless.core.lifecycle_rules import lifecycle_violations
 from cloudless.core.placement_rules import neighbour_violations
 from cloudless.core.rollout_rules import rollout_violations, too_few
 from cloudless.core.security_rules import outside_violations, replica_violations
@@ -38,6 +40,8 @@ from cloudless.core.spec import (
     SpreadConstraint,
     Toleration,
     WorkloadSpec,
+    all_containers,
+    containers_by_path,
 )
 from cloudless.core.termination_rules import termination_violations
 from cloudless.core.violations import Violation, bounded, duration
@@ -138,9 +142,11 @@ def _spec(spec: WorkloadSpec) -> Iterator[Violation]:
     yield from job_violations(spec)
     yield from validate_replicas(spec.replicas)
     yield from bounded(spec.priority, "spec.priority", lowest=0, highest=PRIORITY_MAX)
-    yield from containers_violations(spec.containers, "spec.containers")
-    for index, container in enumerate(spec.containers):
-        yield from container_violations(container, f"spec.containers[{index}]")
+    yield from containers_violations(spec.containers, "spec.containers", spec.init_containers)
+    for path, container in containers_by_path(spec):
+        yield from container_violations(container, path)
+    yield from lifecycle_violations(spec)
+    yield from host_access_violations(spec)
     yield from replica_violations(spec)
     yield from egress_violations(spec)
     yield from host_name_violations(spec)
@@ -157,8 +163,8 @@ def _spec(spec: WorkloadSpec) -> Iterator[Violation]:
     if spec.security_context is not None:
         path = "spec.securityContext"
         yield from security_violations(spec.security_context, path)
-        yield from runtime_class_violations(spec.containers, spec.security_context.runtime_class_name, path)
-        for container in spec.containers:
+        yield from runtime_class_violations(all_containers(spec), spec.security_context.runtime_class_name, path)
+        for container in all_containers(spec):
             if container.process or container.module:  # the first speaks for all
                 yield from outside_violations(container, spec.security_context, path)
                 break

@@ -105,6 +105,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         ),
         "health_check": "A Docker health check, instead of a readiness probe; {} uses the image's HEALTHCHECK.",
         "post_start": "Actions to run in order after each start; the container is restarted if one fails.",
+        "pre_stop": "Actions to run in order before the container is stopped, instead of termination.preStop.",
         "stop_signal": "Signal that stops the container, such as SIGINT; the image's STOPSIGNAL by default.",
         "stdin": "Whether standard input stays open.",
         "tty": "Whether the container has a terminal.",

@@ -580,7 +580,7 @@ class Device(_message.Message):
     def __init__(self, host_path: _Optional[str] = ..., container_path: _Optional[str] = ..., permissions: _Optional[str] = ..., cdi: _Optional[str] = ...) -> None: ...
 
 class Container(_message.Message):
-    __slots__ = ("name", "image", "process", "command", "args", "working_dir", "env", "ports", "resources", "startup_probe", "liveness_probe", "readiness_probe", "security_context", "image_pull_policy", "module", "volume_mounts", "init", "env_from", "substitution", "health_check", "post_start", "stop_signal", "stdin", "tty", "ulimits", "devices", "sidecar")
+    __slots__ = ("name", "image", "process", "command", "args", "working_dir", "env", "ports", "resources", "startup_probe", "liveness_probe", "readiness_probe", "security_context", "image_pull_policy", "module", "volume_mounts", "init", "env_from", "substitution", "health_check", "post_start", "stop_signal", "stdin", "tty", "ulimits", "devices", "sidecar", "pre_stop")
     NAME_FIELD_NUMBER: _ClassVar[int]
     IMAGE_FIELD_NUMBER: _ClassVar[int]
     PROCESS_FIELD_NUMBER: _ClassVar[int]
@@ -608,6 +608,7 @@ class Container(_message.Message):
     ULIMITS_FIELD_NUMBER: _ClassVar[int]
     DEVICES_FIELD_NUMBER: _ClassVar[int]
     SIDECAR_FIELD_NUMBER: _ClassVar[int]
+    PRE_STOP_FIELD_NUMBER: _ClassVar[int]
     name: str
     image: str
     process: _containers.RepeatedScalarFieldContainer[str]
@@ -635,7 +636,8 @@ class Container(_message.Message):
     ulimits: _containers.RepeatedCompositeFieldContainer[Ulimit]
     devices: _containers.RepeatedCompositeFieldContainer[Device]
     sidecar: bool
-    def __init__(self, name: _Optional[str] = ..., image: _Optional[str] = ..., process: _Optional[_Iterable[str]] = ..., command: _Optional[_Iterable[str]] = ..., args: _Optional[_Iterable[str]] = ..., working_dir: _Optional[str] = ..., env: _Optional[_Iterable[_Union[EnvVar, _Mapping]]] = ..., ports: _Optional[_Iterable[_Union[ContainerPort, _Mapping]]] = ..., resources: _Optional[_Union[Resources, _Mapping]] = ..., startup_probe: _Optional[_Union[Probe, _Mapping]] = ..., liveness_probe: _Optional[_Union[Probe, _Mapping]] = ..., readiness_probe: _Optional[_Union[Probe, _Mapping]] = ..., security_context: _Optional[_Union[SecurityContext, _Mapping]] = ..., image_pull_policy: _Optional[_Union[ImagePullPolicy, str]] = ..., module: _Optional[str] = ..., volume_mounts: _Optional[_Iterable[_Union[VolumeMount, _Mapping]]] = ..., init: bool = ..., env_from: _Optional[_Iterable[_Union[EnvSource, _Mapping]]] = ..., substitution: _Optional[_Union[Substitution, str]] = ..., health_check: _Optional[_Union[HealthCheck, _Mapping]] = ..., post_start: _Optional[_Iterable[_Union[Hook, _Mapping]]] = ..., stop_signal: _Optional[str] = ..., stdin: bool = ..., tty: bool = ..., ulimits: _Optional[_Iterable[_Union[Ulimit, _Mapping]]] = ..., devices: _Optional[_Iterable[_Union[Device, _Mapping]]] = ..., sidecar: bool = ...) -> None: ...
+    pre_stop: _containers.RepeatedCompositeFieldContainer[Hook]
+    def __init__(self, name: _Optional[str] = ..., image: _Optional[str] = ..., process: _Optional[_Iterable[str]] = ..., command: _Optional[_Iterable[str]] = ..., args: _Optional[_Iterable[str]] = ..., working_dir: _Optional[str] = ..., env: _Optional[_Iterable[_Union[EnvVar, _Mapping]]] = ..., ports: _Optional[_Iterable[_Union[ContainerPort, _Mapping]]] = ..., resources: _Optional[_Union[Resources, _Mapping]] = ..., startup_probe: _Optional[_Union[Probe, _Mapping]] = ..., liveness_probe: _Optional[_Union[Probe, _Mapping]] = ..., readiness_probe: _Optional[_Union[Probe, _Mapping]] = ..., security_context: _Optional[_Union[SecurityContext, _Mapping]] = ..., image_pull_policy: _Optional[_Union[ImagePullPolicy, str]] = ..., module: _Optional[str] = ..., volume_mounts: _Optional[_Iterable[_Union[VolumeMount, _Mapping]]] = ..., init: bool = ..., env_from: _Optional[_Iterable[_Union[EnvSource, _Mapping]]] = ..., substitution: _Optional[_Union[Substitution, str]] = ..., health_check: _Optional[_Union[HealthCheck, _Mapping]] = ..., post_start: _Optional[_Iterable[_Union[Hook, _Mapping]]] = ..., stop_signal: _Optional[str] = ..., stdin: bool = ..., tty: bool = ..., ulimits: _Optional[_Iterable[_Union[Ulimit, _Mapping]]] = ..., devices: _Optional[_Iterable[_Union[Device, _Mapping]]] = ..., sidecar: bool = ..., pre_stop: _Optional[_Iterable[_Union[Hook, _Mapping]]] = ...) -> None: ...
 
 class LabelRequirement(_message.Message):
     __slots__ = ("key", "operator", "values")

@@ -42,6 +42,7 @@ POLICY_DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "privileged": "Privileged containers.",
         "host_namespaces": "The host's network, PID and IPC namespaces.",
         "host_ports": "Ports of the node.",
+        "host_access": "Host paths and devices.",
         "volumes": "Volumes by kind.",
         "resources": "Requests, limits and replicas.",
         "node_selector": "Node labels in a workload's node selector.",
@@ -69,7 +70,7 @@ POLICY_DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
     },
     policy.PrivilegedCondition: {"containers": _CONTAINERS},
     policy.HostNamespaceCondition: {
-        "network": "The host's network; all three namespaces when none is set.",
+        "network": "The host's network; all three namespaces, host paths and devices when none is set.",
         "pid": "The host's processes.",
         "ipc": "The host's IPC.",
     },
@@ -77,8 +78,13 @@ POLICY_DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "ports": "Numbers and ranges, as in 80 and 1-1023; all when left out.",
         "protocols": "TCP or UDP; both when left out.",
     },
+    policy.HostAccessCondition: {
+        "paths": "Patterns for host paths, as in /srv/media/*; all paths and devices when both lists are left out.",
+        "devices": "Patterns for device files and CDI names, as in /dev/ttyUSB* and nvidia.com/gpu=*.",
+        "require_read_only": "Whether host paths must be mounted read-only.",
+    },
     policy.VolumeCondition: {
-        "kinds": "ephemeral, secret or config; all when left out.",
+        "kinds": "ephemeral, secret, config, configMap, projected, persistent or hostPath; all when left out.",
         "max_size_bytes": "Maximum size of an ephemeral volume, which must then have a size limit.",
     },
     policy.ResourceCondition: {

@@ -13,13 +13,14 @@ from typing import Any, Final, TypeAlias
 
 from cloudless.coordinator.core.policy import cel
 from cloudless.coordinator.core.policy.destinations import Destinations
-from cloudless.coordinator.core.policy.facts import Item, volume_kind
+from cloudless.coordinator.core.policy.facts import HOST_FILES, Item, volume_kind
 from cloudless.coordinator.core.policy.patterns import Patterns, Ranges
 from cloudless.coordinator.core.policy.resources import resources
 from cloudless.coordinator.core.policy.security_context import security_context
 from cloudless.core.policy import (
     CapabilityCondition,
     EgressCondition,
+    HostAccessCondition,
     HostNamespaceCondition,
     HostPortCondition,
     ImageCondition,
@@ -168,7 +169,25 @@ def _host_namespaces(condition: HostNamespaceCondition) -> Check:
     def judge(item: Item) -> Sequence[Fault] | None:
         return _MET if not stated or item.value in stated else None
 
-    return Check("hostNamespaces", "host_namespaces", judge, False, lambda name: f"the host's {name} namespace")
+    def tell(name: str) -> str:
+        if name == HOST_FILES:
+            return "a host path or device, which this rule covers unless it names network, pid or ipc"
+        return f"the host's {name} namespace"
+
+    return Check("hostNamespaces", "host_namespaces", judge, False, tell)
+
+
+def _host_access(condition: HostAccessCondition) -> Check:
+    stated = {"host path": condition.paths, "device": condition.devices}
+    patterns = {kind: Patterns(words) for kind, words in stated.items() if words or not any(stated.values())}
+
+    def judge(item: Item) -> Sequence[Fault] | None:
+        kind, name, is_writable = item.value
+        if kind not in patterns or not patterns[kind].match(name):
+            return None
+        return ((item.path, f"{kind} {name} is writable"),) if condition.require_read_only and is_writable else _MET
+
+    return Check("hostAccess", "host_access", judge, condition.require_read_only, lambda v: f"{v[0]} {v[1]}")
 
 
 def _host_ports(condition: HostPortCondition) -> Check:
@@ -270,6 +289,7 @@ _BY_NAME: Final[Mapping[str, Callable[[Any], Check]]] = {
     "privileged": _privileged,
     "host_namespaces": _host_namespaces,
     "host_ports": _host_ports,
+    "host_access": _host_access,
     "volumes": _volumes,
     "resources": _resources,
     "node_selector": _node_selector,

@@ -4,8 +4,9 @@ They are ordinary policies: an administrator can change or delete them, or exemp
 (`match.excludeNamespaces`). A fabric created by a version without policies has none of them.
 
 No default policy requires a CPU limit. Memory and processes cannot be reclaimed from a workload, so they are always
-limited (`cloudless.core.defaults`). Idle CPU time is the surplus that the fabric exists to use, and requests divide it
-under contention. `config/examples/policies/require-cpu-limits.yaml` requires CPU limits.
+limited: by default (`cloudless.core.defaults`), or with `resources.unlimited` by what the node's owner lends. Idle CPU
+time is the surplus that the fabric exists to use, and requests divide it under contention.
+`config/examples/policies/require-cpu-limits.yaml` requires CPU limits.
 """
 
 from __future__ import annotations
@@ -28,6 +29,8 @@ from cloudless.core.spec import Metadata
 LABEL: Final = "cloudless.dev/default-policy"
 PRIORITY: Final = 100
 
+_LIMITS: Final = PolicyRule("limits", PolicyEffect.DENY, resources=ResourceCondition(require_limits=("memory", "pids")))
+
 
 def default_policies() -> tuple[Policy, ...]:
     """In the order in which they are made."""
@@ -39,7 +42,7 @@ def default_policies() -> tuple[Policy, ...]:
         ),
         _policy(
             "deny-host-namespaces",
-            "The host's network, processes and IPC stay the host's.",
+            "The host's network, processes, IPC, files and devices stay the host's.",
             PolicyRule("host-namespaces", PolicyEffect.DENY, host_namespaces=HostNamespaceCondition()),
         ),
         _policy(
@@ -51,10 +54,16 @@ def default_policies() -> tuple[Policy, ...]:
         ),
         _policy(
             "require-limits",
-            "Memory and processes are limited, so that no workload takes those of others. They are by default.",
-            PolicyRule("limits", PolicyEffect.DENY, resources=ResourceCondition(require_limits=("memory", "pids"))),
+            "Memory and processes are limited: by default, or with resources.unlimited by what the owner lends.",
+            _LIMITS,
         ),
     )
+
+
+def accepts_unlimited(policy: Policy, rule: PolicyRule) -> bool:
+    """Whether this is the unchanged rule of the default policy `require-limits`. Fabrics stored it before containers
+    could be unlimited, and it must not deny there the Compose and Kubernetes files that it used to accept."""
+    return rule == _LIMITS and LABEL in policy.metadata.labels
 
 
 def _policy(name: str, description: str, rule: PolicyRule) -> Policy:

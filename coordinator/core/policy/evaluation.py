@@ -14,12 +14,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, Final, TypeAlias
 
 from cloudless.coordinator.core.policy import cel
 from cloudless.coordinator.core.policy.conditions import Check, NotEvaluable, check_of
+from cloudless.coordinator.core.policy.defaults import accepts_unlimited
 from cloudless.coordinator.core.policy.facts import Facts, Item
 from cloudless.coordinator.core.policy.patterns import Patterns
 from cloudless.core.policy import Policy, PolicyEffect, PolicyFinding, PolicyMatch, PolicyRule
@@ -84,7 +85,7 @@ class _Compiled:
         self.actors = Patterns(match.actors) if match.actors else None
         self._roles = Patterns(match.roles) if match.roles else None
         self.applies_always = match == PolicyMatch()
-        self.rules = tuple(_compiled_rule(rule) for rule in policy.spec.rules)
+        self.rules = tuple(_compiled_rule(rule, accepts_unlimited(policy, rule)) for rule in policy.spec.rules)
         self.signs = any(rule.signatures is not None for rule in policy.spec.rules)
 
     def applies(self, facts: Facts) -> bool:
@@ -318,11 +319,12 @@ class _Asked:
         kept.append(((compiled.order, place, len(kept)), finding))
 
 
-def _compiled_rule(rule: PolicyRule) -> _Rule:
+def _compiled_rule(rule: PolicyRule, skips_unlimited: bool) -> _Rule:
     if rule.effect is None:
         return _Rule(rule, PolicyEffect.DENY, None, "its effect is none that this version knows")
     try:
-        return _Rule(rule, rule.effect, check_of(rule, accepts=rule.effect is PolicyEffect.ALLOW))
+        check = check_of(rule, accepts=rule.effect is PolicyEffect.ALLOW)
+        return _Rule(rule, rule.effect, replace(check, items="limited_resources") if skips_unlimited else check)
     except NotEvaluable as error:
         return _Rule(rule, rule.effect, None, str(error))
 

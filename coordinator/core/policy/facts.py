@@ -12,6 +12,8 @@ from typing import Any, Final
 
 from cloudless.coordinator.core.policy.images import image_name
 from cloudless.coordinator.core.policy.view import key_of, view_of
+from cloudless.core.host_access import is_written
+from cloudless.core.security_rules import displaced_by
 from cloudless.core.spec import (
     Container,
     Metadata,
@@ -21,6 +23,8 @@ from cloudless.core.spec import (
     WorkloadSpec,
     containers_by_path,
 )
+
+HOST_FILES: Final = "files"  # among the host's namespaces: a host path or a device
 
 _NOTHING: Final = SecurityContext()
 _CONTEXT_FIELDS: Final = tuple(field.name for field in fields(SecurityContext))
@@ -106,7 +110,23 @@ class Facts:
             for name, key in (("network", "hostNetwork"), ("pid", "hostPID"), ("ipc", "hostIPC")):
                 if context is not None and getattr(context, f"host_{name}"):
                     found[f"{path}.{key}"] = Item(f"{path}.{key}", name)
-        return tuple(found.values())
+        # So that a fabric whose default policies are older than host paths and devices denies them too.
+        return (*found.values(), *(Item(item.path, HOST_FILES) for item in self.host_access))
+
+    @cached_property
+    def host_access(self) -> tuple[Item, ...]:
+        """(kind, path or name, whether it is a writable host path) of each host path and device."""
+        found = [
+            Item(f"spec.volumes[{n}].hostPath", ("host path", volume.host_path.path, is_written(self.spec, volume)))
+            for n, volume in enumerate(self.spec.volumes)
+            if volume.host_path is not None
+        ]
+        found += [
+            Item(f"{path}.devices[{n}]", ("device", device.host_path or device.cdi, False))
+            for path, container in self._containers
+            for n, device in enumerate(container.devices)
+        ]
+        return tuple(found)
 
     @cached_property
     def host_ports(self) -> tuple[Item, ...]:
@@ -121,9 +141,15 @@ class Facts:
     def volumes(self) -> tuple[Item, ...]:
         """Also secrets in the environment, which are none in name alone: who forbids the one means the other."""
         found = [Item(f"spec.volumes[{n}]", volume) for n, volume in enumerate(self.spec.volumes)]
+        for n, volume in enumerate(self.spec.volumes):
+            if volume.projected is not None and volume.projected.secrets:
+                found.append(Item(f"spec.volumes[{n}].projected.secrets", Volume(volume.name, secret=SecretVolume())))
         for path, container in self._containers:
+            for at, source in enumerate(container.env_from):
+                if source.secret_ref is not None:
+                    found.append(Item(f"{path}.envFrom[{at}].secretRef", Volume(secret=SecretVolume())))
             for at, variable in enumerate(container.env):
-                if variable.value_from is not None:
+                if variable.value_from is not None and variable.value_from.secret_key_ref is not None:
                     where = f"{path}.env[{at}].valueFrom"
                     found.append(Item(where, Volume(variable.name, secret=SecretVolume())))
         return tuple(found)
@@ -133,6 +159,11 @@ class Facts:
         """(name, resources) of each container; the workload itself, whose value is its spec, comes last."""
         found = [Item(f"{path}.resources", (c.name, c.resources)) for path, c in self._containers]
         return (*found, Item("spec.replicas", self.spec))
+
+    @cached_property
+    def limited_resources(self) -> tuple[Item, ...]:
+        """(name, resources) of each container that does not ask to be unlimited."""
+        return tuple(item for item in self.resources[:-1] if not item.value[1].unlimited)
 
     @cached_property
     def node_selector(self) -> tuple[Item, ...]:
@@ -157,9 +188,11 @@ class Facts:
 
     @cached_property
     def variables(self) -> Mapping[str, Any]:
-        """What an expression sees."""
+        """What an expression sees. `spec.containers` ends with the init containers, so that they escape no rule."""
+        spec = view_of(self.spec)
+        spec["containers"] += spec["initContainers"]
         return {
-            "spec": view_of(self.spec),
+            "spec": spec,
             "metadata": view_of(self.metadata),
             "actor": {"name": self.actor or "", "role": self.role},
         }
@@ -199,4 +232,6 @@ def _in_context(path: str, container: Container, spec: WorkloadSpec) -> InContex
                 continue
             stated[name] = (*stated.get(name, ()), *value) if name == "sysctls" else value
             paths[name] = f"{where}.{_KEYS[name]}"
+    if over is not None:
+        stated |= displaced_by(over)
     return InContext(container.name, SecurityContext(**stated), paths, path, kind)

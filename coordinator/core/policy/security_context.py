@@ -42,6 +42,8 @@ def _parts(condition: SecurityContextCondition) -> list[_Part]:
     ):
         if ranges:
             parts.append(_number(field, key, Ranges(ranges)))
+    if condition.run_as_group:
+        parts.append(_additional_groups(Ranges(condition.run_as_group)))
     if condition.read_only_root_filesystem is not None:
         parts.append(_read_only(condition.read_only_root_filesystem))
     for field, key, words in (
@@ -78,6 +80,21 @@ def _number(field: str, key: str, ranges: Ranges) -> _Part:
             return None
         what = f"{key} is not stated" if value is None else f"{value} does not lie in"
         return container.at(field, key), f"{what}; it has to be in {ranges}" if value is None else f"{what} {ranges}"
+
+    return part
+
+
+def _additional_groups(ranges: Ranges) -> _Part:
+    """They grant what the primary group does. Only the node knows the number of a name, so a name lies in no range."""
+
+    def part(container: InContext) -> _Fault | None:
+        context = container.context
+        for group in context.supplemental_groups:
+            if not (group.isdecimal() and ranges.match(int(group))):
+                return container.at("supplemental_groups", "supplementalGroups"), f"{group} does not lie in {ranges}"
+        if context.fs_group is not None and not ranges.match(context.fs_group):
+            return container.at("fs_group", "fsGroup"), f"{context.fs_group} does not lie in {ranges}"
+        return None
 
     return part
 

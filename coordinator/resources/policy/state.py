@@ -96,6 +96,8 @@ def _store(t: Transition, policy: Policy) -> None:
 
 
 def _schema(command: PutPolicy) -> int:
+    if any(rule.host_access is not None for rule in command.spec.rules):
+        return 14
     return 9 if any(rule.egress is not None for rule in command.spec.rules) else 1
 
 
