@@ -7,16 +7,15 @@ time. A hook interrupted by that restart runs again. A failed hook is reported a
 
 from __future__ import annotations
 
-from cloudless.agent.core.reducer import container_of
-from cloudless.core.spec import Hook
 from collections.abc import Sequence
 from typing import Final
 
 from cloudless.agent.core import model as m
 from cloudless.agent.core.model import ContainerTrack, Stage
+from cloudless.agent.core.reducer import container_of
 from cloudless.core.model import Assignment
 from cloudless.core.replacing import replace
-from cloudless.core.spec import HttpProbe, PreStop, Probe, WorkloadSpec
+from cloudless.core.spec import Hook, HttpProbe, PreStop, Probe, WorkloadSpec
 
 DEFAULT_GRACE_MS: Final = 10_000
 # What a container gets to end in after a hook that used its grace up, or a stop that had to be repeated.
