@@ -225,6 +225,11 @@ class Agent:
             coordinators=addresses,
         )
         device.take_overlay(network.overlay)
+
+        async def open_volume(uid: str, name: str) -> Path:
+            await supervisor.volumes.require(uid, name)
+            return await asyncio.to_thread(runtimes.volume_store.open, uid, name=name)
+
         channels = ChannelServer(
             router,
             supervisor,
@@ -234,6 +239,7 @@ class Agent:
             logbook=logbook,
             blobs=blobs,
             overlay=network.overlay,
+            open_volume=open_volume,
         )
         holder = _Holder(credentials)
         last_usage = [NodeUsage()]

@@ -26,7 +26,7 @@ from typing import Any, Final
 from cloudless.archive.packing import Packer
 from cloudless.archive.report import Report
 from cloudless.archive.tarstream import BadArchive, last_name
-from cloudless.archive.unpacking import Unpacker
+from cloudless.archive.unpacking import Owners, Unpacker
 from cloudless.errors import CloudlessError, FailedPrecondition, Internal, InvalidArgument, NotFound, ResourceExhausted
 
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -56,6 +56,8 @@ class Plan:
     gid: int = 0
     groups: tuple[int, ...] = ()
     capabilities: tuple[int, ...] = ()
+    owners: str = Owners.PROCESS.value  # of an upload. With any other, a download has its files' numeric owners
+    durable: bool = False  # an upload ends by syncing its file system
 
 
 def main() -> None:
@@ -92,13 +94,16 @@ def _stop(_number: int, _frame: object) -> None:
 
 def upload(plan: Plan, root: int) -> Report:
     base, rename = _destination(plan, root)
-    unpacker = Unpacker(base, rename=rename)
+    unpacker = Unpacker(base, rename=rename, owners=Owners(plan.owners))
     # Whoever stops it closes its standard input as well: that end is met where nothing is half done.
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
     try:
         while data := os.read(0, _READ_BYTES):
             unpacker.feed(data)
-        return unpacker.finish()
+        report = unpacker.finish()
+        if plan.durable:
+            _checked(_libc.syncfs(base), "syncfs")
+        return report
     finally:
         unpacker.abandon()
 
@@ -106,7 +111,7 @@ def upload(plan: Plan, root: int) -> Report:
 def download(plan: Plan, root: int) -> Report:
     descriptor = resolve(root, inside(plan), os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY)
     name = last_name(plan.path)  # as it was asked for, which the other end insists on
-    packer = Packer()
+    packer = Packer(owners=Owners(plan.owners) is not Owners.PROCESS)
     folder = stat.S_ISDIR(os.fstat(descriptor).st_mode)
     for piece in packer.stream(descriptor, name or "root", contents=folder and (plan.contents or not name)):
         view = memoryview(piece)
@@ -128,7 +133,9 @@ def _destination(plan: Plan, root: int) -> tuple[int, str | None]:
             raise NotFound(
                 f"directory {plan.path} does not exist",
                 reason="PathNotFound",
-                remedy="create it first, with exec -- mkdir",
+                remedy="create it first, with exec -- mkdir"
+                if Owners(plan.owners) is Owners.PROCESS
+                else "name a directory that exists, or copy the directory itself, without a trailing / or /.",
             ) from None
     parent, _, name = path.rpartition("/")
     if name in ("", ".", ".."):

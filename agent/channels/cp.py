@@ -1,4 +1,4 @@
-"""Copies files into and out of a container over a channel.
+"""Copies files into and out of a container or a persistent volume over a channel.
 
 A separate process (`copier`) does the copying with only the container's privileges; this module connects its streams to
 the channel. Each side waits until the other has consumed the previous data, so memory use does not depend on the size
@@ -12,7 +12,9 @@ import contextlib
 import json
 import os
 import sys
-from dataclasses import asdict
+from collections.abc import Awaitable, Callable
+from dataclasses import asdict, replace
+from pathlib import Path
 from typing import Any, Final
 
 import structlog
@@ -22,6 +24,7 @@ from cloudless.agent.channels.frames import Stream, Window, receive, send, until
 from cloudless.agent.copier import Plan
 from cloudless.agent.runtime_api import FileAccess, Runtime
 from cloudless.api.v1 import session_pb2 as pb
+from cloudless.archive.unpacking import Owners
 from cloudless.errors import FailedPrecondition, Internal, InvalidArgument, from_code
 from cloudless.flow import Receipts
 
@@ -34,13 +37,16 @@ _STOP_TIMEOUT_S: Final = 5.0
 _WITH_CONTAINER_S: Final = 1.0
 KILLED: Final = "CopyKilled"
 _PATH_MAX: Final = 4096
+_FILE_CAPABILITIES: Final = (0, 1, 3, 4)  # CHOWN, DAC_OVERRIDE, FOWNER, FSETID
+
+OpenVolume = Callable[[str, str], Awaitable[Path]]
+"""The directory of the volume with this uid and name. Raises FailedPrecondition."""
 
 
 async def copy(runtime: Runtime, asked: pb.CopyOpen, container: str, stream: Stream) -> None:
     """Says `ready`, moves the archive, and sends the report. Raises what the copier says went wrong, FailedPrecondition
     (`ContainerNotRunning`) also where the container ends meanwhile, and what the channel ends with."""
-    if not asked.path or len(asked.path) > _PATH_MAX or "\0" in asked.path:
-        raise InvalidArgument("a path is required", reason="BadPath")
+    _check_path(asked.path)
     access = await runtime.files(asked.replica_id, container)
     async with contextlib.AsyncExitStack() as stack:
         ended = asyncio.Event()
@@ -74,6 +80,28 @@ async def copy(runtime: Runtime, asked: pb.CopyOpen, container: str, stream: Str
                 task.cancel()
             await asyncio.gather(moving, over, return_exceptions=True)
     log.info("copy.ended", replica=asked.replica_id, container=container)
+
+
+async def copy_volume(open_volume: OpenVolume, asked: pb.CopyOpen, stream: Stream) -> None:
+    """As `copy`, whether or not a replica uses the volume. The copier is root with the capabilities that concern files,
+    and resolves every path within the volume. An upload is on the disk when its report is sent."""
+    _check_path(asked.path)
+    root = await open_volume(asked.volume_uid, asked.volume)
+    access = FileAccess(root=str(root), uid=0, capabilities=_FILE_CAPABILITIES)
+    owners = Owners.ARCHIVE if asked.keep_owners else Owners.DIRECTORY
+    process = await _start(replace(_plan(access, asked), owners=owners.value, durable=True))
+    try:
+        await _until_opened(process)
+        log.info("copy.started", volume=asked.volume, uid=asked.volume_uid, upload=asked.upload)
+        await (_upload(process, stream) if asked.upload else _download(process, stream))
+    finally:
+        await _end(process)
+    log.info("copy.ended", volume=asked.volume)
+
+
+def _check_path(path: str) -> None:
+    if not path or len(path) > _PATH_MAX or "\0" in path:
+        raise InvalidArgument("a path is required", reason="BadPath")
 
 
 def _plan(access: FileAccess, asked: pb.CopyOpen) -> Plan:

@@ -80,6 +80,7 @@ class ChannelServer:
         logbook: LogBook | None = None,
         blobs: BlobServer | None = None,
         overlay: Overlay | None = None,
+        open_volume: cp.OpenVolume | None = None,
     ) -> None:
         self._runtime = runtime
         self._replicas = replicas
@@ -89,6 +90,7 @@ class ChannelServer:
         self._logbook = logbook
         self._blobs = blobs
         self._overlay = overlay
+        self._open_volume = open_volume
         self._tasks: set[asyncio.Task[None]] = set()
 
     def open(self, order: pb.OpenChannel, session: SessionStream) -> None:
@@ -134,6 +136,8 @@ class ChannelServer:
                     return pb.ChannelEnd(exit_code=await self._exec(order.exec, stream))
                 case "port":
                     await self._port(order.port, stream)
+                case "copy" if order.copy.volume_uid and self._open_volume is not None:
+                    await cp.copy_volume(self._open_volume, order.copy, stream)
                 case "copy":
                     container = self._container(order.copy.replica_id, order.copy.container)
                     await cp.copy(self._runtime, order.copy, container, stream)

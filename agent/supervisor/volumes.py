@@ -21,6 +21,7 @@ from cloudless.errors import FailedPrecondition
 log = structlog.get_logger(__name__)
 
 _RETRY_S: Final = 5.0
+_ASSIGNMENTS_S: Final = 8.0  # less than a coordinator waits for a channel
 _IDLE_SAMPLE_S: Final = 5.0
 
 
@@ -107,8 +108,13 @@ class Volumes:
             else:
                 return
 
-    def require(self, uid: str, name: str) -> None:
-        """Raises FailedPrecondition unless the volume's files may be used."""
+    async def require(self, uid: str, name: str) -> None:
+        """Raises FailedPrecondition unless the volume's files may be used. A client can learn that a volume is ready
+        before this node has the assignments that say so; it waits for those."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_ASSIGNMENTS_S):
+                while not self._scanned or uid not in self._assigned or self._assigned[uid].create:
+                    await self._changed.wait()
         reason, message = self._unusable(uid, name)
         if reason:
             raise FailedPrecondition(message, reason=reason)

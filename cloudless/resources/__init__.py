@@ -56,7 +56,7 @@ KINDS: Final[tuple[Kind, ...]] = (
     Kind("Secret", "secrets", 30, command_help="Manage secrets and their master key."),
     Kind("Service", "services", 40, ("svc",), in_get_all=True),
     Kind("ConfigMap", "configmaps", 32, ("cm",), command_help="Manage config maps."),
-    Kind("Volume", "volumes", 34, ("vol", "pvc")),
+    Kind("Volume", "volumes", 34, ("vol", "pvc"), command_help="Manage persistent volumes."),
     Kind("NetworkPolicy", "networkpolicies", 36, ("netpol",)),
     Kind("DisruptionBudget", "disruptionbudgets", 38, ("pdb",)),
     Kind("Autoscaler", "autoscalers", 110, ("hpa",)),

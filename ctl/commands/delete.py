@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Final
 
@@ -20,6 +20,7 @@ from cloudless.ctl.resources.replica import wait as replicas
 from cloudless.ctl.resources.resource import default_namespace
 from cloudless.ctl.resources.selection import selected
 from cloudless.ctl.resources.targets import targets
+from cloudless.ctl.resources.volume import deletion
 from cloudless.ctl.resources.workload import compose_projects
 from cloudless.ctl.resources.workload import wait as waiting
 from cloudless.ctl.resources.workload.resource import WORKLOAD
@@ -58,7 +59,10 @@ def delete(
         bool, typer.Option("--all", help="Every resource of the type in the namespace, or every node.")
     ] = False,
     yes: Annotated[
-        bool, typer.Option("--yes", help="Confirm that -l or --all may delete fabric-wide resources.")
+        bool, typer.Option("--yes", help="Confirm that -l or --all may delete volumes or fabric-wide resources.")
+    ] = False,
+    volumes: Annotated[
+        bool, typer.Option("--volumes", help="Also destroy the volumes of the manifests or workloads.")
     ] = False,
     force: Annotated[bool, typer.Option("--force", help="Remove a node even if it has replicas.")] = False,
     ignore_not_found: options.IgnoreNotFound = False,
@@ -71,6 +75,9 @@ def delete(
 
     A deleted replica stops gracefully, and its workload replaces it.
 
+    Deleting a volume destroys its data. Volumes in manifests, and those of deleted workloads, are kept unless --volumes
+    is given.
+
     A Node or Namespace manifest deletes nothing: the node remains a member, and the resources left in the namespace are
     listed and kept.
 
@@ -78,6 +85,7 @@ def delete(
     cloudlessctl delete workload web --wait
     cloudlessctl delete replica web-x7k2p
     cloudlessctl delete -f web.yaml
+    cloudlessctl delete -f compose.yaml --volumes
     cloudlessctl delete workloads,services,secrets -l app=shop
     cloudlessctl delete node/old-laptop --force
     """
@@ -89,6 +97,7 @@ def delete(
         selector=selector,
         every=every,
         yes=yes,
+        volumes=volumes,
         force=force,
         ignore_not_found=ignore_not_found,
         wait=wait,
@@ -105,6 +114,7 @@ def run(
     selector: str = "",
     every: bool = False,
     yes: bool = False,
+    volumes: bool = False,
     force: bool = False,
     ignore_not_found: bool = False,
     wait: bool = False,
@@ -127,11 +137,16 @@ def run(
             app.note(f"node/{each.metadata.name} stays; to remove it: cloudlessctl node remove {each.metadata.name}")
     else:
         things = selected(app, what, selector, confirmed=yes) if many else _named(app, what)
+    planned = deletion.plan(app, things, from_files=bool(files), by_selector=many, with_volumes=volumes, confirmed=yes)
     # A selected resource that is gone by now was deleted concurrently.
-    code = _delete(app, things, force=force, ignore_not_found=ignore_not_found or many)
-    for line in still_open:
+    remove = partial(_delete, app, force=force, ignore_not_found=ignore_not_found or many, notes=planned.destroyed)
+    code = remove(planned.others)
+    if planned.volumes:
+        code = remove(planned.volumes) or code
+    for line in (*still_open, *planned.kept_notes()):
         app.note(line)
-    left = namespaces.ended(app, spaces)
+    kept = {(volume.metadata.namespace, f"volume/{volume.metadata.name}") for volume in planned.kept}
+    left = namespaces.ended(app, spaces, kept=kept)
     if wait:
         for resource, namespace, name in things:
             if resource.kind is kinds.REPLICA and not code:
@@ -154,7 +169,9 @@ def _cause(target: Target, error: CloudlessError) -> str:
     return f"{resource.singular} {name!r} was not found" + (f" in namespace {namespace}" if namespace else "")
 
 
-def _delete(app: App, things: Sequence[Target], *, force: bool, ignore_not_found: bool) -> int:
+def _delete(
+    app: App, things: Sequence[Target], *, force: bool, ignore_not_found: bool, notes: Callable[[Target], Iterable[str]]
+) -> int:
     """Deletes them concurrently and prints each result. Returns the exit status of the first failure, or 0."""
     jobs = []
     for resource, namespace, name in things:
@@ -175,6 +192,8 @@ def _delete(app: App, things: Sequence[Target], *, force: bool, ignore_not_found
         deleted += 1
         if len(jobs) <= LINES_MAX:
             app.print(f"{resource.singular}/{name} {resource.deleted_word}")
+            for line in notes(target):
+                app.note(line)
     if len(jobs) > LINES_MAX:
         app.print(f"{deleted} deleted")
     return code

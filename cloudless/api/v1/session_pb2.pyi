@@ -476,18 +476,24 @@ class PortOpen(_message.Message):
     def __init__(self, replica_id: _Optional[str] = ..., port: _Optional[int] = ...) -> None: ...
 
 class CopyOpen(_message.Message):
-    __slots__ = ("replica_id", "container", "path", "upload", "contents")
+    __slots__ = ("replica_id", "container", "path", "upload", "contents", "volume", "volume_uid", "keep_owners")
     REPLICA_ID_FIELD_NUMBER: _ClassVar[int]
     CONTAINER_FIELD_NUMBER: _ClassVar[int]
     PATH_FIELD_NUMBER: _ClassVar[int]
     UPLOAD_FIELD_NUMBER: _ClassVar[int]
     CONTENTS_FIELD_NUMBER: _ClassVar[int]
+    VOLUME_FIELD_NUMBER: _ClassVar[int]
+    VOLUME_UID_FIELD_NUMBER: _ClassVar[int]
+    KEEP_OWNERS_FIELD_NUMBER: _ClassVar[int]
     replica_id: str
     container: str
     path: str
     upload: bool
     contents: bool
-    def __init__(self, replica_id: _Optional[str] = ..., container: _Optional[str] = ..., path: _Optional[str] = ..., upload: bool = ..., contents: bool = ...) -> None: ...
+    volume: str
+    volume_uid: str
+    keep_owners: bool
+    def __init__(self, replica_id: _Optional[str] = ..., container: _Optional[str] = ..., path: _Optional[str] = ..., upload: bool = ..., contents: bool = ..., volume: _Optional[str] = ..., volume_uid: _Optional[str] = ..., keep_owners: bool = ...) -> None: ...
 
 class CopyReport(_message.Message):
     __slots__ = ("files", "bytes", "left_out", "left_out_count")

@@ -18,13 +18,15 @@ import structlog
 
 from cloudless.api.v1 import control_pb2, session_pb2
 from cloudless.coordinator.rpc import listing
+from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import REPLICAS
 from cloudless.coordinator.rpc.services.logs_exec import Interactive, beside, raise_failure, received
 from cloudless.coordinator.rpc.streams import GrpcMessageStream
 from cloudless.coordinator.sessions.channels import Channel
 from cloudless.core.model import ReplicaPhase
-from cloudless.errors import CloudlessError, InvalidArgument, ResourceExhausted
+from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
+from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 
 PORT_MAX: Final = 65_535
 PATH_BYTES_MAX: Final = 4096
@@ -58,19 +60,18 @@ class Inside(Interactive):
         start = await started(stream, "Copy")
         if not start.path or len(start.path.encode()) > PATH_BYTES_MAX or "\0" in start.path:
             raise InvalidArgument(f"a path of 1 to {PATH_BYTES_MAX} bytes is required", reason="FieldRequired")
-        replica = self._placed(self._exact_replica(start.namespace, start.replica_id))
-        opening = session_pb2.OpenChannel(
-            copy=session_pb2.CopyOpen(
-                replica_id=replica.id,
-                container=start.container,
-                path=start.path,
-                upload=start.upload,
-                contents=start.contents,
-            )
-        )
-        log.info("copy.started", caller=current().caller.actor, replica=replica.id, upload=start.upload)
+        asked = session_pb2.CopyOpen(path=start.path, upload=start.upload, contents=start.contents)
+        if start.volume:
+            status = self._ready_volume(namespace_or_default(start.namespace), start.volume).status
+            node_id, asked.volume, asked.volume_uid = status.node_id, start.volume, status.uid
+            asked.keep_owners = start.keep_owners
+        else:
+            replica = self._placed(self._exact_replica(start.namespace, start.replica_id))
+            node_id, asked.replica_id, asked.container = replica.node_id, replica.id, start.container
+        target = {"volume": asked.volume} if asked.volume else {"replica": asked.replica_id}
+        log.info("copy.started", caller=current().caller.actor, upload=start.upload, **target)
         async with (
-            await self._backend.hub.open_channel(replica.node_id, opening) as channel,
+            await self._backend.hub.open_channel(node_id, session_pb2.OpenChannel(copy=asked)) as channel,
             beside(_to_node(stream, channel, "Copy", whole=start.upload)),
         ):
             while True:
@@ -89,6 +90,24 @@ class Inside(Interactive):
                 elif kind == "end":
                     raise_failure(frame.end)
                     return
+
+    def _ready_volume(self, namespace: str, name: str) -> PersistentVolume:
+        volume = self._backend.state.table(PersistentVolume).get((namespace, name))
+        if volume is None or volume.deleting:
+            raise NotFound(f"volume {name!r:.80} was not found in namespace {namespace}", reason="VolumeNotFound")
+        if not volume.status.node_id:
+            raise FailedPrecondition(
+                f"volume {name} is on no node yet",
+                reason="VolumeNotReady",
+                remedy="apply a workload that uses it, or set its spec.node",
+            )
+        if volume.status.phase is not VolumePhase.READY:
+            raise FailedPrecondition(
+                f"volume {name} is {volume.status.phase}",
+                reason="VolumeNotReady",
+                remedy=f"see `cloudlessctl describe volume {name}`",
+            )
+        return volume
 
     async def GetUsage(self, request: Any, context: Any) -> Any:
         wanted = frozenset(request.replica_ids)

@@ -22,6 +22,8 @@ from cloudless.ctl.output import table
 from cloudless.ctl.output.progress import Progress
 from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.ctl.resources.replica import lookup
+from cloudless.ctl.resources.volume import wait as volume_wait
+from cloudless.ctl.resources.volume.resource import VOLUME
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound, Unavailable
 from cloudless.flow import Receipts, Window
 
@@ -30,8 +32,9 @@ STREAM: Final = "-"
 _MODE: Final = 0o777  # of files that come from elsewhere: no set-user-id
 _EXIT_INCOMPLETE: Final = 1
 _LAST_READ_S: Final = 2.0
+_CREATION_MS: Final = 60_000
 
-Place = tuple[str, str]  # what replica, which path there
+Place = tuple[str, str]  # what replica or volume, which path there
 
 
 def remote(text: str) -> Place | None:
@@ -45,11 +48,20 @@ def remote(text: str) -> Place | None:
     return word, path
 
 
-def upload(app: App, source: str, to: Place, *, container: str) -> int:
-    """Returns the exit code. Raises CloudlessError."""
+def volume_name(word: str) -> str:
+    """NAME of `volume/NAME`; empty for any other word."""
+    kind, _, name = word.partition("/")
+    return name if kind.lower() in (VOLUME.singular, VOLUME.plural, *VOLUME.short) else ""
+
+
+def upload(
+    app: App, source: str, to: Place, *, container: str = "", keep_owners: bool = False, namespace: str = ""
+) -> int:
+    """`keep_owners` and `namespace` (empty: the app's) concern a volume. Returns the exit code. Raises
+    CloudlessError."""
     with contextlib.ExitStack() as stack:
         meter = _Meter(stack.enter_context(Progress(app)), "sent")
-        packer = Packer()
+        packer = Packer(owners=keep_owners)
         if source == STREAM:
             if sys.stdin.isatty():
                 raise usage("cannot read a tar stream from a terminal")
@@ -61,7 +73,9 @@ def upload(app: App, source: str, to: Place, *, container: str) -> int:
             meter.total = _size(Path(source))
             name = Path(source).resolve().name or "root"
             pieces = packer.stream(descriptor, name, contents=contents)
-        report = _Call(app, to, container, upload=True, contents=contents).send(pieces, meter.add)
+        start = _start(app, to, container, namespace, upload=True, contents=contents)
+        start.keep_owners = bool(start.volume) and (keep_owners or source == STREAM)
+        report = _Call(app, start).send(pieces, meter.add)
     return _told(app, report.files, [*packer.report.left_out, *report.left_out],
                  packer.report.left_out_count + report.left_out_count)  # fmt: skip
 
@@ -86,7 +100,7 @@ def download(app: App, source: Place, to: str, *, container: str) -> int:
             unpacker = Unpacker(base, rename=rename, only=name, mode_mask=_MODE, inward=True)
             stack.callback(unpacker.abandon)
             sink, finish = unpacker.feed, unpacker.finish
-        call = _Call(app, (word, path), container, upload=False, contents=contents)
+        call = _Call(app, _start(app, (word, path), container, "", upload=False, contents=contents))
         try:
             report = call.receive(sink, meter.add)
             own = finish()
@@ -102,21 +116,26 @@ def download(app: App, source: Place, to: str, *, container: str) -> int:
     return _told(app, files, [*report.left_out, *own.left_out], report.left_out_count + own.left_out_count)
 
 
+def _start(app: App, place: Place, container: str, namespace: str, *, upload: bool, contents: bool) -> Any:
+    word, path = place
+    start = control_pb2.CopyStart(container=container, path=path, upload=upload, contents=contents)
+    if name := volume_name(word):
+        if container:
+            raise usage("a volume has no containers", "leave out --container")
+        start.namespace, start.volume = namespace or app.namespace, name
+        volume_wait.created(app, start.namespace, name, timeout_ms=_CREATION_MS)
+    else:
+        replica = lookup.one(app, word, verb="cp")
+        start.namespace, start.replica_id = replica.namespace, replica.id
+    return start
+
+
 class _Call:
     """One copy's call. What is packed waits here in at most a few pieces."""
 
-    def __init__(self, app: App, place: Place, container: str, *, upload: bool, contents: bool) -> None:
-        word, path = place
+    def __init__(self, app: App, start: Any) -> None:
         self._app = app
-        replica = lookup.one(app, word, verb="cp")
-        self._start = control_pb2.CopyStart(
-            namespace=replica.namespace,
-            replica_id=replica.id,
-            container=container,
-            path=path,
-            upload=upload,
-            contents=contents,
-        )
+        self._start = start
 
     def send(self, pieces: Iterator[bytes], told: Callable[[int], None]) -> Any:
         """The node's report; `told` hears of bytes that it took. What packing raises is raised here."""

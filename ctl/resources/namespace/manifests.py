@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -29,14 +29,18 @@ def told(app: App, manifests: Iterable[NamespaceManifest]) -> None:
         app.note(line + ("; its labels and annotations are not kept" if more else ""))
 
 
-def ended(app: App, manifests: Sequence[NamespaceManifest]) -> int:
+def ended(app: App, manifests: Sequence[NamespaceManifest], *, kept: Collection[tuple[str, str]] = ()) -> int:
     """Says of each whether it is gone, after what the same files name was deleted. Kubernetes would delete all that is
-    in it as well: here that stays, and is named. The exit code: 0 where nothing is left."""
+    in it as well: here that stays, and is named. The exit code: 0 where nothing is left but what was `kept` on
+    purpose, as (namespace, TYPE/NAME)."""
     code = 0
     for name in dict.fromkeys(each.metadata.name for each in manifests):
         left = _left(app, name)
         if not left:
             app.note(f"namespace/{name} no longer exists: it is empty")
+            continue
+        if all((name, each) in kept for each in left):
+            app.note(f"namespace/{name} remains, because it holds {', '.join(left[:_NAMED])}")
             continue
         named = left[:_NAMED]
         more = f" and {len(left) - _NAMED} more" if len(left) > _NAMED else ""

@@ -1,0 +1,80 @@
+"""Decides which volumes a `delete` destroys. Only a volume's own name, or an explicit flag, destroys its data."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
+from cloudless.ctl.resources import Query, Resource, kinds
+from cloudless.ctl.resources.cells import rough_bytes
+from cloudless.ctl.resources.volume.resource import VOLUME, holds_data, uses, workloads_in
+from cloudless.errors import CloudlessError
+
+Target = tuple[Resource, str, str]  # type, namespace, name
+_NAMED: Final = 10
+
+
+@dataclass
+class Deletion:
+    others: list[Target]
+    volumes: list[Target] = field(default_factory=list)  # deleted after the others, which may be using them
+    kept: list[Any] = field(default_factory=list)
+    records: dict[Target, Any] = field(default_factory=dict)
+
+    def destroyed(self, target: Target) -> Iterator[str]:
+        """What to tell the user about a volume that was deleted."""
+        if (volume := self.records.get(target)) is not None and holds_data(volume):
+            yield f"volume/{target[2]}: node {volume.status.node_id} destroys its data ({_used(volume)})"
+
+    def kept_notes(self) -> Iterator[str]:
+        for namespace in sorted({volume.metadata.namespace for volume in self.kept}):
+            names = [volume.metadata.name for volume in self.kept if volume.metadata.namespace == namespace]
+            yield f"{_listed([f'volume/{name}' for name in names])} {'is' if len(names) == 1 else 'are'} kept"
+            yield f"hint: to destroy the data: cloudlessctl -n {namespace} delete volume {' '.join(names[:_NAMED])}"
+
+
+def plan(
+    app: App, targets: Sequence[Target], *, from_files: bool, by_selector: bool, with_volumes: bool, confirmed: bool
+) -> Deletion:
+    """Raises InvalidArgument if a selector matches volumes with data and that is not confirmed."""
+    deletion = Deletion([target for target in targets if target[0].kind is not VOLUME.kind])
+    named = [target for target in targets if target[0].kind is VOLUME.kind]
+    workloads = {(namespace, name) for resource, namespace, name in targets if resource.kind is kinds.WORKLOAD}
+    if with_volumes or not from_files:
+        deletion.volumes += named
+    for namespace in sorted({target[1] for target in named} | {key[0] for key in workloads}):
+        try:
+            present, _ = VOLUME.items(app, Query(namespace))
+            going = workloads_in(app, namespace) if present and workloads else []
+        except CloudlessError:
+            if with_volumes or (named and by_selector):
+                raise
+            continue  # only a note depends on it, and an older coordinator has no volumes
+        going = [each for each in going if (namespace, each.metadata.name) in workloads]
+        for volume in (each for each in present if not each.deleting):
+            name = volume.metadata.name
+            target = (VOLUME, namespace, name)
+            deletion.records[target] = volume
+            if target in deletion.volumes:
+                continue
+            # A volume that the files use but do not declare belongs to someone else, as an external one in Compose.
+            if with_volumes and any(uses(each, name, per_replica_only=from_files) for each in going):
+                deletion.volumes.append(target)
+            elif target in named or any(uses(each, name) for each in going):
+                deletion.kept.append(volume)
+    at_stake = [volume for target in named if (volume := deletion.records.get(target)) and holds_data(volume)]
+    if by_selector and at_stake and not (confirmed or with_volumes):
+        listed = _listed([f"volume/{volume.metadata.name} ({_used(volume)})" for volume in at_stake])
+        raise usage(f"nothing was deleted: this would destroy the data of {listed}", "add --yes to confirm")
+    return deletion
+
+
+def _used(volume: Any) -> str:
+    return f"{rough_bytes(volume.status.used_bytes)} used"
+
+
+def _listed(names: Sequence[str]) -> str:
+    return ", ".join(names[:_NAMED]) + (f" and {len(names) - _NAMED} more" if len(names) > _NAMED else "")
