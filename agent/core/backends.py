@@ -7,15 +7,19 @@ import math
 from collections import Counter
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from cloudless.agent.core.locality import Distance, closest
 from cloudless.agent.core.weighted_round_robin import turns
-from cloudless.core.service import CatalogueService, ServiceEndpoint, SessionAffinity
+from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort, SessionAffinity
 from cloudless.core.spec import Protocol
 
-Key: TypeAlias = tuple[str, str, int]  # virtual IP, tcp or udp, port
-Entrance: TypeAlias = tuple[str, int]  # a port of the node itself: tcp or udp, number
+Key: TypeAlias = tuple[str, str, int]  # virtual IP, tcp or udp, port; see also ANY and NODE
+# A port of the node itself: tcp or udp, number, and its address if it is not open on all.
+Entrance: TypeAlias = tuple[str, int] | tuple[str, int, str]
+
+ANY: Final = "any"  # as a key's protocol, with port 0: everything that no other key of the virtual IP matches
+NODE: Final = "node:"  # begins the key of a node port with backends of its own; its address follows, if it has one
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,11 +44,17 @@ def backends_of(
         if not service.virtual_ip:
             continue
         sticky = service.session_affinity is SessionAffinity.CLIENT_IP
-        for at, port in enumerate(service.ports):
+        for at, (port, node_port) in enumerate(zip(service.ports, service.node_ports(), strict=True)):
             if targets := targets_of(service, at, distance):
-                protocol = (port.protocol or Protocol.TCP).value.lower()
-                node_port = port.node_port if (protocol, port.node_port) in entrances else 0
-                found[service.virtual_ip, protocol, port.port] = Backends(targets, sticky, node_port)
+                protocol = _protocol(port)
+                opened = node_port if _entrance(port, node_port) in entrances else 0
+                apart = port.node_only or bool(port.node_address)
+                if not port.node_only:
+                    found[service.virtual_ip, protocol, port.port] = Backends(targets, sticky, 0 if apart else opened)
+                if apart and opened:
+                    found[NODE + port.node_address, protocol, opened] = Backends(targets, sticky, opened)
+        if service.all_ports and (targets := targets_of(service, None, distance)):
+            found[service.virtual_ip, ANY, 0] = Backends(targets, sticky)
     return found
 
 
@@ -63,30 +73,49 @@ def within(services: Iterable[CatalogueService], inside: Callable[[str], bool]) 
     return found
 
 
-def targets_of(service: CatalogueService, at: int, distance: Distance) -> tuple[tuple[str, int], ...]:
-    """Where the connections to the port at this place of a service go, as of `Backends`."""
-    serving = [each for each in service.endpoints if each.ports[at]]
+def targets_of(service: CatalogueService, at: int | None, distance: Distance) -> tuple[tuple[str, int], ...]:
+    """Where the connections to the port at this place of a service go, as of `Backends`. None stands for the unlisted
+    ports, whose targets have port 0."""
+    serving = [each for each in service.endpoints if at is None or each.ports[at]]
+    if service.publish_not_ready:
+        # So that a rolling update sends nothing to a replica that is still starting.
+        ready = {each.backend for each in serving if not each.not_ready}
+        serving = [each for each in serving if not each.not_ready or each.backend not in ready]
     if service.prefer_close:
         serving = closest(serving, distance)
     if service.weights:
         return turns(_shares(serving, service.weights, at))
-    return tuple((each.address, each.ports[at]) for each in serving)
+    return tuple(_target(each, at) for each in serving)
 
 
-def _shares(serving: Iterable[ServiceEndpoint], weights: Sequence[int], at: int) -> Mapping[tuple[str, int], int]:
+def _target(endpoint: ServiceEndpoint, at: int | None) -> tuple[str, int]:
+    return endpoint.address, 0 if at is None else endpoint.ports[at]
+
+
+def _shares(
+    serving: Iterable[ServiceEndpoint], weights: Sequence[int], at: int | None
+) -> Mapping[tuple[str, int], int]:
     """What each replica gets of what comes to a port: an equal part of its backend's weight."""
     serving = [each for each in serving if each.backend < len(weights)]
     beside = Counter(each.backend for each in serving)
     whole = math.lcm(*beside.values())
-    return {(each.address, each.ports[at]): weights[each.backend] * whole // beside[each.backend] for each in serving}
+    return {_target(each, at): weights[each.backend] * whole // beside[each.backend] for each in serving}
 
 
 def entrances_on(node_id: str, services: Iterable[CatalogueService]) -> frozenset[Entrance]:
     """The ports that services want of this node."""
     return frozenset(
-        ((port.protocol or Protocol.TCP).value.lower(), port.node_port)
+        _entrance(port, node_port)
         for service in services
         if service.virtual_ip and (not service.entrances or node_id in service.entrances)
-        for port in service.ports
-        if port.node_port
+        for port, node_port in zip(service.ports, service.node_ports(), strict=True)
+        if node_port
     )
+
+
+def _entrance(port: ServicePort, number: int) -> Entrance:
+    return (_protocol(port), number, port.node_address) if port.node_address else (_protocol(port), number)
+
+
+def _protocol(port: ServicePort) -> str:
+    return (port.protocol or Protocol.TCP).value.lower()

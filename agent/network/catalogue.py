@@ -18,6 +18,7 @@ from google.protobuf.message import DecodeError
 from cloudless.agent.state.journal import frame, unframe
 from cloudless.api.v1 import service_pb2, session_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
+from cloudless.core.host_names import parse_address
 from cloudless.core.labels import is_dns_label
 from cloudless.core.service import EVERYBODY, CatalogueNode, CatalogueService, is_reachable
 from cloudless.errors import Corrupt
@@ -112,6 +113,9 @@ class CatalogueCopy:
 def _reachable(service: CatalogueService) -> CatalogueService:
     """The service with what is an address, or a namespace: the coordinators see to that, and here it becomes firewall
     rules."""
+    if any(port.node_address and parse_address(port.node_address) is None for port in service.ports):
+        closed = (dataclasses.replace(port, node_port=0) if port.node_address else port for port in service.ports)
+        service = dataclasses.replace(service, ports=tuple(closed), bound_node_ports=())
     return dataclasses.replace(
         service,
         virtual_ip=service.virtual_ip if is_reachable(service.virtual_ip) else "",

@@ -80,7 +80,7 @@ def elsewhere(
                 f"{endpoint.address} . {(port.protocol or Protocol.TCP).value.lower()} . {target}"
                 for endpoint in service.endpoints
                 for port, target in zip(service.ports, endpoint.ports, strict=False)
-                if target
+                if target and not port.node_only
             )
     return Elsewhere(
         replicas={address: name for node in others for address, name in node.replicas.items()} if told else None,

@@ -12,16 +12,18 @@ replies are translated back.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from ipaddress import IPv4Address, IPv4Network
 from types import MappingProxyType
 from typing import Final
 
-from cloudless.agent.core.backends import Backends, Key
+from cloudless.agent.core.backends import ANY, NODE, Backends, Key
 from cloudless.agent.network import nft, ports
 from cloudless.agent.network.addresses import mesh_link
 from cloudless.agent.network.conntrack import Address, End, Flow
 from cloudless.agent.network.families import IPV4, Family, remove_tables
+from cloudless.core.service import WILDCARDS
 from cloudless.errors import CloudlessError
 
 # Of all tables alike, so that a client keeps its replica when the table is written again.
@@ -29,7 +31,7 @@ _HASH_SEED: Final = "0xc10d1e55"
 
 
 def of_datagrams(backends: Mapping[Key, Backends]) -> dict[Key, Backends]:
-    return {key: each for key, each in backends.items() if key[1] == "udp"}
+    return {key: each for key, each in backends.items() if key[1] in ("udp", ANY)}
 
 
 def misled(
@@ -44,19 +46,17 @@ def misled(
     leads: dict[End, frozenset[IPv4Address]] = {
         (IPv4Address(address), port): frozenset(IPv4Address(target) for target, _ in each.targets)
         for (address, _, port), each in of_datagrams(backends).items()
+        if not address.startswith(NODE)
     }
-    entered = {
-        each.node_port: frozenset(IPv4Address(target) for target, _ in each.targets)
-        for each in (*of_datagrams(before).values(), *of_datagrams(backends).values())
-        if each.node_port
-    }
-    closed = entered.keys() - {each.node_port for each in of_datagrams(backends).values()}
-    entered |= dict.fromkeys(closed, frozenset())
+    entered = {each.node_port: set[IPv4Address]() for each in of_datagrams(before).values() if each.node_port}
+    for each in of_datagrams(backends).values():
+        if each.node_port:
+            entered.setdefault(each.node_port, set()).update(IPv4Address(target) for target, _ in each.targets)
 
     def is_misled(flow: Flow) -> bool:
         address, port = flow.sent_to
         if address in network:
-            return flow.answered_from not in leads.get(flow.sent_to, ())
+            return flow.answered_from not in leads.get(flow.sent_to, leads.get((address, 0), ()))
         if port not in entered or flow.answered_from in entered[port]:
             return False
         if flow.answered_from == address:  # it was led nowhere: this host itself got it, or somebody else's server does
@@ -84,10 +84,16 @@ def ruleset(
     chains = [
         f"  chain {_chain(key)} {{\n    {_rule(family, key, each)}\n  }}" for key, each in sorted(backends.items())
     ]
-    elements = _content(f"{_element(family, key)} : goto {_chain(key)}" for key in sorted(backends))
-    entrances = _content(_entrance(key, each) for key, each in sorted(backends.items()) if each.node_port)
-    # Not on the loopback, whose addresses lead to no other host.
-    enter = f"fib daddr type local {ip} daddr != {family.loopback} meta l4proto . th dport vmap @entrances"
+    maps: defaultdict[str, list[str]] = defaultdict(list)
+    for key, each in sorted(backends.items()):
+        for name, match in _elements(family, key, each).items():
+            maps[name].append(f"{match} : goto {_chain(key)}")
+    service = "inet_proto . inet_service"
+    end = f"{family.address_type} . {service}"
+    types = {"services": end, "all_ports": family.address_type, "entrances": service, "bound": end}
+    # Only this host may use its loopback addresses, and the kernel cannot forward ::1 at all.
+    enter = f"fib daddr type local {ip} daddr != {family.loopback} jump node_ports"
+    enter_locally = enter if family.embedding else "fib daddr type local jump node_ports"
     # Whoever entered here is answered from here, also by replicas of other nodes.
     leave = f'oifname "{mesh_link(bridge)}" ct status dnat ct original {ip} daddr != {virtual} snat to '
     return "\n".join(
@@ -96,10 +102,14 @@ def ruleset(
             f"delete table {table}",
             f"table {table} {{",
             *chains,
-            f"  map services {{ type {family.address_type} . inet_proto . inet_service : verdict{elements}; }}",
-            f"  map entrances {{ type inet_proto . inet_service : verdict{entrances}; }}",
+            *(f"  map {name} {{ type {kind} : verdict{_content(maps[name])}; }}" for name, kind in types.items()),
             "  chain balance {",
             f"    {ip} daddr . meta l4proto . th dport vmap @services",
+            f"    {ip} daddr vmap @all_ports",
+            "  }",
+            "  chain node_ports {",
+            f"    {ip} daddr . meta l4proto . th dport vmap @bound",
+            "    meta l4proto . th dport vmap @entrances",
             "  }",
             "  chain incoming {",
             "    type nat hook prerouting priority dstnat;",
@@ -109,7 +119,7 @@ def ruleset(
             "  chain local {",
             "    type nat hook output priority -100;",
             "    jump balance",
-            f"    {enter}",
+            f"    {enter_locally}",
             "  }",
             "  chain leaving {",
             "    type nat hook postrouting priority srcnat;",
@@ -142,37 +152,44 @@ def changes(
 
 def _changes(name: str, family: Family, before: Mapping[Key, Backends], after: Mapping[Key, Backends]) -> Iterator[str]:
     table = f"{family.name} {name}"
-    for key, backends in sorted(before.items()):
-        if backends.node_port and (key not in after or after[key].node_port != backends.node_port):
-            yield f"delete element {table} entrances {{ {_entrance(key, backends)} }}"
-    for key in sorted(before.keys() - after.keys()):
-        yield f"delete element {table} services {{ {_element(family, key)} }}"
-        yield f"delete chain {table} {_chain(key)}"
-    for key, backends in sorted(after.items()):
-        known = before.get(key)
-        if known == backends:
-            continue
+    changed = sorted(key for key in before.keys() | after.keys() if before.get(key) != after.get(key))
+    old = {key: _elements(family, key, before[key]) if key in before else {} for key in changed}
+    new = {key: _elements(family, key, after[key]) if key in after else {} for key in changed}
+    for key in changed:
+        for map_name, match in old[key].items():
+            if new[key].get(map_name) != match:
+                verdict = "" if map_name == "services" else f" : goto {_chain(key)}"
+                yield f"delete element {table} {map_name} {{ {match}{verdict} }}"
+        if key not in after:
+            yield f"delete chain {table} {_chain(key)}"
+    for key in (key for key in changed if key in after):
         chain = _chain(key)
-        yield f"{'add' if known is None else 'flush'} chain {table} {chain}"
-        yield f"add rule {table} {chain} {_rule(family, key, backends)}"
-        if known is None:
-            yield f"add element {table} services {{ {_element(family, key)} : goto {chain} }}"
-        if backends.node_port and (known is None or known.node_port != backends.node_port):
-            yield f"add element {table} entrances {{ {_entrance(key, backends)} }}"
+        yield f"{'flush' if key in before else 'add'} chain {table} {chain}"
+        yield f"add rule {table} {chain} {_rule(family, key, after[key])}"
+        for map_name, match in new[key].items():
+            if old[key].get(map_name) != match:
+                yield f"add element {table} {map_name} {{ {match} : goto {chain} }}"
 
 
 def _chain(key: Key) -> str:
     address, protocol, port = key
-    return f"{protocol}_{address.replace('.', '_')}_{port}"
+    return f"{protocol}_{address.replace('.', '_').replace(':', '-')}_{port}"
 
 
-def _element(family: Family, key: Key) -> str:
+def _elements(family: Family, key: Key, backends: Backends) -> dict[str, str]:
+    """The keys that lead to a chain, by the name of their map."""
     address, protocol, port = key
-    return f"{family.address(address)} . {protocol} . {port}"
-
-
-def _entrance(key: Key, backends: Backends) -> str:
-    return f"{key[1]} . {backends.node_port} : goto {_chain(key)}"
+    if protocol == ANY:
+        return {"all_ports": family.address(address)}
+    if not address.startswith(NODE):
+        entrance = {"entrances": f"{protocol} . {backends.node_port}"} if backends.node_port else {}
+        return entrance | {"services": f"{family.address(address)} . {protocol} . {port}"}
+    address = address.removeprefix(NODE)
+    if address and not family.own([address]):
+        return {}
+    if not address or address in WILDCARDS:
+        return {"entrances": f"{protocol} . {port}"}
+    return {"bound": f"{address} . {protocol} . {port}"}
 
 
 def _content(elements: Iterable[str]) -> str:
@@ -182,6 +199,8 @@ def _content(elements: Iterable[str]) -> str:
 
 def _rule(family: Family, key: Key, backends: Backends) -> str:
     protocol, targets = key[1], backends.targets
+    if len(targets) == 1 and protocol == ANY:
+        return f"dnat to {family.address(targets[0][0])}"
     if len(targets) == 1:
         return f"meta l4proto {protocol} dnat to {family.end(*targets[0])}"
     pick = (
@@ -189,6 +208,9 @@ def _rule(family: Family, key: Key, backends: Backends) -> str:
         if backends.sticky
         else f"numgen inc mod {len(targets)}"
     )
+    if protocol == ANY:
+        listed = ", ".join(f"{index} : {family.address(address)}" for index, (address, _) in enumerate(targets))
+        return f"dnat to {pick} map {{ {listed} }}"
     listed = ", ".join(f"{index} : {family.address(address)} . {port}" for index, (address, port) in enumerate(targets))
     return f"meta l4proto {protocol} dnat {family.name} addr . port to {pick} map {{ {listed} }}"
 

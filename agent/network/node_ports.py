@@ -29,12 +29,13 @@ class Entrances:
         for gone in self._held.keys() - wanted:
             self._held.pop(gone).close()
         refused = set()
-        for protocol, port in sorted(wanted - self._held.keys()):
+        for entrance in sorted(wanted - self._held.keys()):
             try:
-                self._held[protocol, port] = ports.bind(protocol, port)
+                self._held[entrance] = ports.bind(*entrance)
             except OSError as error:
-                refused.add((protocol, port))
-                if (protocol, port) not in self._refused:
+                refused.add(entrance)
+                if entrance not in self._refused:
+                    protocol, port = entrance[:2]
                     remedy = "stop the program that uses the port, or choose another nodePort"
                     log.warning(
                         "services.node_port_in_use", port=port, protocol=protocol, cause=error.strerror, remedy=remedy

@@ -2,7 +2,7 @@
 
 Each agent has one table, named after its bridge and replaced in one transaction. A host port is reachable from other
 machines, from replicas including the target itself (hairpin), and from this host at any of its addresses. That includes
-127.0.0.1, so the bridge has route_localnet set, and packets from the bridge to 127.0.0.0/8 are dropped.
+127.0.0.1, so the bridge and the overlay's link have route_localnet set, and their packets to 127.0.0.0/8 are dropped.
 
 Replicas of one workload may share a host port; new connections go round-robin to those that serve. A replica that stops
 serving keeps its existing connections, which the kernel tracks, and gets no new ones.
@@ -27,6 +27,7 @@ from cloudless.core.spec import Protocol
 from cloudless.datagrams import has_ipv6
 from cloudless.errors import CloudlessError, FailedPrecondition
 
+IP_FREEBIND = 15
 _SOCKETS = {Protocol.TCP: socket.SOCK_STREAM, Protocol.UDP: socket.SOCK_DGRAM}
 
 
@@ -126,6 +127,7 @@ def ruleset(
             "  chain guard {",
             "    type filter hook prerouting priority raw;",
             f'    iifname "{bridge}" {ip} daddr {family.loopback} drop',
+            f'    iifname "{mesh_link(bridge)}" {ip} daddr {family.loopback} drop',
             *strangers,
             "  }",
             *line,
@@ -277,14 +279,18 @@ def remove_table(bridge: str) -> None:
     remove_tables(table_name(bridge))
 
 
-def bind(protocol: str, port: int) -> socket.socket:
-    """Holds a port of this host (tcp or udp) without listening. Raises OSError."""
-    family, every = (socket.AF_INET6, "::") if has_ipv6() else (socket.AF_INET, "0.0.0.0")  # noqa: S104
+def bind(protocol: str, port: int, address: str = "") -> socket.socket:
+    """Holds a port of this host (tcp or udp) without listening: on every address, or on one that the host need not have
+    yet. Raises OSError."""
+    bound = address or ("::" if has_ipv6() else "0.0.0.0")  # noqa: S104
+    family = socket.AF_INET6 if ":" in bound else socket.AF_INET
     held = socket.socket(family, _SOCKETS[Protocol(protocol.upper())] | socket.SOCK_CLOEXEC)
     try:
         if family == socket.AF_INET6:
-            held.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
-        held.bind((every, port))
+            held.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, int(bool(address)))
+        if address:
+            held.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, 1)
+        held.bind((bound, port))
     except OSError:
         held.close()
         raise

@@ -37,7 +37,7 @@ from cloudless.api.v1.session_pb2 import EgressDenial
 from cloudless.core.model import ReplicaPhase
 from cloudless.core.overlay.embedded import Embedding
 from cloudless.core.overlay.subnets import merged
-from cloudless.core.service import CatalogueService, ServiceEndpoint, is_reachable
+from cloudless.core.service import UNREADY_PHASES, CatalogueService, ServiceEndpoint, is_reachable
 from cloudless.errors import CloudlessError
 
 log = structlog.get_logger(__name__)
@@ -211,7 +211,10 @@ class ServiceNetwork:
     def _as_seen(self, service: CatalogueService, reports: ReportBook | None) -> CatalogueService:
         if reports is None or all(each.node_id != self._node_id for each in service.endpoints):
             return service
-        found = (each if each.node_id != self._node_id else _present(each, reports) for each in service.endpoints)
+        found = (
+            each if each.node_id != self._node_id else _present(each, reports, not_ready=service.publish_not_ready)
+            for each in service.endpoints
+        )
         return dataclasses.replace(service, endpoints=tuple(each for each in found if each is not None))
 
     def _backends(self, services: Collection[CatalogueService]) -> list[Mapping[Key, Backends]]:
@@ -279,9 +282,12 @@ class ServiceNetwork:
                     kernel.add_link_route(link.index, ip_network(family.address(network)))
 
 
-def _present(endpoint: ServiceEndpoint, reports: ReportBook) -> ServiceEndpoint | None:
-    """An endpoint on this node as the node knows it; None: it is not ready."""
+def _present(endpoint: ServiceEndpoint, reports: ReportBook, *, not_ready: bool) -> ServiceEndpoint | None:
+    """An endpoint on this node as the node knows it; None: it does not serve. `not_ready`: it need not be ready."""
     said = reports.get(endpoint.replica_id)
-    if said is None or said.gone or said.status.phase is not ReplicaPhase.READY:
+    if said is None or said.gone or not is_reachable(said.status.address):
         return None
-    return dataclasses.replace(endpoint, address=said.status.address) if is_reachable(said.status.address) else None
+    ready = said.status.phase is ReplicaPhase.READY
+    if not ready and not (not_ready and said.status.phase in UNREADY_PHASES):
+        return None
+    return dataclasses.replace(endpoint, address=said.status.address, not_ready=not ready)

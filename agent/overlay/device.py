@@ -12,6 +12,7 @@ import os
 import struct
 from collections.abc import Iterable, Iterator
 from ipaddress import IPv4Address, IPv4Network, ip_address, ip_network
+from pathlib import Path
 from typing import Final
 
 from cloudless.agent.network.addresses import LINK_GROUP
@@ -63,6 +64,9 @@ class Tun:
                 kernel.set_mtu(link.index, mtu)
                 kernel.set_group(link.index, LINK_GROUP)
                 kernel.set_up(link.index)
+            # Node ports on 127.0.0.1 lead to other nodes too. The mesh delivers only packets for this node's subnets.
+            with contextlib.suppress(OSError):
+                Path(f"/proc/sys/net/ipv4/conf/{name}/route_localnet").write_text("1")
         except OSError as error:
             os.close(self._file)
             raise _unavailable(error) from None

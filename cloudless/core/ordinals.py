@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from cloudless.core.model import Replica
+
+ORDINAL_LABELS: Final = ("statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod-index")
 
 
 def ordinal_name(workload: str, ordinal: int) -> str:
@@ -17,3 +21,10 @@ def replica_name(replica: Replica) -> str:
 def replica_volume_name(*, volume: str, workload: str, ordinal: int) -> str:
     """The name of the Volume that a `perReplica` template creates, as Kubernetes names the claims of a StatefulSet."""
     return f"{volume}-{ordinal_name(workload, ordinal)}"
+
+
+def ordinal_labels(replica: Replica) -> dict[str, str]:
+    """The labels that Kubernetes gives to the Pods of a StatefulSet; none for a replica without an ordinal."""
+    if replica.ordinal is None:
+        return {}
+    return dict(zip(ORDINAL_LABELS, (replica_name(replica), str(replica.ordinal)), strict=True))

@@ -6,18 +6,22 @@ The classes mirror `proto/cloudless/api/v1/service.proto` field for field. docs/
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from enum import StrEnum
 from ipaddress import IPv4Address
 from typing import Final
 
 from cloudless.core.fields import quantity
+from cloudless.core.model import ReplicaPhase
 from cloudless.core.quick import quick_frozen
-from cloudless.core.spec import Metadata, Protocol
+from cloudless.core.spec import ContainerPort, Metadata, Protocol
 
 DOMAIN: Final = "svc.cloudless"  # a service is NAME.NAMESPACE.svc.cloudless
+KUBERNETES_DOMAIN: Final = "svc.cluster.local"  # has the same names
 EVERYBODY: Final = "*"  # in `allow_from`
 IPV4, IPV6 = IP_FAMILIES = "IPv4", "IPv6"
+# A replica in one of these phases is an endpoint of a service with `publish_not_ready`, once it has an address.
+UNREADY_PHASES: Final = frozenset({ReplicaPhase.PREPARING, ReplicaPhase.STARTING, ReplicaPhase.RUNNING})
 WILDCARDS: Final = ("0.0.0.0", "::")  # noqa: S104 (values of `node_address`)
 
 
@@ -109,6 +113,13 @@ class ServiceSpec:
     def has_virtual_ip(self) -> bool:
         return not self.headless and not self.external_name
 
+    @property
+    def needs_schema_14(self) -> bool:
+        """Whether it has a field that an older coordinator would drop."""
+        if self.aliases or self.all_ports or self.publish_not_ready or self.external_name:
+            return True
+        return any(port.auto_node_port or port.node_address or port.node_only for port in self.ports)
+
 
 @quick_frozen
 class Service:
@@ -120,6 +131,15 @@ class Service:
     revision: int = 0
     created_at_ms: int = 0
     updated_at_ms: int = 0
+    node_ports: tuple[int, ...] = ()  # in effect, for each port of the spec; empty unless one is allocated
+
+    @property
+    def ports(self) -> tuple[ServicePort, ...]:
+        """The ports of the spec, with the node ports that are in effect."""
+        if not self.node_ports:
+            return self.spec.ports
+        pairs = zip(self.spec.ports, self.node_ports, strict=True)
+        return tuple(dataclasses.replace(port, node_port=number) for port, number in pairs)
 
 
 @quick_frozen
@@ -133,6 +153,8 @@ class ServiceEndpoint:
     address: str = ""
     ports: tuple[int, ...] = ()
     backend: int = 0
+    hostname: str = ""  # its DNS name below the service's, besides the replica's id
+    not_ready: bool = False  # listed only because of `publish_not_ready`
 
 
 @quick_frozen
@@ -151,17 +173,39 @@ class CatalogueService:
     prefer_close: bool = False
     entrances: tuple[str, ...] = ()
     ip_families: tuple[str, ...] = ()
+    aliases: tuple[str, ...] = ()  # in lower case
+    all_ports: bool = False
+    publish_not_ready: bool = False
+    external_name: str = ""
+    # For each port, its node port if it has a `node_address`. Older agents would open a `node_port` on every address.
+    bound_node_ports: tuple[int, ...] = ()
 
     @property
     def key(self) -> tuple[str, str]:
         return self.namespace, self.name
 
+    def node_ports(self) -> Iterator[int]:
+        """For each port; 0: it has none."""
+        bound = self.bound_node_ports
+        return (port.node_port or (bound[at] if at < len(bound) else 0) for at, port in enumerate(self.ports))
+
     def shows(self, endpoint: ServiceEndpoint, port: int) -> bool:
         """Whether a TCP port of this endpoint is one that the service leads to."""
         return port > 0 and any(
-            target == port and (each.protocol or Protocol.TCP) is Protocol.TCP
+            target == port and not each.node_only and (each.protocol or Protocol.TCP) is Protocol.TCP
             for each, target in zip(self.ports, endpoint.ports, strict=False)
         )
+
+
+@quick_frozen
+class CatalogueReplica:
+    """A replica as network policies select it. It has only the labels and named ports that a policy refers to."""
+
+    id: str = ""
+    namespace: str = ""
+    address: str = ""  # empty: it has none yet
+    labels: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    ports: tuple[ContainerPort, ...] = ()
 
 
 @quick_frozen
@@ -174,3 +218,4 @@ class CatalogueNode:
     replicas: Mapping[str, str] = dataclasses.field(default_factory=dict)
     region: str = ""
     zone: str = ""
+    members: tuple[CatalogueReplica, ...] = ()  # empty while the fabric has no network policies

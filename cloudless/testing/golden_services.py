@@ -53,3 +53,12 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     moving = _spec(workload="", backends=beyond, ports=numbered)
     yield alice, PutService(Metadata("moving", "other"), moving, 0, "10.192.0.0/28")  # 22
     yield alice, PutService(Metadata("both", "other"), _spec(ip_families=("IPv4", "IPv6")), 0, "10.192.0.0/28")  # 23
+    automatic = (
+        ServicePort("http", 80, "80", Protocol.TCP, 3080, auto_node_port=True),  # taken by entry 19
+        ServicePort("", 80, "80", Protocol.TCP, 8080, node_address="127.0.0.1", node_only=True),
+    )
+    shop = _spec(ports=automatic, aliases=("My_Shop",), all_ports=True, publish_not_ready=True)
+    yield alice, PutService(Metadata("shop", "other"), shop, 0, "10.192.0.0/28")  # 24: node port 30000
+    yield alice, PutService(Metadata("shop", "other"), shop, None, "10.192.0.0/28")  # 25: as it is
+    alias = _spec(workload="", ports=(), external_name="db.example.com")
+    yield alice, PutService(Metadata("alias", "other"), alias, 0, "10.192.0.0/28")  # 26: no virtual IP

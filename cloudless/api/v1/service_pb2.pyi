@@ -103,23 +103,27 @@ class ServiceSpec(_message.Message):
     def __init__(self, selector: _Optional[_Mapping[str, str]] = ..., workload: _Optional[str] = ..., ports: _Optional[_Iterable[_Union[ServicePort, _Mapping]]] = ..., session_affinity: _Optional[_Union[SessionAffinity, str]] = ..., headless: bool = ..., allow_from: _Optional[_Iterable[str]] = ..., backends: _Optional[_Iterable[_Union[ServiceBackend, _Mapping]]] = ..., prefer_close: bool = ..., node_selector: _Optional[_Mapping[str, str]] = ..., ip_families: _Optional[_Iterable[str]] = ..., aliases: _Optional[_Iterable[str]] = ..., all_ports: bool = ..., publish_not_ready: bool = ..., external_name: _Optional[str] = ...) -> None: ...
 
 class ServiceEndpoint(_message.Message):
-    __slots__ = ("replica_id", "node_id", "zone", "address", "ports", "backend")
+    __slots__ = ("replica_id", "node_id", "zone", "address", "ports", "backend", "hostname", "not_ready")
     REPLICA_ID_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     ZONE_FIELD_NUMBER: _ClassVar[int]
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
     PORTS_FIELD_NUMBER: _ClassVar[int]
     BACKEND_FIELD_NUMBER: _ClassVar[int]
+    HOSTNAME_FIELD_NUMBER: _ClassVar[int]
+    NOT_READY_FIELD_NUMBER: _ClassVar[int]
     replica_id: str
     node_id: str
     zone: str
     address: str
     ports: _containers.RepeatedScalarFieldContainer[int]
     backend: int
-    def __init__(self, replica_id: _Optional[str] = ..., node_id: _Optional[str] = ..., zone: _Optional[str] = ..., address: _Optional[str] = ..., ports: _Optional[_Iterable[int]] = ..., backend: _Optional[int] = ...) -> None: ...
+    hostname: str
+    not_ready: bool
+    def __init__(self, replica_id: _Optional[str] = ..., node_id: _Optional[str] = ..., zone: _Optional[str] = ..., address: _Optional[str] = ..., ports: _Optional[_Iterable[int]] = ..., backend: _Optional[int] = ..., hostname: _Optional[str] = ..., not_ready: bool = ...) -> None: ...
 
 class Service(_message.Message):
-    __slots__ = ("metadata", "spec", "virtual_ip", "revision", "created_at_ms", "updated_at_ms", "endpoints")
+    __slots__ = ("metadata", "spec", "virtual_ip", "revision", "created_at_ms", "updated_at_ms", "endpoints", "node_ports", "entrances")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     VIRTUAL_IP_FIELD_NUMBER: _ClassVar[int]
@@ -127,6 +131,8 @@ class Service(_message.Message):
     CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     UPDATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     ENDPOINTS_FIELD_NUMBER: _ClassVar[int]
+    NODE_PORTS_FIELD_NUMBER: _ClassVar[int]
+    ENTRANCES_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: ServiceSpec
     virtual_ip: str
@@ -134,10 +140,12 @@ class Service(_message.Message):
     created_at_ms: int
     updated_at_ms: int
     endpoints: _containers.RepeatedCompositeFieldContainer[ServiceEndpoint]
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[ServiceSpec, _Mapping]] = ..., virtual_ip: _Optional[str] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., endpoints: _Optional[_Iterable[_Union[ServiceEndpoint, _Mapping]]] = ...) -> None: ...
+    node_ports: _containers.RepeatedScalarFieldContainer[int]
+    entrances: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[ServiceSpec, _Mapping]] = ..., virtual_ip: _Optional[str] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., endpoints: _Optional[_Iterable[_Union[ServiceEndpoint, _Mapping]]] = ..., node_ports: _Optional[_Iterable[int]] = ..., entrances: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class CatalogueService(_message.Message):
-    __slots__ = ("namespace", "name", "virtual_ip", "ports", "session_affinity", "endpoints", "allow_from", "weights", "prefer_close", "entrances", "ip_families")
+    __slots__ = ("namespace", "name", "virtual_ip", "ports", "session_affinity", "endpoints", "allow_from", "weights", "prefer_close", "entrances", "ip_families", "aliases", "all_ports", "publish_not_ready", "external_name", "bound_node_ports")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     VIRTUAL_IP_FIELD_NUMBER: _ClassVar[int]
@@ -149,6 +157,11 @@ class CatalogueService(_message.Message):
     PREFER_CLOSE_FIELD_NUMBER: _ClassVar[int]
     ENTRANCES_FIELD_NUMBER: _ClassVar[int]
     IP_FAMILIES_FIELD_NUMBER: _ClassVar[int]
+    ALIASES_FIELD_NUMBER: _ClassVar[int]
+    ALL_PORTS_FIELD_NUMBER: _ClassVar[int]
+    PUBLISH_NOT_READY_FIELD_NUMBER: _ClassVar[int]
+    EXTERNAL_NAME_FIELD_NUMBER: _ClassVar[int]
+    BOUND_NODE_PORTS_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     virtual_ip: str
@@ -160,10 +173,36 @@ class CatalogueService(_message.Message):
     prefer_close: bool
     entrances: _containers.RepeatedScalarFieldContainer[str]
     ip_families: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., virtual_ip: _Optional[str] = ..., ports: _Optional[_Iterable[_Union[ServicePort, _Mapping]]] = ..., session_affinity: _Optional[_Union[SessionAffinity, str]] = ..., endpoints: _Optional[_Iterable[_Union[ServiceEndpoint, _Mapping]]] = ..., allow_from: _Optional[_Iterable[str]] = ..., weights: _Optional[_Iterable[int]] = ..., prefer_close: bool = ..., entrances: _Optional[_Iterable[str]] = ..., ip_families: _Optional[_Iterable[str]] = ...) -> None: ...
+    aliases: _containers.RepeatedScalarFieldContainer[str]
+    all_ports: bool
+    publish_not_ready: bool
+    external_name: str
+    bound_node_ports: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., virtual_ip: _Optional[str] = ..., ports: _Optional[_Iterable[_Union[ServicePort, _Mapping]]] = ..., session_affinity: _Optional[_Union[SessionAffinity, str]] = ..., endpoints: _Optional[_Iterable[_Union[ServiceEndpoint, _Mapping]]] = ..., allow_from: _Optional[_Iterable[str]] = ..., weights: _Optional[_Iterable[int]] = ..., prefer_close: bool = ..., entrances: _Optional[_Iterable[str]] = ..., ip_families: _Optional[_Iterable[str]] = ..., aliases: _Optional[_Iterable[str]] = ..., all_ports: bool = ..., publish_not_ready: bool = ..., external_name: _Optional[str] = ..., bound_node_ports: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class CatalogueReplica(_message.Message):
+    __slots__ = ("id", "namespace", "address", "labels", "ports")
+    class LabelsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    ID_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    LABELS_FIELD_NUMBER: _ClassVar[int]
+    PORTS_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    namespace: str
+    address: str
+    labels: _containers.ScalarMap[str, str]
+    ports: _containers.RepeatedCompositeFieldContainer[_spec_pb2.ContainerPort]
+    def __init__(self, id: _Optional[str] = ..., namespace: _Optional[str] = ..., address: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., ports: _Optional[_Iterable[_Union[_spec_pb2.ContainerPort, _Mapping]]] = ...) -> None: ...
 
 class CatalogueNode(_message.Message):
-    __slots__ = ("node_id", "subnets", "replicas", "region", "zone")
+    __slots__ = ("node_id", "subnets", "replicas", "region", "zone", "members")
     class ReplicasEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -176,9 +215,11 @@ class CatalogueNode(_message.Message):
     REPLICAS_FIELD_NUMBER: _ClassVar[int]
     REGION_FIELD_NUMBER: _ClassVar[int]
     ZONE_FIELD_NUMBER: _ClassVar[int]
+    MEMBERS_FIELD_NUMBER: _ClassVar[int]
     node_id: str
     subnets: _containers.RepeatedScalarFieldContainer[str]
     replicas: _containers.ScalarMap[str, str]
     region: str
     zone: str
-    def __init__(self, node_id: _Optional[str] = ..., subnets: _Optional[_Iterable[str]] = ..., replicas: _Optional[_Mapping[str, str]] = ..., region: _Optional[str] = ..., zone: _Optional[str] = ...) -> None: ...
+    members: _containers.RepeatedCompositeFieldContainer[CatalogueReplica]
+    def __init__(self, node_id: _Optional[str] = ..., subnets: _Optional[_Iterable[str]] = ..., replicas: _Optional[_Mapping[str, str]] = ..., region: _Optional[str] = ..., zone: _Optional[str] = ..., members: _Optional[_Iterable[_Union[CatalogueReplica, _Mapping]]] = ...) -> None: ...

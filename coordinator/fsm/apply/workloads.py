@@ -71,7 +71,7 @@ def _check_host_ports(t: Transition, spec: WorkloadSpec) -> None:
     """Services may have ports of the nodes as well."""
     wanted = resources.host_ports_of(spec)
     for (namespace, name), service in sorted(t.state.table(Service).items()) if wanted else ():
-        for port, protocol in sorted(wanted & resources.node_ports_of(service.spec)):
+        for port, protocol in sorted(wanted & resources.node_ports_of(replace(service.spec, ports=service.ports))):
             raise Conflict(
                 f"port {port}/{protocol} of the nodes belongs to service {namespace}/{name}",
                 reason="HostPortInUse",

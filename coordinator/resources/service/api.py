@@ -4,14 +4,14 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import AsyncIterator
 from typing import Any, Final
 
 from cloudless.api.v1 import discovery_pb2, service_pb2
 from cloudless.api.v1.convert import fill, from_proto, to_proto
-from cloudless.coordinator.core.network.endpoints import Selection, endpoints_of, services_touched
+from cloudless.coordinator.core.network.endpoints import Selection, endpoints_of, entrances_of, services_touched
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.workloads import resources
 from cloudless.coordinator.resources.service.state import TABLE, DeleteService, PutService
 from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.access import (
@@ -101,13 +101,22 @@ def _check_node_ports(state: State, metadata: Metadata, spec: ServiceSpec) -> No
     """Ports of the nodes are opened by administrators of the namespace. Others may change the rest of the service."""
     stored = state.table(Service).get((metadata.namespace, metadata.name))
     same_nodes = stored is not None and stored.spec.node_selector == spec.node_selector
-    before = resources.node_ports_of(stored.spec) if stored is not None and same_nodes else frozenset()
-    if resources.node_ports_of(spec) <= before or current().caller.may(Role.ADMIN, metadata.namespace):
+    before = _published(stored.spec) if stored is not None and same_nodes else Counter()
+    if _published(spec) <= before or current().caller.may(Role.ADMIN, metadata.namespace):
         return
     raise PermissionDenied(
         f"opening node ports needs the role admin in namespace {metadata.namespace}",
         reason="RoleRequired",
         remedy="ask an administrator, or leave out nodePort",
+    )
+
+
+def _published(spec: ServiceSpec) -> Counter[tuple[object, ...]]:
+    """The node ports that a spec asks for. An automatic one keeps its number only while `port` stays the same."""
+    return Counter(
+        (port.node_port, port.protocol or "TCP", port.node_address, port.port if port.auto_node_port else 0)
+        for port in spec.ports
+        if port.is_published
     )
 
 
@@ -139,6 +148,7 @@ def _to_proto(state: State, service: Service, selection: Selection | None = None
     message = to_proto(service, service_pb2.Service)
     for endpoint in endpoints_of(state, service, selection):
         fill(endpoint, message.endpoints.add())
+    message.entrances.extend(entrances_of(state, service))
     return message
 
 

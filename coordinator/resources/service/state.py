@@ -12,13 +12,13 @@ from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.preconditions import expect_revision
 from cloudless.coordinator.core.table import Key, Table
 from cloudless.coordinator.core.transition import Transition
-from cloudless.coordinator.core.workloads import resources
+from cloudless.coordinator.resources.service import node_ports
 from cloudless.core.labels import is_dns_label
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.core.service import Service, ServiceSpec
 from cloudless.core.spec import Metadata
-from cloudless.errors import Conflict, InvalidArgument, NotFound, ResourceExhausted
+from cloudless.errors import InvalidArgument, NotFound, ResourceExhausted
 
 SERVICES_MAX: Final = 10_000  # every node knows them all
 
@@ -59,7 +59,7 @@ def put_service(t: Transition, command: PutService) -> ApplyResult:
     expect_revision(before, command.expected_revision, resource=f"service {metadata.namespace}/{metadata.name}")
     if before is not None and before.metadata == metadata and before.spec == spec:
         return t.accepted("unchanged", revision=before.revision)
-    _check_node_ports(t, metadata, spec)
+    allocated = node_ports.allocate(t.state, metadata, spec, before)
     if before is None and len(t.state.table(Service)) >= SERVICES_MAX:
         raise ResourceExhausted(
             f"there are {SERVICES_MAX} services, and no more are kept",
@@ -69,14 +69,13 @@ def put_service(t: Transition, command: PutService) -> ApplyResult:
     virtual_ip = before.virtual_ip if before is not None and spec.has_virtual_ip else ""
     if not virtual_ip and spec.has_virtual_ip:
         virtual_ip = _lowest_free(t, command.network)
-    made = Service(metadata, spec, virtual_ip, created_at_ms=t.now_ms, updated_at_ms=t.now_ms)
+    made = Service(metadata, spec, virtual_ip, created_at_ms=t.now_ms, updated_at_ms=t.now_ms, node_ports=allocated)
     if before is not None:
         made = replace(made, created_at_ms=before.created_at_ms)
     t.put(TABLE, made)
     changed = "created" if before is None else "updated"
-    _tell(
-        t, metadata.namespace, metadata.name, changed, f"{changed}, {f'at {virtual_ip}' if virtual_ip else 'headless'}"
-    )
+    without = f"an alias of {spec.external_name}" if spec.external_name else "headless"
+    _tell(t, metadata.namespace, metadata.name, changed, f"{changed}, {f'at {virtual_ip}' if virtual_ip else without}")
     return t.accepted(changed)
 
 
@@ -109,32 +108,9 @@ def _lowest_free(t: Transition, text: str) -> str:
     )
 
 
-def _check_node_ports(t: Transition, metadata: Metadata, spec: ServiceSpec) -> None:
-    """A port of the nodes belongs to one service, or to workloads."""
-    wanted = resources.node_ports_of(spec)
-    if not wanted:
-        return
-    for key, service in sorted(t.state.table(Service).items()):
-        if key != (metadata.namespace, metadata.name):
-            _refuse_shared(wanted & resources.node_ports_of(service.spec), f"service {key[0]}/{key[1]}")
-    for key, workload in sorted(t.state.workloads.items()):
-        _refuse_shared(wanted & resources.host_ports_of(workload.spec), f"workload {key[0]}/{key[1]}")
-
-
-def _refuse_shared(taken: frozenset[tuple[int, str]], holder: str) -> None:
-    for port, protocol in sorted(taken):
-        raise Conflict(
-            f"port {port}/{protocol} of the nodes belongs to {holder}",
-            reason="NodePortInUse",
-            remedy="choose another nodePort",
-        )
-
-
 def _schema(command: PutService) -> int:
     spec = command.spec
-    if spec.aliases or spec.all_ports or spec.publish_not_ready or spec.external_name:
-        return 14
-    if any(port.auto_node_port or port.node_address or port.node_only for port in spec.ports):
+    if spec.needs_schema_14:
         return 14
     if spec.ip_families:
         return 9

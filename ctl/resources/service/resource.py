@@ -14,6 +14,7 @@ from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.times import age
 from cloudless.ctl.resources.describe import block, labels, pair, rows
 from cloudless.ctl.resources.resource import Column
+from cloudless.ctl.resources.service.published import host_port, ports_of, published_ports
 from cloudless.ctl.resources.standard import standard
 from cloudless.ctl.resources.stub import Stub
 from cloudless.errors import CloudlessError
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
     from cloudless.resources.document import Document
 
 
+_PORTS_SHOWN: Final = 8
 _STUB: Final = Stub(registered("Service"), "Discovery", discovery_pb2)
 
 
@@ -38,9 +40,12 @@ def _put(app: App, documents: Sequence[Document], *, dry_run: bool) -> list[Any]
 def _status(service: Any) -> dict[str, Any]:
     endpoints = [
         {"replica": e.replica_id, "node": e.node_id, "address": e.address, "ports": list(e.ports)}
+        | ({"hostname": e.hostname} if e.hostname else {})
+        | ({"ready": False} if e.not_ready else {})
         for e in service.endpoints
     ]
-    return {"virtualIP": service.virtual_ip or "None", "endpoints": endpoints}
+    allocated = {"nodePorts": list(service.node_ports)} if service.node_ports else {}
+    return {"virtualIP": service.virtual_ip or "None", "endpoints": endpoints, **allocated}
 
 
 def name(service: Any) -> str:
@@ -50,13 +55,23 @@ def name(service: Any) -> str:
     return f"{service.metadata.name}.{service.metadata.namespace}.{DOMAIN}"
 
 
-def port(port: Any) -> str:
-    """`80/TCP`; `80:8080/TCP` with a port of the nodes."""
-    return f"{port.port}{f':{port.node_port}' if port.node_port else ''}/{field_word(port, 'protocol').upper()}"
+def port(port: Any, node_port: int) -> str:
+    """`80/TCP`; `80:8080/TCP` with a port of the nodes; `80:127.0.0.1:8080/TCP` with one address of theirs."""
+    outer = f":{host_port(port.node_address, node_port) if port.node_address else node_port}" if node_port else ""
+    return f"{port.port}{outer}/{field_word(port, 'protocol').upper()}"
+
+
+def _ports(service: Any) -> str:
+    listed = [port(*pair) for pair in ports_of(service)]
+    if len(listed) > _PORTS_SHOWN:
+        listed[_PORTS_SHOWN:] = [f"+{len(listed) - _PORTS_SHOWN} more"]
+    return ",".join([*listed, "all"] if service.spec.all_ports else listed)
 
 
 def selects(service: Any) -> str:
     """Whose replicas serve: `workload/web`, `app=web`, `workload/v1 (90), workload/v2 (10)`."""
+    if service.spec.external_name:
+        return service.spec.external_name
     if service.spec.backends:
         return ", ".join(f"{_selected(backend)} ({backend.weight})" for backend in service.spec.backends)
     return _selected(service.spec)
@@ -67,7 +82,7 @@ def _selected(spec: Any) -> str:
     if spec.workload:
         return f"workload/{spec.workload}"
     if not spec.selector:
-        return " ".join(spec.addresses)
+        return " ".join(spec.addresses) or "nothing"
     return ",".join(f"{label}={value}" for label, value in sorted(spec.selector.items()))
 
 
@@ -76,17 +91,36 @@ def _describe(app: App, service: Any) -> Iterator[str]:
     yield pair("Namespace", service.metadata.namespace)
     yield pair("Labels", labels(service.metadata.labels))
     yield pair("DNS name", name(service))
+    if service.spec.aliases:
+        yield pair("Aliases", ", ".join(service.spec.aliases))
+    if service.spec.external_name:
+        yield pair("Alias of", service.spec.external_name)
+        return
     yield pair("Virtual IP", service.virtual_ip or "none: it is headless")
+    if service.spec.all_ports:
+        yield pair("Other ports", "forwarded to the same port of a replica")
+    if service.spec.publish_not_ready:
+        yield pair("Not ready", "replicas are endpoints before they are ready")
     yield pair("Names have", ", ".join(service.spec.ip_families) or "IPv4")
     yield pair("Serves", selects(service))
     yield pair("Session affinity", field_word(service.spec, "session_affinity"))
     yield pair("Leads to", "what is close" if service.spec.prefer_close else "all alike")
     yield pair("Allowed from", ", ".join([service.metadata.namespace, *service.spec.allow_from]))
     yield pair("Revision", f"{service.revision}, changed {age(service.updated_at_ms, app.clock.now_ms())} ago")
-    cells = [(p.name, port(p), p.target_port) for p in service.spec.ports]
+    cells = [
+        (p.name, port(p, number), p.target_port + " (node port only)" * p.node_only) for p, number in ports_of(service)
+    ]
     yield from block("Ports", rows(("NAME", "PORT", "TARGET"), cells))
-    ready = [(e.replica_id or "outside", e.node_id, e.address, _targets(service, e)) for e in service.endpoints]
+    places = [(f"{each.port}/{each.protocol}", each.node, each.address) for each in published_ports(app, [service])]
+    if places:
+        yield from block("Published", rows(("NODE PORT", "NODE", "ADDRESS"), places))
+    ready = [(_endpoint(e), e.node_id, e.address, _targets(service, e)) for e in service.endpoints]
     yield from block("Endpoints", rows(("REPLICA", "NODE", "ADDRESS", "PORTS"), ready))
+
+
+def _endpoint(endpoint: Any) -> str:
+    notes = ", ".join(filter(None, (endpoint.hostname, "not ready" * endpoint.not_ready)))
+    return f"{endpoint.replica_id} ({notes})" if notes else endpoint.replica_id or "outside"
 
 
 def _targets(service: Any, endpoint: Any) -> str:
@@ -98,7 +132,7 @@ def _targets(service: Any, endpoint: Any) -> str:
 _COLUMNS: Final = (
     Column("NAME", lambda s, _: s.metadata.name),
     Column("VIRTUAL IP", lambda s, _: s.virtual_ip or "None"),
-    Column("PORTS", lambda s, _: ",".join(map(port, s.spec.ports))),
+    Column("PORTS", lambda s, _: _ports(s)),
     Column("ENDPOINTS", lambda s, _: str(len(s.endpoints))),
     Column("AGE", lambda s, at: age(s.created_at_ms, at.now_ms)),
     Column("SERVES", lambda s, _: selects(s), wide=True),

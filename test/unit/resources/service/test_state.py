@@ -229,3 +229,78 @@ def test_whatever_happens_the_touched_services_and_nodes_are_those_that_changed(
             fabric.settle()
         elif replicas and (replica := fabric.state.replicas[replicas[number % len(replicas)]]).node_id:
             say(fabric, replica.id, ReplicaPhase.READY if what == "ready" else ReplicaPhase.RUNNING)
+
+
+def relabel(fabric: Fabric, name: str, **changes: object) -> None:
+    record = fabric.state.workloads[NAMESPACE, name]
+    assert fabric.apply(PutWorkload(record.metadata, dataclasses.replace(record.spec, **changes))).result.accepted  # type: ignore[arg-type]
+
+
+def test_each_replica_is_selected_by_the_labels_of_its_own_generation(fabric: Fabric) -> None:
+    put(fabric, "old", selector={"tier": "front"})
+    put(fabric, "new", selector={"version": "2"})
+    relabel(fabric, "web", replica_labels={"version": "2"})
+    assert (len(served(fabric, "old")), len(served(fabric, "new"))) == (2, 0)
+    fabric.settle()
+    fresh = [replica.id for replica in fabric.replicas("web") if replica.generation == 2]
+    before = fabric.state
+    applied = say(fabric, fresh[0])
+    assert (NAMESPACE, "new") in services_touched(before, applied.state, applied.changes)
+    assert len(served(fabric, "new")) == 1
+    old = endpoints_of(fabric.state, fabric.state.table(Service)[NAMESPACE, "old"])
+    assert fresh[0] not in [endpoint.replica_id for endpoint in old]
+
+
+def test_publish_not_ready_lists_replicas_that_have_an_address(fabric: Fabric) -> None:
+    put(fabric, "web", workload="web", publish_not_ready=True)
+    first, second = (replica.id for replica in fabric.replicas("web"))
+    before = fabric.state
+    applied = say(fabric, first, ReplicaPhase.RUNNING)
+    assert services_touched(before, applied.state, applied.changes) == {(NAMESPACE, "web")}
+    found = endpoints_of(fabric.state, fabric.state.table(Service)[NAMESPACE, "web"])
+    assert [(each.replica_id, each.not_ready) for each in found] == [(first, True), (second, False)]
+    say(fabric, first, ReplicaPhase.FAILED)
+    assert len(served(fabric, "web")) == 1
+
+
+def publish(fabric: Fabric, name: str, *ports: ServicePort) -> list[int] | str:
+    """The node ports in effect, or the refusal."""
+    spec = with_defaults(ServiceSpec(workload="web", ports=ports))
+    result = fabric.apply(PutService(Metadata(name, NAMESPACE), spec, network=NETWORK)).result
+    if not result.accepted:
+        return result.message
+    return [port.node_port for port in fabric.state.table(Service)[NAMESPACE, name].ports]
+
+
+def test_automatic_node_ports_are_allocated_once_and_kept(fabric: Fabric) -> None:
+    http, https = (ServicePort(f"p{port}", port, auto_node_port=True) for port in (80, 443))
+    assert publish(fabric, "fixed", ServicePort("", 80, node_port=30_000)) == [30_000]
+    assert publish(fabric, "a", http) == [30_001]
+    revision = fabric.state.table(Service)[NAMESPACE, "a"].revision
+    fabric.apply(DeleteService(NAMESPACE, "fixed"))
+    assert publish(fabric, "a", http) == [30_001]
+    assert fabric.state.table(Service)[NAMESPACE, "a"].revision == revision
+    assert publish(fabric, "b", http) == [30_000]
+    assert publish(fabric, "a", https, ServicePort("plain", 81), http) == [30_002, 0, 30_001]
+    assert "belongs to service" in publish(fabric, "c", ServicePort("", 80, node_port=30_002))
+    containers = (dataclasses.replace(service().containers[0], ports=(ContainerPort("", 80, host_port=30_002),)),)
+    hosted = PutWorkload(Metadata("host", NAMESPACE), dataclasses.replace(service(), containers=containers))
+    assert fabric.apply(hosted).result.reason == "HostPortInUse"
+
+
+def test_a_preferred_node_port_is_used_if_it_is_free(fabric: Fabric) -> None:
+    balancer = ServicePort("", 80, node_port=80, auto_node_port=True)
+    assert (publish(fabric, "a", balancer), publish(fabric, "b", balancer)) == ([80], [30_000])
+    assert publish(fabric, "b", dataclasses.replace(balancer, node_port=81)) == [81]
+
+
+def test_services_share_a_node_port_on_different_addresses(fabric: Fabric) -> None:
+    def on(name: str, address: str) -> list[int] | str:
+        return publish(fabric, name, ServicePort("", 80, node_port=8080, node_address=address))
+
+    assert [on("a", "127.0.0.1"), on("b", "192.0.2.1"), on("c", "::")] == [[8080]] * 3
+    for address in ("", "0.0.0.0", "127.0.0.1"):
+        assert on("d", address) == f"port 8080/TCP of the nodes belongs to service {NAMESPACE}/a"
+    entry = entry_of(fabric.state, fabric.state.table(Service)[NAMESPACE, "a"])
+    assert entry.ports[0].node_port == 0, "an older agent would open it on every address"
+    assert list(entry.node_ports()) == [8080]

@@ -1,0 +1,78 @@
+"""Lists where the node ports of services answer."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from cloudless.api.v1 import control_pb2
+from cloudless.ctl.app import App
+from cloudless.ctl.output.formats import field_word
+from cloudless.errors import PermissionDenied
+
+
+@dataclass(frozen=True, slots=True)
+class PublishedPort:
+    """A node port on one node. Without a known node, `node` is empty, and so is `address` unless the port has one."""
+
+    namespace: str
+    service: str
+    node: str
+    address: str
+    port: int
+    protocol: str  # TCP or UDP
+    target_port: str
+
+
+def ports_of(service: Any) -> list[tuple[Any, int]]:
+    """Each port of a Service message with the node port that is in effect; 0: it has none."""
+    numbers = service.node_ports or [port.node_port for port in service.spec.ports]
+    return list(zip(service.spec.ports, numbers, strict=True))
+
+
+def host_port(address: str, port: int) -> str:
+    return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
+
+
+def published_ports(app: App, services: Sequence[Any]) -> list[PublishedPort]:
+    """For Service messages as the coordinator returns them: by service, then port, then ready node."""
+    if not any(number for service in services for _, number in ports_of(service)):
+        return []
+    nodes = _nodes(app)
+    found = []
+    for service in services:
+        metadata = service.metadata
+        selected = [node for node in nodes if not service.spec.node_selector or node.id in service.entrances]
+        for port, number in ports_of(service):
+            protocol = field_word(port, "protocol").upper()
+            places = list(_places(selected, port.node_address)) or [("", port.node_address)]
+            found += [
+                PublishedPort(metadata.namespace, metadata.name, node, address, number, protocol, port.target_port)
+                for node, address in (places if number else ())
+            ]
+    return found
+
+
+def _nodes(app: App) -> list[Any]:
+    """The ready nodes that can open node ports; none for a user who may not list nodes."""
+    try:
+        views, _ = app.client.pages("Node", "ListNodes", control_pb2.ListNodesRequest(), "nodes")
+    except PermissionDenied:
+        return []
+    return [view.node for view in views if field_word(view.node, "state").lower() == "ready" and _forwards(view.node)]
+
+
+def _forwards(node: Any) -> bool:
+    return any(feature.name == "containerd.services" and feature.available for feature in node.device.features)
+
+
+def _places(nodes: Sequence[Any], bound: str) -> Iterator[tuple[str, str]]:
+    for node in nodes:
+        addresses = sorted(node.device.addresses, key=lambda each: ":" in each)
+        if bound in ("", "0.0.0.0"):  # noqa: S104 (a value of nodeAddress)
+            yield node.id, next((each for each in addresses if not bound or ":" not in each), "127.0.0.1")
+        elif bound == "::":
+            yield from [(node.id, each) for each in addresses if ":" in each][:1]
+        elif bound.startswith("127.") or bound in addresses:
+            yield node.id, bound
