@@ -28,5 +28,8 @@ class ServiceManifest(Document):
     def violations(self) -> Iterable[Violation]:
         return service_rules.validate_service(self.metadata, self.spec)
 
+    def schema(self) -> int:
+        return 14 if self.spec.needs_schema_14 else 0
+
     def with_defaults(self) -> Self:
         return replace(self, spec=service_rules.with_defaults(self.spec))
