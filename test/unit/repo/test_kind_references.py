@@ -43,6 +43,10 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         "assignments carry the config maps that replicas use": "coordinator/core/{assignments,config_maps}.py",
         "hints for the commands of other tools": "ctl/cli/suggestions.py",
     },
+    "Volume": {
+        "`cp` copies a volume's files": "coordinator/rpc/services/port_forward_cp.py ctl/commands/cp/transfer.py",
+        "`delete` keeps the volumes of manifests and workloads": "ctl/commands/delete.py",
+    },
     "Secret": {
         PUBLIC: "cloudless/core/{secret,secret_rules}.py cloudless/manifest/{documents,secrets}.py",
         "workloads mount secrets as volumes": (
