@@ -1,4 +1,4 @@
-"""Expands references such as `$(CLOUDLESS_PROXY)` in a container's environment values, with Kubernetes syntax.
+"""Expands references such as `$(CLOUDLESS_PROXY)` in environment values, and enforces the limits of an environment.
 
 A program receives the exact bytes of each value, or is not started. Errors name the variable and never quote a value.
 """
@@ -6,10 +6,10 @@ A program receives the exact bytes of each value, or is not started. Errors name
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
-from cloudless.core.spec import EnvVar
+from cloudless.core.spec import Container, EnvVar, Substitution
 from cloudless.errors import InvalidArgument
 
 HTTP_PROXY: Final = "CLOUDLESS_PROXY"
@@ -17,6 +17,7 @@ SOCKS_PROXY: Final = "CLOUDLESS_SOCKS_PROXY"
 # Of who reaches services by itself, or not at all: one manifest does for all runtimes.
 NO_PROXY: Final[Mapping[str, str]] = {HTTP_PROXY: "", SOCKS_PROXY: ""}
 _REFERENCE: Final = re.compile(r"\$\(([A-Za-z_][A-Za-z0-9_]*)\)")
+_KUBERNETES: Final = re.compile(r"\$\$|\$\(([^)]*)\)")
 
 VARIABLE_BYTES_MAX: Final = 128 * 2**10  # of `NAME=value` and its terminator: MAX_ARG_STRLEN in execve(2)
 ENVIRONMENT_BYTES_MAX: Final = 2**20  # half of what execve(2) takes with the usual stack limit, arguments included
@@ -47,6 +48,55 @@ def values(variables: Iterable[EnvVar], known: Mapping[str, str]) -> dict[str, s
     """By name. References to what is not `known` stay as they are. Raises InvalidArgument (EnvironmentTooLarge) before
     it builds a value that exceeds a limit."""
     return _expand(variables, known, beside={})
+
+
+def values_of(container: Container, known: Mapping[str, str]) -> dict[str, str]:
+    """As `values`, unless the container's are final, as they are after `environment.resolve`."""
+    return values(container.env, {} if container.substitution is Substitution.NONE else known)
+
+
+def expand(text: str, known: Mapping[str, str], *, what: str) -> tuple[str, set[str]]:
+    """The text as Kubernetes expands it, and the names that it refers to. `$$` is `$`, a reference to an unknown name
+    stays, and values are not expanded again. Raises InvalidArgument (EnvironmentTooLarge), which names `what`."""
+    end = text.rfind(")") + 1  # no reference begins after it, and searching for one there would take quadratic time
+    pieces, names, at = [], set(), 0
+    for found in _KUBERNETES.finditer(text, 0, end):
+        pieces += [text[at : found.start()], "$" if found[1] is None else known.get(found[1], found[0])]
+        if found[1] is not None:
+            names.add(found[1])
+        at = found.end()
+    pieces += [text[at:end], text[end:].replace("$$", "$")]
+    if sum(map(len, pieces)) >= VARIABLE_BYTES_MAX:
+        what = f"{what} exceeds the limit of {VARIABLE_BYTES_MAX >> 10} KiB; use fewer $(NAME) references"
+        raise InvalidArgument(what, reason=ENVIRONMENT_TOO_LARGE)
+    return "".join(pieces), names
+
+
+def probe_command(container: Container, command: Sequence[str]) -> Sequence[str]:
+    """Kubernetes expands an exec probe from the values as written, in which a variable with a source is empty. Raises
+    as `expand` does."""
+    if container.substitution is not Substitution.KUBERNETES:
+        return command
+    written = {variable.name: variable.value for variable in container.env}
+    return expand_arguments(command, written, what="the probe's command")[0]
+
+
+def expand_arguments(words: Sequence[str], known: Mapping[str, str], *, what: str) -> tuple[list[str], list[set[str]]]:
+    """`expand` for each word, within the limit for all of them."""
+    expanded, names, total = [], [], 0
+    for word in words:
+        text, used = expand(word, known, what=f"a word of {what}")
+        expanded.append(text)
+        names.append(used)
+        if (total := total + len(text)) > ENVIRONMENT_BYTES_MAX:
+            what = f"{what} exceeds the limit of {ENVIRONMENT_BYTES_MAX >> 20} MiB; use fewer $(NAME) references"
+            raise InvalidArgument(what, reason=ENVIRONMENT_TOO_LARGE)
+    return expanded, names
+
+
+def counted(name: str, value: str, *, total_bytes: int) -> int:
+    """`total_bytes` of an environment with this variable added. Raises InvalidArgument (EnvironmentTooLarge)."""
+    return _counted(name, len(_encoded(value)), total_bytes=total_bytes)
 
 
 def check_secrets(secrets: Mapping[str, bytes]) -> None:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 from cloudless.core.labels import is_label_key
 from cloudless.core.quantity import QuantityError, parse_bytes, parse_cpu
-from cloudless.core.spec import FieldReference, ResourceFieldReference
+from cloudless.core.quick import quick_frozen
+from cloudless.core.spec import FieldReference, ResourceAmounts, ResourceFieldReference, WorkloadSpec, all_containers
 from cloudless.core.violations import Violation
 
 FIELDS: Final = (
@@ -18,6 +19,67 @@ FIELDS: Final = (
 MAPS: Final = ("metadata.labels", "metadata.annotations")
 RESOURCES: Final = tuple(f"{side}.{name}" for side in ("requests", "limits") for name in ("cpu", "memory", "storage"))
 _SUBSCRIPT: Final = re.compile(r"(metadata\.(?:labels|annotations))\['(.*)'\]")
+_ESCAPES: Final = dict(zip('"\\\a\b\f\n\r\t\v', '"\\abfnrtv', strict=True))
+
+
+@quick_frozen
+class NodeFacts:
+    name: str = ""
+    address: str = ""
+    lent: ResourceAmounts = ResourceAmounts()  # by the node's owner
+
+
+@quick_frozen
+class ReplicaFacts:
+    name: str
+    namespace: str
+    uid: str
+    labels: Mapping[str, str]
+    spec: WorkloadSpec
+    address: str
+    node: NodeFacts
+
+
+def field_value(reference: FieldReference, facts: ReplicaFacts) -> str:
+    """A label or annotation that is not set is empty. All of them are `key="value"` lines, as in Kubernetes."""
+    maps = dict(zip(MAPS, (facts.labels, facts.spec.replica_annotations), strict=True))
+    field = reference.field_path
+    if found := _SUBSCRIPT.fullmatch(field):
+        return maps[found[1]].get(found[2], "")
+    if field in maps:
+        return "\n".join(f'{key}="{"".join(map(_escaped, value))}"' for key, value in sorted(maps[field].items()))
+    return {
+        "metadata.name": facts.name,
+        "metadata.namespace": facts.namespace,
+        "metadata.uid": facts.uid,
+        "spec.nodeName": facts.node.name,
+        "status.podIP": facts.address,
+        "status.podIPs": facts.address,
+        "status.hostIP": facts.node.address,
+        "status.hostIPs": facts.node.address,
+    }[field]
+
+
+def resource_value(reference: ResourceFieldReference, facts: ReplicaFacts, *, container: str) -> str:
+    """`container`: the one that is meant if the reference names none."""
+    name = reference.container_name or container
+    resources = next(each.resources for each in all_containers(facts.spec) if each.name == name)
+    side, _, resource = reference.resource.partition(".")
+    attribute = "cpu_millis" if resource == "cpu" else f"{resource}_bytes"
+    amount = getattr(getattr(resources, side), attribute)
+    if not amount and side == "limits":
+        amount = getattr(facts.node.lent, attribute)
+    return str(-(-amount // _divisor(reference)))
+
+
+def _escaped(character: str) -> str:
+    """As Go's %q writes it."""
+    if character in _ESCAPES:
+        return "\\" + _ESCAPES[character]
+    if character.isprintable():
+        return character
+    point = ord(character)
+    return f"\\x{point:02x}" if point < 0x80 else f"\\u{point:04x}" if point < 0x10000 else f"\\U{point:08x}"
 
 
 def field_violations(reference: FieldReference, path: str, *, in_file: bool) -> Iterator[Violation]:

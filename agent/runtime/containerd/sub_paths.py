@@ -1,0 +1,104 @@
+"""Mounts a file or directory within a volume that containers can write to.
+
+A container can replace any part of the path with a symbolic link at any moment, so the runtime never gets that path.
+The agent opens one name after the other without following links, and binds the open file to a place of its own. The
+runtime mounts that, and the bind is released once the container has started.
+
+The binds lead into users' data, so nothing here deletes recursively, and they are outside every directory that is.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import os
+import secrets
+import stat
+from pathlib import Path
+from typing import Final
+
+from cloudless.core.file_rules import path_parts, relative_path_problem
+from cloudless.errors import FailedPrecondition
+
+_MS_BIND: Final = 0x1000
+_MNT_DETACH: Final = 2
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+class SubPaths:
+    """Blocks: call it in a thread. Calls for one replica must not overlap."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+
+    def bind(self, replica_id: str, volume: Path, sub_path: str, *, name: str, create: bool) -> Path:
+        """A path that stays the file or directory that `sub_path` is now, until `release`. `name` is the volume's.
+        `create`: make missing directories, with the mode and owner of the volume's root. Raises FailedPrecondition
+        (BadSubPath)."""
+        what = f"cannot mount the subPath {sub_path!r:.80} of volume {name}"
+        if problem := relative_path_problem(sub_path):
+            raise FailedPrecondition(f"{what}: it {problem}", reason="BadSubPath")
+        try:
+            with contextlib.ExitStack() as opened:
+                descriptor = os.open(volume, os.O_PATH | os.O_CLOEXEC)
+                opened.callback(os.close, descriptor)
+                root = os.fstat(descriptor)
+                for part in path_parts(sub_path):
+                    descriptor = _open(descriptor, part, like=root if create else None)
+                    opened.callback(os.close, descriptor)
+                    if stat.S_ISLNK(os.fstat(descriptor).st_mode):
+                        raise FailedPrecondition(f"{what}: {part!r:.80} is a symbolic link", reason="BadSubPath")
+                return self._bind(replica_id, descriptor)
+        except OSError as error:
+            raise FailedPrecondition(f"{what}: {error.strerror}", reason="BadSubPath") from None
+
+    def release(self, replica_id: str) -> None:
+        """Repeatable. Containers keep what they have mounted. Raises OSError."""
+        own = self._folder / replica_id
+        if not own.is_dir():
+            return
+        for target in list(own.iterdir()):
+            while _libc.umount2(os.fsencode(target), _MNT_DETACH) == 0:
+                pass
+            (target.rmdir if target.is_dir() else target.unlink)()
+        own.rmdir()
+
+    def release_all(self) -> None:
+        """Also what an agent left that was killed during a start. Raises OSError."""
+        if self._folder.is_dir():
+            for replica_id in os.listdir(self._folder):
+                self.release(replica_id)
+            self._folder.rmdir()
+
+    def _bind(self, replica_id: str, descriptor: int) -> Path:
+        own = self._folder / replica_id
+        for folder in (self._folder, own):
+            folder.mkdir(mode=0o711, exist_ok=True)
+        target = own / secrets.token_hex(16)  # which other users of the node cannot guess
+        (target.mkdir if stat.S_ISDIR(os.fstat(descriptor).st_mode) else target.touch)()
+        source = f"/proc/self/fd/{descriptor}".encode()
+        if _libc.mount(source, os.fsencode(target), None, ctypes.c_ulong(_MS_BIND), None) != 0:
+            number = ctypes.get_errno()
+            raise OSError(number, os.strerror(number))
+        return target
+
+
+def _open(parent: int, name: str, *, like: os.stat_result | None) -> int:
+    """A symbolic link is opened itself. With `like`, a missing name becomes a directory."""
+    try:
+        return os.open(name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=parent)
+    except FileNotFoundError:
+        if like is None:
+            raise
+    try:
+        os.mkdir(name, 0o700, dir_fd=parent)
+    except FileExistsError:  # another replica was faster
+        return _open(parent, name, like=None)
+    descriptor = os.open(name, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=parent)
+    try:
+        os.fchown(descriptor, like.st_uid, like.st_gid)
+        os.fchmod(descriptor, stat.S_IMODE(like.st_mode))
+    except OSError:
+        os.close(descriptor)
+        raise
+    return descriptor

@@ -1,0 +1,171 @@
+"""Resolves a container's variables, arguments and subPaths for one start. Pure, and the same for every runtime.
+
+Whatever contains a secret is returned apart from the container, which a runtime may write to disk.
+"""
+
+from __future__ import annotations
+
+from collections import ChainMap
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+
+from cloudless.agent.runtime import sources, variables
+from cloudless.agent.runtime_api import Sandbox
+from cloudless.core.downward import ReplicaFacts, field_value, resource_value
+from cloudless.core.file_rules import is_key, relative_path_problem
+from cloudless.core.replacing import replace
+from cloudless.core.spec import Container, EnvVar, Substitution, ValueSource, VolumeMount
+from cloudless.errors import FailedPrecondition
+
+
+@dataclass(frozen=True, slots=True)
+class Resolved:
+    """`container` has final values and no references. A word of its command or args that refers to a secret is as it
+    was written; `secret_arguments` then has all the words as the program gets them, and is empty otherwise."""
+
+    container: Container
+    secrets: Mapping[str, str] = field(default_factory=dict, repr=False)
+    secret_arguments: tuple[str, ...] = field(default=(), repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class _Definition:
+    name: str
+    value: str
+    is_secret: bool = False
+    is_literal: bool = False  # written in the manifest, so it may contain references
+
+
+def secret_values(namespace: str, container: Container, data: Mapping[str, Mapping[str, bytes]]) -> dict[str, bytes]:
+    """The values that the container takes from secrets, by a relative path under which they can be stored for `resolve`.
+    `data` has each secret of its environment; a missing optional one is empty. Raises FailedPrecondition
+    (SecretKeyMissing), and as `variables.check_secrets` does."""
+    stored, final = {}, {}
+    for index, source in enumerate(container.env_from):
+        for key, value in data[source.secret_ref.name].items() if source.secret_ref is not None else ():
+            stored[f"=envFrom/{index}/{key}"] = final[source.prefix + key] = value
+    for index, variable in enumerate(container.env):
+        reference = variable.value_from.secret_key_ref if variable.value_from is not None else None
+        if reference is None:
+            final.pop(variable.name, None)
+            continue
+        values, name = data[reference.name], f"secret {namespace}/{reference.name}"
+        found = sources.selected(
+            values, [reference.key], optional=reference.optional, source=name, reason="SecretKeyMissing"
+        )
+        for value in found.values():
+            stored[_slot(container, index)] = final[variable.name] = value
+    variables.check_secrets(final)  # before the replica keeps them, so that it starts once the secret is corrected
+    return stored
+
+
+def resolve(
+    sandbox: Sandbox,
+    container: Container,
+    *,
+    facts: ReplicaFacts,
+    known: Mapping[str, str],
+    secrets: Mapping[str, bytes],
+) -> Resolved:
+    """`known`: the fabric's own variables. `secrets`: as `secret_values` returned them. Raises FailedPrecondition for a
+    missing config map or a bad subPathExpr, and InvalidArgument (BadEnvironment, EnvironmentTooLarge)."""
+    known = {**variables.NO_PROXY, **known}
+    definitions = list(_definitions(sandbox, container, facts, secrets))
+    if container.substitution is None:
+        definitions = _expanded_by_default(definitions, known)
+    values: dict[str, str] = {}
+    scope = ChainMap(values, known)
+    hidden: set[str] = set()
+    total_bytes = 0
+    for each in definitions:
+        value, is_secret = each.value, each.is_secret
+        if each.is_literal and container.substitution is Substitution.KUBERNETES:
+            value, used = variables.expand(value, scope, what=f"environment variable {each.name}")
+            is_secret = not hidden.isdisjoint(used)
+        if each.name in values:
+            total_bytes -= variables.counted(each.name, values[each.name], total_bytes=0)
+        total_bytes = variables.counted(each.name, value, total_bytes=total_bytes)
+        values[each.name] = value
+        (hidden.add if is_secret else hidden.discard)(each.name)
+    secret = {name: value for name, value in values.items() if name in hidden}
+    variables.check_secrets({name: value.encode(errors="surrogateescape") for name, value in secret.items()})
+    resolved = replace(
+        container,
+        env=tuple(EnvVar(name, value) for name, value in values.items() if name not in hidden),
+        env_from=(),
+        substitution=Substitution.NONE,
+        volume_mounts=tuple(_mount(each, scope, hidden) for each in container.volume_mounts),
+    )
+    if container.substitution is not Substitution.KUBERNETES:
+        return Resolved(resolved, secret)
+    written = (*container.process, *container.command, *container.args)
+    whole, names = variables.expand_arguments(written, scope, what="the command")
+    shown = tuple(new if hidden.isdisjoint(used) else old for old, new, used in zip(written, whole, names, strict=True))
+    first, second = len(container.process), len(container.process) + len(container.command)
+    resolved = replace(resolved, process=shown[:first], command=shown[first:second], args=shown[second:])
+    return Resolved(resolved, secret, () if shown == tuple(whole) else tuple(whole))
+
+
+def _slot(container: Container, index: int) -> str:
+    """The variable's name where that is a unique file name: replicas that an earlier agent started have these."""
+    name = container.env[index].name
+    return name if is_key(name) and container.substitution is not Substitution.KUBERNETES else f"=env/{index}"
+
+
+def _definitions(
+    sandbox: Sandbox, container: Container, facts: ReplicaFacts, secrets: Mapping[str, bytes]
+) -> Iterator[_Definition]:
+    """In the order in which they override each other."""
+    texts = {slot: value.decode(errors="surrogateescape") for slot, value in sorted(secrets.items())}
+    for index, source in enumerate(container.env_from):
+        if source.config_map_ref is not None:
+            data = sources.config_map_text(sandbox, source.config_map_ref)
+            yield from (_Definition(source.prefix + key, data[key]) for key in sorted(data))
+        for slot, text in texts.items():
+            if (key := slot.removeprefix(f"=envFrom/{index}/")) != slot:
+                yield _Definition(source.prefix + key, text, is_secret=True)
+    for index, variable in enumerate(container.env):
+        if (origin := variable.value_from) is None:
+            yield _Definition(variable.name, variable.value, is_literal=True)
+        elif origin.secret_key_ref is not None:
+            if (slot := _slot(container, index)) in texts:
+                yield _Definition(variable.name, texts[slot], is_secret=True)
+        elif (value := _value(origin, sandbox, container, facts)) is not None:
+            yield _Definition(variable.name, value)
+
+
+def _value(source: ValueSource, sandbox: Sandbox, container: Container, facts: ReplicaFacts) -> str | None:
+    if source.config_map_key_ref is not None:
+        return sources.config_map_value(sandbox, source.config_map_key_ref)
+    if source.field_ref is not None:
+        return field_value(source.field_ref, facts)
+    if source.resource_field_ref is not None:
+        return resource_value(source.resource_field_ref, facts, container=container.name)
+    return None
+
+
+def _expanded_by_default(definitions: list[_Definition], known: Mapping[str, str]) -> list[_Definition]:
+    """Without `substitution`, a value may refer to the fabric's variables and to secrets, in any order."""
+    last = {each.name: each for each in definitions}
+    literals = [EnvVar(each.name, each.value) for each in last.values() if each.is_literal]
+    shown, hidden = variables.apart(
+        literals, {each.name: each.value for each in last.values() if each.is_secret}, known
+    )
+    expanded = variables.values(shown, known) | hidden
+    return [_Definition(name, expanded.get(name, each.value), name in hidden) for name, each in last.items()]
+
+
+def _mount(mount: VolumeMount, scope: Mapping[str, str], hidden: set[str]) -> VolumeMount:
+    if not mount.sub_path_expr:
+        return mount
+    what = f"the subPathExpr of the mount at {mount.mount_path}"
+    path, used = variables.expand(mount.sub_path_expr, scope, what=what)
+    if secret := sorted(used & hidden):
+        problem = f"refers to the secret variable {secret[0]}, which must not become a file name"
+    elif unset := sorted(name for name in used if not scope.get(name)):
+        problem = f"refers to the variable {unset[0][:80]}, which is unset or empty"
+    elif fault := relative_path_problem(path):
+        problem = f"gives {path[:80]!r}, which {fault}"
+    else:
+        return replace(mount, sub_path=path, sub_path_expr="")
+    raise FailedPrecondition(f"{what} {problem}", reason="BadSubPath")

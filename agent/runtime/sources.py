@@ -1,0 +1,113 @@
+"""Selects the values that a container takes from config maps and secrets, and reports those that are missing.
+
+A missing source is a FailedPrecondition that names it, so the container waits and starts when the source appears.
+"""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Iterable, Mapping
+from typing import TypeVar
+
+from cloudless.agent.runtime.variables import BAD_ENVIRONMENT
+from cloudless.agent.runtime_api import Sandbox
+from cloudless.core.downward import NodeFacts, ReplicaFacts
+from cloudless.core.file_rules import is_file_volume
+from cloudless.core.model import ConfigMapData
+from cloudless.core.references import config_map_sources
+from cloudless.core.spec import ConfigMapKeyReference, ConfigMapVolume, Container, EnvReference, Volume
+from cloudless.errors import FailedPrecondition, InvalidArgument
+
+V = TypeVar("V")
+
+
+def facts_of(sandbox: Sandbox, node: NodeFacts, *, address: str) -> ReplicaFacts:
+    name = sandbox.name or sandbox.replica_id
+    return ReplicaFacts(name, sandbox.namespace, sandbox.replica_id, sandbox.labels, sandbox.spec, address, node)
+
+
+def mounted_volumes(sandbox: Sandbox, container: Container) -> list[Volume]:
+    """Each once. Raises InvalidArgument (UnknownVolume)."""
+    volumes = {volume.name: volume for volume in sandbox.spec.volumes}
+    for mount in container.volume_mounts:
+        if mount.name not in volumes:
+            raise InvalidArgument(f"there is no volume {mount.name!r}", reason="UnknownVolume")
+    return [volumes[name] for name in dict.fromkeys(mount.name for mount in container.volume_mounts)]
+
+
+def file_volumes(sandbox: Sandbox, container: Container) -> list[Volume]:
+    """The file volumes that the container mounts, and those that are copied into its persistent volumes."""
+    mounted = mounted_volumes(sandbox, container)
+    names = {each.name for each in mounted} | {each.persistent.copy_from for each in mounted if each.persistent}
+    return [volume for volume in sandbox.spec.volumes if volume.name in names and is_file_volume(volume)]
+
+
+def check_config_maps(sandbox: Sandbox, container: Container) -> None:
+    """Raises FailedPrecondition unless the container can start with the replica's present config maps."""
+    overridden = {variable.name for variable in container.env}
+    for source in container.env_from:
+        if source.config_map_ref is not None:
+            for key, value in config_map_text(sandbox, source.config_map_ref).items():
+                if source.prefix + key not in overridden:
+                    _check_text(source.prefix + key, value)
+    for variable in container.env:
+        if variable.value_from is not None and variable.value_from.config_map_key_ref is not None:
+            _check_text(variable.name, config_map_value(sandbox, variable.value_from.config_map_key_ref) or "")
+    for volume in file_volumes(sandbox, container):
+        for files in config_map_sources(volume):
+            _config_map_keys(sandbox, files)
+
+
+def config_map_text(sandbox: Sandbox, reference: EnvReference) -> Mapping[str, str]:
+    """As in Kubernetes, binary values never become variables."""
+    return _config_map(sandbox, reference.name, optional=reference.optional).data
+
+
+def config_map_value(sandbox: Sandbox, reference: ConfigMapKeyReference) -> str | None:
+    """None: it is optional, and missing."""
+    data = _config_map(sandbox, reference.name, optional=reference.optional).data
+    source = f"config map {sandbox.namespace}/{reference.name}"
+    found = selected(data, [reference.key], optional=reference.optional, source=source, reason="ConfigMapKeyMissing")
+    return found.get(reference.key)
+
+
+def config_map_files(sandbox: Sandbox, source: ConfigMapVolume) -> dict[str, bytes]:
+    """By key: the values that the volume shows."""
+    binary = _config_map(sandbox, source.name, optional=source.optional).binary_data
+    values = _config_map_keys(sandbox, source)
+    return {key: base64.b64decode(text) if key in binary else text.encode() for key, text in values.items()}
+
+
+def selected(data: Mapping[str, V], keys: Iterable[str], *, optional: bool, source: str, reason: str) -> dict[str, V]:
+    """The values of these keys. Raises FailedPrecondition with `reason` for a missing one, unless it is optional."""
+    found = {}
+    for key in keys:
+        if key in data:
+            found[key] = data[key]
+        elif not optional:
+            raise FailedPrecondition(f"{source} has no key {key}", reason=reason)
+    return found
+
+
+def _config_map_keys(sandbox: Sandbox, source: ConfigMapVolume) -> dict[str, str]:
+    found = _config_map(sandbox, source.name, optional=source.optional)
+    data = {**found.data, **found.binary_data}
+    keys, name = [item.key for item in source.items] or data, f"config map {sandbox.namespace}/{source.name}"
+    return selected(data, keys, optional=source.optional, source=name, reason="ConfigMapKeyMissing")
+
+
+def _config_map(sandbox: Sandbox, name: str, *, optional: bool) -> ConfigMapData:
+    found = next((each for each in sandbox.config_maps if each.name == name), None)
+    if found is None and not optional:
+        raise FailedPrecondition(
+            f"config map {sandbox.namespace}/{name} does not exist",
+            reason="ConfigMapMissing",
+            remedy=f"cloudlessctl configmap create {name} -n {sandbox.namespace}",
+        )
+    return found or ConfigMapData(name)
+
+
+def _check_text(variable: str, value: str) -> None:
+    if "\0" in value:
+        what = f"the config map value of environment variable {variable} contains a zero byte; mount it as a volume"
+        raise FailedPrecondition(what, reason=BAD_ENVIRONMENT)
