@@ -25,6 +25,7 @@ from cloudless.agent.runtime.containerd.pipes import AbandonedFifos
 from cloudless.agent.runtime.containerd.purge import purge_namespace, remove_runtime_state
 from cloudless.agent.runtime.containerd.sandbox_files import Folders
 from cloudless.agent.runtime.containerd.storage import Storage
+from cloudless.agent.runtime.containerd.sub_paths import SubPaths
 from cloudless.agent.runtime.process.runtime import ProcessRuntime
 from cloudless.agent.runtime.wasm.runtime import WasmRuntime
 from cloudless.agent.volumes.store import VolumeStore
@@ -58,6 +59,7 @@ async def remove_all(config: AgentConfig, *, delete_volumes: bool = False) -> li
             await networks.remove_all()
         finally:
             await networks.close()
+    await asyncio.to_thread(SubPaths(folders.sub_paths).release_all)
     await asyncio.to_thread(Storage(folders.volumes).remove_all)
     await asyncio.to_thread(folders.remove_all)
     volumes = VolumeStore(config.data_dir)

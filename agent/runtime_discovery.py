@@ -7,7 +7,7 @@ replicas as gone. A missing runtime that was never used is skipped, and the node
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -22,14 +22,15 @@ from cloudless.agent.runtime_api import Runtime
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.clock import Clock
 from cloudless.config import AgentConfig
-from cloudless.core.model import Feature, RuntimeInfo
+from cloudless.core.downward import NodeFacts
+from cloudless.core.model import DeviceInfo, Feature, RuntimeInfo
 from cloudless.errors import CloudlessError, InvalidArgument, Unavailable
 from cloudless.identity.files import write_private
 
 if TYPE_CHECKING:
     from cloudless.agent.network.isolation import Isolation
     from cloudless.agent.proxy.node import NodeProxy
-    from cloudless.agent.runtime.containerd.mounts import ReadSecret
+    from cloudless.agent.runtime.containerd.replica_secrets import ReadSecret
 
 log = structlog.get_logger(__name__)
 
@@ -53,6 +54,7 @@ class Runtimes:
         subnets: Subnets | None = None,
         isolation: Isolation | None = None,
         proxy: NodeProxy | None = None,
+        device: Callable[[], DeviceInfo] = DeviceInfo,
     ) -> None:
         """`resolver` gives the DNS server that a replica with an address of its own asks; None or empty: the host's."""
         self.router = RouterRuntime(())
@@ -67,6 +69,7 @@ class Runtimes:
         self._subnets = subnets
         self._isolation = isolation
         self._proxy = proxy
+        self._device = device
         self._used = config.data_dir / "runtimes"
         self._missing: dict[str, str] = {}  # by name: why
 
@@ -141,6 +144,7 @@ class Runtimes:
                 subnets=self._subnets,
                 isolation=self._isolation,
                 volume_store=self.volume_store,
+                node=self._node,
             )
         if name == "wasm":
             from cloudless.agent.runtime.wasm.runtime import WasmRuntime
@@ -151,6 +155,7 @@ class Runtimes:
                 cgroup_prefix=config.runtime.cgroup_prefix,
                 registries=config.registries,
                 ask_secrets=self._ask_secrets,
+                node=self._node,
             )
         from cloudless.agent.runtime.process.runtime import ProcessRuntime
 
@@ -160,7 +165,12 @@ class Runtimes:
             cgroup_prefix=config.runtime.cgroup_prefix,
             address=config.runtime.process_address,
             proxy=self._proxy.environment if self._proxy is not None else lambda _: {},
+            node=self._node,
         )
+
+    def _node(self) -> NodeFacts:
+        device = self._device()
+        return NodeFacts(self._node_name, next(iter(device.addresses), "127.0.0.1"), device.capacity)
 
     def _read_used(self) -> set[str]:
         try:

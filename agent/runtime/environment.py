@@ -37,7 +37,7 @@ class _Definition:
 
 
 def secret_values(namespace: str, container: Container, data: Mapping[str, Mapping[str, bytes]]) -> dict[str, bytes]:
-    """The values that the container takes from secrets, by a relative path under which they can be stored for `resolve`.
+    """The values that the container takes from secrets, by a relative path under which to store them for `resolve`.
     `data` has each secret of its environment; a missing optional one is empty. Raises FailedPrecondition
     (SecretKeyMissing), and as `variables.check_secrets` does."""
     stored, final = {}, {}

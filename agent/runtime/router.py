@@ -188,6 +188,10 @@ class RouterRuntime:
     async def stats(self, replica_id: str, container: str) -> ContainerStats:
         return await self._holding(replica_id).stats(replica_id, container)
 
+    async def update_files(self, sandbox: Sandbox) -> None:
+        if (runtime := self._holders.get(sandbox.replica_id)) is not None:
+            await runtime.update_files(_narrowed(sandbox, self._source(runtime)))
+
     async def over_limit(self, sandbox: Sandbox) -> str:
         runtime = self._holding(sandbox.replica_id)
         return await runtime.over_limit(_narrowed(sandbox, self._source(runtime)))

@@ -13,8 +13,10 @@ from opentelemetry import trace
 from cloudless.agent import metrics
 from cloudless.agent.core import model as m
 from cloudless.agent.logs.recorder import LogBook
+from cloudless.agent.runtime.sources import check_config_maps
 from cloudless.agent.runtime_api import Runtime, Sandbox
 from cloudless.core.model import Assignment
+from cloudless.core.replacing import replace
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound
 from cloudless.file_errors import explained
 from cloudless.observe import tracing
@@ -98,6 +100,7 @@ class Operator:
         container = next(c for c in assignment.spec.containers if c.name == name)
         try:
             with tracing.span(_tracer, "container.image", {"container": name}, parent=parent):
+                check_config_maps(sandbox_of(assignment), container)
                 note = await self._runtime.prepare_image(sandbox_of(assignment), container, tell=tell)
         except CloudlessError as error:
             log.warning(
@@ -124,6 +127,8 @@ class Operator:
                 container = next(c for c in assignment.spec.containers if c.name == name)
                 if self._logbook is not None:
                     await self._logbook.starting(replica_id, name, attempt)
+                if known is not None:  # the image may have taken long
+                    assignment = replace(assignment, config_maps=known.config_maps, labels=known.labels)
                 view = await runtime.start_container(sandbox_of(assignment), container, attempt=attempt)
                 return m.ContainerStarted(view)
             case m.StopContainer(name, grace_ms, _):

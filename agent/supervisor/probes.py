@@ -10,11 +10,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from cloudless.agent.core.model import Check
+from cloudless.agent.core.model import Check, RunProbe
 from cloudless.agent.core.probes import timeout_ms
+from cloudless.agent.runtime.variables import probe_command
 from cloudless.agent.runtime_api import ExecRequest, Runtime
 from cloudless.core.model import Assignment
 from cloudless.core.spec import Container, GrpcProbe, HttpProbe
@@ -89,7 +90,10 @@ class NetworkProber:
         try:
             async with asyncio.timeout(limit_ms / 1000) as limit:
                 if check.probe.exec is not None:
-                    return await self._exec(replica_id, container.name, check.probe.exec.command, limit, limit_ms)
+                    command: Sequence[str] = check.probe.exec.command
+                    if isinstance(check, RunProbe):  # Kubernetes does not expand hooks
+                        command = probe_command(container, command)
+                    return await self._exec(replica_id, container.name, command, limit, limit_ms)
                 return await self._check(container, check)
         except TimeoutError:
             place = _place(container, check)

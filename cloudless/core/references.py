@@ -5,7 +5,16 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.core.remembered import remembered
-from cloudless.core.spec import ConfigMapVolume, Container, SecretVolume, Volume, WorkloadSpec, all_containers
+from cloudless.core.spec import (
+    ConfigMapVolume,
+    Container,
+    EnvReference,
+    SecretKeyReference,
+    SecretVolume,
+    Volume,
+    WorkloadSpec,
+    all_containers,
+)
 
 
 def config_map_sources(volume: Volume) -> tuple[ConfigMapVolume, ...]:
@@ -20,18 +29,18 @@ def secret_sources(volume: Volume) -> tuple[SecretVolume, ...]:
     return () if volume.secret is None else (volume.secret,)
 
 
-def environment_secrets(container: Container) -> Iterator[str]:
-    """The names of the secrets in a container's `envFrom` and `env`."""
-    yield from (source.secret_ref.name for source in container.env_from if source.secret_ref is not None)
+def environment_secrets(container: Container) -> Iterator[EnvReference | SecretKeyReference]:
+    """The references to secrets in a container's `envFrom` and `env`."""
+    yield from (source.secret_ref for source in container.env_from if source.secret_ref is not None)
     for variable in container.env:
         if variable.value_from is not None and variable.value_from.secret_key_ref is not None:
-            yield variable.value_from.secret_key_ref.name
+            yield variable.value_from.secret_key_ref
 
 
 def secret_names(spec: WorkloadSpec) -> set[str]:
     """The secrets in volumes and environments; not those for pulling images."""
     names = {source.name for volume in spec.volumes for source in secret_sources(volume)}
-    return names.union(*map(environment_secrets, all_containers(spec)))
+    return names | {each.name for container in all_containers(spec) for each in environment_secrets(container)}
 
 
 @remembered

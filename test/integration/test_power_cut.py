@@ -9,7 +9,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from cloudless.agent.runtime.containerd import ContainerdRuntime
-from cloudless.agent.runtime.containerd.storage import Storage, why_no_limits
+from cloudless.agent.runtime.containerd.storage import why_no_limits
 from cloudless.agent.runtime.process.state import ReplicaFolder
 from cloudless.agent.runtime.wasm.modules import MAGIC, Modules
 from cloudless.agent.runtime_api import Sandbox
@@ -76,15 +76,6 @@ class Disk:
 @pytest.fixture
 def disk(tmp_path):
     return Disk(tmp_path)
-
-
-def test_the_files_of_a_volume_are_whole(disk):
-    files = {"app.conf": b"listen 80\n" * 50, "more": b"x"}
-    with disk.until_a_power_cut() as folder:
-        Storage(folder / "volumes").config("r1", "conf", files)
-    with disk.mounted() as folder:
-        content = Storage(folder / "volumes").config("r1", "conf", files)
-        assert {path.name: path.read_bytes() for path in content.iterdir()} == files
 
 
 def test_a_process_runtime_knows_its_sandbox(disk):

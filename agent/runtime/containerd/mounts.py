@@ -4,88 +4,113 @@ from __future__ import annotations
 
 import asyncio
 import stat
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
+import structlog
+
+from cloudless.agent.runtime import sources
+from cloudless.agent.runtime.containerd.file_mounts import FileMounts
 from cloudless.agent.runtime.containerd.image_volumes import Seed, declared
 from cloudless.agent.runtime.containerd.plans import Room, fs_group_of
-from cloudless.agent.runtime.containerd.storage import VARIABLES, Storage
-from cloudless.agent.runtime.variables import check_secrets
+from cloudless.agent.runtime.containerd.storage import Storage
+from cloudless.agent.runtime.containerd.sub_paths import SubPaths
+from cloudless.agent.runtime.containerd.volume_files import Parts
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.agent.volumes import fs_group
-from cloudless.core.spec import Container, Volume, secrets_of
-from cloudless.errors import FailedPrecondition, InvalidArgument
+from cloudless.core.downward import ReplicaFacts
+from cloudless.core.file_rules import is_file_volume, path_parts
+from cloudless.core.spec import Container, EphemeralVolume, all_containers
+from cloudless.errors import FailedPrecondition
 
-ReadSecret: TypeAlias = Callable[[str, str], Awaitable[Mapping[str, bytes]]]
-"""What the secret of this namespace and name holds now, by key. Raises CloudlessError (SecretMissing,
-SecretUnavailable, ...)."""
-
-
-async def no_secrets(namespace: str, name: str) -> Mapping[str, bytes]:
-    """Where nobody has any."""
-    raise FailedPrecondition(
-        f"cannot fetch secret {namespace}/{name}: this runtime has no secret source", reason="SecretUnavailable"
-    )
+log = structlog.get_logger(__name__)
 
 
 class Rooms:
-    def __init__(self, storage: Storage, read_secret: ReadSecret) -> None:
+    """The caller holds the replica's lock. `owner`, throughout: the container's root as the host numbers it."""
+
+    def __init__(self, storage: Storage, sub_paths: SubPaths) -> None:
         self._storage = storage
-        self._read_secret = read_secret
+        self._sub_paths = sub_paths
+        self._shown: dict[str, dict[str, object]] = {}  # by replica and container: the sources of its present files
 
-    async def read_secrets(self, sandbox: Sandbox, container: Container) -> Mapping[str, Mapping[str, bytes]]:
-        """What those volumes of the container hold that are secrets and not here yet, by the volume's name. A replica
-        keeps what it has begun with, also where nobody can be asked any more."""
-        found = {}
-        for volume in _mounted(sandbox, container):
-            if volume.secret is None:
-                continue
-            if await asyncio.to_thread(self._storage.secret, sandbox.replica_id, volume.name) is None:
-                found[volume.name] = await self._read_secret(sandbox.namespace, volume.secret.name)
-        return found
-
-    async def keep_secrets(self, replica_id: str, volumes: Mapping[str, Mapping[str, bytes]]) -> None:
-        for name, files in volumes.items():
-            await asyncio.to_thread(self._storage.keep_secret, replica_id, name, files)
-
-    async def read_variables(self, sandbox: Sandbox, container: Container) -> Mapping[str, bytes]:
-        """The secrets in a container's environment by the variable's name, where they are not here yet. Raises as
-        `ReadSecret` and `check_secrets` do, and FailedPrecondition (SecretKeyMissing)."""
-        wanted = secrets_of(container)
-        if not wanted or await asyncio.to_thread(self._variables, sandbox.replica_id, container) is not None:
-            return {}
-        data = {name: await self._read_secret(sandbox.namespace, name) for name in {w.name for w in wanted.values()}}
-        for reference in wanted.values():
-            if reference.key not in data[reference.name]:
-                raise FailedPrecondition(
-                    f"secret {sandbox.namespace}/{reference.name} has no key {reference.key}", reason="SecretKeyMissing"
+    async def make(self, sandbox: Sandbox, container: Container, facts: ReplicaFacts, *, owner: int) -> Room:
+        """Ephemeral volumes as they were left, the sources of `copyFrom`, and an empty layer for this attempt if that
+        has a limit. Raises FailedPrecondition."""
+        replica, volumes = sandbox.replica_id, {}
+        files = FileMounts(self._storage, sandbox, container, facts, owner=owner)
+        mounted = sources.mounted_volumes(sandbox, container)
+        copied = {volume.persistent.copy_from for volume in mounted if volume.persistent is not None}
+        for volume in sources.file_volumes(sandbox, container):
+            if volume.name in copied:
+                volumes[volume.name] = await asyncio.to_thread(files.copy, volume)
+        for volume in mounted:  # `PersistentVolumes` adds its own, once the image is known
+            if (ephemeral := volume.ephemeral) is not None:
+                volumes[volume.name] = await asyncio.to_thread(
+                    self._storage.volume,
+                    replica,
+                    volume.name,
+                    size_bytes=_memory_size(ephemeral, facts) if ephemeral.memory else ephemeral.size_limit_bytes,
+                    owner=owner,
+                    mode=ephemeral.mode,
+                    memory=ephemeral.memory,
                 )
-        values = {variable: data[reference.name][reference.key] for variable, reference in wanted.items()}
-        check_secrets(values)  # before the replica keeps them, so that it starts once the secret is corrected
-        return values
-
-    async def keep_variables(self, replica_id: str, container: str, values: Mapping[str, bytes]) -> None:
-        await asyncio.to_thread(self._storage.keep_secret, replica_id, container, values, kind=VARIABLES)
-
-    def _variables(self, replica_id: str, container: Container) -> Path | None:
-        return self._storage.secret(replica_id, container.name, kind=VARIABLES)
-
-    async def make(self, sandbox: Sandbox, container: Container, *, owner: int) -> Room:
-        """Volumes as they were left, and an empty layer for this attempt if that has a limit. `owner`: root inside, by
-        the host's count. Raises FailedPrecondition (SecretUnavailable: `read_secrets` comes first)."""
-        volumes = {}
-        for volume in _mounted(sandbox, container):
-            if volume.persistent is not None:
-                continue  # `PersistentVolumes` adds these, once the image is known
-            volumes[volume.name] = await asyncio.to_thread(self._volume, sandbox.replica_id, volume, owner)
-            if volume.ephemeral is not None and (group := fs_group_of(sandbox.spec)) is not None:
-                await asyncio.to_thread(_give_to_group, volumes[volume.name], owner + group)
+                if (group := fs_group_of(sandbox.spec)) is not None:
+                    await asyncio.to_thread(_give_to_group, volumes[volume.name], owner + group)
         layer = None
         if limit := container.resources.limits.storage_bytes:
-            layer = await asyncio.to_thread(self._storage.layer, sandbox.replica_id, container.name, size_bytes=limit)
-        return Room(volumes, layer, await asyncio.to_thread(self._environment, sandbox.replica_id, container))
+            layer = await asyncio.to_thread(self._storage.layer, replica, container.name, size_bytes=limit)
+        return Room(volumes, layer)
+
+    async def with_mounts(
+        self, room: Room, sandbox: Sandbox, container: Container, facts: ReplicaFacts, *, owner: int
+    ) -> Room:
+        """`room`, which has the root of every volume but the file volumes, with the source of each mount. `container`
+        is resolved. Call `started` after the start, whatever its result. Raises FailedPrecondition."""
+        if not container.volume_mounts:
+            return room
+        volumes = {volume.name: volume for volume in sandbox.spec.volumes}
+        found: dict[Parts, Path] = {}
+        for mount in container.volume_mounts:
+            if is_file_volume(volume := volumes[mount.name]):
+                continue
+            source = room.volumes[mount.name]
+            if mount.sub_path:
+                create = volume.host_path is None or not mount.read_only
+                source = await asyncio.to_thread(
+                    self._sub_paths.bind, sandbox.replica_id, source, mount.sub_path, name=mount.name, create=create
+                )
+            found[path_parts(mount.mount_path)] = source
+        files = FileMounts(self._storage, sandbox, container, facts, owner=owner)
+        found |= await asyncio.to_thread(files.create, found)
+        self._shown.setdefault(sandbox.replica_id, {})[container.name] = _file_sources(sandbox)
+        return replace(room, mounts={"/" + "/".join(parts): source for parts, source in found.items()})
+
+    async def started(self, replica_id: str, container: Container) -> None:
+        if any(mount.sub_path or mount.sub_path_expr for mount in container.volume_mounts):
+            await asyncio.to_thread(self._sub_paths.release, replica_id)
+
+    async def forget(self, replica_id: str) -> None:
+        self._shown.pop(replica_id, None)
+        await asyncio.to_thread(self._sub_paths.release, replica_id)
+
+    def outdated(self, sandbox: Sandbox) -> list[Container]:
+        """The containers whose files may be older than their sources. Needs no lock."""
+        shown, wanted = self._shown.get(sandbox.replica_id, {}), _file_sources(sandbox)
+        containers = (each for each in all_containers(sandbox.spec) if each.volume_mounts)
+        return [each for each in containers if shown.get(each.name) != wanted]
+
+    async def update_files(self, sandbox: Sandbox, facts: ReplicaFacts, *, owner: int) -> None:
+        """Raises FailedPrecondition (StorageUnavailable)."""
+        for container in self.outdated(sandbox):
+            files = FileMounts(self._storage, sandbox, container, facts, owner=owner)
+            if changed := await asyncio.to_thread(files.update):
+                log.info(
+                    "container.files_updated", replica=sandbox.replica_id, container=container.name, volumes=changed
+                )
+            self._shown.setdefault(sandbox.replica_id, {})[container.name] = _file_sources(sandbox)
 
     async def with_image_volumes(
         self, room: Room, sandbox: Sandbox, container: Container, image_config: Mapping[str, Any], *, owner: int
@@ -108,29 +133,16 @@ class Rooms:
             seeds.append(Seed(path, volumes[path], marker))
         return replace(room, image_volumes=volumes, seeds=tuple(seeds))
 
-    def _environment(self, replica_id: str, container: Container) -> Mapping[str, str]:
-        wanted = secrets_of(container)
-        if not wanted:
-            return {}
-        if (kept := self._variables(replica_id, container)) is None:
-            raise FailedPrecondition(
-                "the secrets for the container's environment are not available", reason="SecretUnavailable"
-            )
-        return {name: (kept / name).read_bytes().decode("utf-8", "surrogateescape") for name in wanted}
 
-    def _volume(self, replica_id: str, volume: Volume, owner: int) -> Path:
-        if volume.secret is not None:
-            kept = self._storage.secret(replica_id, volume.name)
-            if kept is None:
-                raise FailedPrecondition(
-                    f"the secret of volume {volume.name} is not available", reason="SecretUnavailable"
-                )
-            return kept
-        if volume.config is not None:
-            files = {name: text.encode() for name, text in volume.config.files.items()}
-            return self._storage.config(replica_id, volume.name, files)
-        size_bytes = volume.ephemeral.size_limit_bytes if volume.ephemeral else 0
-        return self._storage.volume(replica_id, volume.name, size_bytes=size_bytes, owner=owner)
+def _file_sources(sandbox: Sandbox) -> object:
+    return sandbox.config_maps, sandbox.labels
+
+
+def _memory_size(volume: EphemeralVolume, facts: ReplicaFacts) -> int:
+    """As in Kubernetes, never more than the replica may use: its files outlive the container whose memory they were."""
+    limits = [each.resources.limits.memory_bytes for each in all_containers(facts.spec)]
+    sizes = (volume.size_limit_bytes, sum(limits) if all(limits) else 0, facts.node.lent.memory_bytes)
+    return min((size for size in sizes if size), default=0)
 
 
 def _give_to_group(directory: Path, gid: int) -> None:
@@ -143,14 +155,3 @@ def _give_to_group(directory: Path, gid: int) -> None:
                 fs_group.apply(directory, gid)
     except OSError as error:
         raise FailedPrecondition(f"cannot apply fsGroup: {error.strerror}", reason="StorageUnavailable") from None
-
-
-def _mounted(sandbox: Sandbox, container: Container) -> list[Volume]:
-    """With the volumes that these copy from."""
-    volumes = {volume.name: volume for volume in sandbox.spec.volumes}
-    for mount in container.volume_mounts:
-        if mount.name not in volumes:
-            raise InvalidArgument(f"there is no volume {mount.name!r}", reason="UnknownVolume")
-    names = [mount.name for mount in container.volume_mounts]
-    names += [source.copy_from for name in names if (source := volumes[name].persistent) and source.copy_from]
-    return [volumes[name] for name in dict.fromkeys(names)]

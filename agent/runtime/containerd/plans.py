@@ -18,7 +18,6 @@ from cloudless.agent.runtime.containerd.sandbox_files import Folders, hostname
 from cloudless.agent.runtime.containerd.seccomp import Profile
 from cloudless.agent.runtime.containerd.shared_namespaces import Shared
 from cloudless.agent.runtime.containerd.tasks import Plan
-from cloudless.agent.runtime.variables import apart
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.core import security_rules
 from cloudless.core.spec import Container, SecurityContext, WorkloadSpec
@@ -39,13 +38,14 @@ _SIGTERM = 15
 @dataclass(frozen=True, slots=True)
 class Room:
     """Where a container may write. `layer` None: its writable layer is without a limit. `secrets`: those in its
-    environment."""
+    environment, by variable."""
 
     volumes: Mapping[str, Path] = field(default_factory=dict)
     layer: Path | None = None
     secrets: Mapping[str, str] = field(default_factory=dict)
     image_volumes: Mapping[str, Path] = field(default_factory=dict)  # by path in the container, parents first
     seeds: tuple[Seed, ...] = ()  # of all volumes that start with files of the image
+    mounts: Mapping[str, Path] = field(default_factory=dict)  # the source of each volume mount, by `mount_target`
 
 
 def make_plan(
@@ -66,21 +66,15 @@ def make_plan(
     attempt: int,
     now_ms: int,
 ) -> Plan:
-    """`accounts`: the image's passwd and group. `host_address`: told to programs on the host's network. Raises
-    InvalidArgument where the container can never start, FailedPrecondition where another node could start it."""
+    """`container` is resolved (`environment.resolve`). `accounts`: the image's passwd and group. `host_address`:
+    told to programs on the host's network. Raises InvalidArgument where the container can never start,
+    FailedPrecondition where another node could start it."""
     context = security_rules.merged(sandbox.spec.security_context, container.security_context)
     chosen = classes.choose(context.runtime_class_name)
     user = user_of(sandbox, container, image, accounts)
     container_id = labels.container_id(sandbox.replica_id, container.name)
-    environment = {
-        "CLOUDLESS_REPLICA": sandbox.replica_id,
-        "CLOUDLESS_WORKLOAD": sandbox.workload,
-        "CLOUDLESS_NAMESPACE": sandbox.namespace,
-    } | ({"CLOUDLESS_NODE": node_name} if node_name else {})
-    if network_namespace is None:
-        environment["CLOUDLESS_ADDRESS"] = host_address
-    variables, secrets = apart(container.env, room.secrets, environment)
-    container = replace(container, env=variables)
+    environment = fabric_variables(sandbox, node_name=node_name, address="" if network_namespace else host_address)
+    secrets = room.secrets
     if secrets and chosen.shim != classes.RUNC_SHIM:
         what = f"the runtime class {context.runtime_class_name} does not support secrets in environment variables"
         raise FailedPrecondition(what, reason="FeatureMissing", remedy="mount them as a volume")
@@ -98,6 +92,7 @@ def make_plan(
             environment=environment,
             seccomp_profile=_local_profile(context, seccomp_dir),
             volumes=room.volumes,
+            mounts=room.mounts,
             image_volumes=room.image_volumes,
             users=own_users,
             # the other shims run each container on a kernel of its own
@@ -127,6 +122,16 @@ def make_plan(
         users=own_users,
         secrets=secrets,
     )
+
+
+def fabric_variables(sandbox: Sandbox, *, node_name: str, address: str) -> dict[str, str]:
+    """Those that every container gets. `address`: where a program on the host's network listens; empty for others."""
+    optional = {"CLOUDLESS_NODE": node_name, "CLOUDLESS_ADDRESS": address}
+    return {
+        "CLOUDLESS_REPLICA": sandbox.replica_id,
+        "CLOUDLESS_WORKLOAD": sandbox.workload,
+        "CLOUDLESS_NAMESPACE": sandbox.namespace,
+    } | {name: value for name, value in optional.items() if value}
 
 
 def user_of(sandbox: Sandbox, container: Container, image: ResolvedImage, accounts: tuple[str, str]) -> users.User:

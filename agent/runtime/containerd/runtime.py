@@ -25,6 +25,7 @@ from cloudless.agent.images.reference import PullSecrets
 from cloudless.agent.network.addresses import ServerFor
 from cloudless.agent.network.isolation import Isolation
 from cloudless.agent.network.subnets import Subnets
+from cloudless.agent.runtime import environment, sources
 from cloudless.agent.runtime.containerd import apparmor, files, host, labels, spec, stats
 from cloudless.agent.runtime.containerd.api import (
     containers_pb2,
@@ -38,14 +39,16 @@ from cloudless.agent.runtime.containerd.events import subscribe
 from cloudless.agent.runtime.containerd.execs import ContainerdExec
 from cloudless.agent.runtime.containerd.image_service import ImageService
 from cloudless.agent.runtime.containerd.images import ImageStore, ResolvedImage, this_platform
-from cloudless.agent.runtime.containerd.mounts import ReadSecret, Rooms, no_secrets
+from cloudless.agent.runtime.containerd.mounts import Rooms
 from cloudless.agent.runtime.containerd.persistent_volumes import PersistentVolumes, image_files
 from cloudless.agent.runtime.containerd.pipes import AbandonedFifos
-from cloudless.agent.runtime.containerd.plans import Room, make_plan, signal_number, user_of
+from cloudless.agent.runtime.containerd.plans import Room, fabric_variables, make_plan, signal_number, user_of
+from cloudless.agent.runtime.containerd.replica_secrets import ReadSecret, ReplicaSecrets, no_secrets
 from cloudless.agent.runtime.containerd.sandbox_files import Folders
 from cloudless.agent.runtime.containerd.sandboxes import Sandboxes
 from cloudless.agent.runtime.containerd.secret_env import Process, Starter, with_secrets
 from cloudless.agent.runtime.containerd.storage import VARIABLES, Storage
+from cloudless.agent.runtime.containerd.sub_paths import SubPaths
 from cloudless.agent.runtime.containerd.tasks import Plan, Tasks
 from cloudless.agent.runtime_api import (
     ContainerState,
@@ -63,6 +66,7 @@ from cloudless.agent.runtime_api import (
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.clock import Clock
 from cloudless.config import RegistriesConfig, RuntimeConfig
+from cloudless.core.downward import NodeFacts, ReplicaFacts
 from cloudless.core.model import Feature, RuntimeInfo
 from cloudless.core.spec import Container
 from cloudless.errors import (
@@ -111,6 +115,7 @@ class ContainerdRuntime:
         subnets: Subnets | None = None,
         isolation: Isolation | None = None,
         volume_store: VolumeStore | None = None,
+        node: Callable[[], NodeFacts] = NodeFacts,
     ) -> None:
         """Connects to nothing yet. `data_dir` is the agent's; `node_name` is told to the replicas; `ask_secrets` gives
         what workloads' `imagePullSecrets` hold, `read_secret` what their volumes do, `neighbours` what registries do
@@ -125,7 +130,10 @@ class ContainerdRuntime:
         self._node_name = node_name
         self._folders = Folders(data_dir)
         self._storage = Storage(self._folders.volumes)
-        self._rooms = Rooms(self._storage, read_secret)
+        self._node = node
+        self._sub_paths = SubPaths(self._folders.sub_paths)
+        self._rooms = Rooms(self._storage, self._sub_paths)
+        self._secrets = ReplicaSecrets(self._storage, read_secret)
         self._persistent = PersistentVolumes(volume_store or VolumeStore(data_dir), self._storage)
         self._starter = Starter(self._folders.starts)
         self._host = self._detect()
@@ -166,6 +174,7 @@ class ContainerdRuntime:
             images.snapshotter = await self._snapshotter(client)
             await asyncio.to_thread(self._folders.prepare)
             await asyncio.to_thread(self._storage.adopt_secrets)
+            await asyncio.to_thread(self._sub_paths.release_all)
             self._let_go_of_fifos()
             self._abandoned = await asyncio.to_thread(AbandonedFifos, self._folders.fifos)
             asyncio.get_running_loop().call_later(_SHIM_PATIENCE_S, self._abandoned.let_go)
@@ -269,6 +278,7 @@ class ContainerdRuntime:
                 self._processes.pop(record.id, None)
                 self._starter.forget(record.id)
             await self._images.store.let_go(record.image for record in mine)
+            await self._rooms.forget(replica_id)
             await self._persistent.release(keep=lambda other: other != replica_id)
             await self._sandboxes.remove(self._tasks, replica_id)
 
@@ -288,7 +298,18 @@ class ContainerdRuntime:
                 await self._sandboxes.repair_network(replica)
                 container_id = labels.container_id(replica, container.name)
                 with self._containers.starting(container_id):
-                    return await self._start(sandbox, container, container_id, attempt)
+                    try:
+                        return await self._start(sandbox, container, container_id, attempt)
+                    finally:
+                        await self._rooms.started(replica, container)
+
+    async def update_files(self, sandbox: Sandbox) -> None:
+        if sandbox.replica_id in self._sandboxes and self._rooms.outdated(sandbox):
+            lock = self._lock(sandbox.replica_id)
+            if not lock.locked():  # a slow start must not delay the files of other replicas; the call is repeated
+                async with lock:
+                    if (known := self._sandboxes.get(sandbox.replica_id)) is not None:
+                        await self._rooms.update_files(sandbox, self._facts(sandbox), owner=known.first_user)
 
     async def stop_container(self, replica_id: str, container: str, *, grace_ms: int) -> None:
         record = await self._containers.record(replica_id, container)
@@ -358,15 +379,10 @@ class ContainerdRuntime:
 
     async def _bring_secrets(self, sandbox: Sandbox, container: Container) -> None:
         """Who has the lock may be waited for, and the coordinator too: so one after the other."""
-        secrets = await self._rooms.read_secrets(sandbox, container)
-        variables = await self._rooms.read_variables(sandbox, container)
-        if not secrets and not variables:
-            return
-        async with self._lock(sandbox.replica_id):
-            if sandbox.replica_id in self._sandboxes:
-                await self._rooms.keep_secrets(sandbox.replica_id, secrets)
-                if variables:
-                    await self._rooms.keep_variables(sandbox.replica_id, container.name, variables)
+        if fetched := await self._secrets.fetch(sandbox, container):
+            async with self._lock(sandbox.replica_id):
+                if sandbox.replica_id in self._sandboxes:
+                    await self._secrets.keep(sandbox.replica_id, fetched)
 
     async def pull_image(self, reference: str, *, tell: Callable[[str, str], None]) -> Image:
         return await self._images.keeper.pull(reference, tell=tell, every_s=_PULL_WORDS_S)
@@ -456,7 +472,10 @@ class ContainerdRuntime:
             await self._refresh_host()
         images = self._images.store
         owner = self._sandboxes[sandbox.replica_id].first_user
-        room = await self._rooms.make(sandbox, container, owner=owner)
+        facts = self._facts(sandbox)
+        resolved = await self._resolve(sandbox, container, facts)
+        container = resolved.container
+        room = replace(await self._rooms.make(sandbox, container, facts, owner=owner), secrets=resolved.secrets)
         shared = await self._sandboxes.share(sandbox)
         async with self._creating:
             image = await images.resolve(container.image)
@@ -466,6 +485,7 @@ class ContainerdRuntime:
             await images.touch(image.name, now_ms=self._clock.now_ms())
             room = await self._with_persistent(room, sandbox, container, image)
             room = await self._rooms.with_image_volumes(room, sandbox, container, image.config, owner=owner)
+            room = await self._rooms.with_mounts(room, sandbox, container, facts, owner=owner)
             plan = make_plan(
                 sandbox,
                 container,
@@ -485,11 +505,12 @@ class ContainerdRuntime:
             )
             if label := plan.spec["linux"].get("mountLabel"):
                 shown = [*room.volumes.values(), *self._folders.mounted_files(sandbox.replica_id).values()]
+                shown += [each for each in room.mounts.values() if each.is_relative_to(self._folders.volumes)]
                 shown += [*room.image_volumes.values(), *([shared.shm] if shared else [])]
                 await asyncio.to_thread(host.set_selinux_label, shown, label)
             process = Process(plan.spec["process"])
             if plan.secrets:
-                plan, process = await asyncio.to_thread(self._with_secrets, plan, sandbox.replica_id, container.name)
+                plan, process = await asyncio.to_thread(self._with_secrets, plan, sandbox.replica_id, resolved)
             try:
                 pid = await self._tasks.start(plan)
             except FailedPrecondition as error:
@@ -506,6 +527,16 @@ class ContainerdRuntime:
         )
         return labels.container_view(plan.labels, pid=pid)
 
+    def _facts(self, sandbox: Sandbox) -> ReplicaFacts:
+        node, known = self._node(), self._sandboxes[sandbox.replica_id]
+        return sources.facts_of(sandbox, node, address=(known.host_network and node.address) or known.address)
+
+    async def _resolve(self, sandbox: Sandbox, container: Container, facts: ReplicaFacts) -> environment.Resolved:
+        address = self._config.process_address if self._sandboxes[sandbox.replica_id].host_network else ""
+        known = fabric_variables(sandbox, node_name=self._node_name, address=address)
+        secrets = await self._secrets.variables(sandbox.replica_id, container)
+        return environment.resolve(sandbox, container, facts=facts, known=known, secrets=secrets)
+
     async def _with_persistent(self, room: Room, sandbox: Sandbox, container: Container, image: ResolvedImage) -> Room:
         if not any(volume.persistent for volume in sandbox.spec.volumes):
             return room
@@ -521,11 +552,11 @@ class ContainerdRuntime:
         )
         return replace(room, volumes={**room.volumes, **paths})
 
-    def _with_secrets(self, plan: Plan, replica_id: str, container: str) -> tuple[Plan, Process]:
+    def _with_secrets(self, plan: Plan, replica_id: str, resolved: environment.Resolved) -> tuple[Plan, Process]:
         """The plan with a program that adds the secrets to the environment, and the process that comes of it."""
-        memory = self._storage.secret(replica_id, container, kind=VARIABLES)
+        memory = self._storage.secret(replica_id, resolved.container.name, kind=VARIABLES)
         assert memory is not None
-        whole = with_secrets(plan.spec, plan.secrets)
+        whole = with_secrets(plan.spec, plan.secrets, resolved.secret_arguments)
         process = self._starter.tell(plan.container_id, whole, memory=memory.parent)
         return replace(plan, binary=self._starter.program(plan.binary or "runc")), process
 

@@ -11,6 +11,7 @@ from cloudless.agent.network import namespaces
 from cloudless.agent.runtime.containerd import idmap, shared_namespaces
 from cloudless.core.service import DOMAIN
 
+MOUNTED_FILES = ("/etc/hosts", "/etc/hostname", "/etc/resolv.conf")
 _LOOPBACK_RESOLVERS = ("127.", "::1")
 # where systemd-resolved, which itself answers on loopback only, writes the servers behind it
 _RESOLV_CONF = (Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf"))
@@ -28,6 +29,7 @@ class Folders:
         self.fifos = self.root / "fifo"
         self.volumes = self.root / "volumes"
         self.starts = self.root / "starts"
+        self.sub_paths = self.root / "subpaths"
         self._logs = self.root / "logs"
         self._replicas = self.root / "replicas"
 
@@ -56,7 +58,7 @@ class Folders:
     def mounted_files(self, replica_id: str) -> Mapping[str, Path]:
         """By path in the container."""
         own = self._replicas / replica_id
-        return {f"/etc/{name}": own / name for name in ("hosts", "hostname", "resolv.conf")}
+        return {path: own / os.path.basename(path) for path in MOUNTED_FILES}
 
     def users(self, replica_id: str, first_id: int) -> idmap.Users:
         """Where a replica's own users are kept."""

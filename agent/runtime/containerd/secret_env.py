@@ -11,7 +11,7 @@ import json
 import os
 import shlex
 import shutil
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
@@ -110,9 +110,12 @@ def keep_in_memory(file: Path, spec: Mapping[str, Any]) -> None:
         raise FailedPrecondition(f"cannot write {file}: {error.strerror}", reason="StorageUnavailable") from None
 
 
-def with_secrets(spec: Mapping[str, Any], secrets: Mapping[str, str]) -> dict[str, Any]:
-    """The configuration with these variables in the environment of its process."""
+def with_secrets(spec: Mapping[str, Any], secrets: Mapping[str, str], arguments: Sequence[str] = ()) -> dict[str, Any]:
+    """The configuration with these variables in the environment of its process, and with `arguments` in place of its
+    last ones."""
     process = spec["process"]
+    if arguments:
+        process = {**process, "args": [*process["args"][: -len(arguments)], *arguments]}
     # Of two entries with one name, such as an image's default, the OCI specification does not say which counts.
     others = (entry for entry in process["env"] if entry.partition("=")[0] not in secrets)
     environment = [*others, *(f"{name}={value}" for name, value in secrets.items())]

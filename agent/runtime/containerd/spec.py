@@ -17,9 +17,10 @@ from cloudless.agent.runtime.containerd.shared_namespaces import SHM_BYTES_DEFAU
 from cloudless.agent.runtime.containerd.users import User
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.core import security_rules
+from cloudless.core.file_rules import is_file_volume
 from cloudless.core.security_rules import USERS_OF_A_NAMESPACE, sysctl_namespace
 from cloudless.core.spec import Container, ResourceAmounts, Resources, SecurityContext, SELinuxOptions
-from cloudless.core.volume_rules import mount_path_problem
+from cloudless.core.volume_rules import mount_target, volume_mount_problem
 from cloudless.errors import FailedPrecondition, InvalidArgument
 
 DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -85,6 +86,7 @@ class Surroundings:
     users: Users | None = None  # None: the host's
     image_volumes: Mapping[str, Path] = field(default_factory=dict)  # by path in the container, parents first
     shared: Shared | None = None  # None: the container has its own IPC, host name and /dev/shm
+    mounts: Mapping[str, Path] = field(default_factory=dict)  # by `mount_target`: to mount instead of a volume's root
 
 
 def build(
@@ -229,7 +231,7 @@ def _process(
     env.setdefault("HOME", user.home)
     env.setdefault("HOSTNAME", surroundings.hostname)
     env |= surroundings.environment
-    env |= variables.values(container.env, {**variables.NO_PROXY, **surroundings.environment})
+    env |= variables.values_of(container, {**variables.NO_PROXY, **surroundings.environment})
     for name, value in env.items():
         if not name or "=" in name or "\0" in name + value:
             raise InvalidArgument(
@@ -404,15 +406,18 @@ def _mounts(
         mount(target, "bind", "bind", "rprivate", "nosuid", "nodev", "rw", source=str(source))
         for target, source in surroundings.image_volumes.items()
     ]
-    given = {volume.name for volume in sandbox.spec.volumes if volume.config or volume.secret}
-    for wanted in sorted(container.volume_mounts, key=lambda wanted: wanted.mount_path):  # a folder before those in it
-        if why := mount_path_problem(wanted.mount_path):
+    given = {volume.name for volume in sandbox.spec.volumes if is_file_volume(volume)}
+    targets = {mount_target(wanted.mount_path): wanted for wanted in container.volume_mounts}
+    mounts = [each for each in mounts if each["destination"] not in targets]
+    for target, wanted in sorted(targets.items()):  # a folder before those in it
+        if why := volume_mount_problem(wanted.mount_path):
             raise InvalidArgument(f"the mount path {wanted.mount_path!r} {why}", reason="BadMountPath")
-        source = surroundings.volumes[wanted.name]
+        source = surroundings.mounts.get(target) or surroundings.volumes[wanted.name]
         mode = "ro" if wanted.read_only or wanted.name in given else "rw"
-        mounts.append(mount(wanted.mount_path, "bind", "bind", "rprivate", "nosuid", "nodev", mode, source=str(source)))
+        mounts.append(mount(target, "bind", "bind", "rprivate", "nosuid", "nodev", mode, source=str(source)))
     mounts += [
         mount(target, "bind", "rbind", "rprivate", "nosuid", "nodev", "noexec", "ro", source=str(source))
         for target, source in surroundings.files.items()
+        if target not in targets
     ]
     return mounts

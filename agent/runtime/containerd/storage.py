@@ -20,8 +20,10 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
+from cloudless.core.file_rules import relative_path_problem
 from cloudless.core.labels import is_dns_label
-from cloudless.core.volume_rules import is_file_name
+from cloudless.core.references import secret_sources
+from cloudless.core.spec import Volume
 from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.identity.files import put_in_place, sync_directory
 from cloudless.observe.redaction import SecretValues
@@ -59,15 +61,24 @@ class Storage:
         self._root = Path(os.path.realpath(root))
         self._redacted: dict[str, SecretValues] = {}  # by replica; redacted from messages while referenced here
 
-    def volume(self, replica_id: str, name: str, *, size_bytes: int, owner: int = 0) -> Path:
-        """The folder of a volume, as it was left; an empty one for anybody to write to if it is new. `size_bytes` 0: no
-        limit. `owner`: who has it from the start, user and group. Repeatable. Raises InvalidArgument for what is no
-        name of a folder, FailedPrecondition(reason="StorageUnavailable")."""
-        folder = self._named(replica_id, "volumes", name)
-        new = not folder.exists()
-        self._folder(folder, size_bytes)
-        if (new or size_bytes) and not self.seed_marker(replica_id, name).exists():
-            folder.chmod(0o777)
+    def volume(
+        self, replica_id: str, name: str, *, size_bytes: int, owner: int = 0, mode: int = 0, memory: bool = False
+    ) -> Path:
+        """The folder of a volume, as it was left; an empty one with this mode if it is new. `size_bytes` 0: no limit.
+        `owner`: who has it from the start, user and group. `mode` 0: anybody may write to it. `memory`: it is a tmpfs.
+        Repeatable. Raises InvalidArgument for what is no name of a folder, FailedPrecondition (StorageUnavailable)."""
+        folder, marker = self._named(replica_id, "volumes", name), self.seed_marker(replica_id, name)
+        new = not os.path.ismount(folder) if memory else not folder.exists()
+        self._folder(folder, 0 if memory else size_bytes)
+        if memory and new:
+            try:
+                marker.unlink(missing_ok=True)  # a reboot has emptied it
+                size = f",size={size_bytes}" if size_bytes else ""
+                _run("mount", "-t", "tmpfs", "-o", f"nosuid,nodev,mode={mode or 0o1777:o}{size}", "tmpfs", str(folder))
+            except OSError as error:
+                raise _unavailable(folder, error) from None
+        elif not memory and (new or size_bytes) and not marker.exists():
+            folder.chmod(mode or 0o777)
         if owner and folder.stat().st_uid == 0:
             os.chown(folder, owner, owner)
         return folder
@@ -89,18 +100,29 @@ class Storage:
         """The file that exists once a volume has been filled from an image. No container can reach it."""
         return self._root / replica_id / "seeded" / name
 
-    def config(self, replica_id: str, name: str, files: Mapping[str, bytes]) -> Path:
-        """The folder of a volume that has these files. Repeatable. Raises as `volume` does."""
-        folder = self._named(replica_id, "configs", name)
-        if (content := _content(folder)) is None:
+    def tree(self, replica_id: str, volume: Volume, use: str) -> Path:
+        """The folder for the files of one use of a file volume; its parent exists. That of a volume with secrets is in
+        the memory of `keep_secret`, which comes first. Raises as `volume` does."""
+        if secret_sources(volume):
+            folder = self._named(replica_id, VOLUMES, volume.name)
+            if not os.path.ismount(folder):
+                raise FailedPrecondition(
+                    f"the secret of volume {volume.name} is not available", reason="SecretUnavailable"
+                )
+        else:
+            folder = self._named(replica_id, "configs", volume.name)
             self._folder(folder, 0)
-            content = _fill(folder, files)
-        return content
+        return folder / f"mount-{use}"
 
     def secret(self, replica_id: str, name: str, *, kind: str = VOLUMES) -> Path | None:
         """The folder with what `keep_secret` was given: the files of a volume, or the variables of a container; None:
         they are not here, or not any more."""
         return _content(self._named(replica_id, kind, name))
+
+    def secret_values(self, replica_id: str, name: str, *, kind: str = VOLUMES) -> dict[str, bytes] | None:
+        """What `keep_secret` was given; None as for `secret`."""
+        content = self.secret(replica_id, name, kind=kind)
+        return None if content is None else _read(content)
 
     def keep_secret(self, replica_id: str, name: str, files: Mapping[str, bytes], *, kind: str = VOLUMES) -> None:
         """Holds these files in memory, whole or not at all, until the replica goes or the device is switched off. What
@@ -124,7 +146,8 @@ class Storage:
 
     def _redact_secrets(self, replica_id: str) -> None:
         own = self._root / replica_id
-        values = [file.read_bytes() for kind in (VOLUMES, VARIABLES) for file in own.glob(f"{kind}/*/{_CONTENT}*/*")]
+        contents = [content for kind in (VOLUMES, VARIABLES) for content in own.glob(f"{kind}/*/{_CONTENT}*")]
+        values = [value for content in contents for value in _read(content).values()]
         if values:
             self._redacted[replica_id] = SecretValues(values, replica=replica_id)
 
@@ -226,6 +249,10 @@ def _content(folder: Path) -> Path | None:
     return next(folder.glob(f"{_CONTENT}*"), None)
 
 
+def _read(content: Path) -> dict[str, bytes]:
+    return {file.relative_to(content).as_posix(): file.read_bytes() for file in content.rglob("*") if file.is_file()}
+
+
 def _fill(folder: Path, files: Mapping[str, bytes]) -> Path:
     """Writes the files into the folder's content, which is there with all of them or not at all."""
     word = secrets.token_hex(16)
@@ -235,8 +262,9 @@ def _fill(folder: Path, files: Mapping[str, bytes]) -> Path:
             shutil.rmtree(left, ignore_errors=True)
         partial.mkdir(mode=0o700)
         for name, data in files.items():
-            if not is_file_name(name):
+            if relative_path_problem(name):
                 raise InvalidArgument(f"{name!r:.80} is not a valid file name", reason="BadFileName")
+            (partial / name).parent.mkdir(parents=True, exist_ok=True)
             (partial / name).write_bytes(data)
             (partial / name).chmod(0o444)
         partial.chmod(0o755)

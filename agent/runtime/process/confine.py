@@ -203,7 +203,7 @@ def _rlimits(container: Container, abilities: Abilities, uid: int) -> list[str]:
 def _environment(container: Container, *, home: str, address: str, proxy: Mapping[str, str]) -> list[str]:
     path = f"{_TERMUX_BIN}:{_PATH}" if Path(_TERMUX_BIN).is_dir() else _PATH
     own = {"PATH": path, "HOME": home, "TMPDIR": home, "CLOUDLESS_ADDRESS": address, **proxy}
-    asked = variables.values(container.env, {**variables.NO_PROXY, **proxy})
+    asked = variables.values_of(container, {**variables.NO_PROXY, **proxy})
     return [f"{name}={value}" for name, value in (own | asked).items()]
 
 

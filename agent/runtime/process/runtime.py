@@ -19,7 +19,7 @@ import structlog
 from opentelemetry import trace
 
 from cloudless import __version__
-from cloudless.agent.runtime import ids
+from cloudless.agent.runtime import environment, ids, sources
 from cloudless.agent.runtime.process import confine, exec, findings, processes, records, state, users
 from cloudless.agent.runtime.process.cgroups import Cgroups
 from cloudless.agent.runtime.process.events import EventHub
@@ -37,6 +37,7 @@ from cloudless.agent.runtime_api import (
     SandboxView,
 )
 from cloudless.clock import Clock
+from cloudless.core.downward import NodeFacts
 from cloudless.core.model import Feature, RuntimeInfo
 from cloudless.core.spec import Container
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, Unavailable
@@ -76,6 +77,7 @@ class ProcessRuntime:
         address: str = state.ADDRESS,
         root: Path = Path("/"),
         proxy: Callable[[str], Mapping[str, str]] = lambda _: {},
+        node: Callable[[], NodeFacts] = NodeFacts,
     ) -> None:
         """`address` is what replicas are told to listen on (`CLOUDLESS_ADDRESS`) and what is reported for them. `proxy`
         gives the variables by which a replica finds services."""
@@ -85,6 +87,7 @@ class ProcessRuntime:
         self._address = address
         self._root = root
         self._proxy = proxy
+        self._node = node
         self._abilities: confine.Abilities | None = None
         self._users = ids.IdBook(self.user_ids)
         self._hub = EventHub()
@@ -283,6 +286,8 @@ class ProcessRuntime:
             await self._departed(earlier)
         if abilities.root and folder.user is None:
             await self._hand_over(folder)
+        facts, proxy = sources.facts_of(sandbox, self._node(), address=folder.address), self._proxy(replica_id)
+        container = environment.resolve(sandbox, container, facts=facts, known=proxy, secrets={}).container
         container = await asyncio.to_thread(self._program, container, folder)
         fields = self._record(sandbox, container, folder, group)
         try:
@@ -429,6 +434,9 @@ class ProcessRuntime:
             tree.memory_bytes if usage.memory_bytes is None else usage.memory_bytes,
             tree.pids if usage.pids is None else usage.pids,
         )
+
+    async def update_files(self, sandbox: Sandbox) -> None:
+        return  # a process has no volumes
 
     async def over_limit(self, sandbox: Sandbox) -> str:
         return ""  # a process has no limit of storage

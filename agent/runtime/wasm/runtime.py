@@ -30,6 +30,7 @@ from cloudless.agent.runtime.wasm.pull import ModulePuller
 from cloudless.agent.runtime_api import ContainerView, ExecRequest, Image, Sandbox
 from cloudless.clock import Clock
 from cloudless.config import RegistriesConfig
+from cloudless.core.downward import NodeFacts
 from cloudless.core.model import Feature, RuntimeInfo, SignatureDemand
 from cloudless.core.replacing import replace
 from cloudless.core.signatures import SIGNATURE_MISSING
@@ -58,8 +59,9 @@ class WasmRuntime(ProcessRuntime):
         cgroup_prefix: str = "cloudless",
         registries: RegistriesConfig | None = None,
         ask_secrets: AskSecrets | None = None,
+        node: Callable[[], NodeFacts] = NodeFacts,
     ) -> None:
-        super().__init__(directory / "replicas", clock=clock, cgroup_prefix=f"{cgroup_prefix}/wasm")
+        super().__init__(directory / "replicas", clock=clock, cgroup_prefix=f"{cgroup_prefix}/wasm", node=node)
         self._top = directory
         self._modules = Modules(directory / "modules")
         self._registries = registries or RegistriesConfig()

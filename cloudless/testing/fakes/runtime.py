@@ -430,6 +430,9 @@ class FakeRuntime:
         self.device.enter("stats", replica_id)
         return self._running(replica_id, container).behaviour.stats
 
+    async def update_files(self, sandbox: Sandbox) -> None:
+        return  # its containers have no files
+
     async def over_limit(self, sandbox: Sandbox) -> str:
         self.device.enter("over_limit", sandbox.replica_id)
         return self.device.over_limit.get(sandbox.replica_id, "")
