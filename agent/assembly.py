@@ -37,6 +37,7 @@ from cloudless.agent.session.stream import LinkServices
 from cloudless.agent.session.transport import Connection, GrpcStream
 from cloudless.agent.state.journal import Journal, fabric_of
 from cloudless.agent.state.signed_assignments import Grants
+from cloudless.agent.supervisor.config_watch import follow_config
 from cloudless.agent.supervisor.leases import Tenure, boottime_ms
 from cloudless.agent.supervisor.probes import NetworkProber
 from cloudless.agent.supervisor.supervisor import Supervisor
@@ -102,6 +103,7 @@ class Agent:
                 subnets=network.subnets,
                 isolation=network.services.isolation if network.services is not None else None,
                 proxy=network.proxy,
+                device=lambda: self._device.known,
             )
             try:
                 await self._until_stopped(runtimes.open())
@@ -328,6 +330,7 @@ class Agent:
             rules.run(),
             pressure.run(),
             StorageWatch(supervisor, router).run(),
+            follow_config(supervisor.running, router),
         ]
         if network.services is not None:
             jobs.append(network.services.run(supervisor.reports, supervisor.ready, denied=session.egress_denied))

@@ -248,6 +248,11 @@ class Runtime(Protocol):
 
     async def stats(self, replica_id: str, container: str) -> ContainerStats: ...
 
+    async def update_files(self, sandbox: Sandbox) -> None:
+        """Brings the mounted files of running containers up to date with the sandbox's config maps and labels. Cheap
+        where they are, and may leave a busy replica to the next call; a replica that is not here does not matter."""
+        ...
+
     async def over_limit(self, sandbox: Sandbox) -> str:
         """What a replica has stored beyond its limits, in words, where the kernel does not keep it from that; empty:
         nothing. For whoever looks now and then, and ends it."""

@@ -81,6 +81,11 @@ def fold(state: ReplicaState, event: Event, *, now_ms: int, wall_ms: int, jitter
 
 
 def follow(state: ReplicaState, assignment: Assignment) -> ReplicaState:
+    if state.assignment is not None and state.assignment.config_maps != assignment.config_maps:
+        # A container that could not start may have waited for this.
+        refused = (track for track in state.containers if track.stage is Stage.WAITING and track.start_failures)
+        for track in refused:
+            state = with_track(state, replace(track, retry_at_ms=0, retry_at_wall_ms=0))
     if not assignment.stopping:
         return replace(state, assignment=assignment)
     reason = state.stop_reason or assignment.stop_reason

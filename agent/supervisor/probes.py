@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from cloudless.agent.core.model import Check, RunProbe
@@ -90,9 +90,10 @@ class NetworkProber:
         try:
             async with asyncio.timeout(limit_ms / 1000) as limit:
                 if check.probe.exec is not None:
-                    command: Sequence[str] = check.probe.exec.command
-                    if isinstance(check, RunProbe):  # Kubernetes does not expand hooks
-                        command = probe_command(container, command)
+                    command = check.probe.exec.command
+                    written = (container.startup_probe, container.liveness_probe, container.readiness_probe)
+                    if isinstance(check, RunProbe) and check.probe in written:  # not a hook, nor a health check
+                        command = tuple(probe_command(container, command))
                     return await self._exec(replica_id, container.name, command, limit, limit_ms)
                 return await self._check(container, check)
         except TimeoutError:

@@ -7,6 +7,7 @@ from operator import attrgetter
 from typing import Any, Final
 
 from cloudless.core import spec as s
+from cloudless.core.volume_rules import mount_path_problem, volume_mount_problem
 
 SPEC_SCHEMA: Final = 14  # the newest that this software understands
 
@@ -42,7 +43,9 @@ def needs_schema_14(spec: s.WorkloadSpec) -> bool:
             read, unset = _UNSET[type(part)]
             if read(part) != unset:
                 return True
-    return False
+    # Older agents refuse mount paths with a trailing slash, and those in /dev.
+    mounts = (mount for container in spec.containers for mount in container.volume_mounts)
+    return any(mount_path_problem(each.mount_path) and not volume_mount_problem(each.mount_path) for each in mounts)
 
 
 def _parts(spec: s.WorkloadSpec) -> Iterator[Any]:

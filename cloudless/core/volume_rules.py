@@ -121,6 +121,8 @@ def _mounted(mount: VolumeMount, by_name: Mapping[str, Volume], path: str, *, vo
     elif volume.host_path is None and (target in ("/dev", "/sys") or target.startswith("/sys/")):
         what = f"{target[:80]!r} is reserved for the kernel"
         yield Violation(f"{path}.mountPath", what, "write a directory in the container, such as /data")
+    elif volume.ephemeral is not None and volume.ephemeral.from_image and (mount.sub_path or mount.sub_path_expr):
+        yield Violation(path, "a volume with fromImage cannot be mounted with a subPath", "remove one of the two")
 
 
 def _kind(volume: Volume, path: str) -> Iterator[Violation]:
@@ -131,6 +133,9 @@ def _kind(volume: Volume, path: str) -> Iterator[Violation]:
     elif volume.ephemeral is not None:
         yield from _size(volume.ephemeral.size_limit_bytes, f"{path}.ephemeral.sizeLimit")
         yield from mode_violations(volume.ephemeral.mode, f"{path}.ephemeral.mode", highest=0o7777)
+        if volume.ephemeral.mode and volume.ephemeral.from_image:
+            what = "with fromImage, the mode is that of the image's directory"
+            yield Violation(f"{path}.ephemeral.mode", what, "remove one of the two")
 
 
 def _persistent(

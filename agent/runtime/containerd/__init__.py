@@ -4,7 +4,7 @@ Start with `runtime`, which implements the Runtime protocol. `tarindex`, `archiv
 images. `spec`, `security` and `users` are pure and describe a container. `tasks`, `execs`, `events` and `stats` call
 the daemon through `client`. `labels` holds the state that survives the agent. `api` is generated.
 
-May import: `images`, `network`, `paths`, `runtime.ids`, `runtime.variables` and `runtime_api`.
+May import: `images`, `network`, `paths`, the modules of `runtime` but the router, and `runtime_api`.
 """
 
 from cloudless.agent.runtime.containerd.runtime import ContainerdRuntime

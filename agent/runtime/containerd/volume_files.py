@@ -31,7 +31,7 @@ Files: TypeAlias = Mapping[Parts, File]
 def secret_values(namespace: str, volume: Volume, data: Mapping[str, Mapping[str, bytes]]) -> dict[str, bytes]:
     """The values that the volume takes from secrets, by a relative path under which they can be stored for `files_of`.
     `data` has each of its secrets; a missing optional one is empty. Raises FailedPrecondition (SecretKeyMissing)."""
-    stored = {}
+    stored: dict[str, bytes] = {}
     for index, source in enumerate(secret_sources(volume)):
         values, name = data[source.name], f"secret {namespace}/{source.name}"
         keys = [item.key for item in source.items] or values

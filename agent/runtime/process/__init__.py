@@ -7,5 +7,5 @@ Landlock (files), seccomp (system calls), a dedicated user, rlimits and a cgroup
 Start with `runtime`. `confine` decides the restrictions and `launch` applies them. One `shim` per container outlives
 the agent and records the exit status in the directories that `state` describes.
 
-May import: `runtime.ids`, `runtime.variables` and `runtime_api`.
+May import: the modules of `runtime` but the router, and `runtime_api`.
 """
