@@ -2,6 +2,7 @@
 a device that lost its mounts, and what is left in the end (nothing)."""
 
 import asyncio
+import contextlib
 import hashlib
 import os
 import subprocess
@@ -78,8 +79,11 @@ async def runtime(machine, place, tmp_path_factory):
 
 def attached(folder):
     """Loop devices of files in this folder: other workers have theirs at the same time."""
-    backing = Path("/sys/block").glob("loop*/loop/backing_file")
-    return {path.read_text().strip() for path in backing if f"{folder}/" in path.read_text()}
+    files = set()
+    for path in Path("/sys/block").glob("loop*/loop/backing_file"):
+        with contextlib.suppress(OSError):  # another worker has just detached it
+            files.add(path.read_text().strip())
+    return {file for file in files if f"{folder}/" in file}
 
 
 def make(script, *, name="r1", size=8 * MIB, limits=None, context=None):
