@@ -33,6 +33,7 @@ SIZE_LIMIT_BYTES_MAX: Final = 2**50
 
 # The kernel's own, and what every container has of them.
 _KERNEL: Final = ("/proc", "/sys", "/dev")
+_RESERVED: Final = "is reserved for the kernel"
 _KINDS: Final = {
     "ephemeral": "ephemeral",
     "persistent": "persistent",
@@ -54,13 +55,15 @@ def mount_target(path: str) -> str:
     return "/" + "/".join(path_parts(path))
 
 
-def volume_mount_problem(path: str) -> str:
-    """Why a manifest cannot mount a volume there; empty if it can. Unlike an image, it may mount in /dev and /sys."""
+def volume_mount_problem(path: str, *, is_host_path: bool = True) -> str:
+    """Why a manifest cannot mount a volume there; empty if it can. Unlike an image, it may mount within /dev, and a
+    host path also at /dev and in /sys."""
     if not path.startswith("/"):
         return "is not absolute"
     target = mount_target(path)
     problem = mount_path_problem(target)
-    return "" if problem == "is reserved for the kernel" and path_parts(target)[0] != "proc" else problem
+    allowed = target.startswith("/dev/") or (is_host_path and not target.startswith("/proc"))
+    return "" if problem == _RESERVED and allowed else problem
 
 
 def mount_path_problem(path: str) -> str:
@@ -75,7 +78,7 @@ def mount_path_problem(path: str) -> str:
     if any(part in ("", ".", "..") for part in parts):
         return "is not normalized"
     if any(path == own or path.startswith(own + "/") for own in _KERNEL):
-        return "is reserved for the kernel"
+        return _RESERVED
     return ""
 
 
@@ -118,8 +121,8 @@ def _mounted(mount: VolumeMount, by_name: Mapping[str, Volume], path: str, *, vo
             known = ", ".join(name for name in by_name if name)[:400] or "none"
             what = f"the workload has no volume {mount.name[:80]!r}"
             yield Violation(f"{path}.name", what, f"it has {known}; see {volumes}")
-    elif volume.host_path is None and (target in ("/dev", "/sys") or target.startswith("/sys/")):
-        what = f"{target[:80]!r} is reserved for the kernel"
+    elif volume.host_path is None and volume_mount_problem(target, is_host_path=False) != volume_mount_problem(target):
+        what = f"{target[:80]!r} {_RESERVED}"
         yield Violation(f"{path}.mountPath", what, "write a directory in the container, such as /data")
     elif volume.ephemeral is not None and volume.ephemeral.from_image and (mount.sub_path or mount.sub_path_expr):
         yield Violation(path, "a volume with fromImage cannot be mounted with a subPath", "remove one of the two")

@@ -407,10 +407,11 @@ def _mounts(
         for target, source in surroundings.image_volumes.items()
     ]
     given = {volume.name for volume in sandbox.spec.volumes if is_file_volume(volume)}
+    of_host = {volume.name for volume in sandbox.spec.volumes if volume.host_path is not None}
     targets = {mount_target(wanted.mount_path): wanted for wanted in container.volume_mounts}
     mounts = [each for each in mounts if each["destination"] not in targets]
     for target, wanted in sorted(targets.items()):  # a folder before those in it
-        if why := volume_mount_problem(wanted.mount_path):
+        if why := volume_mount_problem(wanted.mount_path, is_host_path=wanted.name in of_host):
             raise InvalidArgument(f"the mount path {wanted.mount_path!r} {why}", reason="BadMountPath")
         source = surroundings.mounts.get(target) or surroundings.volumes[wanted.name]
         mode = "ro" if wanted.read_only or wanted.name in given else "rw"

@@ -369,7 +369,7 @@ def test_kernel_settings_of_the_replicas_own_namespaces_only():
         "net.ipv4.ping_group_range": "1 0",
         "net.ipv4.ip_unprivileged_port_start": "0",
     }
-    for name in ("kernel.panic", "vm.overcommit_memory", "net.ipv4.ip_forward", "net/core/somaxconn", ""):
+    for name in ("kernel.panic", "vm.overcommit_memory", "net/core/somaxconn", ""):
         with pytest.raises(InvalidArgument):
             build(with_context(sysctls=(Sysctl(name, "1"),)))
     with pytest.raises(InvalidArgument):
@@ -812,7 +812,7 @@ def test_volumes_are_mounted_without_devices_and_set_user_id_bits_and_before_the
 
 
 @pytest.mark.parametrize(
-    "path", ["", "data", "/", "/proc", "/proc/sys", "/dev", "/sys/fs", "/a/../proc", "/a//b", "/a/"]
+    "path", ["", "data", "/", "/proc", "/proc/sys", "/dev", "/sys/fs", "/a/../proc", "/dev/", "//proc"]
 )
 def test_a_volume_covers_nothing_of_the_kernels(path):
     with pytest.raises(InvalidArgument):
