@@ -267,6 +267,7 @@ class Agent:
             learn_catalogue=network.catalogue.take if network.catalogue is not None else None,
             network=network.membership if network.overlay is not None else None,
             learn_causes=supervisor.causes.learn if tracing.on() else None,
+            volumes=supervisor.volumes,
         )
         session = self._session = Session(connect, link_services, addresses=addresses, jitter=jitter)
         network.membership.tell_with(session.endpoints_changed)

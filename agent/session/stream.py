@@ -24,7 +24,7 @@ from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.clock import Clock
-from cloudless.core.model import Assignment, DeviceInfo, NodeUsage
+from cloudless.core.model import Assignment, DeviceInfo, NodeUsage, VolumeObservation
 from cloudless.errors import Corrupt, Unauthenticated, Unavailable
 from cloudless.streams import MessageStream
 
@@ -76,6 +76,16 @@ class Network(Protocol):
     def learn(self, message: pb.NetworkMap) -> None: ...
 
 
+class VolumeReports(Protocol):
+    """What a link needs of the node's persistent volumes."""
+
+    version: int
+
+    def reports(self) -> Sequence[VolumeObservation]: ...
+
+    async def wait_beyond(self, version: int) -> None: ...
+
+
 @dataclass(frozen=True, slots=True)
 class LinkServices:
     """What links are made of; shared by all of a session. `open_channel` must return at once. With `grants`, signed
@@ -97,6 +107,7 @@ class LinkServices:
     learn_catalogue: Callable[[Sequence[pb.Catalogue]], None] | None = None
     network: Network | None = None
     learn_causes: Callable[[Mapping[str, str]], None] | None = None
+    volumes: VolumeReports | None = None
 
 
 class Link:
@@ -183,6 +194,7 @@ class Link:
             helpers = [
                 group.create_task(self._beat()),
                 group.create_task(self._report()),
+                group.create_task(self._report_volumes()),
                 group.create_task(self._tell_endpoints()),
                 group.create_task(self._send_notes()),
                 group.create_task(self._tell_device()),
@@ -291,6 +303,14 @@ class Link:
             report = pb.ReplicaReport(sequence=self._report_sequence, full=full and len(parts) <= 1, replicas=part)
             await self._send(pb.ConnectRequest(report=report))
         return self._report_sequence
+
+    async def _report_volumes(self) -> None:
+        volumes, version = self._services.volumes, 0
+        while volumes is not None:
+            await volumes.wait_beyond(version)
+            version = volumes.version
+            observations = [to_proto(each, types_pb2.VolumeObservation) for each in volumes.reports()]
+            await self._send(pb.ConnectRequest(volumes=pb.VolumeReport(volumes=observations)))
 
     async def _tell_device(self) -> None:
         """Whatever changes, and first of all what did since the Hello: nobody told this link while it was not yet the

@@ -43,6 +43,7 @@ from cloudless.core.spec import (
     all_containers,
     containers_by_path,
 )
+from cloudless.core.stateful_rules import ordinal_name_violations, stateful_violations
 from cloudless.core.termination_rules import termination_violations
 from cloudless.core.violations import Violation, bounded, duration
 from cloudless.core.volume_rules import volumes_violations
@@ -72,7 +73,7 @@ _VALUE_REMEDY: Final = "use at most 63 letters, digits, -, _ and ., with a lette
 
 def validate(metadata: Metadata, spec: WorkloadSpec) -> tuple[Violation, ...]:
     """Everything that is wrong with this workload, in the order of the manifest; empty when it is well formed."""
-    return validate_metadata(metadata) + validate_spec(spec)
+    return validate_metadata(metadata) + tuple(ordinal_name_violations(metadata.name, spec)) + validate_spec(spec)
 
 
 def validate_metadata(metadata: Metadata, *, dotted: bool = False) -> tuple[Violation, ...]:
@@ -156,6 +157,7 @@ def _spec(spec: WorkloadSpec) -> Iterator[Violation]:
     yield from _placement(spec.placement)
     yield from _restart_policy(spec.restart_policy)
     yield from rollout_violations(spec)
+    yield from stateful_violations(spec)
     if spec.disruption.offline_grace_ms != AUTO:
         yield from duration(spec.disruption.offline_grace_ms, "spec.disruption.offlineGrace")
     yield from lease_violations(spec.disruption)

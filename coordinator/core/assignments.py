@@ -9,13 +9,17 @@ from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.policy.placement import policies_of
 from cloudless.coordinator.core.policy.signing import asks_for_signatures, signatures_of
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.volumes.attachments import current_attachments
+from cloudless.coordinator.core.volumes.inventory import nodes_holding
 from cloudless.coordinator.core.workloads.runs import is_result
 from cloudless.core.label_matching import replica_labels
 from cloudless.core.model import Assignment, Replica, SignatureDemand
+from cloudless.core.ordinals import replica_name
 from cloudless.core.policy import Policy
 from cloudless.core.references import reads_labels, secret_names
 from cloudless.core.replacing import replace
 from cloudless.core.spec import (
+    Ordinals,
     Rollout,
     WorkloadSpec,
 )
@@ -40,10 +44,12 @@ def assignments_for(state: State, node_id: str) -> tuple[Assignment, ...]:
                 workload=replica.workload,
                 namespace=replica.namespace,
                 generation=replica.generation,
-                spec=replace(spec, replicas=0, rollout=Rollout()),
+                spec=replace(spec, replicas=0, rollout=Rollout(), ordinals=spec.ordinals and Ordinals()),
                 stopping=replica.stopping,
                 stop_reason=replica.stop_reason,
                 signatures=_signatures(state, replica, spec),
+                name="" if replica.ordinal is None else replica_name(replica),
+                volumes=current_attachments(state, replica),
                 labels=_labels(state, replica, spec),
                 config_maps=config_maps_of(state, replica.namespace, spec),
             )
@@ -102,6 +108,9 @@ def nodes_to_tell(before: State, after: State, changes: Iterable[Change]) -> tup
                 nodes.add(after.replicas[replica_id].node_id)
         elif change.kind == "policy" and _signatures_change(before, after, change):
             nodes.update(after.replicas_by_node)
+        elif change.kind == "volume":
+            key = (change.namespace, change.key)
+            nodes.update(nodes_holding(before, (key,)), nodes_holding(after, (key,)))
         elif change.kind == "configmap":
             config_maps.setdefault(change.namespace, set()).add(change.key)
     for namespace, names in config_maps.items():

@@ -24,6 +24,7 @@ from cloudless.core.model import (
     Severity,
     Taint,
     User,
+    VolumeObservation,
 )
 from cloudless.core.policy import Admission
 from cloudless.core.quick import quick_frozen
@@ -233,6 +234,24 @@ class ReportReplicas(Command):
 
     node_id: str = ""
     replicas: tuple[ReportedReplica, ...] = ()
+
+
+@quick_frozen
+class VolumeGrowth:
+    """A larger size for a volume that has no size of its own and is filling up."""
+
+    namespace: str = ""
+    name: str = ""
+    size_bytes: int = 0
+
+
+@quick_frozen
+class ReportVolumes(Command):
+    """What a node reports of its volumes, where that differs from the records."""
+
+    node_id: str = ""
+    volumes: tuple[VolumeObservation, ...] = ()
+    growth: tuple[VolumeGrowth, ...] = ()
 
 
 @quick_frozen

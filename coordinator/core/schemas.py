@@ -18,6 +18,7 @@ from cloudless.coordinator.core.commands import (
     EnrollCoordinator,
     PutWorkload,
     RemoveCoordinator,
+    RemoveNode,
     ReportNetwork,
     ReportNode,
     RestartWorkload,
@@ -73,11 +74,17 @@ _schema_of_workload: Final = remembered(_workload_schema)
 
 
 def of_plan(plan: ApplyPlan) -> int:
+    if any(planned.ordinal is not None for planned in plan.replicas):
+        return 14
     if plan.scheduled_until_ms < 0:
         return SET_BACK_SCHEMA
     if plan.policies_revision:
         return 4
     return 3 if plan.rollout or plan.runs or plan.preemptions or _decides_more(plan) else 1
+
+
+def of_node_removal(command: RemoveNode) -> int:
+    return 14 if command.abandon_volumes else 1
 
 
 def of_network_report(command: ReportNetwork) -> int:

@@ -18,11 +18,12 @@ from cloudless.coordinator.fsm.apply import (
     runs,
     tokens,
     users,
+    volumes,
     workloads,
 )
 from cloudless.resources import KINDS
 
-_BUILT_IN: Final = (coordinators, network, nodes, plan, replicas, rollouts, runs, tokens, users, workloads)
+_BUILT_IN: Final = (coordinators, network, nodes, plan, replicas, rollouts, runs, tokens, users, volumes, workloads)
 _OF_KINDS: Final = tuple(kind.load("cloudless.coordinator.resources", "state") for kind in KINDS)
 _NO_OP: Final = CommandType(NoOp, lambda t, command: t.accepted("unchanged"), since=1)
 

@@ -19,7 +19,7 @@ from cloudless.api.v1.convert import fill
 from cloudless.clock import Clock
 from cloudless.coordinator.sessions.config_map_transfer import ConfigMapTransfer, without_contents
 from cloudless.core.leases import lease_ms, renewal_ms
-from cloudless.core.model import Assignment
+from cloudless.core.model import AssignedVolume, Assignment
 from cloudless.identity.signing import ASSIGNMENT_LEASE, Signer
 
 _PHASE_MIN: Final = 0.75  # of the interval of renewals
@@ -41,12 +41,16 @@ class Granting:
         self._due_at_ms = 0
         self._shown: tuple[bytes, ...] = ()  # the certificates that the node has
 
-    def grant(self, revision: int, assignments: Iterable[Assignment]) -> session_pb2.SignedAssignments:
+    def grant(
+        self, revision: int, assignments: Iterable[Assignment], volumes: Iterable[AssignedVolume] = ()
+    ) -> session_pb2.SignedAssignments:
         """The set to send now, in place of the one before, after `config_maps.parts()`."""
         assignments = tuple(assignments)
         listed = session_pb2.AssignmentList()
         for assignment in assignments:
             fill(without_contents(assignment), listed.assignments.add())
+        for volume in volumes:
+            fill(volume, listed.volumes.add())
         listed.config_maps.extend(self.config_maps.follow(assignments))
         data = listed.SerializeToString(deterministic=True)
         self._longest_ms = max((lease_ms(each.spec) for each in assignments), default=0)

@@ -22,6 +22,7 @@ from cloudless.clock import Clock
 from cloudless.config import SessionConfig
 from cloudless.coordinator.core.assignments import assignments_for
 from cloudless.coordinator.core.health.liveness import LEFT
+from cloudless.coordinator.core.volumes.inventory import assigned_volumes
 from cloudless.coordinator.sessions.assignment_signer import Granting
 from cloudless.coordinator.sessions.overlay_map import NetworkMaps
 from cloudless.coordinator.sessions.service_catalog import Catalogue
@@ -33,7 +34,7 @@ from cloudless.coordinator.sessions.status_recorder import (
     ReplicatedStore,
 )
 from cloudless.coordinator.sessions.tracing import assigning
-from cloudless.core.model import Assignment, Node, NodeUsage
+from cloudless.core.model import AssignedVolume, Assignment, Node, NodeUsage
 from cloudless.errors import CloudlessError, InvalidArgument, PermissionDenied, ResourceExhausted, Unavailable
 from cloudless.identity.signing import Signer
 from cloudless.streams import MessageStream
@@ -115,6 +116,7 @@ class AgentSession:
         self._channels: deque[session_pb2.OpenChannel] = deque()
         self._assignments_due = True
         self._assignments: tuple[Assignment, ...] | None = None
+        self._volumes: tuple[AssignedVolume, ...] = ()
         self._granting: Granting | None = None  # None: an agent of an earlier version
         if signer is not None and hello.signed_assignments:
             self._granting = Granting(signer, node_id, clock)
@@ -231,6 +233,8 @@ class AgentSession:
             on_heard()
             if kind == "report":
                 self._on_report(message.report)
+            elif kind == "volumes":
+                self._recorder.take_volumes(message.volumes)
             elif kind == "device":
                 self._recorder.take_device(message.device)
             elif kind == "endpoints":
@@ -300,6 +304,7 @@ class AgentSession:
                 await asyncio.sleep(min(RETRY_DELAY_MS_MIN * 2 ** min(failures, 10), LEADERLESS_DELAY_MS_MAX) / 1000)
                 failures += 1
         self._write_due.set()
+        self._recorder.state_is_current()
         held, self._held_reports = self._held_reports, []
         for report in held:
             self._on_report(report)
@@ -351,7 +356,8 @@ class AgentSession:
         # A device that was removed runs nothing: neither what it did, nor what its successor under this name does.
         theirs = node is None or self._is_other(node)
         assignments = () if theirs else assignments_for(snapshot.state, self.node_id)
-        if assignments == self._assignments:
+        volumes = () if theirs else assigned_volumes(snapshot.state, self.node_id)
+        if assignments == self._assignments and volumes == self._volumes:
             return
         with assigning(
             snapshot.state,
@@ -361,7 +367,7 @@ class AgentSession:
             traceparent_at=self._store.traceparent,
         ) as traceparents:
             if self._granting is not None:
-                granted = self._granting.grant(snapshot.index, assignments)
+                granted = self._granting.grant(snapshot.index, assignments, volumes)
                 for part in self._granting.config_maps.parts():
                     await self._send(config_map_part=part)
                 await self._send(signed_assignments=granted, traceparents=traceparents)
@@ -370,7 +376,7 @@ class AgentSession:
                 for assignment in assignments:
                     fill(assignment, message.assignments.add())
                 await self._send(assignments=message, traceparents=traceparents)
-        self._assignments = assignments
+        self._assignments, self._volumes = assignments, volumes
         ASSIGNMENT_SETS.inc()
         log.debug("session.assigned", node=self.node_id, revision=snapshot.index, replicas=len(assignments))
 

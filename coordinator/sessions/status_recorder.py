@@ -18,7 +18,7 @@ from prometheus_client import Counter
 from cloudless.api.v1 import session_pb2, types_pb2
 from cloudless.api.v1.convert import from_proto
 from cloudless.clock import Clock
-from cloudless.coordinator.core.commands import RecordEvent, ReportedReplica, ReportNode, ReportReplicas
+from cloudless.coordinator.core.commands import RecordEvent, ReportedReplica, ReportNode, ReportReplicas, ReportVolumes
 from cloudless.coordinator.core.health.liveness import news
 from cloudless.coordinator.core.health.records import SKEW_STEP_MS, recordable, skew_to_record, with_health
 from cloudless.coordinator.core.network import subnets
@@ -27,6 +27,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.sessions.egress_events import EgressDenials
 from cloudless.coordinator.sessions.overlay_map import NetworkMaps
 from cloudless.coordinator.sessions.tracing import reporting
+from cloudless.coordinator.sessions.volume_recorder import VolumeRecorder
 from cloudless.core.model import DeviceInfo, NodeState, ReplicaStatus, Severity
 from cloudless.errors import CloudlessError, InvalidArgument, NotFound, PermissionDenied, Unavailable
 
@@ -107,6 +108,8 @@ class Recorder:
         self._known_revision = hello.assignments_revision
         self._denials = EgressDenials(node_id, clock)
         self._endpoints: session_pb2.NodeEndpoints | None = None  # None: it takes no part in the overlay network
+        self._volumes = VolumeRecorder(node_id, clock)
+        self._is_current = False  # until then, volumes that this member does not know yet would look unknown
         self._was_silent = False  # reports were held back because nothing was heard of the node
         self._report_sequence = 0
         self._due = asyncio.Event()
@@ -152,6 +155,10 @@ class Recorder:
         self._report_sequence = max(self._report_sequence, report.sequence)
         self._due.set()
 
+    def take_volumes(self, report: session_pb2.VolumeReport) -> None:
+        self._volumes.take(report)
+        self._due.set()
+
     def take_heartbeat(self) -> None:
         """The node is there, and its clock was measured anew."""
         node = self._store.snapshot.state.nodes.get(self._node_id)
@@ -164,8 +171,14 @@ class Recorder:
             self._due.set()
         if self._compare_due:
             self._compare()
+        if self._volumes.due(self._store.snapshot.state) is not None:
+            self._due.set()
 
     # What the log says
+
+    def state_is_current(self) -> None:
+        self._is_current = True
+        self._due.set()
 
     def look_again(self) -> None:
         """The log may take more of what the node said than it did."""
@@ -202,6 +215,7 @@ class Recorder:
                 await self._record_journal()
                 await self._record_set_back()
                 await self._record_replicas()
+                await self._record_volumes()
                 await self._record_denials()
                 failures = 0
             except NotFound:
@@ -303,6 +317,10 @@ class Recorder:
             log.error("cluster.set_back", node=self._node_id, known=known, index=index)
         self._known_revision = 0
 
+    async def _record_volumes(self) -> None:
+        if self._is_current and not self._is_silent():  # a silent node may have told another coordinator more
+            await self._volumes.record(self._store.snapshot.state, self._propose_report)
+
     async def _record_denials(self) -> None:
         while (event := self._denials.next()) is not None:
             await self._store.propose(event, actor=f"node/{self._node_id}")
@@ -355,7 +373,7 @@ class Recorder:
                 await self._store.propose(event, actor=f"node/{self._node_id}", request_id=name)
                 self._unsigned.append(name)
 
-    async def _propose_report(self, command: ReportReplicas) -> None:
+    async def _propose_report(self, command: ReportReplicas | ReportVolumes) -> None:
         """Gives up after a while, so that what is repeated is the newest word, and only where the node still speaks."""
         try:
             async with asyncio.timeout(max(self._silence_ms, RETRY_DELAY_MS_MAX) / 1000):

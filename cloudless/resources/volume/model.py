@@ -4,12 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from enum import StrEnum
+from typing import Final
 
 from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Metadata
-from cloudless.core.validation import validate_metadata
+from cloudless.core.stateful_rules import volume_size_violations
+from cloudless.core.validation import validate_metadata, validate_name
 from cloudless.core.violations import Violation
+
+INITIAL_BYTES: Final = 2**30  # of a volume without a size
 
 
 @quick_frozen
@@ -47,10 +51,13 @@ class PersistentVolume:
     spec: VolumeSpec = VolumeSpec()
     revision: int = 0
     created_at_ms: int = 0
-    updated_at_ms: int = 0
+    updated_at_ms: int = 0  # by a user or a template; 0: only a node's report has created the record
     status: VolumeStatus = VolumeStatus()
     deleting: bool = False  # until its node confirms that the data is gone
 
 
 def validate_volume(metadata: Metadata, spec: VolumeSpec) -> Iterator[Violation]:
-    yield from validate_metadata(metadata)
+    yield from validate_metadata(metadata, dotted=True)
+    yield from volume_size_violations(spec.size_bytes, "spec.size")
+    if spec.node:
+        yield from validate_name(spec.node, "spec.node")

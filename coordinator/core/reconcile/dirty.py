@@ -18,7 +18,7 @@ def dirty_keys(changes: Iterable[Change], state: State) -> set[WorkloadKey]:
 
     `state` is the one that the changes led to. A workload or one of its replicas: that workload. A node: the
     workloads of its replicas, every system workload, and those that wait for a place. A replica that frees its
-    fragment, or a workload of lower priority than before: those that wait for a place. A replica that has got a place:
+    fragment, a volume, or a workload of lower priority than before: those that wait for a place. A placed replica:
     those that wait to be near it. A policy: all that it may be about. Other labels and annotations matter where a place
     is chosen, that is to a workload that waits for one, or asks to be moved to better ones, or waits to be near those
     that have them. The cost is that of the answer, not of the number of workloads.
@@ -45,6 +45,8 @@ def dirty_keys(changes: Iterable[Change], state: State) -> set[WorkloadKey]:
             for replica_id in state.replicas_by_node.get(change.key, ()):
                 held = state.replicas[replica_id]
                 keys.add((held.namespace, held.workload))
+        elif change.kind == "volume":
+            room = True
         elif change.kind == "policy":
             keys.update(key for key in state.workloads if change.namespace in ("", key[0]))
     if room:

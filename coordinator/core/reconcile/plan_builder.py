@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from cloudless.coordinator.core import versions
@@ -30,6 +30,7 @@ from cloudless.core.model import (
     WorkloadRecord,
     WorkloadRevision,
 )
+from cloudless.core.ordinals import ordinal_name
 from cloudless.core.policy import Policy
 from cloudless.core.replacing import replace
 
@@ -62,9 +63,8 @@ class Draft:
         self.now_ms = now_ms
         self._weights = weights
         self._usage = usage
-        self._ids = new_ids(
-            state.replicas, namespace=record.metadata.namespace, name=record.metadata.name, seed=id_seed
-        )
+        self._id_seed = id_seed
+        self._ids = self._new_ids(record.metadata.name)
         self._placed: list[PlannedReplica] = []
         self._stops: dict[str, PlannedStop] = {}
         self._lost: list[str] = []
@@ -79,6 +79,9 @@ class Draft:
         self._scheduled_until_ms = 0
         self._expired = False
         self._denied = False  # policies let nothing be placed
+
+    def _new_ids(self, name: str) -> Iterator[str]:
+        return new_ids(self.state.replicas, namespace=self.record.metadata.namespace, name=name, seed=self._id_seed)
 
     def give_up(self, replicas: Iterable[Replica]) -> None:
         self._lost += [replica.id for replica in replicas]
@@ -137,7 +140,7 @@ class Draft:
 
     def place_pending(self, replica: Replica, decision: PlacementDecision) -> None:
         """A replica that is placed nowhere yet; left out when it stays so for the same reasons."""
-        if not decision.node_id:
+        if not decision.node_id and decision.nodes_considered:  # else no room would help
             self._unplaced[replica.generation, self._ordinal] += 1
         if decision.node_id or decision.summary != replica.placement.summary:
             self._place(replica.id, replica.generation, decision, replica.attempt, replica.run)
@@ -149,12 +152,14 @@ class Draft:
         *,
         generation: int | None = None,
         run: int = 0,
+        ordinal: int | None = None,
     ) -> None:
         """A new replica, of the present generation unless another is named; `run` is for jobs and crons."""
         generation = generation or self.record.generation
-        if not decision.node_id:
+        if not decision.node_id and decision.nodes_considered:
             self._unplaced[generation, self._ordinal] += 1
-        self._place(next(self._ids), generation, decision, attempt, run)
+        ids = self._ids if ordinal is None else self._new_ids(ordinal_name(self.record.metadata.name, ordinal))
+        self._place(next(ids), generation, decision, attempt, run, ordinal=ordinal)
 
     def move_if_better(self, replica: Replica) -> None:
         """One more replica on a clearly better node, to take the place of this one; nothing where there is none."""
@@ -173,6 +178,7 @@ class Draft:
         run: int,
         *,
         replaces: str = "",
+        ordinal: int | None = None,
     ) -> None:
         node = self.state.nodes.get(decision.node_id)
         spec = spec_of_generation(self.record, generation) or self.record.spec
@@ -182,7 +188,7 @@ class Draft:
             and port_sharing.can_share(node)
             and versions.schema_of_all(self.state) >= port_sharing.SCHEMA
         )
-        planned = PlannedReplica(replica_id, generation, compact(decision), attempt, run, shares, replaces)
+        planned = PlannedReplica(replica_id, generation, compact(decision), attempt, run, shares, replaces, ordinal)
         self._placed.append(planned)
 
     def note_cramped(self, generation: int, node_ids: Iterable[str]) -> None:

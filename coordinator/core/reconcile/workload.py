@@ -13,6 +13,7 @@ from cloudless.coordinator.core.reconcile.dependencies import waits_for
 from cloudless.coordinator.core.reconcile.jobs import plan_runs
 from cloudless.coordinator.core.reconcile.plan_builder import Draft
 from cloudless.coordinator.core.reconcile.service import plan_service
+from cloudless.coordinator.core.reconcile.stateful import is_stateful, plan_stateful
 from cloudless.coordinator.core.reconcile.system import plan_system
 from cloudless.coordinator.core.scheduler.score import Weights
 from cloudless.coordinator.core.state import State
@@ -71,6 +72,8 @@ def reconcile(
         draft.give_up(census.given_up)
     elif record.spec.type is WorkloadType.SYSTEM:
         plan_system(draft, deadlines)
+    elif record.spec.type in (WorkloadType.SERVICE, None) and is_stateful(record):
+        plan_stateful(draft, deadlines)
     elif record.spec.type in (WorkloadType.SERVICE, None):
         plan_service(draft, deadlines, rebalancing=rebalancing)
     else:

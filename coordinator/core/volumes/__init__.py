@@ -1,4 +1,6 @@
 """Decisions about persistent volumes.
 
-`inventory` lists the volumes of a node and their users, and `demand` tells the scheduler what a replica's volumes need.
+`table` stores them, and `inventory` lists those of a node and their users. `demand` tells the scheduler what a
+replica's volumes need. `fencing` and `attachments` are checked and applied when a replica is placed. `reports` turns
+what nodes observe into log entries.
 """

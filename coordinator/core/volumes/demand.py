@@ -5,12 +5,10 @@ from __future__ import annotations
 from typing import Final
 
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.volumes.inventory import claims
+from cloudless.coordinator.core.volumes.inventory import claims, linked_volumes
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import WorkloadSpec
-from cloudless.resources.volume.model import PersistentVolume, VolumePhase
-
-INITIAL_BYTES: Final = 2**30  # of a volume without a size
+from cloudless.resources.volume.model import INITIAL_BYTES, PersistentVolume, VolumePhase
 
 
 @quick_frozen
@@ -44,9 +42,17 @@ def volume_demand(
             pins.setdefault(volume.status.node_id, name)
         else:
             new[name] = volume.status.size_bytes
+            if volume.spec.node:  # the node was removed before it had created the volume
+                pins.setdefault(volume.spec.node, name)
     if len(pins) > 1:
         where = " and ".join(f"volume {name} is on {node_id}" for node_id, name in pins.items())
         return VolumeDemand(f"{where}; a replica's volumes must be on one node")
+    if not pins:
+        # Placed elsewhere, a new volume would leave no node for a workload that uses it together with a bound one.
+        for name in linked_volumes(state, namespace, {name for _, name in claims(workload, spec, None)}):
+            linked = volumes.get((namespace, name))
+            if linked is not None and linked.status.node_id and not unusable(linked):
+                pins.setdefault(linked.status.node_id, name)
     node_id, pinned_by = next(iter(pins.items()), ("", ""))
     return VolumeDemand("", node_id, pinned_by, sum(new.values()))
 

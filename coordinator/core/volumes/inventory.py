@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
-from cloudless.coordinator.core.workloads.runs import is_result
-from cloudless.core.model import Node, Replica
+from cloudless.coordinator.core.workloads.runs import RUN_TYPES, is_result
+from cloudless.core.model import AssignedVolume, Node, Replica, WorkloadRecord
 from cloudless.core.ordinals import replica_volume_name
 from cloudless.core.remembered import remembered
+from cloudless.core.replacing import replace
 from cloudless.core.spec import Volume, WorkloadSpec
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 
@@ -65,3 +66,66 @@ def holders(state: State, volume: PersistentVolume) -> list[Replica]:
     uid = volume.status.uid
     on_node = state.replicas_on(volume.status.node_id)
     return [each for each in on_node if any(held.uid == uid for held in each.volumes) and not is_result(each)]
+
+
+def users(state: State, volume: PersistentVolume) -> list[str]:
+    """The names of the workloads whose spec asks for a replica with this volume, now or on a schedule."""
+    namespace, name = volume.metadata.namespace, volume.metadata.name
+    suffix = name.rpartition("-")[2]
+    found = []
+    for record in _with_volumes(state, namespace):
+        spec, ordinal = record.spec, None
+        if spec.ordinals is not None and suffix.isdecimal() and 0 <= int(suffix) - spec.ordinals.start < spec.replicas:
+            ordinal = int(suffix)
+        runs = spec.replicas > 0 or spec.type in RUN_TYPES
+        if runs and any(claimed == name for _, claimed in claims(record.metadata.name, spec, ordinal)):
+            found.append(record.metadata.name)
+    return sorted(found)
+
+
+def linked_volumes(state: State, namespace: str, names: Collection[str]) -> list[str]:
+    """The volumes that must be on one node with these, because a chain of workloads uses them together."""
+    groups: dict[str, list[set[str]]] = {}
+    for record in _with_volumes(state, namespace) if names else ():
+        group = {name for _, name in claims(record.metadata.name, record.spec, None)}
+        for name in group:
+            groups.setdefault(name, []).append(group)
+    found, unvisited = set(names), list(names)
+    while unvisited:
+        for group in groups.get(unvisited.pop(), ()):
+            unvisited += group - found
+            found |= group
+    return sorted(found)
+
+
+def _with_volumes(state: State, namespace: str) -> Iterator[WorkloadRecord]:
+    for key, record in state.workloads.items():
+        if key[0] == namespace and not record.deleting and has_volumes(record.spec):
+            yield record
+
+
+def assigned_volumes(state: State, node_id: str) -> tuple[AssignedVolume, ...]:
+    """The volumes in a node's assignments. One that is deleted says so once no replica holds it."""
+    return tuple(
+        AssignedVolume(
+            uid=volume.status.uid,
+            namespace=volume.metadata.namespace,
+            name=volume.metadata.name,
+            size_bytes=volume.status.size_bytes,
+            epoch=volume.status.epoch,
+            create=volume.status.phase is VolumePhase.CREATING,
+            deleted=volume.deleting and not holders(state, volume),
+        )
+        for volume in volumes_on(state, node_id)
+    )
+
+
+def nodes_holding(state: State, keys: Iterable[Key]) -> set[str]:
+    volumes = state.table(PersistentVolume)
+    return {volumes[key].status.node_id for key in keys if key in volumes}
+
+
+def volume_view(state: State, volume: PersistentVolume) -> PersistentVolume:
+    """The volume as the API shows it."""
+    attachments = tuple(replica.id for replica in holders(state, volume))
+    return replace(volume, status=replace(volume.status, attachments=attachments))

@@ -7,7 +7,15 @@ from typing import Final
 
 from cloudless.core.replacing import replace
 from cloudless.core.service import ServiceSpec
-from cloudless.core.spec import Container, Disruption, ResourceAmounts, Rollout, WorkloadSpec, running_containers
+from cloudless.core.spec import (
+    Container,
+    Disruption,
+    Ordinals,
+    ResourceAmounts,
+    Rollout,
+    WorkloadSpec,
+    running_containers,
+)
 
 NOTHING: Final = ResourceAmounts()
 _MAX: Final = 2**63 - 1  # what the log can hold; sums stop there
@@ -108,7 +116,14 @@ def template_of(spec: WorkloadSpec) -> WorkloadSpec:
     priority, what happens when a node goes away, when runs are due and what they are.
     """
     return replace(
-        spec, replicas=0, priority=0, rollout=Rollout(), disruption=Disruption(), schedule=None, completion=None
+        spec,
+        ordinals=spec.ordinals and Ordinals(),
+        replicas=0,
+        priority=0,
+        rollout=Rollout(),
+        disruption=Disruption(),
+        schedule=None,
+        completion=None,
     )
 
 

@@ -82,6 +82,12 @@ def spec_as_of(record: WorkloadRecord, revision: WorkloadRevision) -> WorkloadSp
     """The revision's template with what the workload says now of what only the coordinator acts on: how many
     replicas, their priority, how they are replaced, what a disruption means."""
     now = record.spec
+    ordinals = revision.spec.ordinals and (now.ordinals or revision.spec.ordinals)
     return replace(
-        revision.spec, replicas=now.replicas, priority=now.priority, rollout=now.rollout, disruption=now.disruption
+        revision.spec,
+        ordinals=ordinals,
+        replicas=now.replicas,
+        priority=now.priority,
+        rollout=now.rollout,
+        disruption=now.disruption,
     )

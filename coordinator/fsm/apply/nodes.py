@@ -17,6 +17,7 @@ from cloudless.coordinator.core.workloads.priority import CAPACITY_REDUCED
 from cloudless.coordinator.core.workloads.runs import is_result
 from cloudless.coordinator.fsm.apply.runs import remember_results
 from cloudless.coordinator.fsm.apply.tokens import pattern_admits, usable_token
+from cloudless.coordinator.fsm.apply.volumes import abandon_volumes, check_node_removal
 from cloudless.core.labels import is_dns_label, is_label_key, is_label_value
 from cloudless.core.model import JoinToken, Node, NodeState, Replica, ReplicaPhase, Severity, Taint
 from cloudless.core.replacing import replace
@@ -268,6 +269,7 @@ def _evict_what_no_longer_fits(t: Transition, node: Node) -> None:
 
 def remove_node(t: Transition, command: RemoveNode) -> ApplyResult:
     node = _node(t, command.node_id)
+    check_node_removal(t, node, abandon=command.abandon_volumes)
     held = t.state.replicas_on(node.id)
     assigned = [replica.id for replica in held if not replica.stopping]
     # A lost node's stopping replicas will not report; on any other node they are waited for.
@@ -284,6 +286,7 @@ def remove_node(t: Transition, command: RemoveNode) -> ApplyResult:
         t.remove_replica(replica)
     if versions.recount(t.state):
         _renew_others(t, held)
+    abandon_volumes(t, node)
     t.remove_node(node.id)
     t.emit("node.removed", f"node/{node.id}", f"removed with {len(held)} replica(s)" if held else "removed")
     return t.accepted("deleted")
@@ -314,6 +317,6 @@ COMMANDS: Final = (
     CommandType(EnrollNode, enroll_node, since=1),
     CommandType(RenewCertificate, renew_certificate, since=1),
     CommandType(UpdateNode, update_node, since=1),
-    CommandType(RemoveNode, remove_node, since=1),
+    CommandType(RemoveNode, remove_node, since=1, needs=schemas.of_node_removal),
     CommandType(ReportNode, report_node, since=1, needs=schemas.of_node_report),
 )

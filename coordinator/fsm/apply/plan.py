@@ -16,6 +16,9 @@ from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.rebalance import may_replace
 from cloudless.coordinator.core.state import WorkloadKey, spec_of_generation
 from cloudless.coordinator.core.transition import Transition
+from cloudless.coordinator.core.volumes import fencing
+from cloudless.coordinator.core.volumes.attachments import attach, attach_obstacle
+from cloudless.coordinator.core.volumes.inventory import has_volumes
 from cloudless.coordinator.core.workloads import resources
 from cloudless.coordinator.core.workloads.port_sharing import can_share, may_share
 from cloudless.coordinator.core.workloads.priority import CAPACITY_REDUCED, PREEMPTED, PRIORITY_GAP
@@ -103,6 +106,11 @@ def _place(t: Transition, record: WorkloadRecord, planned: PlannedReplica, spec:
             return
     elif not _is_pending_one_of(existing, record):
         return
+    ordinal = planned.ordinal if existing is None else existing.ordinal
+    if (ordinal is None) != (spec.ordinals is None):
+        return
+    if existing is None and ordinal is not None and not fencing.is_ordinal_free(t.state, record, ordinal):
+        return
     fragment = resources.fragment_of(spec)
     decision = planned.placement
     if decision.node_id:
@@ -125,16 +133,27 @@ def _place(t: Transition, record: WorkloadRecord, planned: PlannedReplica, spec:
         attempt=max(0, planned.attempt),
         run=max(0, planned.run),
         replaces=planned.replaces,
+        ordinal=ordinal,
     )
     replica = replace(replica, generation=planned.generation)
+    if decision.node_id and (why := _fence(t, record, replica, spec, decision.node_id)):
+        decision = replace(decision, node_id="", candidates=(), summary=why)
     if decision.node_id:
-        _assign(t, replica, decision, fragment)
+        _assign(t, attach(t, replica, spec, decision.node_id), decision, fragment)
         if planned.replaces:
             _tell_of_move(t, replica, decision)
     elif planned.replaces:
         return  # the other one stays where it is
     elif existing is None or existing.placement.summary != decision.summary:
         _leave_pending(t, replica, decision)
+
+
+def _fence(t: Transition, record: WorkloadRecord, replica: Replica, spec: WorkloadSpec, node_id: str) -> str:
+    """Why the replica's ordinal or volumes keep it from being placed on this node now; empty if they do not."""
+    if replica.ordinal is None and not has_volumes(spec):
+        return ""
+    before = fencing.predecessor(t.state, record, replica, spec)
+    return attach_obstacle(t.state, replica, spec, node_id) if before is None else fencing.waits_for(t.state, before)
 
 
 def _is_pending_one_of(replica: Replica, record: WorkloadRecord) -> bool:

@@ -9,6 +9,8 @@ from typing import Any, Final
 
 from cloudless.api.v1 import volume_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.volumes.inventory import volume_view
 from cloudless.coordinator.resources.volume.state import TABLE, DeleteVolume, PutVolume
 from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.access import (
@@ -52,14 +54,14 @@ class Volumes:
         volume = state.table(PersistentVolume).get((metadata.namespace, metadata.name)) or PersistentVolume(
             metadata, spec, result.revision
         )
-        return volume_pb2.PutVolumeResponse(volume=_to_proto(volume), changed=result.changed)
+        return volume_pb2.PutVolumeResponse(volume=_to_proto(state, volume), changed=result.changed)
 
     async def GetVolume(self, request: Any, context: Any) -> Any:
         namespace, name = key = _key(request)
         volume = self._backend.state.table(PersistentVolume).get(key)
         if volume is None:
             raise NotFound(f"volume {name!r} was not found in namespace {namespace}", reason="VolumeNotFound")
-        return volume_pb2.GetVolumeResponse(volume=_to_proto(volume))
+        return volume_pb2.GetVolumeResponse(volume=_to_proto(self._backend.state, volume))
 
     async def ListVolumes(self, request: Any, context: Any) -> Any:
         snapshot, options = self._backend.store.snapshot, request.options
@@ -70,7 +72,7 @@ class Volumes:
             query=listing.query(current(), options),
             page_size=options.page_size,
             page_token=options.page_token,
-            render=_to_proto,
+            render=lambda volume: _to_proto(snapshot.state, volume),
         )
         return volume_pb2.ListVolumesResponse(
             volumes=page.items, next_page_token=page.next_page_token, revision=page.revision
@@ -81,7 +83,7 @@ class Volumes:
         async for event in watching.watch(self._backend.store, _VOLUMES, query, from_revision=request.from_revision):
             response = volume_pb2.WatchVolumesResponse(revision=event.revision)
             if isinstance(event, watching.Present):
-                response.volume.CopyFrom(_to_proto(event.item))
+                response.volume.CopyFrom(_to_proto(self._backend.state, event.item))
             elif isinstance(event, watching.Gone):
                 response.deleted_namespace, response.deleted_name = event.key[0], event.key[1]
             else:
@@ -96,12 +98,12 @@ class Volumes:
 
 def _key(request: Any) -> tuple[str, str]:
     metadata = Metadata(request.name, namespace_or_default(request.namespace))
-    refuse_violations(validate_metadata(metadata))
+    refuse_violations(validate_metadata(metadata, dotted=True))
     return metadata.namespace, metadata.name
 
 
-def _to_proto(volume: PersistentVolume) -> Any:
-    return to_proto(volume, volume_pb2.PersistentVolume)
+def _to_proto(state: State, volume: PersistentVolume) -> Any:
+    return to_proto(volume_view(state, volume), volume_pb2.PersistentVolume)
 
 
 SERVICERS: Final = (

@@ -82,7 +82,7 @@ class Nodes(BetweenNodes):
 
     async def RemoveNode(self, request: Any, context: Any) -> Any:
         self._check_known(request.id)
-        await self._backend.write(RemoveNode(node_id=request.id, force=request.force))
+        await self._backend.write(RemoveNode(request.id, request.force, request.abandon_volumes))
         return control_pb2.RemoveNodeResponse()
 
     def _check_known(self, node_id: str) -> None:

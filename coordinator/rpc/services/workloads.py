@@ -30,6 +30,7 @@ from cloudless.core.labels import NAME_LENGTH_MAX, is_dns_label
 from cloudless.core.model import Workload, WorkloadRecord
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Metadata, WorkloadSpec
+from cloudless.core.stateful_rules import ordinal_name_violations
 from cloudless.core.validation import Violation
 from cloudless.errors import AlreadyExists, CloudlessError, Conflict, InvalidArgument, NotFound, Unavailable, from_code
 from cloudless.request_size import WORKLOAD_BYTES_MAX
@@ -256,6 +257,7 @@ def _filled(
         violations = validation.validate_labels(metadata.labels, "metadata.labels") + spec_violations
     else:
         violations = validation.validate_metadata(metadata) + spec_violations
+    violations += tuple(ordinal_name_violations(metadata.name, spec))
     if small and not violations and not metadata.annotations:
         return metadata, spec, ()  # names and labels alone do not make it large
     size_bytes = len(encode(asked.metadata, spec_pb2.Metadata)) + len(data)

@@ -44,6 +44,9 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         "hints for the commands of other tools": "ctl/cli/suggestions.py",
     },
     "Volume": {
+        "placing a replica binds and attaches its volumes, and nodes report them": (
+            "coordinator/core/volumes/{attachments,demand,inventory,reports,table}.py coordinator/fsm/apply/volumes.py"
+        ),
         "`cp` copies a volume's files": "coordinator/rpc/services/port_forward_cp.py ctl/commands/cp/transfer.py",
         "`delete` keeps the volumes of manifests and workloads": "ctl/commands/delete.py",
     },

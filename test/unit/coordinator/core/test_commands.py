@@ -28,6 +28,10 @@ def test_tags_are_permanent():
         "record_event": 29, "control_rollout": 30, "start_run": 31, "put_policy": 32, "delete_policy": 33,
         "put_secret": 34, "delete_secret": 35, "rotate_master_key": 36,
         "put_service": 37, "delete_service": 38, "report_network": 39,
+        "put_config_map": 40, "delete_config_map": 41, "put_volume": 42, "delete_volume": 43,
+        "put_network_policy": 44, "delete_network_policy": 45, "put_disruption_budget": 46,
+        "delete_disruption_budget": 47, "put_autoscaler": 48, "delete_autoscaler": 49,
+        "report_volumes": 50,
     }  # fmt: skip
 
 

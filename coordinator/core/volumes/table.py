@@ -1,0 +1,60 @@
+"""The table of volumes, and the writes that several commands share."""
+
+from __future__ import annotations
+
+import hashlib
+from typing import Final
+
+from cloudless.coordinator.core.persistent import Map
+from cloudless.coordinator.core.table import Key, Table
+from cloudless.coordinator.core.transition import Transition
+from cloudless.core.model import Severity
+from cloudless.core.quantity import format_bytes
+from cloudless.core.replacing import replace
+from cloudless.resources.volume.model import INITIAL_BYTES, PersistentVolume, VolumePhase, VolumeSpec, VolumeStatus
+
+SCHEMA: Final = 14  # of log entries about volumes
+VOLUMES_MAX: Final = 5000  # every coordinator holds all records in memory
+
+
+def _invariants(volumes: Map[Key, PersistentVolume], epoch: int) -> None:
+    uids = [volume.status.uid for volume in volumes.values() if volume.status.uid]
+    assert len(uids) == len(set(uids)), f"two volumes have one uid: {sorted(uids)}"
+    for volume in volumes.values():
+        status = volume.status
+        assert bool(status.node_id) == bool(status.uid) == (status.phase is not VolumePhase.PENDING), volume
+
+
+TABLE: Final = Table(kind="volume", record=PersistentVolume, field="volumes", since=8, invariants=_invariants)
+
+
+def pending_status(spec: VolumeSpec) -> VolumeStatus:
+    return VolumeStatus(VolumePhase.PENDING, size_bytes=spec.size_bytes or INITIAL_BYTES)
+
+
+def bound(t: Transition, volume: PersistentVolume, node_id: str) -> PersistentVolume:
+    """The pending volume with a node and a new uid. The caller has checked the space, and stores the record."""
+    seed = "/".join((t.state.trust_domain, str(t.index), str(t.now_ms), *TABLE.key(volume)))
+    uid = hashlib.sha256(seed.encode()).hexdigest()[:32]
+    volume = replace(volume, status=replace(volume.status, phase=VolumePhase.CREATING, node_id=node_id, uid=uid))
+    emit(t, volume, "bound", f"{format_bytes(volume.status.size_bytes)} reserved on {node_id}")
+    return volume
+
+
+def grown(t: Transition, volume: PersistentVolume, size_bytes: int) -> PersistentVolume:
+    """The volume with a larger reservation. The caller has checked the space, and stores the record."""
+    emit(t, volume, "grown", f"from {format_bytes(volume.status.size_bytes)} to {format_bytes(size_bytes)}")
+    return replace(volume, status=replace(volume.status, size_bytes=size_bytes))
+
+
+def remove(t: Transition, volume: PersistentVolume) -> None:
+    t.remove(TABLE, TABLE.key(volume))
+    emit(t, volume, "deleted", "deleted")
+
+
+def emit(t: Transition, volume: PersistentVolume, word: str, text: str, severity: Severity = Severity.INFO) -> None:
+    namespace, name = TABLE.key(volume)
+    metadata = {"node": volume.status.node_id} if volume.status.node_id else None
+    t.emit(
+        f"volume.{word}", f"volume/{namespace}/{name}", text, namespace=namespace, severity=severity, metadata=metadata
+    )

@@ -1,0 +1,152 @@
+"""Applies the volume reports of nodes, and what the removal of a node means for its volumes."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.coordinator.core.command_type import CommandType
+from cloudless.coordinator.core.commands import ReportVolumes, VolumeGrowth
+from cloudless.coordinator.core.outcome import ApplyResult
+from cloudless.coordinator.core.transition import Transition
+from cloudless.coordinator.core.volumes import table
+from cloudless.coordinator.core.volumes.inventory import free_bytes, holders, holds_data, volumes_on
+from cloudless.coordinator.core.volumes.reports import is_well_formed, may_record
+from cloudless.coordinator.core.volumes.table import TABLE
+from cloudless.core.labels import is_dns_label, is_dns_name
+from cloudless.core.model import Node, Severity, VolumeObservation, VolumePresence
+from cloudless.core.replacing import replace
+from cloudless.core.spec import Metadata
+from cloudless.errors import FailedPrecondition, NotFound
+from cloudless.resources.volume.model import PersistentVolume, VolumePhase, VolumeStatus
+
+_NAMED_MAX: Final = 5
+
+
+def report_volumes(t: Transition, command: ReportVolumes) -> ApplyResult:
+    node = t.state.nodes.get(command.node_id)
+    if node is None:
+        raise NotFound(f"node {command.node_id} does not exist", reason="NodeUnknown")
+    before = t.state
+    keys = {volume.status.uid: TABLE.key(volume) for volume in volumes_on(t.state, node.id)}
+    for seen in filter(is_well_formed, command.volumes):
+        if seen.uid not in keys:
+            _unknown(t, node, seen)
+        elif (volume := t.state.table(PersistentVolume).get(keys[seen.uid])) and volume.status.uid == seen.uid:
+            _observed(t, volume, seen)
+    for growth in command.growth:
+        _grow(t, node, growth)
+    changed = t.state is not before
+    return t.accepted("updated" if changed else "unchanged", revision=None if changed else node.revision)
+
+
+def _observed(t: Transition, volume: PersistentVolume, seen: VolumeObservation) -> None:
+    phase = volume.status.phase
+    if seen.presence is VolumePresence.PRESENT:
+        _store(t, volume, _present(t, volume, seen))
+    elif seen.presence is VolumePresence.FAILED:
+        _store(t, volume, replace(volume.status, message=seen.message))
+    elif seen.presence is VolumePresence.DELETED:
+        if volume.deleting:
+            table.remove(t, volume)
+    elif phase is VolumePhase.READY:
+        _lose(t, volume, f"{volume.status.node_id} no longer has its data")
+    elif phase is VolumePhase.UNCLAIMED:
+        _unbind(t, volume)
+
+
+def _present(t: Transition, volume: PersistentVolume, seen: VolumeObservation) -> VolumeStatus:
+    status = volume.status
+    if status.phase is VolumePhase.CREATING:
+        table.emit(t, volume, "created", f"created on {status.node_id}")
+    elif status.phase is VolumePhase.LOST:
+        table.emit(t, volume, "returned", f"{status.node_id} has its data again")
+    return replace(
+        status,
+        phase=status.phase if status.phase is VolumePhase.UNCLAIMED else VolumePhase.READY,
+        # After a restore, the node knows an epoch and a size that the log has forgotten.
+        epoch=max(seen.epoch + 1, t.index) if seen.epoch > status.epoch else status.epoch,
+        size_bytes=max(status.size_bytes, seen.size_bytes),
+        node_size_bytes=seen.size_bytes,
+        used_bytes=seen.used_bytes,
+        message=seen.message,
+    )
+
+
+def _store(t: Transition, volume: PersistentVolume, status: VolumeStatus) -> None:
+    if status.message not in ("", volume.status.message):
+        table.emit(t, volume, "problem", status.message, Severity.WARNING)
+    if replace(status, used_bytes=volume.status.used_bytes) != volume.status:
+        t.put(TABLE, replace(volume, status=status))
+    elif status != volume.status:  # a new revision would make every edit of a busy volume conflict
+        t.rewrite(TABLE, t.state.table(PersistentVolume).set(TABLE.key(volume), replace(volume, status=status)))
+
+
+def _lose(t: Transition, volume: PersistentVolume, why: str) -> None:
+    t.put(TABLE, replace(volume, status=replace(volume.status, phase=VolumePhase.LOST, message=why)))
+    table.emit(t, volume, "lost", why, Severity.ERROR)
+    for replica in holders(t.state, volume):
+        if not replica.stopping:
+            t.put_replica(replace(replica, stopping=True, stop_reason="VolumeLost"))
+
+
+def _unbind(t: Transition, volume: PersistentVolume) -> None:
+    """For a volume through which no replica has written. A record that only a node's report created is dropped."""
+    if volume.deleting or not volume.updated_at_ms:
+        table.remove(t, volume)
+    else:
+        t.put(TABLE, replace(volume, status=table.pending_status(volume.spec)))
+
+
+def _unknown(t: Transition, node: Node, seen: VolumeObservation) -> None:
+    """Records the volume as Unclaimed, so that no empty one takes its name. A user must claim it: otherwise a node
+    could attract any workload, with its secrets, by reporting its volume."""
+    if seen.presence is not VolumePresence.PRESENT or not is_dns_label(seen.namespace) or not is_dns_name(seen.name):
+        return
+    status = VolumeStatus(
+        VolumePhase.UNCLAIMED, node.id, seen.uid, seen.epoch, seen.size_bytes, seen.size_bytes, seen.used_bytes
+    )
+    named = t.state.table(PersistentVolume).get((seen.namespace, seen.name))
+    found = replace(
+        named or PersistentVolume(Metadata(seen.name, seen.namespace), created_at_ms=t.now_ms), status=status
+    )
+    if may_record(t.state, node.id, seen):
+        t.put(TABLE, found)
+        text = f"found on {node.id} without a record; to use it, apply it with spec.node: {node.id}"
+    elif named is not None:
+        text = f"{node.id} keeps other data of this name ({seen.uid}), which is listed once this volume is deleted"
+    else:
+        text = f"found on {node.id} without a record, and kept there; it is listed once there are fewer volumes"
+    table.emit(t, found, "unknown", text, Severity.WARNING)
+
+
+def _grow(t: Transition, node: Node, growth: VolumeGrowth) -> None:
+    volume = t.state.table(PersistentVolume).get((growth.namespace, growth.name))
+    if volume is None or volume.status.node_id != node.id or volume.spec.size_bytes or volume.deleting:
+        return
+    if 0 < growth.size_bytes - volume.status.size_bytes <= free_bytes(t.state, node):
+        t.put(TABLE, table.grown(t, volume, growth.size_bytes))
+
+
+def check_node_removal(t: Transition, node: Node, *, abandon: bool) -> None:
+    """Raises FailedPrecondition (NodeHoldsVolumes) if data would be lost without having been given up."""
+    at_stake = ["/".join(TABLE.key(volume)) for volume in volumes_on(t.state, node.id) if holds_data(volume)]
+    if at_stake and not abandon:
+        named = ", ".join(at_stake[:_NAMED_MAX]) + (", ..." if len(at_stake) > _NAMED_MAX else "")
+        raise FailedPrecondition(
+            f"node {node.id} holds the only copy of {len(at_stake)} volume(s): {named}",
+            reason="NodeHoldsVolumes",
+            remedy="copy the data with cloudlessctl cp and delete the volumes, or give it up with --abandon-volumes",
+        )
+
+
+def abandon_volumes(t: Transition, node: Node) -> None:
+    """For a node that is removed, once its replicas are. A lost volume keeps its record, so that its users do not start
+    with an empty one, and so that it is usable again if the device enrols with its data under the same name."""
+    for volume in volumes_on(t.state, node.id):
+        if volume.deleting or volume.status.phase in (VolumePhase.CREATING, VolumePhase.UNCLAIMED):
+            _unbind(t, volume)
+        elif volume.status.phase is VolumePhase.READY:
+            _lose(t, volume, f"node {node.id} was removed")
+
+
+COMMANDS: Final = (CommandType(ReportVolumes, report_volumes, since=14),)

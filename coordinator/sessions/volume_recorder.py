@@ -1,0 +1,44 @@
+"""Writes a node's volume report to the log, as `status_recorder` does for its replicas."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from cloudless.api.v1 import session_pb2
+from cloudless.api.v1.convert import from_proto
+from cloudless.clock import Clock
+from cloudless.coordinator.core import versions
+from cloudless.coordinator.core.commands import ReportVolumes
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.volumes.reports import report_of
+from cloudless.coordinator.core.volumes.table import SCHEMA, VOLUMES_MAX
+from cloudless.core.model import VolumeObservation
+
+USE_INTERVAL_MS: Final = 5_000  # between two entries of a node that only update the use of its volumes
+
+
+class VolumeRecorder:
+    """Keeps the node's latest report. The node sends it again in each session, so nothing is acknowledged."""
+
+    def __init__(self, node_id: str, clock: Clock) -> None:
+        self._node_id = node_id
+        self._clock = clock
+        self._observations: tuple[VolumeObservation, ...] = ()
+        self._told: set[str] = set()  # uids that were in an entry with their name, because no record had them
+        self._use_due_ms = 0
+
+    def take(self, report: session_pb2.VolumeReport) -> None:
+        self._observations = tuple(from_proto(each, VolumeObservation) for each in report.volumes[:VOLUMES_MAX])
+
+    def due(self, state: State) -> ReportVolumes | None:
+        if not self._observations or versions.schema_of_all(state) < SCHEMA:
+            return None
+        with_use = self._clock.monotonic_ms() >= self._use_due_ms
+        return report_of(state, self._node_id, self._observations, with_use=with_use, told=self._told)
+
+    async def record(self, state: State, propose: Callable[[ReportVolumes], Awaitable[None]]) -> None:
+        if (command := self.due(state)) is not None:
+            await propose(command)
+            self._use_due_ms = self._clock.monotonic_ms() + USE_INTERVAL_MS
+            self._told.update(each.uid for each in command.volumes if each.name)
