@@ -1,0 +1,210 @@
+"""Persistent volumes with real containers, through the CLI."""
+
+from __future__ import annotations
+
+import io
+import json
+import os
+import subprocess
+import sys
+import tarfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from cloudless.agent.runtime.containerd import idmap
+from cloudless.agent.volumes import filesystems
+from cloudless.dev import mounts
+from cloudless.dev.fabric import AgentPlan, LocalFabric
+from cloudless.errors import CloudlessError
+from cloudless.testing.fabric import require_containerd, running_fabric
+from cloudless.testing.layered_image import Member, directory, write_image
+from cloudless.testing.missing import missing
+
+pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("persistent-volumes"), pytest.mark.timeout(300)]
+
+IMAGE = "cloudless.local/seeded:test"
+NODE = AgentPlan("n1", 1, runtimes=("containerd",), settings={"owner-disk": "8Gi"})
+MIB = 2**20
+
+
+@pytest.fixture(scope="module")
+def fabric(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalFabric]:
+    require_containerd()
+    if why := filesystems.why_unavailable():
+        missing(f"volumes: {why}")
+    root = tmp_path_factory.mktemp("volumes")
+    with running_fabric(root, tag="clvol", agents=[NODE], subnet_prefix="10.232", in_process_ctl=True) as local:
+        layer = [
+            directory("data", mode=0o750, owner=1000),
+            Member("data/seed", "from the image", mode=0o640, owner=1000),
+        ]
+        local.ctl("image", "import", str(write_image(root / "image.tar", IMAGE, layer, config={"User": "1000:1000"})))
+        yield local
+    assert mounts.mounted_below(root) == []
+    assert not (root / "agents/n1/persistent").exists()
+
+
+def document(kind: str, name: str, spec: dict[str, Any]) -> str:
+    return json.dumps({"apiVersion": "cloudless.dev/v1", "kind": kind, "metadata": {"name": name}, "spec": spec})
+
+
+def manifest(name: str, *, size: str = "32Mi", source: Any = None, mount: Any = None, **more: Any) -> str:
+    """A volume and a workload of one name. `more` is added to the workload's spec, or to its lists."""
+    container = {
+        "name": "main",
+        "image": IMAGE,
+        "command": ["sleep", "100000"],
+        "resources": {"requests": {"cpu": "10m", "memory": "16Mi"}, "limits": {"memory": "128Mi"}},
+        "volumeMounts": [{"name": "data", "mountPath": "/data", **(mount or {})}, *more.pop("mounts", ())],
+    }
+    spec = {
+        "volumes": [{"name": "data", "persistent": {"name": name, **(source or {})}}, *more.pop("volumes", ())],
+        "containers": [container],
+        "termination": {"gracePeriod": "1ms"},
+        **more,
+    }
+    return f"{document('Volume', name, {'size': size} if size else {})}\n---\n{document('Workload', name, spec)}\n"
+
+
+def apply(fabric: LocalFabric, *manifests: str) -> None:
+    fabric.ctl("apply", "-f", "-", "--wait", "--timeout", "120s", stdin="---\n".join(manifests))
+
+
+def shell(fabric: LocalFabric, name: str, script: str) -> str:
+    return fabric.ctl("exec", f"workload/{name}", "--", "sh", "-c", script).stdout.strip()
+
+
+def status(fabric: LocalFabric, name: str) -> dict[str, Any]:
+    return dict(fabric.get("volume", name)[0]["status"])
+
+
+def until(fabric: LocalFabric, what: str, condition: Any) -> None:
+    fabric.wait_for(condition, what=what, timeout_s=120, retry=(CloudlessError,))
+
+
+def piped(fabric: LocalFabric, *arguments: str, stdin: bytes = b"") -> bytes:
+    command = [Path(sys.executable).with_name("cloudlessctl"), f"--config={fabric.context_file}", *arguments]
+    return subprocess.run(command, input=stdin, stdout=subprocess.PIPE, check=True).stdout
+
+
+def test_data_outlives_the_workload_and_a_reboot_without_a_coordinator(fabric: LocalFabric) -> None:
+    apply(fabric, manifest("db"))
+    assert shell(fabric, "db", "ls -A /data; stat -c '%u %a' /data /data/seed") == "seed\n1000 750\n1000 640"
+    shell(fabric, "db", "rm /data/seed; echo rows >/data/rows; sync /data/rows")
+    refused = fabric.ctl("delete", "volume", "db", check=False)
+    assert (refused.returncode != 0, "used by workload db" in refused.stderr) == (True, True)
+    assert "volume/db is kept" in fabric.ctl("delete", "-f", "-", "--wait", stdin=manifest("db")).stderr
+
+    booted = manifest("db").replace('["sleep", "100000"]', '["sh", "-c", "echo >>/data/starts; exec sleep 100000"]')
+    apply(fabric, booted)
+    data = fabric.directory / "agents/n1/persistent" / status(fabric, "db")["uid"] / "mount/data"
+    until(fabric, "the first start", lambda: (data / "starts").exists() and (data / "starts").read_text() == "\n")
+    fabric.stop_coordinator()
+    try:
+        fabric.kill("agent-n1")
+        ctr = ["ctr", "--address", fabric.containerd_address, "--namespace", "clvol-n1", "task"]
+        for task in subprocess.check_output([*ctr, "list", "-q"], text=True).split():
+            subprocess.run([*ctr, "delete", "--force", task], check=True, capture_output=True)
+        mounts.unmount_below(data.parents[2])
+        assert not data.exists()
+        fabric.start_agent(NODE)
+        until(fabric, "a second start", lambda: data.exists() and (data / "starts").read_text() == "\n\n")
+    finally:
+        fabric.start_coordinator()
+    until(fabric, "the data", lambda: shell(fabric, "db", "ls /data; cat /data/rows") == "rows\nstarts\nrows")
+
+    said = fabric.ctl("delete", "-f", "-", "--volumes", stdin=booted)
+    assert "node n1 destroys its data" in said.stderr
+    until(fabric, "its deletion", lambda: not data.parents[1].exists() and not fabric.get("volumes"))
+
+
+def test_a_full_volume_fails_only_its_writer_and_can_grow(fabric: LocalFabric) -> None:
+    apply(fabric, manifest("full", size="512Mi"), manifest("neighbour"))
+    replicas = {each["id"] for each in fabric.get("replicas")}
+    fill = "fallocate -l 410m /data/ballast; dd if=/dev/zero of=/data/more bs=1M count=100 2>&1; true"
+    assert "No space left on device" in shell(fabric, "full", fill)
+    assert shell(fabric, "full", "echo elsewhere >/dev/shm/file && cat /dev/shm/file") == "elsewhere"
+    assert (
+        shell(fabric, "neighbour", "dd if=/dev/zero of=/data/x bs=1M count=8 conv=fsync && echo written") == "written"
+    )
+    until(fabric, "the report", lambda: status(fabric, "full")["usedBytes"] > 480 * MIB)
+    described = fabric.ctl("describe", "volume", "full").stdout
+    assert all(word in described for word in ("Ready", "n1", "512Mi", "%)"))
+
+    fabric.ctl("volume", "resize", "full", "640Mi")
+    until(fabric, "growth", lambda: status(fabric, "full")["nodeSizeBytes"] == 640 * MIB)
+    assert shell(fabric, "full", "dd if=/dev/zero of=/data/x bs=1M count=8 conv=fsync && echo written") == "written"
+    assert "cannot shrink" in fabric.ctl("volume", "resize", "full", "512Mi", check=False).stderr
+    after = fabric.get("replicas")
+    assert {each["id"] for each in after} == replicas
+    assert {(each["status"]["phase"], each["status"].get("restartCount", 0)) for each in after} == {("Ready", 0)}
+
+    fabric.ctl("delete", "workloads", "--all")
+    assert "would destroy the data of" in fabric.ctl("delete", "volumes", "--all", check=False).stderr
+    fabric.ctl("delete", "volumes", "--all", "--yes")
+
+
+def test_cp_reaches_a_volume_without_a_replica(fabric: LocalFabric, tmp_path: Path) -> None:
+    for name in ("source", "restored"):
+        fabric.ctl("volume", "create", name, "--size", "32Mi", "--node", "n1")
+    tree = tmp_path / "tree"
+    (tree / "owned").mkdir(parents=True, mode=0o700)
+    (tree / "owned/rows").write_text("rows")
+    (tree / "up").symlink_to("../../..")
+    for path in (tree / "owned", tree / "owned/rows"):
+        os.chown(path, 999, 3_000_000)
+    fabric.ctl("cp", "-a", f"{tree}/.", "volume/source:/")
+    (tmp_path / "added").write_text("added")
+    fabric.ctl("cp", str(tmp_path / "added"), "volume/source:owned")
+    assert "does not exist" in fabric.ctl("cp", "volume/source:/up/../volume.json", str(tmp_path), check=False).stderr
+
+    piped(fabric, "cp", "-", "volume/restored:/", stdin=piped(fabric, "cp", "volume/source:/", "-"))
+    with tarfile.open(fileobj=io.BytesIO(piped(fabric, "cp", "volume/restored:/", "-"))) as archive:
+        owners = {member.name: (member.uid, member.gid) for member in archive}
+        assert archive.getmember("owned").mode == 0o700
+    assert owners == {"up": (0, 0)} | dict.fromkeys(("owned", "owned/rows", "owned/added"), (999, 3_000_000))
+    fabric.ctl("cp", "volume/restored:owned/rows", str(tmp_path / "back"))
+    assert (tmp_path / "back").read_text() == "rows"
+    fabric.ctl("volume", "delete", "source", "restored")
+
+
+def test_fs_group_copy_from_sub_path_and_read_only(fabric: LocalFabric) -> None:
+    def version(text: str) -> str:
+        return manifest(
+            "files",
+            source={"startEmpty": True, "copyFrom": "given"},
+            securityContext={"fsGroup": 2000},
+            volumes=[
+                {"name": "given", "config": {"files": {"same": "1", "changing": text}}},
+                {"name": "scratch", "ephemeral": {}},
+            ],
+            mounts=[
+                {"name": "scratch", "mountPath": "/scratch"},
+                {"name": "data", "mountPath": "/readable", "readOnly": True},
+                {"name": "data", "mountPath": "/part", "subPath": "deep/part"},
+            ],
+        )
+
+    apply(fabric, version("1"))
+    script = "id -G; touch /data/own /scratch/own /part/own; stat -c %g /data/own /scratch/own /data/deep/part/own"
+    assert shell(fabric, "files", script) == "1000 2000\n2000\n2000\n2000"
+    assert "Read-only" in shell(fabric, "files", "echo edited >/data/same; touch /readable/x 2>&1; true")
+    apply(fabric, version("2"))
+    wanted = "edited\n2changing\ndeep\nown\nsame\nown"
+    until(fabric, "the update", lambda: shell(fabric, "files", "cd /data; cat same changing; ls; ls /part") == wanted)
+    fabric.ctl("delete", "workload", "files", "--volumes")
+
+
+def test_owners_are_the_same_with_a_user_namespace(fabric: LocalFabric, tmp_path: Path) -> None:
+    if why := idmap.why_not(tmp_path, state=Path(fabric.containerd_address).parent):
+        pytest.skip(why)
+    apply(fabric, manifest("mapped", securityContext={"hostUsers": False}))
+    assert shell(fabric, "mapped", "echo rows >/data/rows; stat -c %u /data/seed /data/rows") == "1000\n1000"
+    volume = fabric.directory / "agents/n1/persistent" / status(fabric, "mapped")["uid"]
+    fabric.ctl("delete", "workload", "mapped", "--wait")
+    assert (volume / "mount/data/rows").stat().st_uid == 1000
+    assert mounts.mounted_below(volume) == [volume / "mount"]
+    fabric.ctl("delete", "volume", "mapped")

@@ -1,0 +1,204 @@
+"""The volume store on real loop devices. The node's disk is itself a small file system, which can fill or lose power."""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import os
+import struct
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from cloudless.agent.volumes import filesystems
+from cloudless.agent.volumes.store import VolumeStore
+from cloudless.core.model import AssignedVolume
+from cloudless.dev import mounts
+from cloudless.errors import FailedPrecondition
+from cloudless.testing.missing import missing
+
+MIB = 2**20
+SIZES = {"ext4": 32 * MIB, "xfs": filesystems.XFS_BYTES_MIN}
+FS_IOC_SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, 2
+
+
+class Disk:
+    def __init__(self, directory: Path) -> None:
+        self.image, self.root = directory / "node.img", directory / "node"
+        self.root.mkdir()
+        with self.image.open("wb") as file:
+            file.truncate(900 * MIB)
+        subprocess.run(["mkfs.ext4", "-q", "-m", "0", self.image], check=True)
+        self.mount()
+
+    def mount(self) -> None:
+        subprocess.run(["mount", "-o", "loop", self.image, self.root], check=True)
+
+    def store(self) -> VolumeStore:
+        """As a new agent has it."""
+        return VolumeStore(self.root / "agent")
+
+    def cut_power(self) -> Disk:
+        """Only what has reached the disk is there afterwards."""
+        shut_down(self.root)
+        survivor = self.image.with_name("survivor.img")
+        subprocess.run(["cp", "--sparse=always", self.image, survivor], check=True)
+        mounts.unmount_below(self.root)
+        self.image = survivor
+        self.mount()
+        return self
+
+
+def shut_down(path: Path) -> None:
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        fcntl.ioctl(descriptor, FS_IOC_SHUTDOWN, struct.pack("I", NO_LOG_FLUSH))
+    finally:
+        os.close(descriptor)
+
+
+@pytest.fixture
+def disk(tmp_path: Path) -> Iterator[Disk]:
+    if why := filesystems.why_unavailable() or ("" if "xfs" in filesystems.available() else "xfsprogs is missing"):
+        missing(f"volumes: {why}")
+    made = Disk(tmp_path)
+    yield made
+    mounts.unmount_below(made.root)
+    for image in tmp_path.glob("*.img"):
+        image.unlink()
+
+
+async def create(store: VolumeStore, size_bytes: int, uid: str = "v1") -> Path:
+    await store.create(AssignedVolume(uid, "shop", "data", size_bytes, create=True))
+    return store.open(uid, name="data")
+
+
+def write_durably(path: Path, data: bytes) -> None:
+    with path.open("wb") as file:
+        file.write(data)
+        file.flush()
+        os.fsync(file.fileno())
+
+
+def fill(path: Path) -> None:
+    with path.open("wb", buffering=0) as file:
+        size, step = 0, 256 * MIB
+        while step >= 4096:
+            try:
+                os.posix_fallocate(file.fileno(), size, step)
+                size += step
+            except OSError:
+                step //= 2
+
+
+@pytest.mark.parametrize("kind", SIZES)
+async def test_synced_data_survives_a_power_cut(disk: Disk, kind: str) -> None:
+    store = disk.store()
+    data = await create(store, SIZES[kind])
+    assert subprocess.check_output(["findmnt", "-no", "FSTYPE", data.parent], text=True).strip() == kind
+    assert os.listdir(data) == []
+    await store.record_epoch("v1", 7)
+    rows = os.urandom(MIB)
+    write_durably(data / "rows", rows)
+    store = disk.cut_power().store()
+    (found,) = await store.scan()
+    assert (found.namespace, found.name, found.size_bytes, found.epoch, found.error) == (
+        "shop",
+        "data",
+        SIZES[kind],
+        7,
+        "",
+    )
+    assert (store.open("v1", name="data") / "rows").read_bytes() == rows
+
+
+@pytest.mark.parametrize("kind", SIZES)
+async def test_a_volume_and_the_disk_fill_independently(disk: Disk, kind: str) -> None:
+    store = disk.store()
+    data = await create(store, SIZES[kind])
+    fill(disk.root / "images")
+    with pytest.raises(OSError, match="No space"):
+        write_durably(disk.root / "more", bytes(MIB))
+    write_durably(data / "rows", os.urandom(8 * MIB))
+
+    (disk.root / "images").unlink()
+    fill(data / "ballast")
+    with pytest.raises(OSError, match="No space"):
+        write_durably(data / "more", bytes(4 * MIB))
+    (found,) = await store.scan()
+    assert found.used_bytes > found.size_bytes - 2 * MIB
+    write_durably(disk.root / "more", bytes(MIB))
+
+
+@pytest.mark.parametrize("kind", SIZES)
+async def test_growth_keeps_the_data(disk: Disk, kind: str) -> None:
+    store = disk.store()
+    data = await create(store, SIZES[kind])
+    write_durably(data / "rows", b"kept")
+    before = os.statvfs(data)
+    with (data / "rows").open("rb"):
+        try:
+            await store.grow("v1", SIZES[kind] + 128 * MIB, in_use=True)
+        except OSError as error:  # without CAP_SYS_RESOURCE
+            assert (kind, error.errno) == ("ext4", errno.EBUSY)  # noqa: PT017
+            assert (await store.scan())[0].size_bytes == SIZES[kind]
+    data = store.open("v1", name="data")
+    after = os.statvfs(data)
+    assert (after.f_blocks - before.f_blocks) * after.f_frsize > 110 * MIB
+    assert (await disk.store().scan())[0].size_bytes == SIZES[kind] + 128 * MIB
+    assert (data / "rows").read_bytes() == b"kept"
+
+
+async def test_a_volume_that_a_container_still_has_is_not_attached_twice(disk: Disk, tmp_path: Path) -> None:
+    data = await create(disk.store(), SIZES["ext4"])
+    elsewhere = disk.root / "container"
+    elsewhere.mkdir()
+    subprocess.run(["mount", "--bind", data, elsewhere], check=True)
+    disk.store().unmount_all()
+    assert disk.store().open("v1", name="data").stat().st_dev == elsewhere.stat().st_dev
+
+
+async def test_a_file_system_that_shut_down_is_recovered(disk: Disk) -> None:
+    store = disk.store()
+    data = await create(store, SIZES["xfs"])
+    write_durably(data / "rows", b"kept")
+    shut_down(data)
+    assert (store.open("v1", name="data") / "rows").read_bytes() == b"kept"
+
+
+async def test_a_missing_or_damaged_volume_is_an_error_and_is_left_alone(disk: Disk) -> None:
+    store = disk.store()
+    with pytest.raises(FailedPrecondition, match="volume data is missing"):
+        store.open("v1", name="data")
+    image = (await create(store, SIZES["ext4"])).parents[1] / "disk.img"
+    store.unmount_all()
+    image.rename(image.with_name("aside"))
+    (found,) = await disk.store().scan()
+    assert "disk.img: No such file" in found.error
+    with pytest.raises(FailedPrecondition, match="cannot open volume data"):
+        disk.store().open("v1", name="data")
+    assert not image.exists()
+
+
+async def test_space_that_is_not_lent_or_not_free_is_refused(disk: Disk) -> None:
+    store = disk.store()
+    with pytest.raises(OSError, match="the node's disk can spare"):
+        await create(store, 850 * MIB)
+    store.lent_bytes = lambda: 48 * MIB
+    await create(store, 32 * MIB)
+    with pytest.raises(OSError, match="lends 48Mi for volumes, and 32Mi is taken"):
+        await store.grow("v1", 64 * MIB, in_use=False)
+    assert os.listdir(store.root) == ["v1"]
+
+
+async def test_deletion_and_an_interrupted_creation_leave_nothing(disk: Disk) -> None:
+    store = disk.store()
+    await create(store, SIZES["ext4"], "v1")
+    await create(store, SIZES["ext4"], "v2")
+    (store.root / "v2").rename(store.root / ".unfinished-v2")  # as if the agent was killed before the last step
+    await store.delete("v1")
+    assert await disk.store().scan() == []
+    assert os.listdir(store.root) == []
+    assert mounts.mounted_below(store.root) == []
