@@ -45,6 +45,7 @@ SLOW = {
     "integration/test_offline_node.py",
     "integration/test_overlay.py",
     "integration/test_owner_consent.py",
+    "integration/test_persistent_volumes.py",
     "integration/test_planning.py",
     "integration/test_proot.py",
     "integration/test_secret_canary.py",

@@ -19,7 +19,7 @@ from cloudless.agent.supervisor.supervisor import Supervisor
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.clock import Clock
 from cloudless.coordinator.sessions.assignment_signer import Granting
-from cloudless.core.model import Assignment
+from cloudless.core.model import AssignedVolume, Assignment
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Disruption
 from cloudless.identity.channel import ServerCertificate
@@ -45,9 +45,11 @@ class Coordinator:
         self.signer = Signer(ServerCertificate(credentials))
         self.granting = Granting(self.signer, node, clock)
 
-    def grant(self, revision: int, *assignments: Assignment) -> pb.SignedAssignments:
+    def grant(
+        self, revision: int, *assignments: Assignment, volumes: Iterable[AssignedVolume] = ()
+    ) -> pb.SignedAssignments:
         """A set, with the certificates."""
-        granted = self.granting.grant(revision, assignments)
+        granted = self.granting.grant(revision, assignments, volumes)
         self._show(granted.lease)
         return granted
 
@@ -119,9 +121,9 @@ class LeasedNode(Node):
                 for path, data in kept.items():
                     path.write_bytes(data)
 
-    async def told(self, revision: int, *assignments: Assignment) -> None:
+    async def told(self, revision: int, *assignments: Assignment, volumes: Iterable[AssignedVolume] = ()) -> None:
         """A coordinator is in reach, and sends this set."""
-        granted = self.grants.granted(self.coordinator.grant(revision, *assignments))
+        granted = self.grants.granted(self.coordinator.grant(revision, *assignments, volumes=volumes))
         assert await self.supervisor.assign(revision, granted.assignments, granted)
 
     async def renewed(self) -> None:

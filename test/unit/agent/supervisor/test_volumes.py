@@ -26,10 +26,7 @@ class Node(LeasedNode):
 
     async def give(self, volume: AssignedVolume | None, *assignments: Assignment, wait_s: float = 30) -> None:
         self.revision += 1
-        signed = self.coordinator.granting.grant(self.revision, assignments, [volume] if volume else [])
-        self.coordinator._show(signed.lease)
-        granted = self.grants.granted(signed)
-        assert await self.supervisor.assign(self.revision, granted.assignments, granted)
+        await self.told(self.revision, *assignments, volumes=[volume] if volume else [])
         await asyncio.sleep(wait_s)
 
     def why(self, replica_id: str) -> str:
