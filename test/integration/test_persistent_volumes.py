@@ -5,9 +5,11 @@ from __future__ import annotations
 import io
 import json
 import os
+import shutil
 import subprocess
 import sys
 import tarfile
+import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -31,20 +33,20 @@ MIB = 2**20
 
 
 @pytest.fixture(scope="module")
-def fabric(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalFabric]:
+def fabric() -> Iterator[LocalFabric]:
     require_containerd()
     if why := filesystems.why_unavailable():
         missing(f"volumes: {why}")
-    root = tmp_path_factory.mktemp("volumes")
+    # Not in pytest's directory, which the users of a user namespace cannot enter.
+    root = Path(tempfile.mkdtemp(prefix="cloudless-volumes-"))
+    root.chmod(0o711)
+    layer = [directory("data", mode=0o750, owner=1000), Member("data/seed", "from the image", mode=0o640, owner=1000)]
     with running_fabric(root, tag="clvol", agents=[NODE], subnet_prefix="10.232", in_process_ctl=True) as local:
-        layer = [
-            directory("data", mode=0o750, owner=1000),
-            Member("data/seed", "from the image", mode=0o640, owner=1000),
-        ]
         local.ctl("image", "import", str(write_image(root / "image.tar", IMAGE, layer, config={"User": "1000:1000"})))
         yield local
     assert mounts.mounted_below(root) == []
     assert not (root / "agents/n1/persistent").exists()
+    shutil.rmtree(root)
 
 
 def document(kind: str, name: str, spec: dict[str, Any]) -> str:

@@ -104,7 +104,13 @@ class LeasedNode(Node):
         journal = Journal(self.journal, fabric="f", grants=self.grants)
         tenure = Tenure(self.clock, boottime=self.boottime_ms, boot_id=f"boot-{self.boots}")
         self.supervisor = Supervisor(
-            FakeRuntime(self.device), journal, self.clock, self._probe, jitter=lambda: 0.5, tenure=tenure
+            FakeRuntime(self.device),
+            journal,
+            self.clock,
+            self._probe,
+            jitter=lambda: 0.5,
+            tenure=tenure,
+            volume_disk=self.device.volume_disk,
         )
         self.supervisor.load()
         task = asyncio.ensure_future(self.supervisor.run())
