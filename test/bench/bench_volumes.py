@@ -69,7 +69,7 @@ def start_docker(docker: Docker, archive: Path, directory: Path) -> Run:
 
 def transactions_per_s(run: Run, clients: int) -> float:
     run("psql", "-U", "postgres", "-c", "CHECKPOINT")
-    said = run("pgbench", "-U", "postgres", "-c", str(clients), "-T", str(SECONDS))
+    said = run("pgbench", "-U", "postgres", "-c", str(clients), "-T", str(SECONDS), "postgres")
     run("psql", "-U", "postgres", "-c", "CHECKPOINT")  # its dirty pages must not slow the other's turn
     return float(re.findall(r"^tps = ([\d.]+)", said, re.MULTILINE)[0])
 
@@ -93,7 +93,7 @@ def measure(directory: Path) -> Report:
                 poll_s=1,
                 retry=(CloudlessError, subprocess.CalledProcessError),
             )
-            run("pgbench", "-U", "postgres", "-i", "-q", "-s", str(SCALE))
+            run("pgbench", "-U", "postgres", "-i", "-q", "-s", str(SCALE), "postgres")
         for clients in CLIENTS:
             rates: dict[Run, list[float]] = {theirs: [], ours: []}
             for number in range(ROUNDS):

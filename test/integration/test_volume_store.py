@@ -1,4 +1,4 @@
-"""The volume store on real loop devices. The node's disk is itself a small file system, which can fill or lose power."""
+"""The volume store on real loop devices. The node's disk is a small file system, which can fill or lose power."""
 
 from __future__ import annotations
 
