@@ -63,6 +63,7 @@ class ContainerView:
     finished_at_ms: int = 0
     image_digest: str = ""
     image_health_check: HealthCheck | None = None  # of a running container that has a `health_check`
+    image_volumes: tuple[str, ...] = field(default=(), compare=False)  # paths of the image's VOLUMEs; from `list` only
 
 
 @dataclass(frozen=True, slots=True)

@@ -32,6 +32,7 @@ from cloudless.coordinator.engine.members import one_of_several
 from cloudless.coordinator.engine_factory import Prepared, Wiring
 from cloudless.coordinator.metrics import collector, endpoint
 from cloudless.coordinator.relay import RelayPort
+from cloudless.coordinator.resources.autoscaler.controller import AutoscalerLoop
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.peers import GrpcPeers
 from cloudless.coordinator.rpc.server import RpcServer
@@ -178,6 +179,7 @@ class Coordinator:
         )
         self._run(keeper.run(), "issuing-certificate")
         self._run(self._fail_with_store(), "store-watchdog")
+        self._run(AutoscalerLoop(backend).run(), "autoscalers")
         self._run(lateness.watch(), "event-loop-lateness")
         self._run(self._refusals.record(store), "member-refusals")
         if self._alone():

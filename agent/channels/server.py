@@ -31,7 +31,7 @@ from cloudless.agent.runtime_api import ExecRequest, ExecSession, Image, Runtime
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1.convert import to_proto
 from cloudless.core.model import Assignment, ReplicaPhase
-from cloudless.core.spec import Container
+from cloudless.core.spec import Container, running_containers
 from cloudless.errors import (
     CloudlessError,
     FailedPrecondition,
@@ -284,11 +284,16 @@ class ChannelServer:
         containers = [
             (replica_id, container.name)
             for replica_id in asked.replica_ids
-            for container in _containers(self._replicas.assignment(replica_id))
+            if (assignment := self._replicas.assignment(replica_id)) is not None
+            for container in running_containers(assignment.spec)
         ]
 
         async def work() -> None:
-            for found in await stats.measured(self._runtime, containers, interval_ms=asked.interval_ms):
+            if asked.image_volumes:
+                answers = await stats.image_volumes(self._runtime, frozenset(asked.replica_ids))
+            else:
+                answers = await stats.measured(self._runtime, containers, interval_ms=asked.interval_ms)
+            for found in answers:
                 await send(stream, pb.ChannelRequest(usage=found))
 
         await until_hung_up(work(), stream)

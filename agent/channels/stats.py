@@ -1,9 +1,9 @@
-"""Measures the current resource usage of containers from two readings of their counters."""
+"""Measures the resource usage of containers from two readings of their counters, and lists their image volumes."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Final
 
 from cloudless.agent.runtime_api import ContainerStats, Runtime
@@ -38,6 +38,17 @@ async def measured(
         return found
 
     return list(await asyncio.gather(*(one(replica_id, container) for replica_id, container in containers)))
+
+
+async def image_volumes(runtime: Runtime, replica_ids: Collection[str]) -> list[pb.ContainerUsage]:
+    """The image volumes of these replicas' containers, also of those that have exited. Raises as `Runtime.list`."""
+    return [
+        pb.ContainerUsage(replica_id=view.replica_id, container=view.name, image_volumes=view.image_volumes)
+        for sandbox in await runtime.list()
+        if sandbox.replica_id in replica_ids
+        for view in sandbox.containers
+        if view.image_volumes
+    ]
 
 
 async def _read(

@@ -133,6 +133,7 @@ class SchedulerConfig:
     weight_cost: float = setting(0.15, "Weight of the cost term.", kinds.WEIGHT)
     weight_utilization: float = setting(0.20, "Weight of the utilization term (bin-packing).", kinds.WEIGHT)
     weight_network: float = setting(0.10, "Weight of the network penalty, which is subtracted.", kinds.WEIGHT)
+    autoscaler_period_ms: int = setting(15_000, "Interval at which autoscalers measure their workloads and decide.")
 
 
 @dataclasses.dataclass(frozen=True)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 from cloudless.coordinator.core.commands import ApplyPlan, Command, ReportedReplica, ReportReplicas
@@ -61,6 +61,7 @@ class Outlook:
 class Forecast:
     steps: tuple[Step, ...]
     outlooks: tuple[Outlook, ...]  # of the workloads that something happens to, or that are asked for
+    after: State | None = field(default=None, compare=False, repr=False)  # the state in which it ends
 
 
 class WhatIf:
@@ -201,7 +202,7 @@ class WhatIf:
         for key in sorted(touched):
             steps += self._steps_of(key)
         keys = sorted({(s.namespace, s.workload) for s in steps} | self._asked)
-        return Forecast(tuple(steps), tuple(outlook(before, after, key) for key in keys))
+        return Forecast(tuple(steps), tuple(outlook(before, after, key) for key in keys), after)
 
     def _steps_of(self, key: WorkloadKey) -> list[Step]:
         before = {r.id: r for r in self._before.replicas_of(*key)}
@@ -250,9 +251,10 @@ def outlook(before: State, after: State, key: WorkloadKey) -> Outlook:
     parts = []
     if placed < floor:
         parts.append(f"{placed} of at least {floor} (minAvailable)")
-    if placed < desired:
+    finished = sum(replica.finished and not replica.stopping for replica in replicas)
+    if placed + finished < desired:
         why = next((r.placement.summary for r in replicas if not r.node_id and r.placement.summary), "")
-        missing = desired - placed
+        missing = desired - placed - finished
         word = "replica fits" if missing == 1 else "replicas fit"
         parts.append(f"{missing} {word} nowhere" + (f": {why}" if why else ""))
     return Outlook(*key, desired, placed_before, placed, floor, "; ".join(parts))

@@ -5,6 +5,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass
 from typing import Annotated, Any, Final
 
 import typer
@@ -14,12 +17,14 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, label_changes, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
-from cloudless.ctl.commands import delete as delete_
 from cloudless.ctl.commands import describe as describe_
 from cloudless.ctl.commands import get as get_
+from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import instant
-from cloudless.ctl.resources.node import wait as waiting
+from cloudless.ctl.resources.node.data import HeldVolume, erased_with_replicas, volumes_on
+from cloudless.ctl.resources.node.drain import Drain
 from cloudless.ctl.resources.node.resource import NODE, exact_node
+from cloudless.errors import CloudlessError, NotFound
 
 node = group("node", "Manage nodes.")
 _Names = Annotated[tuple[str, ...], typer.Argument(metavar="NODE...", autocompletion=options.names_of("node"))]
@@ -127,28 +132,41 @@ def drain(
     names: _Names,
     wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait until the node runs no replicas.")] = True,
     timeout: options.Timeout = "10m",
+    format: options.DataOutput = "table",
 ) -> None:
-    """Move replicas off nodes, respecting each workload's minAvailable.
+    """Move replicas off nodes, respecting minAvailable and disruption budgets.
 
     Replacements start first. The node stays unschedulable until it is uncordoned.
+
+    Persistent volumes stay on the node. A replica that uses one stops, and starts again when the node is uncordoned.
+    Ephemeral and image volumes are erased with the replicas that move.
 
     \b
     cloudlessctl drain pi-1 --timeout 30m
     """
+    _check(format)
     timeout_ms = duration_ms(timeout, "--timeout")
-    drained = []
+    drains = []
     for name in names:
+        erased = erased_with_replicas(app, _bare(name))  # afterwards they may be gone already
         view = update(app, name, cordoned=True, draining=True)
-        app.print(f"node/{view.node.id} draining")
-        drained.append(view.node.id)
-    for name in drained if wait else ():
-        left = waiting.node_empty(app, name, timeout_ms=timeout_ms)
-        stopped = waiting.nowhere(app, left)
-        moved = len(left) - sum(stopped.values())
-        app.print(f"node/{name} drained" + (f", replicas moved: {moved}" if moved else ""))
-        if stopped:
-            each = ", ".join(f"{namespace}/{workload} ({count})" for (namespace, workload), count in stopped.items())
-            app.note(f"warning: stopped and not rescheduled: {each}; they start when a node has capacity")
+        drains.append(Drain(app, view.node, erased, quiet=format != "table"))
+        drains[-1].announce()
+    for each in drains if wait else ():
+        each.finish(timeout_ms=timeout_ms)
+    _show(app, format, [each.data() for each in drains])
+
+
+def _check(format: str) -> None:
+    if format not in ("table", "json", "yaml"):
+        raise usage(f"-o: unknown format {format!r}", "use table, json or yaml")
+
+
+def _show(app: App, format: str, nodes: list[dict[str, Any]]) -> None:
+    if format == "json":
+        app.print(formats.to_json({"nodes": nodes}))
+    elif format == "yaml":
+        app.print(formats.to_yaml({"nodes": nodes}), end="")
 
 
 @command("label")
@@ -205,15 +223,57 @@ def remove(
     *,
     names: _Names,
     force: Annotated[bool, typer.Option("--force", help="Remove a node even if replicas are assigned to it.")] = False,
+    abandon_volumes: Annotated[
+        bool, typer.Option("--abandon-volumes", help="Remove a node even if it holds volumes. Their data is lost.")
+    ] = False,
     ignore_not_found: options.IgnoreNotFound = False,
+    format: options.DataOutput = "table",
 ) -> int:
     """Remove nodes from the fabric. They need a new join token to rejoin.
+
+    A node that holds persistent volumes is removed only with --abandon-volumes. Copy their data off first with cp.
 
     \b
     cloudlessctl node remove old-laptop
     """
-    things = tuple(f"node/{_bare(name)}" for name in names)
-    return delete_.run(app, things, force=force, ignore_not_found=ignore_not_found)
+    _check(format)
+    results = [_remove(app, name, force=force, abandon=abandon_volumes) for name in [_bare(name) for name in names]]
+    results = [each for each in results if not (ignore_not_found and isinstance(each.error, NotFound))]
+    for each in results:
+        if each.volumes:
+            verb = "holds" if each.error else "was removed with"
+            app.note(f"warning: node/{each.name} {verb} the volumes {'; '.join(map(str, each.volumes))}")
+        if each.error is not None:
+            missing = isinstance(each.error, NotFound)
+            cause = f"node {each.name!r} was not found" if missing else f"node/{each.name}: {each.error.message}"
+            app.note(f"error: {cause}" + (f"\nhint: {each.error.remedy}" if each.error.remedy else ""))
+        elif format == "table":
+            app.print(f"node/{each.name} removed")
+    _show(app, format, [each.data() for each in results])
+    return next((each.error.exit_code for each in results if each.error), 0)
+
+
+@dataclass(frozen=True, slots=True)
+class _Removal:
+    name: str
+    volumes: Sequence[HeldVolume]
+    error: CloudlessError | None
+
+    def data(self) -> dict[str, Any]:
+        failure = {"error": self.error.message} if self.error else {}
+        return {"name": self.name, "removed": not self.error, "volumes": [v.data() for v in self.volumes], **failure}
+
+
+def _remove(app: App, name: str, *, force: bool, abandon: bool) -> _Removal:
+    volumes: list[HeldVolume] = []
+    with suppress(NotFound):  # the removal says so, with what may have been meant
+        volumes = volumes_on(app, exact_node(app, name).node)
+    request = control_pb2.RemoveNodeRequest(id=name, force=force, abandon_volumes=abandon)
+    try:
+        app.client.call("Node", "RemoveNode", request, write=True)
+    except CloudlessError as error:
+        return _Removal(name, volumes, error)
+    return _Removal(name, volumes, None)
 
 
 for _command in (list_, describe, approve, cordon, uncordon, drain, label, taint, remove):

@@ -18,8 +18,10 @@ from cloudless.ctl.cli.tree import command
 from cloudless.ctl.output import formats, table
 from cloudless.ctl.output.times import instant
 from cloudless.ctl.resources import manifests
+from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.ctl.resources.namespace import manifests as namespaces
 from cloudless.ctl.resources.stub import fill_spec
+from cloudless.ctl.resources.volume.resource import VOLUME
 from cloudless.errors import InvalidArgument
 
 LINES_MAX: Final = 200  # of changes; above it the rest is counted
@@ -42,20 +44,28 @@ def plan(
 ) -> None:
     """Show which replicas an apply would start, stop or move, and where.
 
+    Also lists the volumes that would be created, kept or erased.
+
     Nothing is changed. The coordinator runs its scheduler and reconciler on a copy of the current state. It assumes
     that every replica starts at once, so it cannot predict the effect of a version that fails to start.
 
     \b
     cloudlessctl plan -f web.yaml
     """
+    from cloudless.api.v1 import convert
+
     _check(format)
     request = control_pb2.PlanWorkloadsRequest()
-    workloads = _workloads(app, files, recursive=recursive)
-    if not workloads:  # only namespaces, of which something was said
+    workloads, volumes = _read(app, files, recursive=recursive)
+    if not workloads and not volumes:  # of anything else something was said
         _print(app, control_pb2.PlanWorkloadsResponse(), format)
         return
     for item in workloads:
         fill_spec(item, request.workloads.add())
+    for volume in volumes:
+        convert.fill(
+            volume.metadata, request.volumes.add(size_bytes=volume.spec.size_bytes, node=volume.spec.node).metadata
+        )
     _print(app, app.client.call("Planning", "PlanWorkloads", request), format)
 
 
@@ -86,7 +96,7 @@ def simulate(
     ] = "",
     format: options.DataOutput = "table",
 ) -> None:
-    """Show which replicas would move or no longer fit if nodes were lost.
+    """Show which replicas would move or no longer fit if nodes were lost, and which data is on them.
 
     \b
     cloudlessctl simulate --drop-node desk
@@ -104,24 +114,26 @@ def simulate(
     _print(app, answer, format)
 
 
-def _workloads(app: App, files: Sequence[str], *, recursive: bool) -> Sequence[Any]:
-    """The workloads in the files. Raises InvalidArgument for another resource that would affect their placement."""
+def _read(app: App, files: Sequence[str], *, recursive: bool) -> tuple[Sequence[Any], Sequence[Any]]:
+    """The workloads and volumes in the files. Raises InvalidArgument for another resource that affects placement."""
     parsed = manifests.read_all(app, files, recursive=recursive)
     namespaces.told(app, parsed.namespaces)
     if parsed.builds:
         from cloudless.ctl.commands.image import compose_builds
 
         parsed = compose_builds.without_building(app, parsed)
-    for other in parsed.others:
+    volumes = [each for each in parsed.others if each.kind is VOLUME.kind]
+    others = [each for each in parsed.others if each.kind is not VOLUME.kind]
+    for other in others:
         if other.affects_placement:
             raise InvalidArgument(
                 f"{other.file}:{other.line}: a {other.kind.singular} cannot be part of a plan",
                 remedy="pass files without it",
             )
-    if parsed.others:
-        skipped = " and ".join(sorted({other.kind.plural for other in parsed.others}, reverse=True))
+    if others:
+        skipped = " and ".join(sorted({other.kind.plural for other in others}, reverse=True))
         app.note(f"{skipped} are skipped because they have no replicas: `cloudlessctl diff` shows what would change")
-    return parsed.manifests
+    return parsed.manifests, volumes
 
 
 def moment_ms(text: str, now_ms: int) -> int:
@@ -159,6 +171,25 @@ def _print(app: App, answer: Any, format: str) -> None:
         app.print("no replica would start, stop or move")
     else:
         _tables(app, answer.changes, answer.workloads)
+    if format == "table" and answer.data:
+        _data_table(app, answer.data)
+
+
+def _data_table(app: App, data: Sequence[Any]) -> None:
+    rows = [
+        [each.name or "not reported", each.kind, each.effect, each.node_id,
+         f"{rough_bytes(each.used_bytes)} of {rough_bytes(each.size_bytes)}" if each.size_bytes else "-",
+         each.replica_id or ",".join(each.workloads) or "-"]
+        for each in data[:LINES_MAX]
+    ]  # fmt: skip
+    app.print("")
+    table.show(app, ["VOLUME", "KIND", "DATA", "NODE", "USED", "USED BY"], rows)
+    if len(data) > LINES_MAX:
+        app.print(f"and {len(data) - LINES_MAX} more: -o json lists all")
+    if any(each.effect == "erased" for each in data):
+        app.note(
+            "warning: ephemeral and image volumes are erased with their replica; only persistent volumes keep data"
+        )
 
 
 def _tables(app: App, changes: Sequence[Any], workloads: Sequence[Any]) -> None:

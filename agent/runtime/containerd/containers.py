@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
+import re
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 from typing import Final
 
 import structlog
@@ -18,6 +21,14 @@ from cloudless.errors import FailedPrecondition, NotFound
 log = structlog.get_logger(__name__)
 
 _LOCK_PATIENCE_S: Final = 2.0  # of a look at everything, for an operation on one replica
+_IMAGE_VOLUME: Final = re.compile(rb"/layers/[^/]+/volumes/[0-9a-f]{32}")  # as `Storage.image_volume` names it
+
+
+def _image_volumes(record: containers_pb2.Container) -> tuple[str, ...]:
+    if not _IMAGE_VOLUME.search(record.spec.value):  # most have none, and every look at the node comes here
+        return ()
+    mounts = json.loads(record.spec.value).get("mounts", ())
+    return tuple(each["destination"] for each in mounts if _IMAGE_VOLUME.search(each.get("source", "").encode()))
 
 
 class Containers:
@@ -109,6 +120,11 @@ class Containers:
         """As `present`, for something that was listed. What has just ended is settled under the lock; what has no task
         and did not end is looked at again, because containerd leaves slow shims out of its list. An operation on the
         replica that hangs does not keep the others from being seen."""
+        view = await self._look(record, task)
+        paths = _image_volumes(record)
+        return replace(view, image_volumes=paths) if view is not None and paths else view
+
+    async def _look(self, record: containers_pb2.Container, task: process_pb2.Process | None) -> ContainerView | None:
         lost = task is None and labels.read_exit(record.labels) is None and record.id not in self._starting
         if lost or (task is not None and task.status == process_pb2.STOPPED):
             lock = self._lock(record.labels[labels.REPLICA])

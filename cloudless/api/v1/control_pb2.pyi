@@ -1176,10 +1176,44 @@ class ExplainPlacementResponse(_message.Message):
     def __init__(self, decision: _Optional[_Union[_types_pb2.PlacementDecision, _Mapping]] = ..., recorded: _Optional[_Union[_types_pb2.PlacementDecision, _Mapping]] = ..., remedies: _Optional[_Iterable[_Union[Remedy, _Mapping]]] = ..., weights: _Optional[_Mapping[str, float]] = ...) -> None: ...
 
 class PlanWorkloadsRequest(_message.Message):
-    __slots__ = ("workloads",)
+    __slots__ = ("workloads", "volumes")
     WORKLOADS_FIELD_NUMBER: _ClassVar[int]
+    VOLUMES_FIELD_NUMBER: _ClassVar[int]
     workloads: _containers.RepeatedCompositeFieldContainer[WorkloadManifest]
-    def __init__(self, workloads: _Optional[_Iterable[_Union[WorkloadManifest, _Mapping]]] = ...) -> None: ...
+    volumes: _containers.RepeatedCompositeFieldContainer[PlannedVolume]
+    def __init__(self, workloads: _Optional[_Iterable[_Union[WorkloadManifest, _Mapping]]] = ..., volumes: _Optional[_Iterable[_Union[PlannedVolume, _Mapping]]] = ...) -> None: ...
+
+class PlannedVolume(_message.Message):
+    __slots__ = ("metadata", "size_bytes", "node")
+    METADATA_FIELD_NUMBER: _ClassVar[int]
+    SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    metadata: _spec_pb2.Metadata
+    size_bytes: int
+    node: str
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., size_bytes: _Optional[int] = ..., node: _Optional[str] = ...) -> None: ...
+
+class DataAtStake(_message.Message):
+    __slots__ = ("namespace", "kind", "name", "effect", "node_id", "workloads", "replica_id", "size_bytes", "used_bytes")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    EFFECT_FIELD_NUMBER: _ClassVar[int]
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    WORKLOADS_FIELD_NUMBER: _ClassVar[int]
+    REPLICA_ID_FIELD_NUMBER: _ClassVar[int]
+    SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    USED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    kind: str
+    name: str
+    effect: str
+    node_id: str
+    workloads: _containers.RepeatedScalarFieldContainer[str]
+    replica_id: str
+    size_bytes: int
+    used_bytes: int
+    def __init__(self, namespace: _Optional[str] = ..., kind: _Optional[str] = ..., name: _Optional[str] = ..., effect: _Optional[str] = ..., node_id: _Optional[str] = ..., workloads: _Optional[_Iterable[str]] = ..., replica_id: _Optional[str] = ..., size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ...) -> None: ...
 
 class SimulateRequest(_message.Message):
     __slots__ = ("drop_nodes", "drop_zones", "at_ms")
@@ -1228,19 +1262,23 @@ class WorkloadOutlook(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., desired: _Optional[int] = ..., placed_before: _Optional[int] = ..., placed_after: _Optional[int] = ..., min_available: _Optional[int] = ..., message: _Optional[str] = ...) -> None: ...
 
 class PlanWorkloadsResponse(_message.Message):
-    __slots__ = ("changes", "workloads")
+    __slots__ = ("changes", "workloads", "data")
     CHANGES_FIELD_NUMBER: _ClassVar[int]
     WORKLOADS_FIELD_NUMBER: _ClassVar[int]
+    DATA_FIELD_NUMBER: _ClassVar[int]
     changes: _containers.RepeatedCompositeFieldContainer[PlannedChange]
     workloads: _containers.RepeatedCompositeFieldContainer[WorkloadOutlook]
-    def __init__(self, changes: _Optional[_Iterable[_Union[PlannedChange, _Mapping]]] = ..., workloads: _Optional[_Iterable[_Union[WorkloadOutlook, _Mapping]]] = ...) -> None: ...
+    data: _containers.RepeatedCompositeFieldContainer[DataAtStake]
+    def __init__(self, changes: _Optional[_Iterable[_Union[PlannedChange, _Mapping]]] = ..., workloads: _Optional[_Iterable[_Union[WorkloadOutlook, _Mapping]]] = ..., data: _Optional[_Iterable[_Union[DataAtStake, _Mapping]]] = ...) -> None: ...
 
 class SimulateResponse(_message.Message):
-    __slots__ = ("changes", "workloads", "nodes_away")
+    __slots__ = ("changes", "workloads", "nodes_away", "data")
     CHANGES_FIELD_NUMBER: _ClassVar[int]
     WORKLOADS_FIELD_NUMBER: _ClassVar[int]
     NODES_AWAY_FIELD_NUMBER: _ClassVar[int]
+    DATA_FIELD_NUMBER: _ClassVar[int]
     changes: _containers.RepeatedCompositeFieldContainer[PlannedChange]
     workloads: _containers.RepeatedCompositeFieldContainer[WorkloadOutlook]
     nodes_away: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, changes: _Optional[_Iterable[_Union[PlannedChange, _Mapping]]] = ..., workloads: _Optional[_Iterable[_Union[WorkloadOutlook, _Mapping]]] = ..., nodes_away: _Optional[_Iterable[str]] = ...) -> None: ...
+    data: _containers.RepeatedCompositeFieldContainer[DataAtStake]
+    def __init__(self, changes: _Optional[_Iterable[_Union[PlannedChange, _Mapping]]] = ..., workloads: _Optional[_Iterable[_Union[WorkloadOutlook, _Mapping]]] = ..., nodes_away: _Optional[_Iterable[str]] = ..., data: _Optional[_Iterable[_Union[DataAtStake, _Mapping]]] = ...) -> None: ...

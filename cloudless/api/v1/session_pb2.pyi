@@ -578,28 +578,32 @@ class NetworkFinding(_message.Message):
     def __init__(self, level: _Optional[str] = ..., check: _Optional[str] = ..., text: _Optional[str] = ..., remedy: _Optional[str] = ...) -> None: ...
 
 class UsageOpen(_message.Message):
-    __slots__ = ("replica_ids", "interval_ms")
+    __slots__ = ("replica_ids", "interval_ms", "image_volumes")
     REPLICA_IDS_FIELD_NUMBER: _ClassVar[int]
     INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
+    IMAGE_VOLUMES_FIELD_NUMBER: _ClassVar[int]
     replica_ids: _containers.RepeatedScalarFieldContainer[str]
     interval_ms: int
-    def __init__(self, replica_ids: _Optional[_Iterable[str]] = ..., interval_ms: _Optional[int] = ...) -> None: ...
+    image_volumes: bool
+    def __init__(self, replica_ids: _Optional[_Iterable[str]] = ..., interval_ms: _Optional[int] = ..., image_volumes: bool = ...) -> None: ...
 
 class ContainerUsage(_message.Message):
-    __slots__ = ("replica_id", "container", "cpu_millis", "memory_bytes", "pids", "error")
+    __slots__ = ("replica_id", "container", "cpu_millis", "memory_bytes", "pids", "error", "image_volumes")
     REPLICA_ID_FIELD_NUMBER: _ClassVar[int]
     CONTAINER_FIELD_NUMBER: _ClassVar[int]
     CPU_MILLIS_FIELD_NUMBER: _ClassVar[int]
     MEMORY_BYTES_FIELD_NUMBER: _ClassVar[int]
     PIDS_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
+    IMAGE_VOLUMES_FIELD_NUMBER: _ClassVar[int]
     replica_id: str
     container: str
     cpu_millis: int
     memory_bytes: int
     pids: int
     error: str
-    def __init__(self, replica_id: _Optional[str] = ..., container: _Optional[str] = ..., cpu_millis: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., pids: _Optional[int] = ..., error: _Optional[str] = ...) -> None: ...
+    image_volumes: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, replica_id: _Optional[str] = ..., container: _Optional[str] = ..., cpu_millis: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., pids: _Optional[int] = ..., error: _Optional[str] = ..., image_volumes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ExecOpen(_message.Message):
     __slots__ = ("replica_id", "container", "command", "tty", "stdin", "size")

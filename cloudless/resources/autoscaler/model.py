@@ -6,12 +6,11 @@ from collections.abc import Iterator
 from typing import Final
 
 from cloudless.core.fields import quantity
-from cloudless.core.quantity import format_bytes, format_cpu, parse_bytes, parse_cpu
+from cloudless.core.quantity import QuantityError, format_bytes, format_cpu, parse_bytes, parse_cpu
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Metadata
 from cloudless.core.validation import REPLICAS_MAX, validate_metadata, validate_name
 from cloudless.core.violations import Violation, bounded
-from cloudless.errors import InvalidArgument
 
 UNKNOWN: Final = -1
 METRICS_MAX: Final = 16
@@ -87,7 +86,7 @@ def metrics_of(spec: AutoscalerSpec) -> tuple[AutoscalerMetric, ...]:
 
 
 def target_of(metric: AutoscalerMetric) -> int:
-    """Percent of the request, milli-CPUs or bytes. Raises InvalidArgument for an `average` that is no quantity."""
+    """Percent of the request, milli-CPUs or bytes. Raises QuantityError for an `average` that is no quantity."""
     if metric.utilization:
         return metric.utilization
     return parse_cpu(metric.average) if metric.resource == "cpu" else parse_bytes(metric.average)
@@ -132,8 +131,8 @@ def _metric(metric: AutoscalerMetric, path: str) -> Iterator[Violation]:
         try:
             if target_of(metric) <= 0:
                 yield Violation(f"{path}.average", "the target must be above 0", "write it like 200m or 500Mi")
-        except InvalidArgument as error:
-            yield Violation(f"{path}.average", error.message, error.remedy)
+        except QuantityError as error:
+            yield Violation(f"{path}.average", str(error), "write it like 200m or 500Mi")
 
 
 def _rules(rules: ScalingRules, path: str) -> Iterator[Violation]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from cloudless.coordinator.core.autoscaling.targets import autoscaler_of
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
@@ -11,9 +12,10 @@ from cloudless.coordinator.core.preconditions import expect_revision
 from cloudless.coordinator.core.table import Table
 from cloudless.coordinator.core.transition import Transition
 from cloudless.core.quick import quick_frozen
+from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
-from cloudless.errors import NotFound, ResourceExhausted
-from cloudless.resources.autoscaler.model import Autoscaler, AutoscalerSpec
+from cloudless.errors import FailedPrecondition, NotFound, ResourceExhausted
+from cloudless.resources.autoscaler.model import Autoscaler, AutoscalerSpec, AutoscalerStatus
 
 AUTOSCALERS_MAX: Final = 1000  # every coordinator holds all records in memory
 
@@ -31,6 +33,17 @@ class DeleteAutoscaler(Command):
     name: str = ""
 
 
+@quick_frozen
+class ReportAutoscaler(Command):
+    """Records an autoscaler's status. The workload itself is scaled by a `ScaleWorkload` before it."""
+
+    namespace: str = ""
+    name: str = ""
+    decided_on_revision: int = 0
+    status: AutoscalerStatus = AutoscalerStatus()
+    scaled_because: str = ""  # not empty: the workload was scaled, for this reason
+
+
 TABLE: Final = Table(kind="autoscaler", record=Autoscaler, field="autoscalers", since=8)
 
 
@@ -42,9 +55,34 @@ def put_autoscaler(t: Transition, command: PutAutoscaler) -> ApplyResult:
         raise ResourceExhausted(f"the limit of {AUTOSCALERS_MAX} autoscalers is reached", reason="TooManyAutoscalers")
     if before is not None and (before.metadata, before.spec) == (metadata, spec):
         return t.accepted("unchanged", revision=before.revision)
+    other = autoscaler_of(t.state, (metadata.namespace, spec.workload))
+    if other is not None and other.metadata.name != metadata.name:
+        raise FailedPrecondition(
+            f"autoscaler {other.metadata.name} already scales workload {spec.workload}",
+            reason="AlreadyAutoscaled",
+            remedy="add the metrics to that autoscaler, or delete it",
+        )
     created_at_ms = t.now_ms if before is None else before.created_at_ms
-    t.put(TABLE, Autoscaler(metadata, spec, created_at_ms=created_at_ms, updated_at_ms=t.now_ms))
+    status = None if before is None else before.status
+    if before is not None and status is not None and before.spec != spec:
+        status = replace(status, current=(), message="")  # these were about the old metrics and bounds
+    t.put(TABLE, Autoscaler(metadata, spec, created_at_ms=created_at_ms, updated_at_ms=t.now_ms, status=status))
     return t.accepted("created" if before is None else "updated")
+
+
+def report_autoscaler(t: Transition, command: ReportAutoscaler) -> ApplyResult:
+    namespace, name = command.namespace, command.name
+    before = t.state.table(Autoscaler).get((namespace, name))
+    if before is None:
+        raise NotFound(f"autoscaler {namespace}/{name} does not exist", reason="AutoscalerNotFound")
+    expect_revision(before, command.decided_on_revision, resource=f"autoscaler {namespace}/{name}")
+    scaled_at_ms = 0 if before.status is None else before.status.scaled_at_ms
+    if command.scaled_because:
+        scaled_at_ms = t.now_ms
+        text = f"scaled {before.spec.workload} to {command.status.replicas} ({command.scaled_because})"
+        t.emit("autoscaler.scaled", f"autoscaler/{namespace}/{name}", text, namespace=namespace)
+    t.put(TABLE, replace(before, status=replace(command.status, scaled_at_ms=scaled_at_ms)))
+    return t.accepted("updated")
 
 
 def delete_autoscaler(t: Transition, command: DeleteAutoscaler) -> ApplyResult:
@@ -57,5 +95,6 @@ def delete_autoscaler(t: Transition, command: DeleteAutoscaler) -> ApplyResult:
 
 COMMANDS: Final = (
     CommandType(PutAutoscaler, put_autoscaler, since=14),
+    CommandType(ReportAutoscaler, report_autoscaler, since=14),
     CommandType(DeleteAutoscaler, delete_autoscaler, since=14),
 )

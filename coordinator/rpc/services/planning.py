@@ -5,20 +5,22 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import asdict, dataclass
 from typing import Any, Final
 
 from cloudless.api.v1 import control_pb2, types_pb2
-from cloudless.api.v1.convert import to_proto
-from cloudless.coordinator.core.commands import PutWorkload
+from cloudless.api.v1.convert import from_proto, to_proto
+from cloudless.coordinator.core.commands import Command, PutWorkload
 from cloudless.coordinator.core.health.online_hours import likely_online
 from cloudless.coordinator.core.scheduler.plan import place
 from cloudless.coordinator.core.scheduler.score import Weights
 from cloudless.coordinator.core.scheduler.suggestions import would_fit_if
 from cloudless.coordinator.core.scheduler.weights import weights_of
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.volumes import at_stake
 from cloudless.coordinator.fsm.dry_run import Forecast, WhatIf
+from cloudless.coordinator.fsm.registry import COMMANDS
 from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import (
     CLUSTER_VIEWER,
@@ -28,17 +30,23 @@ from cloudless.coordinator.rpc.access import (
     operate,
     view,
 )
-from cloudless.coordinator.rpc.backend import Backend, required
+from cloudless.coordinator.rpc.backend import Backend, refuse_violations, required
 from cloudless.coordinator.rpc.collection import REPLICAS
 from cloudless.coordinator.rpc.method import READ, Method, Servicer
 from cloudless.coordinator.rpc.services.admission import Admissions
-from cloudless.coordinator.rpc.services.workloads import puts_of
+from cloudless.coordinator.rpc.services.usage import image_volumes_of
+from cloudless.coordinator.rpc.services.workloads import BATCH_MAX, puts_of
+from cloudless.core import defaults
 from cloudless.core.model import Node, NodeState, NodeUsage, Replica, WorkloadRecord
+from cloudless.core.spec import Metadata
 from cloudless.errors import InvalidArgument, NotFound
+from cloudless.resources.volume.model import VolumeSpec, validate_volume
 
 AWAY_BELOW: Final = 0.5  # a device that is online less often than this at that hour is taken to be away
 _HOUR_MS: Final = 3_600_000
 _AT_ONCE: Final = 2  # forecasts that are computed at the same time
+# A kind's package is a layer above this one, so its command is found in the registry.
+_PUT_VOLUME: Final[Any] = next(command for command in COMMANDS if command.__name__ == "PutVolume")
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,9 +86,13 @@ class Planning:
         ground = self._ground()
         asked = puts_of(request, ground.state)
         puts = [self._admissions.decided(ground.state, put, put.metadata.namespace) for put in asked]
+        volumes = _volume_puts(request.volumes)
         async with self._turns:
-            forecast = await asyncio.to_thread(_plan, ground, puts)
-        return control_pb2.PlanWorkloadsResponse(changes=_changes(forecast), workloads=_outlooks(forecast))
+            forecast = await asyncio.to_thread(_plan, ground, volumes, puts)
+        stakes = await self._stakes(ground, forecast, away=())
+        return control_pb2.PlanWorkloadsResponse(
+            changes=_changes(forecast), workloads=_outlooks(forecast, stakes), data=_data(stakes)
+        )
 
     async def Simulate(self, request: Any, context: Any) -> Any:
         ground = self._ground()
@@ -89,9 +101,25 @@ class Planning:
         away = _away(ground, request.drop_nodes, request.drop_zones, request.at_ms)
         async with self._turns:
             forecast = await asyncio.to_thread(_without, ground, away, request.at_ms)
+        stakes = await self._stakes(ground, forecast, away=away)
         return control_pb2.SimulateResponse(
-            changes=_changes(forecast), workloads=_outlooks(forecast), nodes_away=sorted(away)
+            changes=_changes(forecast),
+            workloads=_outlooks(forecast, stakes),
+            nodes_away=sorted(away),
+            data=_data(stakes),
         )
+
+    async def _stakes(self, ground: _Ground, forecast: Forecast, *, away: Collection[str]) -> list[at_stake.Stake]:
+        before, after = ground.state, forecast.after or ground.state
+        ended = await asyncio.to_thread(at_stake.ended, before, after)
+        image_volumes = await image_volumes_of(self._backend.hub, before, ended)  # only the nodes know the images
+        concerned = {(step.namespace, step.workload) for step in forecast.steps}
+
+        def listed() -> list[at_stake.Stake]:
+            kept = at_stake.persistent(before, after, concerned=concerned, away=away)
+            return [*at_stake.erased(before, ended, image_volumes), *kept]
+
+        return await asyncio.to_thread(listed)
 
     def _ground(self) -> _Ground:
         snapshot = self._backend.store.snapshot
@@ -127,8 +155,27 @@ def _explain(ground: _Ground, record: WorkloadRecord, replica: Replica | None) -
     return answer
 
 
-def _plan(ground: _Ground, puts: list[PutWorkload]) -> Forecast:
+def _volume_puts(planned: Sequence[Any]) -> list[Command]:
+    """Raises InvalidArgument."""
+    if len(planned) > BATCH_MAX:
+        what = f"{len(planned)} volumes in one call; at most {BATCH_MAX}"
+        raise InvalidArgument(what, reason="BatchTooLarge", remedy="split it")
+    volumes = [
+        (defaults.metadata_of(from_proto(each.metadata, Metadata)), VolumeSpec(each.size_bytes, each.node))
+        for each in planned
+    ]
+    refuse_violations(violation for metadata, spec in volumes for violation in validate_volume(metadata, spec))
+    return [_PUT_VOLUME(metadata, spec) for metadata, spec in volumes]
+
+
+def _in_plan(request: Any) -> set[str]:
+    return {*in_workloads(request), *(namespace_or_default(each.metadata.namespace) for each in request.volumes)}
+
+
+def _plan(ground: _Ground, volumes: list[Command], puts: list[PutWorkload]) -> Forecast:
     what_if = ground.what_if()
+    for volume in volumes:
+        what_if.apply(volume)
     for put in puts:
         what_if.apply(put)
         what_if.ask_for((put.metadata.namespace, put.metadata.name))
@@ -180,7 +227,12 @@ def _changes(forecast: Forecast) -> list[Any]:
     ]
 
 
-def _outlooks(forecast: Forecast) -> list[Any]:
+def _data(stakes: Sequence[at_stake.Stake]) -> list[Any]:
+    return [control_pb2.DataAtStake(**asdict(stake)) for stake in stakes]
+
+
+def _outlooks(forecast: Forecast, stakes: Sequence[at_stake.Stake]) -> list[Any]:
+    losses = at_stake.warnings(stakes)
     return [
         control_pb2.WorkloadOutlook(
             namespace=row.namespace,
@@ -189,7 +241,7 @@ def _outlooks(forecast: Forecast) -> list[Any]:
             placed_before=row.placed_before,
             placed_after=row.placed_after,
             min_available=row.min_available,
-            message=row.message,
+            message="; ".join(filter(None, (row.message, losses.get((row.namespace, row.name))))),
         )
         for row in forecast.outlooks
     ]
@@ -201,7 +253,7 @@ SERVICER: Final = Servicer(
     (
         Method("ExplainPlacement", view(in_namespace), READ, "GET /v1/workloads/{name}/placement"),
         # A plan shows which other workloads would move, so it needs the role that applying it needs.
-        Method("PlanWorkloads", operate(in_workloads), READ, "POST /v1/workloads:plan"),
+        Method("PlanWorkloads", operate(_in_plan), READ, "POST /v1/workloads:plan"),
         Method("Simulate", CLUSTER_VIEWER, READ, "POST /v1/nodes:simulate"),
     ),
 )

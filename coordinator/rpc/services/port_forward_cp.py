@@ -8,9 +8,7 @@ end to end and the coordinator does not accumulate data.
 
 from __future__ import annotations
 
-import asyncio
 import json
-from collections import defaultdict
 from collections.abc import Callable
 from typing import Any, Final
 
@@ -22,18 +20,15 @@ from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import REPLICAS
 from cloudless.coordinator.rpc.services.logs_exec import Interactive, beside, raise_failure, received
+from cloudless.coordinator.rpc.services.usage import CONTAINERS_MAX, usage_by_node
 from cloudless.coordinator.rpc.streams import GrpcMessageStream
 from cloudless.coordinator.sessions.channels import Channel
 from cloudless.core.model import ReplicaPhase
-from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
+from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 
 PORT_MAX: Final = 65_535
 PATH_BYTES_MAX: Final = 4096
-USAGE_INTERVAL_MS: Final = 500
-USAGE_TIMEOUT_S: Final = 5.0
-NODES_AT_ONCE: Final = 256
-CONTAINERS_MAX: Final = 20_000
 
 _RUNNING: Final = frozenset({ReplicaPhase.STARTING, ReplicaPhase.RUNNING, ReplicaPhase.READY, ReplicaPhase.STOPPING})
 
@@ -123,50 +118,23 @@ class Inside(Interactive):
             asked=json.dumps([request.workload, request.node_id]),
         )
         state = self._backend.state
-        by_node: defaultdict[str, list[str]] = defaultdict(list)
-        for replica in REPLICAS.table(state).values():
-            if query.matches(REPLICAS, state, replica) and replica.status.phase in _RUNNING:
-                by_node[replica.node_id].append(replica.id)
-        turns = asyncio.Semaphore(NODES_AT_ONCE)
-        nodes = sorted(by_node)
-        answers = await asyncio.gather(*(self._usage_of(node, sorted(by_node[node]), turns) for node in nodes))
+        running = (
+            r
+            for r in REPLICAS.table(state).values()
+            if query.matches(REPLICAS, state, r) and r.status.phase in _RUNNING
+        )
         response = control_pb2.GetUsageResponse()
-        for node, answer in zip(nodes, answers, strict=True):
-            if isinstance(answer, CloudlessError):
-                response.unreached.add(node_id=node, message=answer.message, replica_ids=sorted(by_node[node]))
-                continue
-            response.containers.extend(answer)
+        for answer in await usage_by_node(self._backend.hub, running):
+            if answer.failure:
+                response.unreached.add(
+                    node_id=answer.node_id, message=answer.failure, replica_ids=sorted(answer.replica_ids)
+                )
+            response.containers.extend(answer.containers)
             if len(response.containers) > CONTAINERS_MAX:
                 raise ResourceExhausted(
                     f"more than {CONTAINERS_MAX} containers", reason="TooManyContainers", remedy="select some of them"
                 )
         return response
-
-    async def _usage_of(
-        self, node_id: str, replica_ids: list[str], turns: asyncio.Semaphore
-    ) -> list[session_pb2.ContainerUsage] | CloudlessError:
-        """What the node says of its replicas, or why it says nothing."""
-        opening = session_pb2.OpenChannel(
-            usage=session_pb2.UsageOpen(replica_ids=replica_ids, interval_ms=USAGE_INTERVAL_MS)
-        )
-        found: list[session_pb2.ContainerUsage] = []
-        try:
-            async with (
-                turns,
-                asyncio.timeout(USAGE_TIMEOUT_S),
-                await self._backend.hub.open_channel(node_id, opening) as channel,
-            ):
-                while (frame := await received(channel)).WhichOneof("frame") != "end":
-                    if frame.WhichOneof("frame") == "usage":
-                        found.append(frame.usage)
-                    if len(found) > CONTAINERS_MAX:
-                        raise ResourceExhausted(f"node {node_id} reports too many containers")
-                raise_failure(frame.end)
-        except TimeoutError:
-            return ResourceExhausted(f"node {node_id} did not answer within {USAGE_TIMEOUT_S:g} s")
-        except CloudlessError as error:
-            return error
-        return found
 
 
 async def carry_port(stream: Any, channel: Channel, method: str, answer: Callable[..., Any]) -> None:

@@ -1,20 +1,71 @@
-"""The table columns of autoscalers."""
+"""The table columns and the description of autoscalers."""
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Iterator
+from itertools import chain, repeat
+from typing import Any, Final
 
 from cloudless.api.v1 import autoscaler_pb2
-from cloudless.ctl.output.times import age
+from cloudless.ctl.app import App
+from cloudless.ctl.output.formats import plain
+from cloudless.ctl.output.times import age, span
+from cloudless.ctl.resources.describe import block, labels, pair
+from cloudless.ctl.resources.event.describe import event_lines, recent_events
 from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.standard import standard
 from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
 
+
+def _targets(autoscaler: Any) -> str:
+    from cloudless.resources.autoscaler.model import UNKNOWN, describe_use, metrics_of
+
+    return ", ".join(map(describe_use, metrics_of(autoscaler.spec), chain(autoscaler.status.current, repeat(UNKNOWN))))
+
+
+def _replicas(autoscaler: Any) -> str:
+    return str(autoscaler.status.replicas) if autoscaler.HasField("status") else ""
+
+
+def _rules(rules: Any) -> str:
+    parts = [f"{each.replicas or f'{each.percent}%'} per {span(each.period_ms)}" for each in rules.policies]
+    if rules.select:
+        parts.append(f"select {rules.select}")
+    if rules.HasField("stabilization_seconds"):
+        parts.append(f"stabilization window {rules.stabilization_seconds}s")
+    return ", ".join(parts) or "default"
+
+
+def _describe(app: App, autoscaler: Any) -> Iterator[str]:
+    metadata, spec, status, now_ms = autoscaler.metadata, autoscaler.spec, autoscaler.status, app.clock.now_ms()
+    yield pair("Name", metadata.name)
+    yield pair("Namespace", metadata.namespace)
+    yield pair("Labels", labels(metadata.labels))
+    yield pair("Workload", spec.workload)
+    yield pair("Replicas", f"{_replicas(autoscaler) or '?'}, from {spec.min_replicas or 1} to {spec.max_replicas}")
+    yield pair("Targets", _targets(autoscaler))
+    yield pair("Scale up", _rules(spec.scale_up))
+    yield pair("Scale down", _rules(spec.scale_down))
+    yield pair("Last scaled", f"{age(status.scaled_at_ms, now_ms)} ago" if status.scaled_at_ms else "never")
+    if status.message:
+        yield pair("Message", status.message)
+    events = recent_events(app, metadata.namespace, f"autoscaler/{metadata.namespace}/{metadata.name}")
+    yield from block("Events", event_lines(events, now_ms))
+
+
 AUTOSCALER: Final = standard(
     Stub(registered("Autoscaler"), "Autoscaler", autoscaler_pb2),
     (
         Column("NAME", lambda autoscaler, _: autoscaler.metadata.name),
+        Column("WORKLOAD", lambda autoscaler, _: autoscaler.spec.workload),
+        Column("TARGETS", lambda autoscaler, _: _targets(autoscaler)),
+        Column("MIN", lambda autoscaler, _: str(autoscaler.spec.min_replicas or 1)),
+        Column("MAX", lambda autoscaler, _: str(autoscaler.spec.max_replicas)),
+        Column("REPLICAS", lambda autoscaler, _: _replicas(autoscaler)),
         Column("AGE", lambda autoscaler, at: age(autoscaler.created_at_ms, at.now_ms)),
+        Column("MESSAGE", lambda autoscaler, _: autoscaler.status.message),
     ),
+    describe=_describe,
+    status=lambda autoscaler: plain(autoscaler.status),
 )

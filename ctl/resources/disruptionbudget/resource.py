@@ -1,20 +1,57 @@
-"""The table columns of disruptionbudgets."""
+"""The table columns and the description of disruption budgets."""
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Iterator
+from typing import Any, Final
 
 from cloudless.api.v1 import disruptionbudget_pb2
+from cloudless.ctl.app import App
+from cloudless.ctl.output.formats import plain
 from cloudless.ctl.output.times import age
+from cloudless.ctl.resources.describe import labels, pair
 from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.standard import standard
 from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
 
+
+def _selector(budget: Any) -> str:
+    from cloudless.core.label_matching import describe_requirements
+
+    selector = budget.spec.selector
+    parts = [f"{key}={value}" for key, value in sorted(selector.match_labels.items())]
+    return ",".join(filter(None, (*parts, describe_requirements(selector.match_expressions)))) or "all replicas"
+
+
+def _describe(_app: App, budget: Any) -> Iterator[str]:
+    spec, status = budget.spec, budget.status
+    yield pair("Name", budget.metadata.name)
+    yield pair("Namespace", budget.metadata.namespace)
+    yield pair("Labels", labels(budget.metadata.labels))
+    yield pair("Selector", _selector(budget))
+    yield (
+        pair("Min available", spec.min_available)
+        if spec.min_available
+        else pair("Max unavailable", spec.max_unavailable)
+    )
+    yield pair("Replicas", f"{status.expected} desired, {status.healthy} ready, {status.required} must stay ready")
+    yield pair("Allowed", f"{status.allowed} more may be stopped")
+    if status.held:
+        yield pair("Holds", f"{', '.join(status.held)} on draining nodes")
+
+
 DISRUPTIONBUDGET: Final = standard(
     Stub(registered("DisruptionBudget"), "DisruptionBudget", disruptionbudget_pb2),
     (
-        Column("NAME", lambda disruptionbudget, _: disruptionbudget.metadata.name),
-        Column("AGE", lambda disruptionbudget, at: age(disruptionbudget.created_at_ms, at.now_ms)),
+        Column("NAME", lambda budget, _: budget.metadata.name),
+        Column("MIN AVAILABLE", lambda budget, _: budget.spec.min_available),
+        Column("MAX UNAVAILABLE", lambda budget, _: budget.spec.max_unavailable),
+        Column("READY", lambda budget, _: f"{budget.status.healthy}/{budget.status.expected}"),
+        Column("ALLOWED", lambda budget, _: str(budget.status.allowed)),
+        Column("AGE", lambda budget, at: age(budget.created_at_ms, at.now_ms)),
+        Column("SELECTOR", lambda budget, _: _selector(budget), wide=True),
     ),
+    describe=_describe,
+    status=lambda budget: plain(budget.status),
 )

@@ -13,6 +13,7 @@ from cloudless.ctl.resources.cells import rough_bytes, rough_cpu
 from cloudless.ctl.resources.describe import amounts, block, labels, pair, rows
 from cloudless.ctl.resources.event.describe import event_lines, recent_events
 from cloudless.ctl.resources.node import device as device_words
+from cloudless.ctl.resources.node.data import HeldVolume, volume_rows, volumes_on
 from cloudless.ctl.resources.node.device import node_status
 from cloudless.ctl.resources.replica.calls import list_replicas
 from cloudless.ctl.resources.replica.status import replica_status
@@ -22,10 +23,14 @@ _CONFLICT: Final = "security.identity_conflict"
 
 def describe(app: App, view: Any) -> Iterator[str]:
     now_ms, name = app.clock.now_ms(), view.node.id
-    return _lines(view, list_replicas(app, node=name), recent_events(app, "", f"node/{name}"), now_ms)
+    return _lines(
+        view, list_replicas(app, node=name), recent_events(app, "", f"node/{name}"), now_ms, volumes_on(app, view.node)
+    )
 
 
-def _lines(view: Any, replicas: Sequence[Any], events: Sequence[Any], now_ms: int) -> Iterator[str]:
+def _lines(
+    view: Any, replicas: Sequence[Any], events: Sequence[Any], now_ms: int, volumes: Sequence[HeldVolume] = ()
+) -> Iterator[str]:
     item, device = view.node, view.node.device
     yield pair("Name", item.id)
     yield pair("Status", node_status(item) + (f" ({item.state_reason})" if item.state_reason else ""))
@@ -66,6 +71,10 @@ def _lines(view: Any, replicas: Sequence[Any], events: Sequence[Any], now_ms: in
     away = {} if state == "Ready" else {item.id: state}
     cells = [[r.namespace, r.id, r.workload, replica_status(r, away), amounts(r.fragment)] for r in replicas]
     yield from block("Replicas", rows(["NAMESPACE", "NAME", "WORKLOAD", "STATUS", "RESERVED"], cells))
+    if volumes or device.owner.volume_bytes:
+        reserved = rough_bytes(sum(each.size_bytes for each in volumes))
+        yield pair("Lent disk", f"{rough_bytes(device.owner.volume_bytes)} for volumes, {reserved} reserved")
+        yield from block("Volumes", volume_rows(volumes))
     yield from block("Events", event_lines(events, now_ms))
 
 

@@ -52,6 +52,10 @@ def owner(device: Any) -> Pairs:
         yield "battery", f"nothing below {terms.battery_floor_percent} %, again from {again} %"
     yield "metered link", "new work, too" if terms.allow_metered else "no new work"
     yield "namespaces", ", ".join(terms.namespaces) or "all"
+    if terms.host_paths:
+        yield "host paths", ", ".join(terms.host_paths)
+    if terms.devices:
+        yield "devices", ", ".join(terms.devices)
 
 
 def percent(permille: int) -> str:

@@ -34,11 +34,11 @@ def node_drained(app: App, name: str, *, timeout_ms: int) -> None:
     node_empty(app, name, timeout_ms=timeout_ms)
 
 
-def node_empty(app: App, node: str, *, timeout_ms: int) -> dict[str, Key]:
-    """Until no replica runs on a node; returns those that did, each with its workload. Raises DeadlineExceeded that
-    names those that stay."""
+def node_empty(app: App, node: str, *, timeout_ms: int, left: dict[str, Key] | None = None) -> dict[str, Key]:
+    """Until no replica runs on a node; returns those that did, each with its workload, added to `left`. Raises
+    DeadlineExceeded that names those that stay."""
     there = WatchedReplicas()
-    left: dict[str, Key] = {}
+    left = {} if left is None else left
     app.client.consistency = LINEARIZABLE  # a coordinator that lags behind may not know yet what was placed there
 
     def request(revision: int) -> Any:

@@ -79,9 +79,22 @@ def workload_itself(item: Any, now_ms: int) -> Iterator[str]:
         yield from _when(spec)
     else:
         yield pair("Strategy", _strategy(spec.rollout))
+    if spec.depends_on:
+        yield pair("Depends on", ", ".join(map(_dependency, spec.depends_on)))
+    if spec.restart_policy.keep_finished:
+        yield pair("Finished", f"{status.completed} completed, {status.failed} failed; these are not replaced")
+    for term in spec.placement.node_affinity:
+        from cloudless.core.label_matching import describe_requirements  # loads the spec classes, which `get` avoids
+
+        strength = "required" if term.required else f"weight {term.weight or 100}"
+        yield pair("Node affinity", f"{describe_requirements(term.match_expressions)} ({strength})")
     yield from _rollout(item, now_ms)
     yield from _runs(item, now_ms)
     yield from block("Containers", _templates(spec.containers))
+
+
+def _dependency(each: Any) -> str:
+    return f"{each.workload} ({field_word(each, 'condition') or 'Started'}{', optional' if each.optional else ''})"
 
 
 def workload_events(events: Sequence[Any], now_ms: int) -> Iterator[str]:

@@ -39,6 +39,7 @@ PUBLIC = "a released module of the shared package keeps its path and its public 
 HOMONYM = "the word means something else here"
 # By kind and reason: paths separated by spaces, with alternatives in braces.
 EXCEPTIONS: dict[str, dict[str, str]] = {
+    "Autoscaler": {"the scaling algorithm": "coordinator/core/autoscaling/{behavior,decision,targets}.py"},
     "ConfigMap": {
         "assignments carry the config maps that replicas use": "coordinator/core/{assignments,config_maps}.py",
         "hints for the commands of other tools": "ctl/cli/suggestions.py",
@@ -46,6 +47,10 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
     "Volume": {
         "placing a replica binds and attaches its volumes, and nodes report them": (
             "coordinator/core/volumes/{attachments,demand,inventory,reports,table}.py coordinator/fsm/apply/volumes.py"
+        ),
+        "plans, drains and removals name the data at stake": (
+            "coordinator/core/volumes/at_stake.py coordinator/rpc/services/planning.py ctl/commands/plan.py "
+            "ctl/resources/node/data.py"
         ),
         "`cp` copies a volume's files": "coordinator/rpc/services/port_forward_cp.py ctl/commands/cp/transfer.py",
         "`delete` keeps the volumes of manifests and workloads": "ctl/commands/delete.py",

@@ -31,7 +31,7 @@ def test_tags_are_permanent():
         "put_config_map": 40, "delete_config_map": 41, "put_volume": 42, "delete_volume": 43,
         "put_network_policy": 44, "delete_network_policy": 45, "put_disruption_budget": 46,
         "delete_disruption_budget": 47, "put_autoscaler": 48, "delete_autoscaler": 49,
-        "report_volumes": 50,
+        "report_volumes": 50, "report_autoscaler": 51,
     }  # fmt: skip
 
 

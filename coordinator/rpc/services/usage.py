@@ -1,0 +1,89 @@
+"""Asks nodes, over channels, what their replicas' containers use now."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from cloudless.api.v1 import session_pb2
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.rpc.services.logs_exec import raise_failure, received
+from cloudless.coordinator.sessions.hub import SessionHub
+from cloudless.core.model import Replica
+from cloudless.core.spec_schema import SPEC_SCHEMA
+from cloudless.errors import CloudlessError, ResourceExhausted
+
+USAGE_INTERVAL_MS: Final = 500
+USAGE_TIMEOUT_S: Final = 5.0  # of a measurement over USAGE_INTERVAL_MS; a longer one gets that much more
+NODES_AT_ONCE: Final = 256
+CONTAINERS_MAX: Final = 20_000
+_IMAGE_VOLUMES_MAX: Final = 64  # of one container, as on the agent
+_PATH_MAX: Final = 256
+
+
+@dataclass(frozen=True, slots=True)
+class NodeAnswer:
+    node_id: str
+    replica_ids: frozenset[str]  # that it was asked about
+    containers: Sequence[session_pb2.ContainerUsage] = ()
+    failure: str = ""  # why it said nothing; empty: it answered
+
+
+async def usage_by_node(
+    hub: SessionHub, replicas: Iterable[Replica], *, interval_ms: int = USAGE_INTERVAL_MS
+) -> list[NodeAnswer]:
+    """One answer for each node of the replicas, by node id. CPU time is measured over `interval_ms`."""
+    return await _ask_all(hub, replicas, session_pb2.UsageOpen(interval_ms=interval_ms))
+
+
+async def image_volumes_of(hub: SessionHub, state: State, replicas: Iterable[Replica]) -> dict[str, list[str]]:
+    """The paths of the image volumes of the replicas that have some; [""] where the node cannot or does not say."""
+    containers = [replica for replica in replicas if replica.status.runtime == "containerd"]
+    found = {replica.id: [""] for replica in containers}
+    able = (replica for replica in containers if state.nodes[replica.node_id].device.spec_schema >= SPEC_SCHEMA)
+    for answer in await _ask_all(hub, able, session_pb2.UsageOpen(image_volumes=True)):
+        if answer.failure:
+            continue
+        found.update({replica_id: [] for replica_id in answer.replica_ids})
+        for each in answer.containers:
+            if each.replica_id in answer.replica_ids:
+                found[each.replica_id] += [path[:_PATH_MAX] for path in each.image_volumes[:_IMAGE_VOLUMES_MAX]]
+    return found
+
+
+async def _ask_all(hub: SessionHub, replicas: Iterable[Replica], question: session_pb2.UsageOpen) -> list[NodeAnswer]:
+    by_node: defaultdict[str, set[str]] = defaultdict(set)
+    for replica in replicas:
+        by_node[replica.node_id].add(replica.id)
+    turns = asyncio.Semaphore(NODES_AT_ONCE)
+
+    async def ask(node_id: str) -> NodeAnswer:
+        async with turns:
+            return await _ask(hub, node_id, frozenset(by_node[node_id]), question)
+
+    return list(await asyncio.gather(*map(ask, sorted(by_node))))
+
+
+async def _ask(
+    hub: SessionHub, node_id: str, replica_ids: frozenset[str], question: session_pb2.UsageOpen
+) -> NodeAnswer:
+    opening = session_pb2.OpenChannel(usage=question)
+    opening.usage.replica_ids.extend(sorted(replica_ids))
+    timeout_s = USAGE_TIMEOUT_S + max(0, question.interval_ms - USAGE_INTERVAL_MS) / 1000
+    found: list[session_pb2.ContainerUsage] = []
+    try:
+        async with asyncio.timeout(timeout_s), await hub.open_channel(node_id, opening) as channel:
+            while (frame := await received(channel)).WhichOneof("frame") != "end":
+                if frame.WhichOneof("frame") == "usage":
+                    found.append(frame.usage)
+                if len(found) > CONTAINERS_MAX:
+                    raise ResourceExhausted(f"node {node_id} reports too many containers")
+            raise_failure(frame.end)
+    except TimeoutError:
+        return NodeAnswer(node_id, replica_ids, failure=f"node {node_id} did not answer within {timeout_s:g} s")
+    except CloudlessError as error:
+        return NodeAnswer(node_id, replica_ids, failure=error.message)
+    return NodeAnswer(node_id, replica_ids, found)

@@ -1,0 +1,99 @@
+"""Reports what keeps data or replicas on a node: its persistent volumes, and disruption budgets."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from cloudless.api.v1 import control_pb2
+from cloudless.ctl.app import App
+from cloudless.ctl.resources.cells import rough_bytes
+from cloudless.ctl.resources.describe import rows
+from cloudless.ctl.resources.disruptionbudget.resource import DISRUPTIONBUDGET
+from cloudless.ctl.resources.replica.calls import list_replicas
+from cloudless.ctl.resources.resource import Query, Resource
+from cloudless.ctl.resources.volume import resource as volumes
+from cloudless.errors import CloudlessError
+
+
+@dataclass(frozen=True, slots=True)
+class HeldVolume:
+    namespace: str
+    name: str
+    phase: str
+    size_bytes: int
+    used_bytes: int
+    workloads: tuple[str, ...]  # that cannot run without it
+
+    def __str__(self) -> str:
+        used_by = f", used by {', '.join(self.workloads)}" if self.workloads else ""
+        return (
+            f"{self.namespace}/{self.name} ({rough_bytes(self.used_bytes)} of {rough_bytes(self.size_bytes)}{used_by})"
+        )
+
+    def data(self) -> dict[str, Any]:
+        sizes = {"sizeBytes": self.size_bytes, "usedBytes": self.used_bytes}
+        return {
+            "namespace": self.namespace,
+            "name": self.name,
+            "phase": self.phase,
+            **sizes,
+            "workloads": list(self.workloads),
+        }
+
+
+def volumes_on(app: App, node: Any) -> list[HeldVolume]:
+    """The volumes that reserve space on the node."""
+    found = [
+        each
+        for each in _all(app, volumes.VOLUME, node)
+        if each.status.node_id == node.id and volumes.phase(each) != "Lost"
+    ]
+    workloads = {namespace: volumes.workloads_in(app, namespace) for namespace in {v.metadata.namespace for v in found}}
+    return [
+        HeldVolume(
+            each.metadata.namespace,
+            each.metadata.name,
+            volumes.phase(each),
+            each.status.size_bytes,
+            each.status.used_bytes,
+            tuple(w.metadata.name for w in workloads[each.metadata.namespace] if volumes.uses(w, each.metadata.name)),
+        )
+        for each in found
+    ]
+
+
+def volume_rows(held: Sequence[HeldVolume]) -> list[str]:
+    cells = [
+        [v.namespace, v.name, v.phase, rough_bytes(v.size_bytes), rough_bytes(v.used_bytes), ",".join(v.workloads)]
+        for v in held
+    ]
+    return rows(["NAMESPACE", "NAME", "PHASE", "SIZE", "USED", "WORKLOADS"], cells)
+
+
+def budget_holds(app: App, node: Any) -> list[str]:
+    """A sentence for each disruption budget that keeps replicas on the draining node."""
+    holding = [budget for budget in _all(app, DISRUPTIONBUDGET, node) if budget.status.held]
+    here = {replica.id for replica in list_replicas(app, node=node.id)} if holding else set()
+    return [
+        f"disruption budget {budget.metadata.namespace}/{budget.metadata.name} holds {', '.join(held)}: "
+        f"{budget.status.healthy} ready, and {budget.status.required} must stay ready"
+        for budget in holding
+        if (held := [replica for replica in budget.status.held if replica in here])
+    ]
+
+
+def erased_with_replicas(app: App, node: str) -> list[Any]:
+    """The ephemeral and image volumes that go when the node's replicas move, as `DataAtStake`. Only advice: empty if
+    the coordinator cannot predict it."""
+    try:
+        data = app.client.call("Planning", "Simulate", control_pb2.SimulateRequest(drop_nodes=[node])).data
+    except CloudlessError:
+        return []
+    return [each for each in data if each.effect == "erased" and each.node_id == node and each.name]
+
+
+def _all(app: App, resource: Resource, node: Any) -> list[Any]:
+    """Nothing for a node that is not recorded with the newer schema: the coordinators may not know the kind yet."""
+    return resource.items(app, Query(all_namespaces=True))[0] if node.device.spec_schema else []

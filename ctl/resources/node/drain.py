@@ -1,0 +1,95 @@
+"""Follows the drain of one node, and reports what happens to its replicas and its data."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+from cloudless.ctl.app import App
+from cloudless.ctl.output.formats import plain
+from cloudless.ctl.resources.node import wait as waiting
+from cloudless.ctl.resources.node.data import budget_holds, volumes_on
+from cloudless.errors import DeadlineExceeded
+
+_BUDGETS_EVERY_MS: Final = 15_000  # longer than a drain waits for room elsewhere, so that a budget is then the cause
+_NAMED_MAX: Final = 10
+
+
+class Drain:
+    """Of a node that is draining. `erased` is the `DataAtStake` of its replicas. `quiet` leaves standard output to
+    the caller."""
+
+    def __init__(self, app: App, node: Any, erased: Sequence[Any], *, quiet: bool) -> None:
+        self._app = app
+        self._node = node
+        self._erased = erased
+        self._quiet = quiet
+        self._volumes = volumes_on(app, node)
+        self._moved: int | None = None  # None: not drained yet
+        self._stopped: dict[waiting.Key, int] = {}
+
+    def announce(self) -> None:
+        self._print(f"node/{self._node.id} draining")
+        for volume in self._volumes:
+            self._app.note(f"note: volume {volume} stays on {self._node.id}")
+        if self._erased:
+            named = ", ".join(f"{each.name} of {each.replica_id}" for each in self._erased[:_NAMED_MAX])
+            more = f" and {len(self._erased) - _NAMED_MAX} more" if len(self._erased) > _NAMED_MAX else ""
+            self._app.note(f"warning: erased with the replicas that move: {named}{more}")
+
+    def finish(self, *, timeout_ms: int) -> None:
+        """Waits until no replica runs on the node. Raises DeadlineExceeded."""
+        name, left = self._node.id, self._wait(timeout_ms)
+        self._stopped = waiting.nowhere(self._app, left)
+        pinned = {key for key in left.values() if self._is_pinned(key)}  # their successors may not be on record yet
+        self._stopped |= {key: list(left.values()).count(key) for key in sorted(pinned)}
+        self._moved = len(left) - sum(self._stopped.values())
+        self._print(f"node/{name} drained" + (f", replicas moved: {self._moved}" if self._moved else ""))
+        if each := self._listed(pinned=False):
+            self._app.note(f"warning: stopped and not rescheduled: {each}; they start when a node has capacity")
+        if each := self._listed(pinned=True):
+            self._app.note(
+                f"warning: stopped, as their volumes cannot move: {each}; `cloudlessctl uncordon {name}` starts them"
+            )
+
+    def data(self) -> dict[str, Any]:
+        stopped = [
+            {"namespace": key[0], "workload": key[1], "replicas": count, "pinned": self._is_pinned(key)}
+            for key, count in self._stopped.items()
+        ]
+        return {
+            "name": self._node.id,
+            "drained": self._moved is not None,
+            "moved": self._moved or 0,
+            "stopped": stopped,
+            "volumes": [volume.data() for volume in self._volumes],
+            "erased": [plain(each) for each in self._erased],
+        }
+
+    def _wait(self, timeout_ms: int) -> dict[str, waiting.Key]:
+        clock, told = self._app.clock, set[str]()
+        end_ms = clock.monotonic_ms() + timeout_ms
+        left: dict[str, waiting.Key] = {}
+        while True:
+            remaining_ms = max(1, end_ms - clock.monotonic_ms())
+            last = remaining_ms < 2 * _BUDGETS_EVERY_MS  # a short last turn could end before it has listed them
+            try:
+                slice_ms = remaining_ms if last else _BUDGETS_EVERY_MS
+                return waiting.node_empty(self._app, self._node.id, timeout_ms=slice_ms, left=left)
+            except DeadlineExceeded:
+                for hold in sorted(set(budget_holds(self._app, self._node)) - told):
+                    self._app.note(f"waiting: {hold}")
+                    told.add(hold)
+                if last:
+                    raise
+
+    def _is_pinned(self, key: waiting.Key) -> bool:
+        return any(volume.namespace == key[0] and key[1] in volume.workloads for volume in self._volumes)
+
+    def _listed(self, *, pinned: bool) -> str:
+        chosen = ((key, count) for key, count in self._stopped.items() if self._is_pinned(key) is pinned)
+        return ", ".join(f"{namespace}/{workload} ({count})" for (namespace, workload), count in chosen)
+
+    def _print(self, line: str) -> None:
+        if not self._quiet:
+            self._app.print(line)
