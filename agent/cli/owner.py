@@ -40,6 +40,7 @@ _EXAMPLES: Final = """examples:
   cloudless-agent owner set --share 0.5 --hours '22:00-06:00,Sat-Sun 00:00-24:00'
   cloudless-agent owner set --battery-floor-percent 40 --allow-metered false
   cloudless-agent owner set --disk 100Gi
+  cloudless-agent owner set --host-paths /srv/media:ro,/srv/backup --devices '/dev/ttyUSB*'
   cloudless-agent owner set --unset hours
   cloudless-agent owner pause --for 2h
   cloudless-agent owner resume
@@ -225,6 +226,8 @@ def _as_json(config: AgentConfig, terms: Terms) -> dict[str, Any]:
         "allowPrivileged": terms.allow_privileged,
         "allowVolumes": terms.allow_volumes,
         "diskBytes": terms.disk_bytes,
+        "hostPaths": terms.host_paths,
+        "devices": terms.devices,
     }
 
 
@@ -254,6 +257,8 @@ def _described(config: AgentConfig, terms: Terms) -> list[tuple[str, str]]:
         ("namespaces", ", ".join(terms.namespaces) or "all"),
         ("privileged", "allowed" if terms.allow_privileged else "not allowed"),
         ("volumes", _volumes(terms)),
+        ("host paths", ", ".join(terms.host_paths) or "none"),
+        ("devices", ", ".join(terms.devices) or "none"),
     ]
 
 

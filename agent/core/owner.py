@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import StrEnum
 
+from cloudless.core.host_access_rules import device_entries, host_path_entries
 from cloudless.core.hours import Window, inside, parse
 from cloudless.core.model import OwnerTerms
 
@@ -38,6 +39,8 @@ class Terms:
     allow_privileged: bool = False
     allow_volumes: bool = True
     disk_bytes: int = 0
+    host_paths: tuple[str, ...] = ()
+    devices: tuple[str, ...] = ()
 
     @property
     def limits_capacity(self) -> bool:
@@ -114,8 +117,10 @@ def terms(
     allow_privileged: bool,
     allow_volumes: bool = True,
     disk_bytes: int = 0,
+    host_paths: tuple[str, ...] = (),
+    devices: tuple[str, ...] = (),
 ) -> Terms:
-    """Checked terms. Raises ValueError for hours that are none and a resume level that is below the floor."""
+    """Checked terms. Raises ValueError for invalid hours, paths or devices, and a resume level below the floor."""
     resume = battery_resume_percent
     if battery_floor_percent and not resume:
         resume = min(100, battery_floor_percent + _RESUME_ABOVE_FLOOR_PERCENT)
@@ -134,6 +139,8 @@ def terms(
         allow_privileged=allow_privileged,
         allow_volumes=allow_volumes,
         disk_bytes=disk_bytes,
+        host_paths=host_path_entries(host_paths),
+        devices=device_entries(devices),
     )
 
 
@@ -175,6 +182,8 @@ def told(stated: Terms | None, verdict: Verdict) -> OwnerTerms:
         accepting=verdict.accepting,
         not_accepting_reason=verdict.reason,
         evicting=verdict.evicting,
+        host_paths=known.host_paths,
+        devices=known.devices,
     )
 
 

@@ -26,8 +26,9 @@ class LogBook:
         """Before a sandbox is removed, whatever of it is still there. Repeatable."""
         if assignment is None:
             return
+        containers = (*assignment.spec.containers, *assignment.spec.init_containers)  # the first is the default
         try:
-            paths = {c.name: self._runtime.log_path(replica_id, c.name) for c in assignment.spec.containers}
+            paths = {c.name: self._runtime.log_path(replica_id, c.name) for c in containers}
         except CloudlessError:  # it is gone already
             return
         await asyncio.to_thread(

@@ -1,9 +1,9 @@
 """Enforces the owner's terms on the node, with or without a coordinator.
 
 While the terms allow nothing to run, the supervisor stops replicas gracefully and starts none. They resume afterwards,
-unless a coordinator has moved them. A replica is rejected permanently if the owner does not allow its namespace or the
-privileged access that it needs, or if it no longer fits in the owner's share. The coordinator then places a replacement
-elsewhere.
+unless a coordinator has moved them. A replica is rejected permanently if the owner does not allow its namespace, or
+the privileged access, host paths or devices that it needs, or if it no longer fits in the owner's share. The
+coordinator then places a replacement elsewhere.
 """
 
 from __future__ import annotations
@@ -11,13 +11,14 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final, Protocol
 
-from cloudless.agent.core.owner import Claim, surplus
+from cloudless.agent.core.owner import Claim, Terms, surplus
 from cloudless.agent.owner.watcher import OwnerWatch
 from cloudless.agent.state.status import ReportBook
+from cloudless.core.host_access import host_access_refusal
 from cloudless.core.model import Assignment, ReplicaPhase
 from cloudless.core.quantity import format_bytes, format_cpu
 from cloudless.core.security_rules import reaches_out
-from cloudless.core.spec import ResourceAmounts, WorkloadType
+from cloudless.core.spec import ResourceAmounts, WorkloadType, running_containers
 
 # Why a replica is refused; that it is the owner's will and no fault of the replica is what others go by.
 OWNER_TERMS: Final = "OwnerTerms"
@@ -41,22 +42,20 @@ class OwnerRules:
     def __init__(self, watch: OwnerWatch, supervisor: Holder) -> None:
         self._watch = watch
         self._supervisor = supervisor
-        self._applied: tuple[str, str, tuple[str, ...], bool] | None = None
+        self._applied: tuple[str, str, Terms | None] | None = None
         self._capacity: ResourceAmounts | None = None
 
     def apply(self) -> None:
         """Repeatable; acts on changes alone."""
         verdict, terms = self._watch.verdict, self._watch.terms
         reason = verdict.reason if verdict.evicting else ""
-        namespaces = terms.namespaces if terms is not None and not reason else ()
-        confined = terms is not None and not terms.allow_privileged and not reason
-        wanted = (reason, verdict.message if reason else "", namespaces, confined)
+        wanted = (reason, verdict.message, None) if reason else ("", "", terms)
         if wanted == self._applied:
             return
         self._applied = wanted
         if reason:
             self._supervisor.hold(reason, verdict.message)
-        elif namespaces or confined:
+        elif terms is not None:
             message = "the owner of this device does not allow it"
             self._supervisor.hold(OWNER_TERMS, message, only=lambda assignment: bool(self._refusal(assignment)))
             self._refuse()
@@ -86,7 +85,7 @@ class OwnerRules:
             return f"the owner of this device allows only the namespaces {', '.join(terms.namespaces)}"
         if not terms.allow_privileged and (what := reaches_out(assignment.spec)):
             return f"the owner of this device does not allow privileged access: {what}"
-        return ""
+        return host_access_refusal(assignment.spec, host_paths=terms.host_paths, devices=terms.devices)
 
     def _refuse(self) -> None:
         if self._watch.verdict.evicting:
@@ -105,7 +104,7 @@ class OwnerRules:
             if observation is None or observation.gone or observation.status.phase in _OVER:
                 continue
             spec = assignment.spec
-            requests = [container.resources.requests for container in spec.containers]
+            requests = [container.resources.requests for container in running_containers(spec)]
             claim = Claim(
                 replica_id,
                 system=spec.type is WorkloadType.SYSTEM,

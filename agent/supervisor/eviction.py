@@ -20,7 +20,7 @@ from cloudless.agent.state.status import ReportBook
 from cloudless.clock import Clock
 from cloudless.config import PressureConfig
 from cloudless.core.model import Assignment, ReplicaPhase
-from cloudless.core.spec import WorkloadType
+from cloudless.core.spec import Container, WorkloadType, all_containers, running_containers
 from cloudless.errors import CloudlessError
 from cloudless.observe.counters import from_zero
 
@@ -113,6 +113,11 @@ class PressureWatch:
         if decision.evict_for is not None and not self._ending():
             await self._evict(decision.evict_for, decision.stories[decision.evict_for])
 
+    async def relieve_memory(self, story: str) -> None:
+        """Evicts one replica because of `story`, unless one that was evicted is still stopping."""
+        if not self._ending():
+            await self._evict(Word.MEMORY, story)
+
     def _clears(self) -> bool:
         """Whether those that had to go for the disk give back what they had: nobody else has to until a look after
         that shows how much it was."""
@@ -181,7 +186,7 @@ class PressureWatch:
             if observation is None or observation.gone or observation.status.phase not in _EVICTABLE:
                 continue
             used = await (self._memory_of if word is Word.MEMORY else self._disk_of)(replica_id, assignment)
-            containers = assignment.spec.containers
+            containers = running_containers(assignment.spec)
             requests = [container.resources.requests for container in containers]
             started = [c.started_at_ms for c in observation.status.containers if c.started_at_ms]
             candidates.append(
@@ -192,12 +197,15 @@ class PressureWatch:
                     used_bytes=used,
                     requested_bytes=sum(r.memory_bytes if word is Word.MEMORY else r.storage_bytes for r in requests),
                     since_ms=min(started, default=observation.status.since_ms),
+                    unlimited=word is Word.MEMORY and any(map(_is_unlimited, containers)),
                 )
             )
         chosen = pressure.victim(candidates)
         if chosen is None:
             return
         message = f"the node is low on {word.value}: {story}; priority {chosen.priority}, {_uses(word, chosen)}"
+        if chosen.unlimited:
+            message += "; replicas without a memory limit are evicted first"
         if self._supervisor.evict(chosen.replica_id, EVICTED, message):
             self._state = pressure.evicted(self._state, now_ms=self._clock.monotonic_ms())
             EVICTIONS.labels(word.value).inc()
@@ -205,7 +213,7 @@ class PressureWatch:
 
     async def _memory_of(self, replica_id: str, assignment: Assignment) -> int:
         total = 0
-        for container in assignment.spec.containers:
+        for container in all_containers(assignment.spec):
             try:
                 async with asyncio.timeout(_STATS_TIMEOUT_S):
                     total += (await self._runtime.stats(replica_id, container.name)).memory_bytes
@@ -219,13 +227,17 @@ class PressureWatch:
 
     def _log_bytes(self, replica_id: str, assignment: Assignment) -> int:
         total = 0
-        for container in assignment.spec.containers:
+        for container in all_containers(assignment.spec):
             try:
                 path = self._runtime.log_path(replica_id, container.name)
                 total += sum(each.stat().st_size for each in (path, rotated(path)) if each.exists())
             except (CloudlessError, OSError):
                 continue
         return total
+
+
+def _is_unlimited(container: Container) -> bool:
+    return container.resources.unlimited and not container.resources.limits.memory_bytes
 
 
 def _uses(word: Word, chosen: Candidate) -> str:

@@ -16,6 +16,7 @@ import structlog
 
 from cloudless.agent.runtime_api import Runtime
 from cloudless.core.model import Assignment
+from cloudless.core.spec import running_containers
 from cloudless.errors import CloudlessError
 
 log = structlog.get_logger(__name__)
@@ -27,7 +28,7 @@ _WITHDRAWAL_S: Final = 2.0
 
 
 def has_host_ports(assignment: Assignment | None) -> bool:
-    return assignment is not None and any(p.host_port for c in assignment.spec.containers for p in c.ports)
+    return assignment is not None and any(p.host_port for c in running_containers(assignment.spec) for p in c.ports)
 
 
 class Serving:

@@ -16,7 +16,7 @@ import structlog
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.agent.supervisor.operations import sandbox_of
 from cloudless.core.model import Assignment
-from cloudless.core.spec import WorkloadSpec
+from cloudless.core.spec import WorkloadSpec, all_containers
 from cloudless.errors import CloudlessError
 
 log = structlog.get_logger(__name__)
@@ -68,5 +68,5 @@ class StorageWatch:
 
 
 def _is_limited(spec: WorkloadSpec) -> bool:
-    layers = any(container.resources.limits.storage_bytes for container in spec.containers)
+    layers = any(container.resources.limits.storage_bytes for container in all_containers(spec))
     return layers or any(volume.ephemeral and volume.ephemeral.size_limit_bytes for volume in spec.volumes)

@@ -46,6 +46,12 @@ class OwnerTermsConfig:
         "data_dir at the first start.",
         kinds.SIZE_OR_NONE,
     )
+    host_paths: tuple[str, ...] = setting(
+        (), "Paths that workloads may mount, with everything below them: /srv/media, or /srv/media:ro for reading only."
+    )
+    devices: tuple[str, ...] = setting(
+        (), "Device files and CDI devices that workloads may use: /dev/ttyUSB*, /dev/dri, nvidia.com/gpu=*."
+    )
 
 
 @dataclasses.dataclass(frozen=True)
@@ -120,6 +126,9 @@ class RuntimeConfig:
         64 * 2**20, "Maximum total size of the logs of removed replicas; the oldest are deleted first; 0: keep none."
     )
     log_kept_hours: int = setting(24, "Retention time for the logs of removed replicas; 0: keep none.")
+    cdi_dirs: tuple[str, ...] = setting(
+        ("/etc/cdi", "/var/run/cdi"), "Directories of Container Device Interface files; a later one takes precedence."
+    )
     seccomp_dir: Path = setting(
         Path("/etc/cloudless/seccomp"),
         "Directory of the owner's seccomp profiles (JSON), which workloads select with the type Localhost.",

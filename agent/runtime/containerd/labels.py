@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import dataclasses
 import hashlib
+import json
 import re
 from collections.abc import Mapping, Sequence
 
 from cloudless.agent.runtime_api import ContainerState, ContainerView, Sandbox, SandboxView
 from cloudless.core.model import PortBinding
-from cloudless.core.spec import Egress, EgressRule, Protocol
+from cloudless.core.spec import Egress, EgressRule, HealthCheck, Protocol, WorkloadSpec, running_containers
 from cloudless.errors import InvalidArgument
 
 _PREFIX = "cloudless.dev/"
@@ -31,6 +32,8 @@ _FIRST_USER = _PREFIX + "first-user"
 _ATTEMPT = _PREFIX + "attempt"
 _IMAGE_DIGEST = _PREFIX + "image-digest"
 _STOP_SIGNAL = _PREFIX + "stop-signal"
+_HEALTH_CHECK = _PREFIX + "health-check-"  # and a number: one label holds at most 4096 bytes
+_HEALTH_CHECK_PART = 3000
 _STARTED_AT_MS = _PREFIX + "started-at-ms"
 _FINISHED_AT_MS = _PREFIX + "finished-at-ms"
 _EXIT_CODE = _PREFIX + "exit-code"
@@ -111,9 +114,15 @@ def sandbox_labels(
         _HOST_NETWORK: str(host_network).lower(),
         _FIRST_USER: str(first_user),
         # containers share the replica's network, hence the sum of what they may send
-        _EGRESS_BPS: str(sum(container.resources.limits.egress_bps for container in sandbox.spec.containers)),
+        _EGRESS_BPS: str(_egress_bps(sandbox.spec)),
         **({} if sandbox.spec.egress is None else {_EGRESS: _write_egress(sandbox.spec.egress)}),
     }
+
+
+def _egress_bps(spec: WorkloadSpec) -> int:
+    """Init containers run alone, so the highest of their limits counts if it is above the sum of the others."""
+    together = sum(container.resources.limits.egress_bps for container in running_containers(spec))
+    return max([together, *(container.resources.limits.egress_bps for container in spec.init_containers)])
 
 
 def container_labels(
@@ -127,6 +136,23 @@ def container_labels(
         _STARTED_AT_MS: str(started_at_ms),
         _STOP_SIGNAL: stop_signal,
     }
+
+
+def health_check_labels(check: HealthCheck | None) -> dict[str, str]:
+    """The image's health check, which must be known while the container runs, whatever becomes of its image."""
+    text = "" if check is None else json.dumps(dataclasses.asdict(check))
+    starts = range(0, len(text), _HEALTH_CHECK_PART)
+    return {f"{_HEALTH_CHECK}{n}": text[start : start + _HEALTH_CHECK_PART] for n, start in enumerate(starts)}
+
+
+def _read_health_check(labels: Mapping[str, str]) -> HealthCheck | None:
+    parts: list[str] = []
+    while part := labels.get(f"{_HEALTH_CHECK}{len(parts)}"):
+        parts.append(part)
+    if not parts:
+        return None
+    fields = json.loads("".join(parts))
+    return HealthCheck(**fields | {"command": tuple(fields["command"])})
 
 
 def exit_labels(ended: Exit) -> dict[str, str]:
@@ -196,7 +222,13 @@ def container_view(labels: Mapping[str, str], *, pid: int | None = None, startin
         image_digest=labels.get(_IMAGE_DIGEST, ""),
     )
     if pid is not None:
-        return dataclasses.replace(view, state=ContainerState.RUNNING, pid=pid, started_at_ms=started)
+        return dataclasses.replace(
+            view,
+            state=ContainerState.RUNNING,
+            pid=pid,
+            started_at_ms=started,
+            image_health_check=_read_health_check(labels),
+        )
     ended = read_exit(labels)
     if ended is None and starting:
         return view

@@ -10,7 +10,6 @@ import asyncio
 import contextlib
 import hashlib
 import json
-import os
 import re
 import signal
 from collections.abc import Mapping, Sequence
@@ -21,7 +20,7 @@ from typing import Any
 from google.protobuf import any_pb2
 from opentelemetry import trace
 
-from cloudless.agent.runtime.containerd import shim_pins
+from cloudless.agent.runtime.containerd import shim_pins, stdio
 from cloudless.agent.runtime.containerd.api import (
     containers_pb2,
     process_pb2,
@@ -85,6 +84,7 @@ class Plan:
     seeds: tuple[Seed, ...] = ()  # volumes to fill from the image before the container starts
     users: Users | None = None  # None: the host's
     secrets: Mapping[str, str] = field(default_factory=dict, repr=False)  # in its environment, and in no spec
+    stdin: bool = False  # it stays open
 
     @property
     def snapshot_key(self) -> str:
@@ -105,13 +105,10 @@ class Tasks:
         await self._record(plan)
         try:
             mounts = await self._prepare(plan)
-            await asyncio.to_thread(_make_log, plan.log)
+            terminal = bool(plan.spec.get("process", {}).get("terminal"))
+            streams = await asyncio.to_thread(stdio.prepare, plan.log, stdin=plan.stdin, terminal=terminal)
             create = tasks_pb2.CreateTaskRequest(
-                container_id=plan.container_id,
-                rootfs=mounts,
-                stdout=str(plan.log),
-                stderr=_another_spelling(plan.log),
-                options=_options(plan),
+                container_id=plan.container_id, rootfs=mounts, options=_options(plan), **streams
             )
             try:
                 with tracing.span(tracer, "runtime.create"):
@@ -329,22 +326,14 @@ def _labelled(mounts: Sequence[Any], label: str) -> Sequence[Any]:
     return [labelled]
 
 
-def _make_log(path: Path) -> None:
-    os.close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o640))
-
-
-def _another_spelling(path: Path) -> str:
-    """The same file under another name. The shim (1.6 to 2.x) opens one name only once and closes it when stdout
-    ends, which loses what is left of stderr: the last words of one crash in ten. Under two names it opens the file
-    twice, each time to append. The scheme `file://` would use stdout's name for both."""
-    return f"{path.parent}/./{path.name}"
-
-
 def start_failure(message: str) -> CloudlessError:
     """Why a process could not be started, and whose fault it is."""
     text = _FAILURE_PREFIX.sub("", message).removesuffix(": unknown")
     if _WORKLOAD_AT_FAULT.search(text):
         return InvalidArgument(f"cannot start: {text}", reason=_fault(text))
+    if "rlimit" in text:
+        what = f"cannot start: this node does not allow its ulimits: {text}"
+        return FailedPrecondition(what, reason=START_FAILED, remedy="lower them, or raise the limits of containerd")
     return FailedPrecondition(f"cannot start: {text}", reason=START_FAILED)
 
 

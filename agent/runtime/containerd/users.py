@@ -35,22 +35,26 @@ def resolve(
     non_root: bool,
     passwd: str,
     group: str,
+    user_name: str = "",
+    group_name: str = "",
+    additional: Sequence[str] = (),
 ) -> User:
-    """The user to run as. A security context's numbers win over the image's. Raises InvalidArgument for a name that
-    the image does not have, and for root where that is not allowed."""
-    name, _, group_name = image_user.partition(":")
-    if run_as_user is not None:
-        name, group_name = str(run_as_user), ""
+    """The user to run as. A security context's numbers and names win over the image's. Raises InvalidArgument for a
+    name that the image does not have, and for root where that is not allowed."""
+    name, _, image_group = image_user.partition(":")
+    if run_as_user is not None or user_name:
+        name, image_group = user_name or str(run_as_user), ""
+    group_name = group_name or image_group
     entry = _entry(passwd, name or "0")
     if name and not name.isdecimal() and entry is None:
+        if user_name:
+            what = f"the user {name!r} is not in the image's /etc/passwd"
+            raise InvalidArgument(what, reason="UnknownUser", remedy="use a name from that file, or a number")
         raise InvalidArgument(f"the image's user {name!r} is not in its /etc/passwd", reason="UnknownUser")
     uid = _id(name) if name.isdecimal() else _id(entry[2]) if entry else 0
     gid = _id(entry[3]) if entry else 0
     if group_name:
-        found = _entry(group, group_name)
-        if not group_name.isdecimal() and found is None:
-            raise InvalidArgument(f"the image's group {group_name!r} is not in its /etc/group", reason="UnknownUser")
-        gid = _id(group_name) if group_name.isdecimal() else _id(found[2]) if found else 0
+        gid = _group_id(group, group_name)
     if run_as_group is not None:
         gid = run_as_group
     if non_root and uid == 0:
@@ -61,6 +65,7 @@ def resolve(
         )
     login = entry[0] if entry else ""
     groups = () if group_name or not login else _memberships(group, login)
+    groups += tuple(_group_id(group, each) for each in additional)
     home = entry[5] if entry and len(entry) > 5 and entry[5].startswith("/") else "/"
     return User(uid, gid, tuple(sorted(set(groups) - {gid})), home)
 
@@ -86,6 +91,15 @@ def _entry(text: str, name: str) -> list[str] | None:
         if len(fields) >= 4 and fields[column] == name and fields[2].isdecimal():
             return fields
     return None
+
+
+def _group_id(group: str, name: str) -> int:
+    if name.isdecimal():
+        return _id(name)
+    if (found := _entry(group, name)) is None:
+        what = f"the group {name!r} is not in the image's /etc/group"
+        raise InvalidArgument(what, reason="UnknownUser", remedy="use a name from that file, or a number")
+    return _id(found[2])
 
 
 def _memberships(group: str, login: str) -> tuple[int, ...]:

@@ -14,6 +14,7 @@ import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from cloudless.agent.runtime.parent_cgroup import Bounds
 from cloudless.core.spec import Resources
 from cloudless.errors import Unavailable
 
@@ -134,6 +135,15 @@ class Cgroups:
             self._limit_memory(paths["memory"], limits.memory_bytes)
         if "pids" in paths and limits.pids:
             _write(paths["pids"] / "pids.max", limits.pids)
+        elif "pids" in paths and resources.unlimited:
+            _write(paths["pids"] / "pids.max", self._bounds().pids_of_unlimited)
+
+    def _bounds(self) -> Bounds:
+        """The process limit of the nearest cgroup above the groups that has one."""
+        for parent in self.parents["pids"].parents:
+            with contextlib.suppress(OSError, ValueError):
+                return Bounds(pids=int((parent / "pids.max").read_text()))
+        return Bounds()
 
     def _limit_cpu(self, path: Path, request_millis: int, limit_millis: int) -> None:
         quota_us = max(_QUOTA_US_MIN, limit_millis * _PERIOD_US // 1000)

@@ -71,6 +71,12 @@ def _limit(record: Record) -> None:
         _, hard = resource.getrlimit(kind)
         bounded = value if hard == resource.RLIM_INFINITY else min(value, hard)
         resource.setrlimit(kind, (bounded, bounded))
+    if score := number(record, "oom_score_adj"):
+        try:
+            with open("/proc/self/oom_score_adj", "w") as file:
+                file.write(str(score))
+        except OSError:  # Android denies it
+            pass
     if nice := number(record, "nice"):
         # An agent that gives way itself may not be allowed to give its containers more than it has.
         os.setpriority(os.PRIO_PROCESS, 0, max(nice, os.getpriority(os.PRIO_PROCESS, 0)))

@@ -23,7 +23,7 @@ from cloudless.agent.runtime.process import records, users
 from cloudless.agent.runtime.process.processes import Process
 from cloudless.agent.runtime_api import ContainerState, ContainerView, Sandbox, SandboxView
 from cloudless.core.model import PortBinding
-from cloudless.core.spec import Protocol
+from cloudless.core.spec import Protocol, running_containers
 from cloudless.errors import InvalidArgument
 from cloudless.identity.files import write_private
 
@@ -110,7 +110,7 @@ class ReplicaFolder:
             self.work.chmod(0o1777)  # as /tmp, for users of several containers; others do not get through those above
         ports = [
             f"{p.container_port}:{p.protocol or Protocol.TCP}:{p.name}"
-            for container in sandbox.spec.containers
+            for container in running_containers(sandbox.spec)
             for p in container.ports
         ]
         fields: dict[str, str | int] = {

@@ -1,0 +1,119 @@
+"""Adds devices to a container's OCI spec: device files as Docker does, CDI devices as the CDI library does."""
+
+from __future__ import annotations
+
+import copy
+import os
+import stat
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+from cloudless.agent.runtime.containerd import cdi
+from cloudless.agent.runtime.host_access import HostAccess
+from cloudless.core.spec import Device
+from cloudless.errors import FailedPrecondition
+
+_ALL_ACCESS: Final = "rwm"
+_KINDS: Final = {stat.S_IFCHR: "c", stat.S_IFBLK: "b", stat.S_IFIFO: "p"}
+
+
+def with_devices(
+    spec: Mapping[str, Any], devices: Sequence[Device], *, access: HostAccess, cdi_dirs: Sequence[Path]
+) -> dict[str, Any]:
+    """Blocks: call it in a thread. Raises FailedPrecondition (HostAccessDenied, DeviceUnavailable)."""
+    edited = copy.deepcopy(dict(spec))
+    for device in devices:
+        if device.host_path:
+            for node in _nodes(device, access.device(device.host_path)):
+                _add_node(edited, node, device.permissions)
+    if names := [access.device(device.cdi) for device in devices if device.cdi]:
+        for edits in cdi.resolve(names, cdi_dirs):
+            _apply(edited, edits)
+    return edited
+
+
+def _nodes(device: Device, real: str) -> list[dict[str, Any]]:
+    """The device file, or all those below a directory such as /dev/dri."""
+    target = device.container_path or device.host_path
+    try:
+        found = list(_below(real, target)) if stat.S_ISDIR(os.lstat(real).st_mode) else [_node(real, target)]
+    except OSError as error:
+        raise _unavailable(device.host_path, error.strerror or str(error)) from None
+    if not (nodes := [node for node in found if node.get("type") in ("b", "c")]):
+        raise _unavailable(device.host_path, "it is not a device file, or a directory that has one")
+    return nodes
+
+
+def _below(directory: str, target: str) -> Iterator[dict[str, Any]]:
+    for parent, _, names in os.walk(directory):
+        for name in sorted(names):
+            yield _node(f"{parent}/{name}", f"{target}{parent.removeprefix(directory)}/{name}")
+
+
+def _node(path: str, target: str) -> dict[str, Any]:
+    """Empty for a file that is no device, a symbolic link included."""
+    status = os.lstat(path)
+    if (kind := _KINDS.get(stat.S_IFMT(status.st_mode))) is None:
+        return {}
+    return {
+        "path": target,
+        "type": kind,
+        "major": os.major(status.st_rdev),
+        "minor": os.minor(status.st_rdev),
+        "fileMode": stat.S_IMODE(status.st_mode),
+        "uid": status.st_uid,
+        "gid": status.st_gid,
+    }
+
+
+def _add_node(spec: dict[str, Any], node: Mapping[str, Any], permissions: str) -> None:
+    linux = spec["linux"]
+    linux["devices"] = [*(each for each in linux.get("devices", ()) if each["path"] != node["path"]), dict(node)]
+    if node["type"] in ("b", "c") and permissions != "none":
+        rule = {key: node[key] for key in ("type", "major", "minor")}
+        linux["resources"]["devices"].append({"allow": True, **rule, "access": permissions or _ALL_ACCESS})
+
+
+def _apply(spec: dict[str, Any], edits: cdi.Edits) -> None:
+    process = spec["process"]
+    env = dict(entry.partition("=")[::2] for entry in (*process["env"], *edits.env))
+    process["env"] = [f"{name}={value}" for name, value in env.items()]
+    for stated in edits.nodes:
+        _add_node(spec, _cdi_node(stated, process["user"]), stated.get("permissions", ""))
+    for mount in edits.mounts:
+        added = {"destination": mount["containerPath"], "source": mount["hostPath"]}
+        added |= {key: mount[key] for key in ("type", "options") if key in mount}
+        spec["mounts"] = [*(each for each in spec["mounts"] if each["destination"] != added["destination"]), added]
+    if edits.mounts:  # a directory before what is mounted in it
+        spec["mounts"].sort(key=lambda mount: len(Path(mount["destination"]).parts))
+    for hook in edits.hooks:
+        stage = spec.setdefault("hooks", {}).setdefault(hook["hookName"], [])
+        stage.append({key: value for key, value in hook.items() if key != "hookName"})
+    groups = process["user"]["additionalGids"]
+    groups += [gid for gid in dict.fromkeys(edits.groups) if gid and gid not in groups]
+
+
+def _cdi_node(stated: Mapping[str, Any], user: Mapping[str, Any]) -> dict[str, Any]:
+    """What the file leaves out comes from the host's device. The container's user owns it."""
+    path = stated.get("hostPath") or stated["path"]
+    try:
+        on_host = _node(os.path.realpath(path), stated["path"])
+    except OSError:
+        on_host = {}
+    node = {"path": stated["path"], "major": 0, "minor": 0, **on_host, "uid": user["uid"], "gid": user["gid"]}
+    if stated.get("type") and (stated.get("major") or stated["type"] == "p"):
+        node |= {"type": stated["type"], "major": stated.get("major", 0), "minor": stated.get("minor", 0)}
+    elif not on_host:
+        raise _unavailable(path, "a CDI file names it, and it is not a device file on this node")
+    elif (stated.get("type") or on_host["type"]) != on_host["type"]:
+        raise _unavailable(path, f"a CDI file gives it the type {stated['type']}, and it has {on_host['type']}")
+    return node | {key: stated[key] for key in ("fileMode", "uid", "gid") if key in stated}
+
+
+def _unavailable(path: str, cause: str) -> FailedPrecondition:
+    return FailedPrecondition(
+        f"cannot use the device {path}: {cause}",
+        reason=cdi.UNAVAILABLE,
+        remedy="check that it is connected to the node",
+    )

@@ -1,0 +1,101 @@
+"""Limits the memory and processes of all containers of a node together, in the cgroup that holds them (v1 or v2)."""
+
+from __future__ import annotations
+
+import contextlib
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+# Under memory pressure the kernel kills workloads before the owner's programs and the agent.
+OOM_SCORE_ADJ_MAX: Final = 1000
+_OOM_SCORE_ADJ_MIN: Final = 500
+# Of a container without a limit where no parent cgroup bounds it: enough for any server, too few for a fork bomb.
+PIDS_WITHOUT_PARENT: Final = 4096
+_NO_LIMIT_BYTES: Final = 2**62  # cgroup v1 shows no limit as a number above this
+
+
+@dataclass(frozen=True, slots=True)
+class Bounds:
+    """The limits of the parent cgroup; 0: none."""
+
+    memory_bytes: int = 0
+    pids: int = 0
+
+    @property
+    def pids_of_unlimited(self) -> int:
+        """Half of all, so that a fork bomb leaves the other containers able to start processes."""
+        return self.pids // 2 or PIDS_WITHOUT_PARENT
+
+    def oom_score_adj(self, limit_bytes: int) -> int:
+        """The kernel kills the process with the highest sum of this and its share of memory, in thousandths. Taking
+        off the share of its limit ranks a container that has one below every container that has none."""
+        share = -(-1000 * limit_bytes // self.memory_bytes) if self.memory_bytes else 0
+        return max(_OOM_SCORE_ADJ_MIN, OOM_SCORE_ADJ_MAX - share)
+
+
+class ParentCgroup:
+    """Blocks on small files of the kernel. `root` is the root of the file system."""
+
+    def __init__(self, prefix: str, *, root: Path = Path("/")) -> None:
+        self._root = root
+        self._mount = root / "sys/fs/cgroup"
+        self._prefix = Path(prefix.strip("/"))
+        self._is_unified = (self._mount / "cgroup.controllers").exists()
+        self._memory = self._mount / ("" if self._is_unified else "memory") / self._prefix
+        self._pids = self._mount / ("" if self._is_unified else "pids") / self._prefix
+        self._memory_limit = self._memory / ("memory.max" if self._is_unified else "memory.limit_in_bytes")
+
+    def bounds(self) -> Bounds:
+        memory_bytes = _number(self._memory_limit)
+        return Bounds(memory_bytes if memory_bytes < _NO_LIMIT_BYTES else 0, _number(self._pids / "pids.max"))
+
+    def used_bytes(self) -> int:
+        """The memory that the kernel cannot reclaim from the containers; 0 if that is not known."""
+        keys = ("anon", "shmem") if self._is_unified else ("total_rss", "total_shmem")
+        try:
+            lines = (self._memory / "memory.stat").read_text().splitlines()
+        except OSError:
+            return 0
+        return sum(int(value) for key, _, value in (line.partition(" ") for line in lines) if key in keys)
+
+    def limit_memory(self, limit_bytes: int) -> None:
+        """Swap counts against the limit. Raises OSError, on cgroup v1 also for a limit below the present use."""
+        self._create(self._memory, "memory")
+        if self._is_unified:
+            self._memory_limit.write_text(str(limit_bytes))
+            if (swap := self._memory / "memory.swap.max").exists():
+                swap.write_text("0")
+            return
+        with contextlib.suppress(OSError):  # always on since Linux 5.11
+            (self._memory / "memory.use_hierarchy").write_text("1")
+        files = [self._memory_limit]
+        if (with_swap := self._memory / "memory.memsw.limit_in_bytes").exists():
+            # The kernel refuses a limit with swap that is below the one without, at any moment.
+            files.insert(0 if limit_bytes > _number(self._memory_limit) else 1, with_swap)
+        for file in files:
+            file.write_text(str(limit_bytes))
+
+    def limit_pids(self, lent: int) -> None:
+        """A quarter of the kernel's processes always stays with the owner and the agent. Raises OSError."""
+        self._create(self._pids, "pids")
+        kernel = [_number(self._root / "proc/sys/kernel" / name) for name in ("pid_max", "threads-max")]
+        (self._pids / "pids.max").write_text(str(min([lent, *(most * 3 // 4 for most in kernel if most)])))
+
+    def _create(self, directory: Path, controller: str) -> None:
+        parent = self._mount if self._is_unified else self._mount / controller
+        if not (parent / "cgroup.procs").exists():  # a directory made here would be no cgroup
+            raise FileNotFoundError(f"no cgroup hierarchy with the {controller} controller is mounted at {parent}")
+        for part in directory.relative_to(parent).parts:
+            if self._is_unified:
+                (parent / "cgroup.subtree_control").write_text(f"+{controller}")
+            parent /= part
+            parent.mkdir(exist_ok=True)
+
+
+def _number(file: Path) -> int:
+    """0 for `max` and for a file that cannot be read."""
+    try:
+        return int(file.read_text())
+    except (OSError, ValueError):
+        return 0

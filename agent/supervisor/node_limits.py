@@ -1,0 +1,71 @@
+"""Keeps the parent cgroup at what the node's owner lends.
+
+Lowering a memory limit below the present use would have the kernel kill at once (cgroup v2) or refuse (v1). So the
+limit first only stops growth, and replicas are evicted gracefully until the rest fits.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+import structlog
+
+from cloudless.agent.runtime.parent_cgroup import ParentCgroup
+from cloudless.core.quantity import format_bytes
+from cloudless.core.spec import ResourceAmounts
+
+log = structlog.get_logger(__name__)
+
+_INTERVAL_S: Final = 1.0
+_HEADROOM_BYTES: Final = 64 * 2**20  # above the present use: for the kernel's own memory, and to shut down in
+
+
+class NodeLimits:
+    """Event loop only. `lent` gives the node's capacity now; `evict` evicts one replica for the given cause."""
+
+    def __init__(
+        self, cgroup: ParentCgroup, *, lent: Callable[[], ResourceAmounts], evict: Callable[[str], Awaitable[None]]
+    ) -> None:
+        self._cgroup = cgroup
+        self._lent = lent
+        self._evict = evict
+        self._applied = {"memory": 0, "pids": 0}
+        self._failures: dict[str, str] = {}
+
+    async def run(self) -> None:
+        """Until cancelled."""
+        while True:
+            await asyncio.sleep(_INTERVAL_S)
+            await self.apply()
+
+    async def apply(self) -> None:
+        """Repeatable; touches no file while nothing changes."""
+        lent = self._lent()
+        await self._set("pids", self._cgroup.limit_pids, lent.pids)
+        if lent.memory_bytes in (0, self._applied["memory"]):
+            return
+        used_bytes = await asyncio.to_thread(self._cgroup.used_bytes)
+        if used_bytes <= lent.memory_bytes:
+            await self._set("memory", self._cgroup.limit_memory, lent.memory_bytes)
+            return
+        if not 0 < self._applied["memory"] <= used_bytes + _HEADROOM_BYTES:
+            await self._set("memory", self._cgroup.limit_memory, used_bytes + _HEADROOM_BYTES)
+        await self._evict(
+            f"its owner lends {format_bytes(lent.memory_bytes)}, and replicas use {used_bytes // 2**20}Mi"
+        )
+
+    async def _set(self, resource: str, limit: Callable[[int], None], amount: int) -> None:
+        if amount in (0, self._applied[resource]):
+            return
+        try:
+            await asyncio.to_thread(limit, amount)
+        except OSError as error:
+            if self._failures.get(resource) != str(error):
+                log.warning("node.not_limited", resource=resource, cause=str(error))
+            self._failures[resource] = str(error)
+        else:
+            self._applied[resource] = amount
+            self._failures.pop(resource, None)
+            log.info("node.limited", resource=resource, limit=amount)
