@@ -30,6 +30,7 @@ from cloudless.agent.logs.watcher import LogWatcher
 from cloudless.agent.node_network import NodeNetwork
 from cloudless.agent.owner.enforcer import OwnerRules
 from cloudless.agent.owner.watcher import OwnerWatch
+from cloudless.agent.runtime.parent_cgroup import ParentCgroup
 from cloudless.agent.runtime_discovery import Runtimes
 from cloudless.agent.session.client import Session
 from cloudless.agent.session.fingerprint import DeviceWatch
@@ -39,6 +40,7 @@ from cloudless.agent.state.journal import Journal, fabric_of
 from cloudless.agent.state.signed_assignments import Grants
 from cloudless.agent.supervisor.config_watch import follow_config
 from cloudless.agent.supervisor.leases import Tenure, boottime_ms
+from cloudless.agent.supervisor.node_limits import NodeLimits
 from cloudless.agent.supervisor.probes import NetworkProber
 from cloudless.agent.supervisor.supervisor import Supervisor
 from cloudless.build import version
@@ -46,6 +48,7 @@ from cloudless.clock import SystemClock
 from cloudless.config import AgentConfig
 from cloudless.core.model import NodeUsage
 from cloudless.core.registry_credentials import Credential
+from cloudless.core.spec import all_containers
 from cloudless.errors import CloudlessError, DeadlineExceeded, FailedPrecondition, Unavailable
 from cloudless.identity.credentials import Credentials
 from cloudless.identity.files import write_private
@@ -179,6 +182,7 @@ class Agent:
         await owner.start()  # once more, now that the link is known
         device.take_owner(owner)
         runtimes.volume_store.lent_bytes = lambda: device.known.owner.volume_bytes if device.known.owner else 0
+        runtimes.host_access.terms = lambda: owner.told
         rules = OwnerRules(owner, supervisor)
         rules.apply()  # before anything is started
         rules.fit(device.known.capacity)
@@ -200,6 +204,12 @@ class Agent:
             clock=clock,
             reclaim=reclaim,
         )
+        limits = NodeLimits(
+            ParentCgroup(config.runtime.cgroup_prefix),
+            lent=lambda: device.known.capacity,
+            evict=pressure.relieve_memory,
+        )
+        await limits.apply()  # before anything is started
         watcher = LogWatcher(max_bytes=config.runtime.log_max_bytes)
         spool = config.data_dir / "spool"
         empty_spool(spool)
@@ -330,6 +340,7 @@ class Agent:
             _for_ever(conditions.ask_programs()),
             rules.run(),
             pressure.run(),
+            limits.run(),
             StorageWatch(supervisor, router).run(),
             follow_config(supervisor.running, router),
         ]
@@ -420,7 +431,7 @@ async def _watch_logs(supervisor: Supervisor, log_path: Callable[[str, str], Pat
         paths = []
         for replica_id, assignment in supervisor.running().items():
             with contextlib.suppress(CloudlessError):  # it has no sandbox yet
-                paths += [log_path(replica_id, container.name) for container in assignment.spec.containers]
+                paths += [log_path(replica_id, container.name) for container in all_containers(assignment.spec)]
         watcher.watch(paths)
 
 

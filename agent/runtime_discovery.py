@@ -17,6 +17,8 @@ from cloudless.agent.images.credentials import AskSecrets
 from cloudless.agent.images.peers import Neighbours
 from cloudless.agent.network.addresses import ServerFor
 from cloudless.agent.network.subnets import Subnets
+from cloudless.agent.owner.terms_file import pause_file, terms_file
+from cloudless.agent.runtime.host_access import HostAccess
 from cloudless.agent.runtime.router import RouterRuntime
 from cloudless.agent.runtime_api import Runtime
 from cloudless.agent.volumes.store import VolumeStore
@@ -59,6 +61,9 @@ class Runtimes:
         """`resolver` gives the DNS server that a replica with an address of its own asks; None or empty: the host's."""
         self.router = RouterRuntime(())
         self.volume_store = VolumeStore(config.data_dir, floor_bytes=2 * config.pressure.disk_bytes)
+        self.host_access = HostAccess(
+            [config.data_dir, terms_file(config), pause_file(config), Path(config.runtime.containerd_address)]
+        )
         self._ask_secrets = ask_secrets
         self._read_secret = read_secret
         self._neighbours = neighbours
@@ -144,6 +149,7 @@ class Runtimes:
                 subnets=self._subnets,
                 isolation=self._isolation,
                 volume_store=self.volume_store,
+                host_access=self.host_access,
                 node=self._node,
             )
         if name == "wasm":

@@ -307,6 +307,7 @@ async def _views(runtime: Runtime) -> Sequence[SandboxView] | CloudlessError:
 
 def _narrowed(sandbox: Sandbox, source: Source) -> Sandbox:
     containers = tuple(narrowed(container, source) for container in sandbox.spec.containers)
-    if containers == sandbox.spec.containers:
+    init_containers = tuple(narrowed(container, source) for container in sandbox.spec.init_containers)
+    if (containers, init_containers) == (sandbox.spec.containers, sandbox.spec.init_containers):
         return sandbox
-    return replace(sandbox, spec=replace(sandbox.spec, containers=containers))
+    return replace(sandbox, spec=replace(sandbox.spec, containers=containers, init_containers=init_containers))

@@ -17,6 +17,7 @@ from cloudless.agent.runtime.sources import check_config_maps
 from cloudless.agent.runtime_api import Runtime, Sandbox
 from cloudless.core.model import Assignment
 from cloudless.core.replacing import replace
+from cloudless.core.spec import all_containers
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound
 from cloudless.file_errors import explained
 from cloudless.observe import tracing
@@ -97,7 +98,7 @@ class Operator:
         """Brings the image of what will be started onto the node, however long that takes, and outside of the slots.
         None: it is there. Never raises but for cancellation."""
         assignment, name = operation.assignment, operation.container
-        container = next(c for c in assignment.spec.containers if c.name == name)
+        container = next(c for c in all_containers(assignment.spec) if c.name == name)
         try:
             with tracing.span(_tracer, "container.image", {"container": name}, parent=parent):
                 check_config_maps(sandbox_of(assignment), container)
@@ -124,7 +125,7 @@ class Operator:
             case m.EnsureSandbox(assignment):
                 return m.SandboxReady(await runtime.ensure_sandbox(sandbox_of(assignment)))
             case m.StartContainer(assignment, name, attempt):
-                container = next(c for c in assignment.spec.containers if c.name == name)
+                container = next(c for c in all_containers(assignment.spec) if c.name == name)
                 if self._logbook is not None:
                     await self._logbook.starting(replica_id, name, attempt)
                 if known is not None:  # the image may have taken long

@@ -18,7 +18,7 @@ from cloudless.agent.core.probes import timeout_ms
 from cloudless.agent.runtime.variables import probe_command
 from cloudless.agent.runtime_api import ExecRequest, Runtime
 from cloudless.core.model import Assignment
-from cloudless.core.spec import Container, GrpcProbe, HttpProbe
+from cloudless.core.spec import Container, GrpcProbe, HttpProbe, all_containers
 from cloudless.errors import CloudlessError, NotFound, Unavailable
 
 if TYPE_CHECKING:
@@ -83,7 +83,7 @@ class NetworkProber:
         """Whether the check passed, and a word about it when not; None when it could not be made, because the
         runtime does not answer or the container does not run (any more): that says nothing of its health. Raises
         only when cancelled."""
-        container = next((c for c in assignment.spec.containers if c.name == check.container), None)
+        container = next((c for c in all_containers(assignment.spec) if c.name == check.container), None)
         if container is None:
             return False, "no such container"
         limit_ms = timeout_ms(check.probe)

@@ -89,7 +89,7 @@ class Rooms:
         return replace(room, mounts={"/" + "/".join(parts): source for parts, source in found.items()})
 
     async def started(self, replica_id: str, container: Container) -> None:
-        if any(mount.sub_path or mount.sub_path_expr for mount in container.volume_mounts):
+        if container.volume_mounts:  # a subPath or a host path may be pinned
             await asyncio.to_thread(self._sub_paths.release, replica_id)
 
     async def forget(self, replica_id: str) -> None:

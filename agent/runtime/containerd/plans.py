@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from cloudless.agent.core import health_checks
 from cloudless.agent.runtime.containerd import classes, labels, profiles, spec, users
 from cloudless.agent.runtime.containerd.idmap import Users
 from cloudless.agent.runtime.containerd.image_volumes import Seed
@@ -105,8 +106,10 @@ def make_plan(
         attempt=attempt,
         image_digest=image.digest,
         started_at_ms=now_ms,
-        stop_signal=str(image.config.get("StopSignal") or ""),
+        stop_signal=container.stop_signal or str(image.config.get("StopSignal") or ""),
     )
+    if container.health_check is not None:
+        written |= labels.health_check_labels(health_checks.of_image(image.config))
     return Plan(
         container_id=container_id,
         labels=written,
@@ -121,6 +124,7 @@ def make_plan(
         seeds=room.seeds,
         users=own_users,
         secrets=secrets,
+        stdin=container.stdin,
     )
 
 
@@ -145,6 +149,9 @@ def user_of(sandbox: Sandbox, container: Container, image: ResolvedImage, accoun
         non_root=bool(context.run_as_non_root),
         passwd=passwd,
         group=group,
+        user_name=context.user,
+        group_name=context.group,
+        additional=context.supplemental_groups,
     )
     shared = fs_group_of(sandbox.spec)
     return user if shared is None or shared in user.groups else replace(user, groups=(*user.groups, shared))

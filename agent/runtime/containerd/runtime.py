@@ -26,7 +26,7 @@ from cloudless.agent.network.addresses import ServerFor
 from cloudless.agent.network.isolation import Isolation
 from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.runtime import environment, sources
-from cloudless.agent.runtime.containerd import apparmor, files, host, labels, spec, stats
+from cloudless.agent.runtime.containerd import apparmor, files, host, host_paths, labels, spec, stats
 from cloudless.agent.runtime.containerd.api import (
     containers_pb2,
     introspection_pb2,
@@ -35,6 +35,7 @@ from cloudless.agent.runtime.containerd.api import (
 )
 from cloudless.agent.runtime.containerd.client import Client
 from cloudless.agent.runtime.containerd.containers import Containers
+from cloudless.agent.runtime.containerd.devices import with_devices
 from cloudless.agent.runtime.containerd.events import subscribe
 from cloudless.agent.runtime.containerd.execs import ContainerdExec
 from cloudless.agent.runtime.containerd.image_service import ImageService
@@ -50,6 +51,8 @@ from cloudless.agent.runtime.containerd.secret_env import Process, Starter, with
 from cloudless.agent.runtime.containerd.storage import VARIABLES, Storage
 from cloudless.agent.runtime.containerd.sub_paths import SubPaths
 from cloudless.agent.runtime.containerd.tasks import Plan, Tasks
+from cloudless.agent.runtime.host_access import HostAccess
+from cloudless.agent.runtime.parent_cgroup import ParentCgroup
 from cloudless.agent.runtime_api import (
     ContainerState,
     ContainerStats,
@@ -68,7 +71,7 @@ from cloudless.clock import Clock
 from cloudless.config import RegistriesConfig, RuntimeConfig
 from cloudless.core.downward import NodeFacts, ReplicaFacts
 from cloudless.core.model import Feature, RuntimeInfo
-from cloudless.core.spec import Container
+from cloudless.core.spec import Container, all_containers
 from cloudless.errors import (
     CloudlessError,
     FailedPrecondition,
@@ -115,6 +118,7 @@ class ContainerdRuntime:
         subnets: Subnets | None = None,
         isolation: Isolation | None = None,
         volume_store: VolumeStore | None = None,
+        host_access: HostAccess | None = None,
         node: Callable[[], NodeFacts] = NodeFacts,
     ) -> None:
         """Connects to nothing yet. `data_dir` is the agent's; `node_name` is told to the replicas; `ask_secrets` gives
@@ -135,6 +139,8 @@ class ContainerdRuntime:
         self._rooms = Rooms(self._storage, self._sub_paths)
         self._secrets = ReplicaSecrets(self._storage, read_secret)
         self._persistent = PersistentVolumes(volume_store or VolumeStore(data_dir), self._storage)
+        self._host_access = host_access or HostAccess()
+        self._parent = ParentCgroup(config.cgroup_prefix)
         self._starter = Starter(self._folders.starts)
         self._host = self._detect()
         self._app_armor = apparmor.DefaultProfile()
@@ -345,7 +351,7 @@ class ContainerdRuntime:
         return await asyncio.to_thread(
             self._storage.over_limit,
             sandbox.replica_id,
-            layers={each.name: each.resources.limits.storage_bytes for each in spec.containers},
+            layers={each.name: each.resources.limits.storage_bytes for each in all_containers(spec)},
             volumes={each.name: each.ephemeral.size_limit_bytes for each in spec.volumes if each.ephemeral},
         )
 
@@ -485,13 +491,15 @@ class ContainerdRuntime:
             await images.touch(image.name, now_ms=self._clock.now_ms())
             room = await self._with_persistent(room, sandbox, container, image)
             room = await self._rooms.with_image_volumes(room, sandbox, container, image.config, owner=owner)
+            of_host = await self._host_paths(sandbox, container)
+            room = replace(room, volumes={**room.volumes, **of_host})
             room = await self._rooms.with_mounts(room, sandbox, container, facts, owner=owner)
             plan = make_plan(
                 sandbox,
                 container,
                 image=image,
                 accounts=await images.account_files(image),
-                host=self._host,
+                host=replace(self._host, bounds=await asyncio.to_thread(self._parent.bounds)),
                 network_namespace=self._sandboxes.network_namespace(sandbox.replica_id),
                 host_address=self._config.process_address,
                 own_users=self._sandboxes.users(sandbox.replica_id),
@@ -503,8 +511,11 @@ class ContainerdRuntime:
                 attempt=attempt,
                 now_ms=self._clock.now_ms(),
             )
+            if container.devices:
+                plan = await self._with_devices(plan, container)
             if label := plan.spec["linux"].get("mountLabel"):
-                shown = [*room.volumes.values(), *self._folders.mounted_files(sandbox.replica_id).values()]
+                shown = [path for name, path in room.volumes.items() if name not in of_host]  # those keep their labels
+                shown += self._folders.mounted_files(sandbox.replica_id).values()
                 shown += [each for each in room.mounts.values() if each.is_relative_to(self._folders.volumes)]
                 shown += [*room.image_volumes.values(), *([shared.shm] if shared else [])]
                 await asyncio.to_thread(host.set_selinux_label, shown, label)
@@ -551,6 +562,18 @@ class ContainerdRuntime:
             users=self._sandboxes.users(sandbox.replica_id),
         )
         return replace(room, volumes={**room.volumes, **paths})
+
+    async def _host_paths(self, sandbox: Sandbox, container: Container) -> dict[str, Path]:
+        if not any(volume.host_path for volume in sandbox.spec.volumes):
+            return {}
+        return await asyncio.to_thread(host_paths.pin, sandbox, container, self._host_access, self._sub_paths)
+
+    async def _with_devices(self, plan: Plan, container: Container) -> Plan:
+        cdi_dirs = [Path(directory) for directory in self._config.cdi_dirs]
+        edited = await asyncio.to_thread(
+            with_devices, plan.spec, container.devices, access=self._host_access, cdi_dirs=cdi_dirs
+        )
+        return replace(plan, spec=edited)
 
     def _with_secrets(self, plan: Plan, replica_id: str, resolved: environment.Resolved) -> tuple[Plan, Process]:
         """The plan with a program that adds the secrets to the environment, and the process that comes of it."""

@@ -15,23 +15,21 @@ from cloudless.agent.runtime.containerd.idmap import Users
 from cloudless.agent.runtime.containerd.seccomp import Profile
 from cloudless.agent.runtime.containerd.shared_namespaces import SHM_BYTES_DEFAULT, Shared
 from cloudless.agent.runtime.containerd.users import User
+from cloudless.agent.runtime.parent_cgroup import PIDS_WITHOUT_PARENT, Bounds
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.core import security_rules
 from cloudless.core.file_rules import is_file_volume
 from cloudless.core.security_rules import USERS_OF_A_NAMESPACE, sysctl_namespace
-from cloudless.core.spec import Container, ResourceAmounts, Resources, SecurityContext, SELinuxOptions
+from cloudless.core.spec import Container, ResourceAmounts, Resources, SecurityContext, SELinuxOptions, Ulimit
 from cloudless.core.volume_rules import mount_target, volume_mount_problem
 from cloudless.errors import FailedPrecondition, InvalidArgument
 
 DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-# of a container that states none: enough for any server, not enough for a fork bomb to hurt the node
-DEFAULT_PIDS = 4096
 # the name is ours so that no other program's profile is used by chance
 APP_ARMOR_PROFILE = "cloudless-default"
 SELINUX_FILE_TYPE = "cloudless_file_t"
 CONTROLLERS = frozenset({"cpu", "memory", "pids"})  # the cgroup controllers that enforce limits
-# The highest: under memory pressure the kernel kills workloads before the owner's programs and the agent.
-OOM_SCORE_ADJ = 1000
+_RLIM_INFINITY = 2**64 - 1
 _SHM = "/dev/shm"  # noqa: S108
 _CATEGORIES = 1024
 _PERIOD_US = 100_000
@@ -71,6 +69,7 @@ class Host:
     cgroup_prefix: str = "cloudless"
     controllers: frozenset[str] = CONTROLLERS  # those that the kernel has enabled
     init_program: str = ""  # the path of a static init; empty: none is installed
+    bounds: Bounds = field(default_factory=Bounds)  # of all containers together, at this start
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,6 +105,11 @@ def build(
     capabilities = security.effective_capabilities(context.capabilities, host=host.capabilities, privileged=privileged)
     process = _process(container, image_config, user, capabilities, surroundings)
     process["noNewPrivileges"] = not privileged
+    process["oomScoreAdj"] = host.bounds.oom_score_adj(container.resources.limits.memory_bytes)
+    if container.tty:
+        process["terminal"] = True
+    if container.ulimits:
+        process["rlimits"] = [_rlimit(limit) for limit in container.ulimits]
     mounts = _mounts(sandbox, container, surroundings, privileged=privileged, host_ipc=bool(context.host_ipc))
     if container.init and not context.host_pid:  # there, the host's init reaps orphans
         mounts.append(_init_mount(host))
@@ -122,6 +126,7 @@ def build(
             swap_accounting=host.swap_accounting,
             privileged=privileged,
             controllers=host.controllers,
+            default_pids=host.bounds.pids_of_unlimited,
         ),
         "rootfsPropagation": "rprivate",
     }
@@ -152,6 +157,11 @@ def build(
     }
 
 
+def _rlimit(limit: Ulimit) -> dict[str, Any]:
+    soft, hard = (_RLIM_INFINITY if amount < 0 else amount for amount in (limit.soft, limit.hard))
+    return {"type": f"RLIMIT_{limit.name.upper()}", "soft": soft, "hard": hard}
+
+
 def _init_mount(host: Host) -> dict[str, Any]:
     if not host.init_program:
         raise FailedPrecondition(
@@ -176,7 +186,12 @@ def cgroup_path(prefix: str, container_id: str) -> str:
 
 
 def resources(
-    wanted: Resources, *, swap_accounting: bool, privileged: bool = False, controllers: frozenset[str] = CONTROLLERS
+    wanted: Resources,
+    *,
+    swap_accounting: bool,
+    privileged: bool = False,
+    controllers: frozenset[str] = CONTROLLERS,
+    default_pids: int = PIDS_WITHOUT_PARENT,
 ) -> dict[str, Any]:
     """Requests become CPU shares, limits become quota, memory and pids. A limit whose controller is not among
     `controllers` is left out, because runc would refuse to start the container."""
@@ -187,7 +202,7 @@ def resources(
         cpu |= {"period": period, "quota": max(_QUOTA_US_MIN, limit * period // 1000)}
     limits: dict[str, Any] = {
         "cpu": cpu,
-        "pids": {"limit": wanted.limits.pids or DEFAULT_PIDS},
+        "pids": {"limit": wanted.limits.pids or default_pids},
         "devices": [{"allow": privileged, "access": "rwm"}],
     }
     if memory := wanted.limits.memory_bytes:
@@ -229,6 +244,8 @@ def _process(
     env = dict(entry.partition("=")[::2] for entry in _strings(image_config, "Env"))
     env.setdefault("PATH", DEFAULT_PATH)
     env.setdefault("HOME", user.home)
+    if container.tty:
+        env.setdefault("TERM", "xterm")
     env.setdefault("HOSTNAME", surroundings.hostname)
     env |= surroundings.environment
     env |= variables.values_of(container, {**variables.NO_PROXY, **surroundings.environment})
@@ -250,7 +267,6 @@ def _process(
         "args": _arguments(container, image_config),
         "env": [f"{name}={value}" for name, value in env.items()],
         "cwd": cwd,
-        "oomScoreAdj": OOM_SCORE_ADJ,
         # with the primary group, so that a set-group-id program cannot shed it (CVE-2022-36109)
         "user": {"uid": user.uid, "gid": user.gid, "additionalGids": [user.gid, *user.groups]},
         "capabilities": {
@@ -415,7 +431,8 @@ def _mounts(
             raise InvalidArgument(f"the mount path {wanted.mount_path!r} {why}", reason="BadMountPath")
         source = surroundings.mounts.get(target) or surroundings.volumes[wanted.name]
         mode = "ro" if wanted.read_only or wanted.name in given else "rw"
-        mounts.append(mount(target, "bind", "bind", "rprivate", "nosuid", "nodev", mode, source=str(source)))
+        devices = "dev" if privileged and wanted.name in of_host else "nodev"
+        mounts.append(mount(target, "bind", "bind", "rprivate", "nosuid", devices, mode, source=str(source)))
     mounts += [
         mount(target, "bind", "rbind", "rprivate", "nosuid", "nodev", "noexec", "ro", source=str(source))
         for target, source in surroundings.files.items()

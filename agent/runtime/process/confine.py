@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cloudless.agent.runtime import ids, variables
+from cloudless.agent.runtime.parent_cgroup import OOM_SCORE_ADJ_MAX, PIDS_WITHOUT_PARENT
 from cloudless.agent.runtime.process import landlock, seccomp
 from cloudless.agent.runtime.process.cgroups import Cgroups
 from cloudless.agent.runtime.process.findings import Finding
@@ -195,8 +196,9 @@ def _rlimits(container: Container, abilities: Abilities, uid: int) -> list[str]:
     if limits.memory_bytes and "memory" in abilities.cgroups.missing:
         # Twice: what grows past the limit slowly is killed and reported; this stops what grows at once.
         found.append(f"{resource.RLIMIT_DATA}:{2 * limits.memory_bytes}")
-    if limits.pids and "pids" in abilities.cgroups.missing:
-        found.append(f"{resource.RLIMIT_NPROC}:{tasks_of_user(uid) + limits.pids}")
+    pids = limits.pids or (PIDS_WITHOUT_PARENT if container.resources.unlimited else 0)
+    if pids and "pids" in abilities.cgroups.missing:
+        found.append(f"{resource.RLIMIT_NPROC}:{tasks_of_user(uid) + pids}")
     return found
 
 
@@ -237,6 +239,8 @@ def record(
         "rlimit": _rlimits(container, abilities, uid),
         "memory_bytes": container.resources.limits.memory_bytes,
     }
+    if container.resources.unlimited and not container.resources.limits.memory_bytes:
+        fields["oom_score_adj"] = OOM_SCORE_ADJ_MAX
     if container.working_dir:
         fields["working_dir"] = container.working_dir
     if "cpu" in abilities.cgroups.missing:
