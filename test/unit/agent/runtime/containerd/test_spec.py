@@ -499,7 +499,7 @@ def test_memory_limits_swap_where_that_can_be_counted():
     assert spec.resources(wanted, swap_accounting=True)["memory"] == {"limit": 1000, "swap": 1000}
     assert spec.resources(wanted, swap_accounting=False)["memory"] == {"limit": 1000}
     assert spec.resources(wanted, swap_accounting=False)["pids"] == {"limit": 7}
-    assert spec.resources(Resources(), swap_accounting=False)["pids"] == {"limit": spec.DEFAULT_PIDS}
+    assert spec.resources(Resources(), swap_accounting=False)["pids"] == {"limit": 4096}
 
 
 @pytest.mark.parametrize("absent", sorted(spec.CONTROLLERS))
