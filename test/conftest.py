@@ -21,6 +21,7 @@ SLOW = {
     "integration/test_agent_adoption.py",
     "integration/test_bounded_input.py",
     "integration/test_compose.py",
+    "integration/test_configuration.py",
     "integration/test_container_environment.py",
     "integration/test_containerd_isolation.py",
     "integration/test_containerd_probes.py",

@@ -367,7 +367,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
     spec.FieldReference: {
         "field_path": (
             "metadata.name, metadata.namespace, metadata.uid, metadata.labels['KEY'], metadata.annotations['KEY'], "
-            "spec.nodeName, status.podIP or status.hostIP."
+            "spec.nodeName, status.podIP, status.podIPs, status.hostIP or status.hostIPs."
         ),
     },
     spec.ResourceFieldReference: {

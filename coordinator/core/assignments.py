@@ -14,7 +14,7 @@ from cloudless.coordinator.core.volumes.inventory import nodes_holding
 from cloudless.coordinator.core.workloads.runs import is_result
 from cloudless.core.label_matching import replica_labels
 from cloudless.core.model import Assignment, Replica, SignatureDemand
-from cloudless.core.ordinals import replica_name
+from cloudless.core.ordinals import ordinal_labels, replica_name
 from cloudless.core.policy import Policy
 from cloudless.core.references import reads_labels, secret_names
 from cloudless.core.replacing import replace
@@ -61,7 +61,8 @@ def _labels(state: State, replica: Replica, spec: WorkloadSpec) -> Mapping[str, 
     if not reads_labels(spec):
         return {}
     record = state.workloads.get((replica.namespace, replica.workload))
-    return spec.replica_labels if record is None else replica_labels(record.metadata, spec)
+    labels = spec.replica_labels if record is None else replica_labels(record.metadata, spec)
+    return {**labels, **ordinal_labels(replica)}
 
 
 def _signatures(state: State, replica: Replica, spec: WorkloadSpec) -> tuple[SignatureDemand, ...]:

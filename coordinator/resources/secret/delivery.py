@@ -80,7 +80,7 @@ class Delivery:
         if record is None:
             GIVEN.labels("missing").inc()
             raise NotFound(
-                f"secret {namespace}/{name}, which is a volume, does not exist",
+                f"secret {namespace}/{name} does not exist",
                 reason="SecretMissing",
                 remedy=f"cloudlessctl secret create generic {name} -n {namespace}",
             )
