@@ -178,6 +178,10 @@ def test_files_have_their_modes_and_follow_changes_without_a_restart(fabric, tmp
     expected = ["app.conf", "new", "new", "here", "old", "kept", 'color="blue"']
     fabric.wait_for(lambda: sh(fabric, one, script) == expected, what="the new files", timeout_s=60, poll_s=0.3)
     assert not replica(fabric, "files")["status"].get("restarts")
+    described = fabric.ctl("describe", "workload", "files").stdout
+    assert "/etc/hosts from files/app.conf" in described
+    assert "config map files, secret key, downward API" in described
+    assert re.search(r"app.conf +4 bytes +new\\n", fabric.ctl("configmap", "describe", "files").stdout)
     fabric.ctl("delete", "workload", "files")
 
 

@@ -15,6 +15,7 @@ from cloudless.ctl.resources.replica.calls import list_replicas
 from cloudless.ctl.resources.replica.describe import sources
 from cloudless.ctl.resources.replica.placement import placement
 from cloudless.ctl.resources.replica.status import away, replica_status, restarts
+from cloudless.ctl.resources.workload import configuration
 from cloudless.ctl.resources.workload import status as verdicts
 
 REPLICA_EVENTS_READ: Final = 1000  # of a namespace, to find those of one workload's replicas
@@ -91,6 +92,7 @@ def workload_itself(item: Any, now_ms: int) -> Iterator[str]:
     yield from _rollout(item, now_ms)
     yield from _runs(item, now_ms)
     yield from block("Containers", _templates(spec.containers))
+    yield from configuration.volumes(spec)
 
 
 def _dependency(each: Any) -> str:
@@ -179,8 +181,7 @@ def _templates(containers: Sequence[Any]) -> Iterator[str]:
         for kind in ("startup", "liveness", "readiness"):
             if container.HasField(f"{kind}_probe"):
                 yield pair(kind, probe(getattr(container, f"{kind}_probe")), 2)
-        if container.env:
-            yield pair("env", ", ".join(f"{variable.name}={variable.value}" for variable in container.env), 2)
+        yield from configuration.container_configuration(container)
 
 
 def probe(message: Any) -> str:
