@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Final
 
-A, PTR, AAAA, SRV, OPT, SOA, ANY = 1, 12, 28, 33, 41, 6, 255
+A, CNAME, PTR, AAAA, SRV, OPT, SOA, ANY = 1, 5, 12, 28, 33, 41, 6, 255
 IN: Final = 1
 NO_ERROR, FORMAT_ERROR, SERVER_FAILURE, NO_SUCH_NAME, NOT_IMPLEMENTED, REFUSED = range(6)
 
@@ -124,6 +124,16 @@ def srv(port: int, target: Iterable[str], *, ttl_s: int) -> Record:
 
 def ptr(target: Iterable[str], *, ttl_s: int) -> Record:
     return Record(PTR, name(target), ttl_s)
+
+
+def cname(target: Iterable[str], *, ttl_s: int, owner: tuple[str, ...] | None = None) -> Record:
+    return Record(CNAME, name(target), ttl_s, owner)
+
+
+def question(labels: Iterable[str], kind: int) -> bytes:
+    """A recursive query with EDNS, and the id 0."""
+    header = _HEADER.pack(0, _RECURSION_WANTED, 1, 0, 0, 1)
+    return header + name(labels) + struct.pack("!HH", kind, IN) + b"\0" + _FIXED.pack(OPT, _UDP_MAX, 0, 0)
 
 
 def soa(zone: tuple[str, ...], *, ttl_s: int) -> Record:

@@ -9,15 +9,13 @@ from __future__ import annotations
 import zlib
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Final
 
 from cloudless.agent.core.backends import targets_of
 from cloudless.agent.core.locality import Distance
-from cloudless.core.service import DOMAIN, EVERYBODY, CatalogueService, SessionAffinity
+from cloudless.agent.core.service_names import Directory, Found, zone_of
+from cloudless.core.service import EVERYBODY, CatalogueService, SessionAffinity
 from cloudless.core.spec import Protocol
 from cloudless.errors import FailedPrecondition, NotFound, PermissionDenied
-
-_ZONE: Final = f".{DOMAIN}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,9 +56,10 @@ class Reach:
         """The ways to `host` for a replica of `namespace`; None: it is no name of this fabric. Raises NotFound
         (`ServiceMissing`, `PortMissing`), PermissionDenied (`NamespaceKeptOut`) and FailedPrecondition (`NobodyReady`).
         """
-        service, replica_id = self._named(namespace, host.lower().rstrip("."))
-        if service is None:
+        found, _ = self._named(namespace, host.lower().rstrip("."))
+        if found is None:
             return None
+        service = next((each for each in found.services if each.endpoints), found.services[0])
         own = service.namespace == namespace
         if not own and EVERYBODY not in service.allow_from and namespace not in service.allow_from:
             raise PermissionDenied(
@@ -68,14 +67,12 @@ class Reach:
                 reason="NamespaceKeptOut",
                 remedy=f"add `allowFrom: [{namespace}]` to the service",
             )
-        if service.virtual_ip and not replica_id:
-            targets = self._balanced(service, port)
+        if service.virtual_ip and not found.replicas:
+            targets = self._balanced(service, port, own=own)
         else:
             # The replicas themselves: any port of those of one's own namespace, of others what the service names.
             targets = tuple(
-                (each.address, port)
-                for each in service.endpoints
-                if replica_id in ("", each.replica_id) and (own or service.shows(each, port))
+                (each.address, port) for each in found.replicas or service.endpoints if own or service.shows(each, port)
             )
         if not targets:
             raise FailedPrecondition(
@@ -87,10 +84,18 @@ class Reach:
         turns = tuple(Way(address, target, *ids[address]) for address, target in targets)
         return Ways(service.key, turns, service.session_affinity is SessionAffinity.CLIENT_IP)
 
-    def _balanced(self, service: CatalogueService, port: int) -> tuple[tuple[str, int], ...]:
+    def outside(self, namespace: str, host: str) -> str:
+        """The name to look up for a host that `find` does not know: itself, or the external name that it stands for."""
+        plain = host.lower().rstrip(".")
+        name = self._named(namespace, plain)[1]
+        return host if name == plain else name
+
+    def _balanced(self, service: CatalogueService, port: int, *, own: bool) -> tuple[tuple[str, int], ...]:
         for at, each in enumerate(service.ports):
-            if each.port == port and (each.protocol or Protocol.TCP) is Protocol.TCP:
+            if each.port == port and not each.node_only and (each.protocol or Protocol.TCP) is Protocol.TCP:
                 return targets_of(service, at, self._distance)
+        if service.all_ports and own:
+            return tuple((address, port) for address, _ in targets_of(service, None, self._distance))
         known = ", ".join(str(p.port) for p in service.ports if (p.protocol or Protocol.TCP) is Protocol.TCP)
         raise NotFound(
             f"service {service.namespace}/{service.name} has no TCP port {port}",
@@ -98,18 +103,23 @@ class Reach:
             remedy=f"it has {known}" if known else "",
         )
 
-    def _named(self, namespace: str, host: str) -> tuple[CatalogueService | None, str]:
-        """The service that a name or virtual IP means, and which of its replicas; empty: any."""
-        if not host.endswith(_ZONE):
-            labels = host.split(".")
-            key = (labels[1], labels[0]) if len(labels) == 2 else (namespace, host)
-            found = self._services.get(key)
-            return found or next((each for each in self._services.values() if each.virtual_ip == host), None), ""
-        *replica, name, home = ["", *host.removesuffix(_ZONE).split(".")][-4:]
-        replica_id = ".".join(filter(None, replica))
-        found = self._services.get((home, name))
-        if found is None or replica_id not in ("", *(each.replica_id for each in found.endpoints)):
+    def _named(self, namespace: str, host: str) -> tuple[Found | None, str]:
+        """What a name or virtual IP stands for, past all external names; None: a host outside, with its name."""
+        labels, directory = tuple(host.split(".")), Directory(self._services)
+        found = directory.find(labels, namespace)
+        if found is None and len(labels) == 2:
+            found = directory.qualified(labels, namespace)
+        if found is None and (owner := next((s for s in self._services.values() if s.virtual_ip == host), None)):
+            found = Found((owner,))
+        if found is not None:
+            try:
+                chain, found = directory.follow(found)
+            except ValueError as error:
+                raise NotFound(f"cannot resolve {host}: {error}", reason="ServiceMissing") from None
+            labels = chain[-1] if chain else labels
+        if (zone := zone_of(labels)) and (found is None or found.port is not None):
+            home = (namespace, *labels[: -len(zone)])[-1]
             raise NotFound(
                 f"no service matches {host}", reason="ServiceMissing", remedy=f"cloudlessctl -n {home} get services"
             )
-        return found, replica_id
+        return found, ".".join(labels)

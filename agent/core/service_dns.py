@@ -5,25 +5,59 @@ web-x7k2p.web.shop.svc.cloudless       one ready replica
 _http._tcp.web.shop.svc.cloudless      SRV: port and name of the service; for a headless service, of each replica
 1.0.192.10.in-addr.arpa                PTR: the service of a virtual IP
 
-Names have IPv4 addresses, and IPv6 addresses if the service specifies them. External endpoints have only IPv4.
+`service_names` has the other forms of these names. Names have IPv4 addresses, and IPv6 addresses if the service specifies them.
+External endpoints have only IPv4.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 from typing import Final
 
 from cloudless.agent.core import dns
+from cloudless.agent.core.service_names import KUBERNETES_ZONE, ZONE, Directory, Found, Labels, zone_of
 from cloudless.core.overlay.embedded import Embedding
-from cloudless.core.service import DOMAIN, IPV4, IPV6, CatalogueService, ServiceEndpoint
+from cloudless.core.service import IPV4, IPV6, CatalogueService, ServiceEndpoint
 from cloudless.core.spec import Protocol
 
 TTL_S: Final = 5
-_ZONE: Final = tuple(DOMAIN.split("."))
+_KUBE_DNS: Final = ("kube-dns", "kube-system")  # the name of the resolver in configurations for Kubernetes
 _REVERSE: Final = ("in-addr", "arpa")
 _REVERSE_IPV6: Final = ("ip6", "arpa")
-_NEGATIVE: Final = (dns.soa(_ZONE, ttl_s=TTL_S),)
+_NEGATIVE: Final = (dns.soa(ZONE, ttl_s=TTL_S),)
+
+
+@dataclass(frozen=True, slots=True)
+class Client:
+    """`namespace` is empty for the node itself. `server` is the address that the query came to."""
+
+    namespace: str = ""
+    server: str = ""
+
+
+_NOBODY: Final = Client()
+
+
+@dataclass(frozen=True, slots=True)
+class Referral:
+    """An answer whose CNAME `records` end at `target`, a name that only the upstream servers know."""
+
+    query: dns.Query
+    records: tuple[dns.Record, ...]
+    target: Labels
+
+    def completed(self, upstream: bytes, *, bytes_max: int) -> bytes:
+        """With the addresses in an answer for `target`."""
+        make = dns.a if self.query.type == dns.A else dns.aaaa
+        try:
+            found = sorted(each for each in dns.read_addresses(upstream)[1] if (":" in each) == (make is dns.aaaa))
+            code = dns.read_foreign(upstream).code
+        except ValueError:
+            found, code = [], dns.SERVER_FAILURE
+        records = [*self.records, *(make(each, ttl_s=TTL_S, owner=self.target) for each in found)]
+        return dns.answer(self.query, records, code=code, authoritative=False, bytes_max=bytes_max)
 
 
 class Names:
@@ -33,6 +67,7 @@ class Names:
         """`ipv6`: None where this node has none. Nothing is known before the first `renew`: who asks is told to ask
         again."""
         self._services = services
+        self._directory = Directory(services)
         self._ipv6 = ipv6
         self._by_address: dict[str, tuple[str, str]] = {}
         self._network: IPv4Network | None = None
@@ -41,38 +76,56 @@ class Names:
     def renew(self, network: IPv4Network | None, is_inside: Callable[[str], bool] = lambda _: True) -> None:
         """The services have changed; `network` is that of virtual IPs, None as long as no coordinator has said it.
         `is_inside`: whether an address is of the fabric."""
+        self._directory = Directory(self._services)
         self._network = network
         self._is_inside = is_inside
         self._by_address = {each.virtual_ip: key for key, each in self._services.items() if each.virtual_ip}
 
-    def answer(self, query: dns.Query, *, bytes_max: int) -> bytes | None:
+    def answer(self, query: dns.Query, *, bytes_max: int, client: Client = _NOBODY) -> bytes | Referral | None:
         """The answer; None: the name is not of this fabric."""
         labels = query.labels
-        if labels[-2:] == _ZONE:
-            return self._of_zone(query, labels[:-2], bytes_max)
         if labels[-2:] == _REVERSE and len(labels) == 6:
             return self._reverse(query, labels[:4], bytes_max)
         if labels[-2:] == _REVERSE_IPV6 and len(labels) == 34 and (digits := self._carried(labels[:32])):
             return self._reverse(query, digits, bytes_max)
-        return None
-
-    def _of_zone(self, query: dns.Query, labels: tuple[str, ...], bytes_max: int) -> bytes:
-        if self._network is None:
+        zone = zone_of(labels)
+        if zone and self._network is None:
             return dns.answer(query, code=dns.SERVER_FAILURE, bytes_max=bytes_max)
-        service = self._services.get((labels[-1], labels[-2])) if len(labels) >= 2 else None
-        if service is None:
-            return self._nothing(query, bytes_max, exists=not labels)
-        if len(labels) == 2:
-            addresses = [service.virtual_ip] if service.virtual_ip else _rotated(service.endpoints, query.id)
-            return self._addresses(query, self._records(service, addresses, query.type), bytes_max)
-        if len(labels) == 3:
-            found = [each.address for each in service.endpoints if each.replica_id == labels[0]]
-            if not found:
-                return self._nothing(query, bytes_max)
-            return self._addresses(query, self._records(service, found, query.type), bytes_max)
-        if len(labels) == 4 and labels[0].startswith("_") and labels[1] in ("_tcp", "_udp"):
-            return self._ports(query, service, labels[0][1:], Protocol(labels[1][1:].upper()), bytes_max)
-        return self._nothing(query, bytes_max)
+        if (found := self._directory.find(labels, client.namespace)) is not None:
+            return self._of(query, found, bytes_max)
+        if not zone:
+            return None
+        if labels[: -len(zone)] == _KUBE_DNS and client.server:
+            records = [dns.a(client.server, ttl_s=TTL_S)] if query.type in (dns.A, dns.ANY) else []
+            return self._addresses(query, records, bytes_max)
+        return self._nothing(query, bytes_max, exists=labels == zone)
+
+    def unqualified(self, query: dns.Query, *, bytes_max: int, client: Client) -> bytes | None:
+        """The answer for NAME.NAMESPACE of another namespace, once the world has none. It serves clients that skip the
+        search list: nginx always, and musl for a name with two dots."""
+        found = self._directory.qualified(query.labels, client.namespace)
+        answer = None if found is None else self._of(query, found, bytes_max)
+        return answer if isinstance(answer, bytes) else None
+
+    def _of(self, query: dns.Query, found: Found, bytes_max: int) -> bytes | Referral:
+        if found.port is not None or (query.type == dns.SRV and not found.external_name and not found.replicas):
+            return self._ports(query, found.services[0], found.port, bytes_max)
+        try:
+            chain, last = self._directory.follow(found)
+        except ValueError:
+            return dns.answer(query, code=dns.SERVER_FAILURE, bytes_max=bytes_max)
+        owners = (None, *chain)
+        records = [dns.cname(target, ttl_s=TTL_S, owner=owner) for owner, target in zip(owners, chain, strict=False)]
+        if last is None and zone_of(chain[-1]):
+            return dns.answer(query, records, code=dns.NO_SUCH_NAME, authority=_NEGATIVE, bytes_max=bytes_max)
+        if last is None and query.type in (dns.A, dns.AAAA):
+            return Referral(query, tuple(records), chain[-1])
+        for service in last.services if last is not None else ():
+            chosen = last.replicas if last is not None else ()
+            own = [service.virtual_ip] if service.virtual_ip and not chosen else None
+            addresses = own or _rotated(chosen or service.endpoints, query.id)
+            records += self._records(service, addresses, query.type, owners[-1])
+        return self._addresses(query, records, bytes_max)
 
     def _records(
         self, service: CatalogueService, addresses: Iterable[str], kind: int, owner: tuple[str, ...] | None = None
@@ -90,23 +143,35 @@ class Names:
         return dns.answer(query, records, authority=() if records else _NEGATIVE, bytes_max=bytes_max)
 
     def _ports(
-        self, query: dns.Query, service: CatalogueService, name: str, protocol: Protocol, bytes_max: int
+        self, query: dns.Query, service: CatalogueService, port: tuple[str, Protocol] | None, bytes_max: int
     ) -> bytes:
-        at = next((at for at, p in enumerate(service.ports) if p.name == name and p.protocol is protocol), None)
-        if at is None:
+        """SRV records of one port. Without `port` they cover all, as in CoreDNS: peers use that to find each other."""
+        listed = [at for at, each in enumerate(service.ports) if not each.node_only]
+        places = [at for at in listed if port in (None, (service.ports[at].name, service.ports[at].protocol))]
+        if port is not None and not places:
             return self._nothing(query, bytes_max)
-        own = (service.name, service.namespace, *_ZONE)
+        zone = KUBERNETES_ZONE if zone_of(query.labels) == KUBERNETES_ZONE else ZONE
+        targets: list[tuple[Labels, str, list[int]]] = []
+        if service.virtual_ip:
+            numbers = [service.ports[at].port for at in places]
+            targets.append(((service.name, service.namespace, *zone), service.virtual_ip, numbers))
+        for each in () if service.virtual_ip else service.endpoints:
+            if host := each.hostname or each.replica_id:
+                # A replica with a host name is called what its own `hostname -f` prints.
+                name = (
+                    *host.split("."),
+                    service.name,
+                    service.namespace,
+                    *(KUBERNETES_ZONE if each.hostname else zone),
+                )
+                targets.append(
+                    (name, each.address, [each.ports[at] for at in places if each.ports[at]] if places else [0])
+                )
         records: list[dns.Record] = []
         beside: list[dns.Record] = []
-        if query.type in (dns.SRV, dns.ANY):
-            if service.virtual_ip:
-                records = [dns.srv(service.ports[at].port, own, ttl_s=TTL_S)]
-                beside = self._records(service, [service.virtual_ip], dns.ANY, own)
-            for each in () if service.virtual_ip else service.endpoints:
-                if each.ports[at]:
-                    target = (each.replica_id, *own)
-                    records.append(dns.srv(each.ports[at], target, ttl_s=TTL_S))
-                    beside += self._records(service, [each.address], dns.ANY, target)
+        for name, address, numbers in targets if query.type in (dns.SRV, dns.ANY) else ():
+            records += [dns.srv(number, name, ttl_s=TTL_S) for number in dict.fromkeys(numbers)]
+            beside += self._records(service, [address] if numbers else [], dns.ANY, name)
         authority = () if records else _NEGATIVE
         return dns.answer(query, records, authority=authority, additional=beside, bytes_max=bytes_max)
 
@@ -123,7 +188,7 @@ class Names:
         address = ".".join(reversed(digits))
         key = self._by_address.get(address)
         if key is not None:
-            target = (key[1], key[0], *_ZONE)
+            target = (key[1], key[0], *ZONE)
             records = [dns.ptr(target, ttl_s=TTL_S)] if query.type in (dns.PTR, dns.ANY) else []
             return dns.answer(query, records, authority=() if records else _NEGATIVE, bytes_max=bytes_max)
         try:

@@ -37,7 +37,7 @@ from cloudless.agent.network import (
     shaping,
 )
 from cloudless.agent.network.families import families
-from cloudless.agent.network.isolation import Isolation, Resident
+from cloudless.agent.network.isolation import Isolation, NameServers, Resident
 from cloudless.agent.network.netlink import Netlink
 from cloudless.agent.network.porttable import PortTable
 from cloudless.agent.network.subnets import Subnets
@@ -132,10 +132,11 @@ class ReplicaNetworks:
         *,
         owners: Mapping[str, str] | None = None,
         egress: Mapping[str, Egress | None] | None = None,
+        nameservers: Mapping[str, tuple[str, ...]] | None = None,
     ) -> None:
         """Makes the bridge and the table, takes over the networks of `known` replicas and removes all others of
-        this agent; all of them serve their host ports until `set_serving`. `owners` and `egress`: as in `ensure`, by
-        replica. Repeatable. Raises FailedPrecondition(reason="NetworkUnavailable")."""
+        this agent; all of them serve their host ports until `set_serving`. `owners`, `egress` and `nameservers`: as in
+        `ensure`, by replica. Repeatable. Raises FailedPrecondition(reason="NetworkUnavailable")."""
         self._book.restore({replica: address for replica, (address, _) in known.items()})
         ADDRESSES_USED.set(len(self._book))
         self._ports.close()
@@ -145,7 +146,13 @@ class ReplicaNetworks:
             self._ports.claim(replica, ports.forwards(address, bindings), owner=owner, adopted=True)
         self.isolation.restore(
             {
-                replica: self._resident(replica, address, (owners or {}).get(replica, ""), (egress or {}).get(replica))
+                replica: self._resident(
+                    replica,
+                    address,
+                    (owners or {}).get(replica, ""),
+                    (egress or {}).get(replica),
+                    (nameservers or {}).get(replica, ()),
+                )
                 for replica, (address, _) in known.items()
             }
         )
@@ -179,13 +186,14 @@ class ReplicaNetworks:
         egress_bps: int = 0,
         egress: Egress | None = None,
         users: Path | None = None,
+        nameservers: tuple[str, ...] = (),
     ) -> IPv4Address:
         """The replica's network, with its host ports, which replicas of the same `owner` share ("": not at all). An
         owner is NAMESPACE/WORKLOAD, and replicas of other namespaces are kept out from the start.
         `egress_bps`: how many bits a second the replica may send; 0: no limit. `egress`: to whom outside of the fabric;
         None: to all. `users`: the file of the user namespace that the network belongs to; None: the agent's own.
-        Repeatable; repairs what a reboot took away. Raises
-        FailedPrecondition(reason="HostPortInUse"), ResourceExhausted(reason="NoAddress")."""
+        `nameservers` replace the node's for names outside the fabric. Repeatable; repairs what a reboot took away.
+        Raises FailedPrecondition(reason="HostPortInUse"), ResourceExhausted(reason="NoAddress")."""
         address = self.reserve(replica_id)
         wanted = ports.forwards(address, bindings)
         self._ports.claim(replica_id, wanted, owner=owner)
@@ -197,7 +205,7 @@ class ReplicaNetworks:
                 f"cannot create the network of {replica_id}: {error.strerror}", reason="NetworkUnavailable"
             ) from None
         await self._table.write(changed=bool(wanted))
-        self.isolation.put(replica_id, self._resident(replica_id, address, owner, egress))
+        self.isolation.put(replica_id, self._resident(replica_id, address, owner, egress, nameservers))
         await self.isolation.write()
         SETUP_SECONDS.observe(time.monotonic() - began)
         return address
@@ -453,8 +461,11 @@ class ReplicaNetworks:
         """Of the device that limits what the replica sends, where there is one."""
         return "ce" + self._link_name(replica_id)[2:]
 
-    def _resident(self, replica_id: str, address: IPv4Address, owner: str, egress: Egress | None) -> Resident:
-        return Resident(self._link_name(replica_id), address, owner.partition("/")[0], egress)
+    def _resident(
+        self, replica_id: str, address: IPv4Address, owner: str, egress: Egress | None, nameservers: tuple[str, ...]
+    ) -> Resident:
+        servers = NameServers(nameservers, self.namespace_path(replica_id)) if nameservers else None
+        return Resident(self._link_name(replica_id), address, owner.partition("/")[0], egress, servers)
 
     def _link_name(self, replica_id: str) -> str:
         return "cl" + _digest(f"{self.bridge}/{self._directory}/{replica_id}").hex()[:12]

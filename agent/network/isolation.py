@@ -22,6 +22,7 @@ from collections import defaultdict
 from collections.abc import Container, Coroutine, Iterable, Mapping
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Network
+from pathlib import Path
 from typing import Any
 
 import structlog
@@ -43,6 +44,14 @@ log = structlog.get_logger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
+class NameServers:
+    """A replica's own upstream DNS servers, and the file of its network namespace."""
+
+    addresses: tuple[str, ...]
+    namespace: Path
+
+
+@dataclass(frozen=True, slots=True)
 class Resident:
     """A replica of this node, and the name of its link on the bridge."""
 
@@ -50,6 +59,7 @@ class Resident:
     address: IPv4Address
     namespace: str
     egress: Egress | None = None  # None: anywhere
+    nameservers: NameServers | None = None  # None: the node's
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,6 +195,7 @@ class Isolation:
         self.families = families(ipv6)
         self._ipv6 = ipv6
         self._residents: dict[str, Resident] = {}  # by replica
+        self._by_address: dict[str, Resident] = {}
         self._beyond = Elsewhere()
         self._by_name: dict[str, Egress] = {}  # of those that may connect to names, by address
         self._named = NamedAddresses(time.monotonic)
@@ -194,21 +205,25 @@ class Isolation:
 
     def restore(self, residents: Mapping[str, Resident]) -> None:
         """These are all the replicas there are, and the kernel may have anything."""
-        self._residents, self._by_name = {}, {}
+        self._residents, self._by_address, self._by_name = {}, {}, {}
         for replica_id, resident in residents.items():
             self.put(replica_id, resident)
         self._written = None
 
     def put(self, replica_id: str, resident: Resident) -> None:
         self.drop(replica_id)
-        self._residents[replica_id] = resident
+        self._residents[replica_id] = self._by_address[str(resident.address)] = resident
         if resident.egress is not None and egress.hosts([resident.egress]):
             self._by_name[str(resident.address)] = resident.egress
 
     def drop(self, replica_id: str) -> None:
         resident = self._residents.pop(replica_id, None)
         if resident is not None:
+            self._by_address.pop(str(resident.address), None)
             self._by_name.pop(str(resident.address), None)
+
+    def resident_at(self, address: str) -> Resident | None:
+        return self._by_address.get(address)
 
     def held(self) -> Mapping[str, str]:
         """The replicas that are held to an egress, by address."""

@@ -7,10 +7,13 @@ replicas. Service names resolve locally, so they keep working while no coordinat
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import errno
 import socket
 import struct
+import time
 from collections.abc import Callable, Collection, Coroutine
+from functools import partial
 from ipaddress import IPv4Address, IPv4Network
 from typing import Any, Final, TypeAlias
 
@@ -18,8 +21,10 @@ import structlog
 from prometheus_client import Counter
 
 from cloudless.agent.core import dns
-from cloudless.agent.core.service_dns import Names
+from cloudless.agent.core.service_dns import Client, Names, Referral
+from cloudless.agent.core.service_names import zone_of
 from cloudless.agent.network.addresses import gateway
+from cloudless.agent.network.isolation import NameServers, Resident
 from cloudless.agent.network.upstream import Upstream
 from cloudless.errors import FailedPrecondition
 
@@ -29,6 +34,7 @@ _LOCAL, _CACHED = QUESTIONS.labels("catalogue"), QUESTIONS.labels("cache")
 _ASKED, _BAD = QUESTIONS.labels("upstream"), QUESTIONS.labels("refused")
 
 Tell: TypeAlias = Callable[[str, bytes], Coroutine[Any, Any, None] | None]
+_Pending: TypeAlias = Callable[[], Coroutine[Any, Any, bytes]]  # asks the upstream servers, and returns the answer
 
 PORT: Final = 53
 _IP_FREEBIND: Final = 15
@@ -36,18 +42,34 @@ _CONNECTIONS_MAX: Final = 64
 _IDLE_S: Final = 10.0
 _REQUESTS_MAX: Final = 100  # of one connection
 _TASKS_MAX: Final = 1024
+_OWN_UPSTREAMS_MAX: Final = 256
+_FALLBACK_S: Final = 1.0  # a node without a link to its name servers still resolves services in time
+
+
+class _Shadowing(bytes):
+    """An answer of the fabric for a name outside its zones. An alias must not open an egress rule for that name."""
 
 
 class Resolver:
     """Answers on the gateway address of each network that it is told to `listen` for. Event loop only."""
 
-    def __init__(self, names: Names, upstream: Upstream, *, port: int = PORT, tell: Tell = lambda *_: None) -> None:
+    def __init__(
+        self,
+        names: Names,
+        upstream: Upstream,
+        *,
+        port: int = PORT,
+        tell: Tell = lambda *_: None,
+        resident_at: Callable[[str], Resident | None] = lambda _: None,
+    ) -> None:
         """`tell`: a replica at this address is about to hear this answer; what it returns is waited for."""
+        self._resident_at = resident_at
+        self._own_upstreams: dict[NameServers, Upstream] = {}
         self.port = port
         self._tell = tell
         self._names = names
         self._upstream = upstream
-        self._networks: set[IPv4Network] = set()  # that it serves
+        self._networks: dict[IPv4Network, str] = {}  # that it serves, with its address in each
         self._tasks: set[asyncio.Task[None]] = set()
         self._connections = 0
 
@@ -56,7 +78,7 @@ class Resolver:
         return next((str(gateway(network).ip) for network in self._networks if address in network), "")
 
     def is_own(self, address: str) -> bool:
-        return any(address == str(gateway(network).ip) for network in self._networks)
+        return address in self._networks.values()
 
     def listen(self, networks: Collection[IPv4Network]) -> None:
         """Serves these networks, too, from now on: what is asked at once waits in the kernel. Repeatable. Raises
@@ -66,7 +88,7 @@ class Resolver:
             if network not in self._networks:
                 try:
                     self._open(network)
-                    self._networks.add(network)
+                    self._networks[network] = str(gateway(network).ip)
                 except OSError as error:
                     refusal = _cannot_listen(f"{gateway(network).ip}:{self.port}", error)
         if refusal is not None:
@@ -112,9 +134,8 @@ class Resolver:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
-    def answer(self, message: bytes, source: str, network: IPv4Network, *, tcp: bool) -> bytes | dns.Query | None:
-        """The answer to a message that came to this network's server; the question, where others have to be asked; None
-        where nobody is to be answered."""
+    def answer(self, message: bytes, source: str, network: IPv4Network, *, tcp: bool) -> bytes | _Pending | None:
+        """The answer to a message that came to this network's server; None where nobody is to be answered."""
         try:
             # Of others who reach this address there may be many: nobody shall use the node to ask, or to flood.
             if IPv4Address(source) not in network:
@@ -123,34 +144,79 @@ class Resolver:
         except ValueError:
             _BAD.inc()
             return None
-        found = self._names.answer(query, bytes_max=dns.MESSAGE_MAX if tcp else query.udp_bytes)
-        if found is not None:
+        resident = self._resident_at(source)
+        client = Client(resident.namespace if resident is not None else "", self._networks.get(network, ""))
+        bytes_max = dns.MESSAGE_MAX if tcp else query.udp_bytes
+        found = self._names.answer(query, bytes_max=bytes_max, client=client)
+        if isinstance(found, bytes):
             _LOCAL.inc()
-            return found
-        if (found := self._upstream.remembered(message)) is not None:
+            return found if zone_of(query.labels) else _Shadowing(found)
+        upstream = self._upstream_of(resident)
+        if found is not None:
+            return partial(self._complete, found, upstream, source, bytes_max)
+        fallback = self._names.unqualified(query, bytes_max=bytes_max, client=client)
+        if fallback is None and (known := upstream.remembered(message)) is not None:
             _CACHED.inc()
             # It may have come over TCP, for another client.
-            return found if tcp or len(found) <= query.udp_bytes else dns.truncated(query)
+            return known if len(known) <= bytes_max else dns.truncated(query)
         _ASKED.inc()
-        return query
+        return partial(self._ask, upstream, message, query, source, tcp=tcp, fallback=fallback)
+
+    def _upstream_of(self, resident: Resident | None) -> Upstream:
+        """A replica's own servers are asked from its own network, so its isolation and egress rules apply."""
+        servers = resident.nameservers if resident is not None else None
+        if servers is None:
+            return self._upstream
+        if servers not in self._own_upstreams:
+            if len(self._own_upstreams) >= _OWN_UPSTREAMS_MAX:
+                del self._own_upstreams[next(iter(self._own_upstreams))]
+            self._own_upstreams[servers] = Upstream(
+                lambda: [each for each in servers.addresses if not self.is_own(each)],
+                now_s=time.monotonic,
+                namespace=servers.namespace,
+            )
+        return self._own_upstreams[servers]
+
+    async def _ask(
+        self, upstream: Upstream, message: bytes, query: dns.Query, source: str, *, tcp: bool, fallback: bytes | None
+    ) -> bytes:
+        """`fallback` is the answer for a name that the upstream servers do not know."""
+        if fallback is None:
+            return await self._told(source, await upstream.ask(message, query, tcp=tcp))
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_FALLBACK_S):
+                found = await upstream.ask(message, query, tcp=tcp)
+            if dns.read_foreign(found).code == dns.NO_ERROR:
+                return await self._told(source, found)
+        return fallback
+
+    async def _complete(self, referral: Referral, upstream: Upstream, source: str, bytes_max: int) -> bytes:
+        message = dns.question(referral.target, referral.query.type)
+        found = upstream.remembered(message) or await upstream.ask(message, dns.read_query(message), tcp=False)
+        return referral.completed(await self._told(source, found), bytes_max=bytes_max)
+
+    async def _told(self, source: str, found: bytes) -> bytes:
+        if (telling := self._telling(source, found)) is not None:
+            await telling
+        return found
+
+    def _telling(self, source: str, found: bytes) -> Coroutine[Any, Any, None] | None:
+        return None if isinstance(found, _Shadowing) else self._tell(source, found)
 
     def datagram(self, message: bytes, source: str, network: IPv4Network, reply: Callable[[bytes], None]) -> None:
         found = self.answer(message, source, network, tcp=False)
         if isinstance(found, bytes):
-            if (telling := self._tell(source, found)) is None:
+            if (telling := self._telling(source, found)) is None:
                 reply(found)
             elif len(self._tasks) < _TASKS_MAX:
                 self._keep(self._reply_after(telling, found, reply))
             else:
                 telling.close()  # whoever asks so much asks again
         elif found is not None and len(self._tasks) < _TASKS_MAX:
-            self._keep(self._forward(message, found, source, reply))
+            self._keep(self._forward(found, reply))
 
-    async def _forward(self, message: bytes, query: dns.Query, source: str, reply: Callable[[bytes], None]) -> None:
-        found = await self._upstream.ask(message, query, tcp=False)
-        if (telling := self._tell(source, found)) is not None:
-            await telling
-        reply(found)
+    async def _forward(self, pending: _Pending, reply: Callable[[bytes], None]) -> None:
+        reply(await pending())
 
     async def _reply_after(
         self, telling: Coroutine[Any, Any, None], found: bytes, reply: Callable[[bytes], None]
@@ -177,10 +243,7 @@ class Resolver:
                 found = self.answer(message, source, network, tcp=True)
                 if found is None:
                     return
-                if not isinstance(found, bytes):
-                    found = await self._upstream.ask(message, found, tcp=True)
-                if (telling := self._tell(source, found)) is not None:
-                    await telling
+                found = await (self._told(source, found) if isinstance(found, bytes) else found())
                 writer.write(struct.pack("!H", len(found)) + found)
                 async with asyncio.timeout(_IDLE_S):
                     await writer.drain()

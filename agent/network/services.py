@@ -70,7 +70,12 @@ class ServiceNetwork:
         self.seen: dict[tuple[str, str], CatalogueService] = {}  # as this node sees them; always the same object
         self._names = Names(self.seen, ipv6)
         servers = HostServers(lambda address: self.resolver.is_own(address), now_s=time.monotonic)
-        self.resolver = Resolver(self._names, Upstream(servers, now_s=time.monotonic), tell=self.isolation.tell)
+        self.resolver = Resolver(
+            self._names,
+            Upstream(servers, now_s=time.monotonic),
+            tell=self.isolation.tell,
+            resident_at=self.isolation.resident_at,
+        )
         self._written: Sequence[Mapping[Key, Backends]] = ()  # by family
         # Network of virtual IPs, and own address; None: what the kernel has is not known, and everything is written.
         self._written_as: tuple[IPv4Network, IPv4Address | None] | None = None

@@ -12,12 +12,14 @@ import socket
 import struct
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 from prometheus_client import Counter
 
 from cloudless.agent.core import dns
+from cloudless.agent.network import namespaces
 
 FORWARDED = Counter(
     "cloudless_dns_forwarded_total", "DNS queries forwarded to upstream servers, by result.", ["result"]
@@ -28,6 +30,7 @@ CACHE_BYTES_MAX: Final = 1232  # of one answer; longer ones are seldom asked for
 _TTL_S_MAX: Final = 300
 _NEGATIVE_S_MAX: Final = 30
 _PENDING_MAX: Final = 256  # at a time
+_REPLICA_PENDING_MAX: Final = 32
 _ATTEMPT_S: Final = 2.0
 _ROUNDS: Final = 2
 _CHECK_S: Final = 5.0
@@ -66,7 +69,18 @@ class HostServers:
 class Upstream:
     """Event loop only. `servers` gives IP addresses, asked one after the other."""
 
-    def __init__(self, servers: Callable[[], Sequence[str]], *, now_s: Callable[[], float], port: int = 53) -> None:
+    def __init__(
+        self,
+        servers: Callable[[], Sequence[str]],
+        *,
+        now_s: Callable[[], float],
+        port: int = 53,
+        namespace: Path | None = None,
+    ) -> None:
+        """`namespace` is the network namespace to ask from; None: the node's."""
+        self._namespace = namespace
+        # The server of one replica must not occupy the resolver of all.
+        self._pending_max = _PENDING_MAX if namespace is None else _REPLICA_PENDING_MAX
         self._servers = servers
         self._now_s = now_s
         self._port = port
@@ -89,7 +103,7 @@ class Upstream:
 
     async def ask(self, message: bytes, query: dns.Query, *, tcp: bool) -> bytes:
         """What the servers answer; SERVFAIL where none does in time."""
-        if self._pending >= _PENDING_MAX:
+        if self._pending >= self._pending_max:
             FORWARDED.labels("refused").inc()
             return dns.answer(query, code=dns.SERVER_FAILURE, authoritative=False)
         self._pending += 1
@@ -127,10 +141,8 @@ class Upstream:
         asked = number + message[2:]
         if tcp:
             return await self._over_tcp(server, asked)
-        family = socket.AF_INET6 if ":" in server else socket.AF_INET
         loop = asyncio.get_running_loop()
-        with socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC) as asking:
-            asking.setblocking(False)
+        with self._socket(server, socket.SOCK_DGRAM) as asking:
             # Connected: the kernel takes answers from this server alone, and says when nobody is there.
             asking.connect((server, self._port))
             await loop.sock_sendall(asking, asked)
@@ -140,8 +152,19 @@ class Upstream:
                 if answer[:2] == number and same:
                     return answer
 
+    def _socket(self, server: str, kind: int) -> socket.socket:
+        family = socket.AF_INET6 if ":" in server else socket.AF_INET
+        make = partial(socket.socket, family, kind | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK)
+        return make() if self._namespace is None else namespaces.inside(self._namespace, make)
+
     async def _over_tcp(self, server: str, asked: bytes) -> bytes:
-        reader, writer = await asyncio.open_connection(server, self._port, limit=2**16)
+        asking = self._socket(server, socket.SOCK_STREAM)
+        try:
+            await asyncio.get_running_loop().sock_connect(asking, (server, self._port))
+            reader, writer = await asyncio.open_connection(sock=asking, limit=2**16)
+        except BaseException:
+            asking.close()
+            raise
         try:
             writer.write(struct.pack("!H", len(asked)) + asked)
             (length,) = struct.unpack("!H", await reader.readexactly(2))

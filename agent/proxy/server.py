@@ -146,7 +146,7 @@ class ServiceProxy:
         namespace = self._home(request.caller)
         ways = self._reach.find(namespace, request.host, request.port)
         if ways is None:
-            return await self._roads.outside(request.host, request.port)
+            return await self._roads.outside(self._reach.outside(namespace, request.host), request.port)
         if ways.sticky:
             return await self._roads.to_service(namespace, ways.for_client(request.caller))
         turn = (ways.service, request.port)

@@ -14,11 +14,11 @@ from pathlib import Path
 import structlog
 from google.protobuf import any_pb2
 
-from cloudless.agent.network.addresses import ServerFor
+from cloudless.agent.network.addresses import ServerFor, gateway
 from cloudless.agent.network.bridge import ReplicaNetworks
 from cloudless.agent.network.isolation import Isolation
 from cloudless.agent.network.subnets import Subnets
-from cloudless.agent.runtime.containerd import idmap, labels, shared_namespaces
+from cloudless.agent.runtime.containerd import idmap, labels, sandbox_names, shared_namespaces
 from cloudless.agent.runtime.containerd.api import containers_pb2
 from cloudless.agent.runtime.containerd.client import Client
 from cloudless.agent.runtime.containerd.idmap import Users
@@ -82,6 +82,7 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
             networks,
             owners={sandbox.replica_id: _owner(sandbox) for sandbox in found},
             egress={sandbox.replica_id: sandbox.egress for sandbox in found},
+            nameservers=await asyncio.to_thread(lambda: {each: self._folders.nameservers(each) for each in networks}),
         )
 
     async def remove_strays(self) -> None:
@@ -121,6 +122,8 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
             for container in sandbox.spec.containers
             for port in container.ports
         )
+        # Before the record, from which an agent that restarts now would complete the sandbox.
+        await asyncio.to_thread(sandbox_names.save, self._folders.names(replica), sandbox)
         if not host_network:
             await self._networks.ready()
         address = self._config.process_address if host_network else str(self._networks.reserve(replica))
@@ -153,10 +156,12 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
     async def repair(self, known: labels.SandboxRecord) -> None:
         """Makes what a sandbox consists of, where it is not there (any more)."""
         address = "" if known.host_network else known.address
-        await asyncio.to_thread(
+        node = str(gateway(self._subnets.of(IPv4Address(address))).ip) if address else known.address
+        nameservers = await asyncio.to_thread(
             self._folders.make,
             known.replica_id,
             address=address,
+            addresses=sandbox_names.Addresses(known.address, node),
             namespace=known.namespace,
             resolver=self._resolver(IPv4Address(address)) if self._resolver is not None and address else "",
         )
@@ -170,6 +175,7 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
                 owner=_owner(known),
                 egress_bps=known.egress_bps,
                 egress=known.egress,
+                nameservers=nameservers,
                 users=users.namespace if users else None,
             )
 

@@ -1,0 +1,95 @@
+"""Builds a replica's host name, /etc/hosts and the additions to its /etc/resolv.conf."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from google.protobuf.message import DecodeError
+
+from cloudless.agent.runtime_api import Sandbox
+from cloudless.api.v1 import spec_pb2
+from cloudless.api.v1.convert import from_proto, to_proto
+from cloudless.core.host_name_rules import HOST_GATEWAY, SELF
+from cloudless.core.service import KUBERNETES_DOMAIN
+from cloudless.core.spec import DnsConfig, WorkloadSpec
+from cloudless.identity.files import write_private
+
+_HOSTNAME_MAX: Final = 63
+_LOCALHOST: Final = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n"
+
+
+@dataclass(frozen=True, slots=True)
+class Addresses:
+    """The values of `self` and `host-gateway`."""
+
+    own: str
+    gateway: str
+
+
+def hostname(sandbox: Sandbox) -> str:
+    return sandbox.spec.hostname or default_hostname(sandbox.name or sandbox.replica_id)
+
+
+def default_hostname(name: str) -> str:
+    return name[:_HOSTNAME_MAX].rstrip("-._")
+
+
+def save(path: Path, sandbox: Sandbox) -> None:
+    """Stores the naming fields, because the files are written again after a reboot without the spec. They do not fit a
+    label of containerd. Most replicas have none, and get no file. Raises OSError."""
+    spec = sandbox.spec
+    names = WorkloadSpec(
+        hostname=hostname(sandbox) if spec.hostname or sandbox.name else "",
+        subdomain=spec.subdomain,
+        domainname=spec.domainname,
+        host_aliases=spec.host_aliases,
+        dns=spec.dns,
+    )
+    if names != WorkloadSpec():
+        path.parent.mkdir(parents=True, exist_ok=True, mode=0o711)
+        write_private(path, to_proto(names, spec_pb2.WorkloadSpec).SerializeToString())
+
+
+def load(path: Path) -> WorkloadSpec:
+    """A spec with only the fields that `save` stored."""
+    try:
+        return from_proto(spec_pb2.WorkloadSpec.FromString(path.read_bytes()), WorkloadSpec)
+    except (FileNotFoundError, DecodeError):
+        return WorkloadSpec()
+
+
+def hosts_file(name: str, names: WorkloadSpec, *, namespace: str, addresses: Addresses) -> str:
+    """The replica's own line comes first and begins with its full name, which `hostname -f` prints."""
+    own = [name, name.partition(".")[0]]
+    if names.subdomain:
+        own.insert(0, f"{name}.{names.subdomain}.{namespace}.{KUBERNETES_DOMAIN}")
+    if names.domainname:
+        own.insert(0, f"{name}.{names.domainname}")
+    special = {SELF: addresses.own, HOST_GATEWAY: addresses.gateway}
+    lines = [(addresses.own, tuple(dict.fromkeys(own)))]
+    lines += [(special.get(alias.ip, alias.ip), (each,)) for alias in names.host_aliases for each in alias.hostnames]
+    return _LOCALHOST + "".join(f"{address}\t{' '.join(hosts)}\n" for address, hosts in lines)
+
+
+def with_dns(text: str, dns: DnsConfig, *, forwarded: bool) -> str:
+    """A resolv.conf with a workload's settings. `forwarded`: its server is the node's resolver, which asks
+    `dns.nameservers` for the replica."""
+    servers: list[str] = []
+    searches: list[str] = []
+    options: list[str] = []
+    for key, *values in filter(None, map(str.split, "" if dns.replace else text.splitlines())):
+        if key == "nameserver":
+            servers += values[:1]
+        elif key in ("search", "domain"):
+            searches = values
+        elif key == "options":
+            options += values
+    if dns.replace or (dns.nameservers and not forwarded):
+        servers = list(dns.nameservers)
+    searches = [each for each in dict.fromkeys([*searches, *dns.searches]) if each != "."]
+    options = list({each.partition(":")[0]: each for each in (*options, *dns.options)}.values())
+    lines = [f"nameserver {server}" for server in servers]
+    lines += [f"{key} {' '.join(values)}" for key, values in (("search", searches), ("options", options)) if values]
+    return "".join(f"{line}\n" for line in lines)

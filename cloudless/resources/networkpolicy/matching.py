@@ -1,0 +1,62 @@
+"""Evaluates the selectors and ports of network policies, for coordinators and agents alike."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from cloudless.core.label_matching import selects
+from cloudless.core.service import CatalogueReplica
+from cloudless.core.spec import Protocol
+from cloudless.resources.networkpolicy.model import (
+    NAMESPACE_LABEL,
+    PORT_MAX,
+    NetworkPolicy,
+    NetworkPolicyPeer,
+    NetworkPolicyPort,
+)
+
+
+def applies_to(policy: NetworkPolicy, replica: CatalogueReplica) -> bool:
+    return policy.metadata.namespace == replica.namespace and selects(policy.spec.selector, replica.labels)
+
+
+def is_peer(peer: NetworkPolicyPeer, replica: CatalogueReplica, *, namespace: str) -> bool:
+    """Whether a peer's selectors match a replica. `namespace` is the policy's."""
+    if peer.cidr or (peer.namespaces is None and replica.namespace != namespace):
+        return False
+    if peer.namespaces is not None and not selects(peer.namespaces, {NAMESPACE_LABEL: replica.namespace}):
+        return False
+    return peer.replicas is None or selects(peer.replicas, replica.labels)
+
+
+def numbered(port: NetworkPolicyPort) -> range | None:
+    """None for a named port."""
+    if not port.port:
+        return range(PORT_MAX + 1)
+    return range(int(port.port), max(port.end_port, int(port.port)) + 1) if port.port.isdecimal() else None
+
+
+def named(port: NetworkPolicyPort, destination: CatalogueReplica) -> list[int]:
+    """The numbers that a named port has on a replica."""
+    protocol = port.protocol or Protocol.TCP
+    return [
+        each.container_port
+        for each in destination.ports
+        if each.name == port.port and (each.protocol or Protocol.TCP) is protocol
+    ]
+
+
+def admits_anyone(policies: Iterable[NetworkPolicy], replica: CatalogueReplica, port: int) -> bool:
+    """Whether a TCP port of the replica is open to every client: it is unrestricted, or a rule has no peers."""
+    ingress = [each.spec.ingress for each in policies if each.spec.ingress is not None and applies_to(each, replica)]
+    return not ingress or any(
+        not rule.ports
+        or any(
+            port in (numbered(each) or named(each, replica))
+            for each in rule.ports
+            if (each.protocol or Protocol.TCP) is Protocol.TCP
+        )
+        for rules in ingress
+        for rule in rules.allow
+        if not rule.peers
+    )
