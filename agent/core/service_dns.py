@@ -5,8 +5,8 @@ web-x7k2p.web.shop.svc.cloudless       one ready replica
 _http._tcp.web.shop.svc.cloudless      SRV: port and name of the service; for a headless service, of each replica
 1.0.192.10.in-addr.arpa                PTR: the service of a virtual IP
 
-`service_names` has the other forms of these names. Names have IPv4 addresses, and IPv6 addresses if the service specifies them.
-External endpoints have only IPv4.
+`service_names` has the other forms of these names. Names have IPv4 addresses, and IPv6 addresses if the service
+specifies them. External endpoints have only IPv4.
 """
 
 from __future__ import annotations

@@ -8,14 +8,14 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from cloudless.agent.network import namespaces
-from cloudless.agent.runtime.containerd import idmap, shared_namespaces
+from cloudless.agent.runtime.containerd import idmap, sandbox_names, shared_namespaces
+from cloudless.agent.runtime.containerd.sandbox_names import Addresses
 from cloudless.core.service import DOMAIN
 
 MOUNTED_FILES = ("/etc/hosts", "/etc/hostname", "/etc/resolv.conf")
 _LOOPBACK_RESOLVERS = ("127.", "::1")
 # where systemd-resolved, which itself answers on loopback only, writes the servers behind it
 _RESOLV_CONF = (Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf"))
-_HOSTNAME_MAX = 63
 _SEARCHED_MAX = 6  # older resolvers read no more
 
 
@@ -40,20 +40,35 @@ class Folders:
     def log(self, replica_id: str, container: str) -> Path:
         return self._logs / replica_id / f"{container}.log"
 
-    def make(self, replica_id: str, *, address: str, namespace: str = "", resolver: str = "") -> None:
-        """The replica's folders and files. Repeatable. `address` is empty on the host's network; `resolver` is that of
-        the DNS server that knows the services of `namespace` and all others; empty: the host's are asked."""
+    def names(self, replica_id: str) -> Path:
+        """The file of `sandbox_names.save`."""
+        return self._replicas / replica_id / "names"
+
+    def nameservers(self, replica_id: str) -> tuple[str, ...]:
+        """The servers that the node's resolver asks for this replica; none: the node's own."""
+        dns = sandbox_names.load(self.names(replica_id)).dns
+        return dns.nameservers if dns is not None else ()
+
+    def make(
+        self, replica_id: str, *, address: str, addresses: Addresses, namespace: str = "", resolver: str = ""
+    ) -> tuple[str, ...]:
+        """The replica's folders and files; returns its `nameservers`. Repeatable. `address` is empty on the host's
+        network; `resolver` is that of the DNS server that knows the services of `namespace` and all others; empty: the
+        host's are asked."""
         own = self._replicas / replica_id
         own.mkdir(parents=True, exist_ok=True, mode=0o711)
         (self._logs / replica_id).mkdir(parents=True, exist_ok=True, mode=0o700)
-        name = hostname(replica_id)
-        hosts = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n"
-        _write(own / "hosts", hosts + (f"{address}\t{name}\n" if address else ""))
+        names = sandbox_names.load(self.names(replica_id))
+        name = names.hostname or sandbox_names.default_hostname(replica_id)
+        _write(own / "hosts", sandbox_names.hosts_file(name, names, namespace=namespace, addresses=addresses))
         _write(own / "hostname", f"{name}\n")
         text = resolver_configuration(keep_loopback=not address or bool(resolver))
         if resolver and address:
             text = own_configuration(text, resolver=resolver, namespace=namespace)
+        if names.dns is not None:
+            text = sandbox_names.with_dns(text, names.dns, forwarded=bool(resolver and address))
         _write(own / "resolv.conf", text)
+        return names.dns.nameservers if names.dns is not None else ()
 
     def mounted_files(self, replica_id: str) -> Mapping[str, Path]:
         """By path in the container."""
@@ -95,7 +110,7 @@ class Folders:
 
 
 def hostname(replica_id: str) -> str:
-    return replica_id[:_HOSTNAME_MAX].rstrip("-._")
+    return sandbox_names.default_hostname(replica_id)
 
 
 def resolver_configuration(*, keep_loopback: bool) -> str:

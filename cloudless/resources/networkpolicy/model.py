@@ -14,6 +14,7 @@ from cloudless.core.spec import LabelSelector, Metadata, Protocol
 from cloudless.core.validation import validate_metadata
 from cloudless.core.violations import Violation, bounded
 
+FEATURE: Final = "containerd.network-policy"  # of a node that enforces policies
 NAMESPACE_LABEL: Final = "kubernetes.io/metadata.name"  # the only label of a namespace
 RULES_MAX: Final = 64  # of one direction
 ENTRIES_MAX: Final = 256  # peers or ports of a rule, and exceptions of a network
