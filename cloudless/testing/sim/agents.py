@@ -11,20 +11,22 @@ from cloudless.agent.core import model as m
 from cloudless.agent.core import owner
 from cloudless.agent.owner.enforcer import OwnerRules
 from cloudless.agent.owner.watcher import OwnerWatch
-from cloudless.agent.runtime_api import ContainerState, Sandbox
+from cloudless.agent.runtime_api import ContainerState, ContainerView, Sandbox
 from cloudless.agent.session.client import Session
 from cloudless.agent.session.stream import LinkServices, Stream
 from cloudless.agent.state.journal import Journal
 from cloudless.agent.state.signed_assignments import Granted, Renewal
 from cloudless.agent.supervisor.leases import Tenure
 from cloudless.agent.supervisor.supervisor import Supervisor
-from cloudless.core.model import Assignment, DeviceClass, DeviceInfo, NodeUsage, ReplicaPhase, RuntimeInfo
+from cloudless.core.model import Assignment, DeviceClass, DeviceInfo, Feature, NodeUsage, ReplicaPhase, RuntimeInfo
+from cloudless.core.replacing import replace
 from cloudless.core.spec import Container, ResourceAmounts
 from cloudless.core.spec_schema import SPEC_SCHEMA
 from cloudless.testing.fakes.runtime import Behaviour, FakeDevice, FakeRuntime
 from cloudless.testing.sim import authority, workloads
 from cloudless.testing.sim.hosts import Host
 from cloudless.testing.sim.networks import NetworkRuntime, NodeNetwork
+from cloudless.testing.sim.volumes import Disk
 from cloudless.testing.sim_raft.processes import outside
 
 if TYPE_CHECKING:
@@ -42,6 +44,7 @@ class _Device(FakeDevice):
     def __init__(self, agent: SimAgent, directory: Path) -> None:
         super().__init__(agent.clock, directory, behave=_behave, context=outside)
         self._agent = agent
+        self.volume_disk = Disk(agent)
 
     def enter(self, call: str, replica_id: str = "") -> None:
         super().enter(call, replica_id)
@@ -53,6 +56,19 @@ class _Device(FakeDevice):
 
 def _behave(_: Sandbox, container: Container, attempt: int) -> Behaviour:
     return workloads.behaviour_of(container.args, attempt)
+
+
+class _VolumeRuntime(FakeRuntime):
+    """Shows the moment from which a container runs."""
+
+    def __init__(self, agent: SimAgent) -> None:
+        super().__init__(agent.device, name="containerd")
+        self._agent = agent
+
+    async def start_container(self, sandbox: Sandbox, container: Container, *, attempt: int) -> ContainerView:
+        view = await super().start_container(sandbox, container, attempt=attempt)
+        self._agent.world.volumes.started(self._agent, sandbox.replica_id)
+        return view
 
 
 class _Supervisor(Supervisor):
@@ -132,14 +148,17 @@ class SimAgent(Host):
         rng = random.Random(self.rng.getrandbits(64))
         grants = authority.grants(self.identity)
         journal = Journal(self._directory / "journal", fabric=authority.TRUST_DOMAIN, grants=grants)
-        runtime = FakeRuntime(self.device, name="containerd")
+        runtime = _VolumeRuntime(self) if world.profile.volumes else FakeRuntime(self.device, name="containerd")
         network: NodeNetwork | None = None
         if world.profile.network:
             network = self.network = NodeNetwork(self.identity, self._directory)
             network.load()
             runtime = NetworkRuntime(self.device, network.subnets)
         tenure = Tenure(self.clock, boottime=self._boottime_ms, boot_id=self.boot_id)
-        supervisor = _Supervisor(runtime, journal, self.clock, _probe, jitter=rng.random, tenure=tenure)
+        disk = self.device.volume_disk if world.profile.volumes else None
+        supervisor = _Supervisor(
+            runtime, journal, self.clock, _probe, jitter=rng.random, tenure=tenure, volume_disk=disk
+        )
         supervisor.agent = self
         self.supervisor = supervisor
         supervisor.load()
@@ -160,6 +179,7 @@ class SimAgent(Host):
             journal_refused=lambda: journal.refused,
             learn_catalogue=network.catalogue.take if network is not None else None,
             network=network.membership if network is not None else None,
+            volumes=supervisor.volumes if disk is not None else None,
         )
         session = self._session = Session(
             self._dial,
@@ -178,7 +198,7 @@ class SimAgent(Host):
         return self.clock.monotonic_ms() - self._booted_at_ms
 
     def _info(self) -> DeviceInfo:
-        return DeviceInfo(
+        info = DeviceInfo(
             device_class=DeviceClass.SERVER,
             arch="amd64",
             os="linux",
@@ -188,6 +208,10 @@ class SimAgent(Host):
             owner=self._owner.told,
             spec_schema=SPEC_SCHEMA,
         )
+        if not self.world.profile.volumes:
+            return info
+        lent = replace(self._owner.told, volume_bytes=2**40 if self.capacity is ROOMY else 6 * 2**30)
+        return replace(info, owner=lent, features=(Feature("containerd.volumes", True),))
 
     def _usage(self) -> NodeUsage:
         on_mains = self.battery_percent >= MAINS_PERCENT

@@ -86,11 +86,13 @@ def converged(world: World, wanted: dict[str, int], drained: str) -> str:
     for node_id in sorted(state.nodes):
         if state.nodes[node_id].state is not NodeState.READY:
             return f"{node_id} is {state.nodes[node_id].state}"
-    names = {name for _, name in state.workloads}
+    names = {name for namespace, name in state.workloads if namespace == workloads.NAMESPACE}
     kept = {name for name in wanted if workloads.kind_of(name) is not WorkloadType.JOB}  # jobs may have expired
     if not kept <= names <= set(wanted):
         return f"workloads are {sorted(names)}, not {sorted(wanted)}"
     for key in sorted(state.workloads):
+        if key[0] != workloads.NAMESPACE:
+            continue
         if missing := missing_of(state, state.workloads[key], wanted[key[1]]):
             return f"{key[1]}: {missing}"
     if drained and (left := state.replicas_by_node.get(drained)):

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from cloudless.coordinator.core import commands
+from cloudless.errors import FailedPrecondition
 
 if TYPE_CHECKING:
     from cloudless.testing.sim.agents import SimAgent
@@ -53,7 +54,10 @@ class Departures:
 
     async def _leave(self, agent: SimAgent, *, away_s: float, replaced: bool) -> None:
         world, node_id = self._world, agent.identity
-        await world.write(commands.RemoveNode(node_id, force=True), request_id=f"remove-{node_id}")
+        try:
+            await world.write(commands.RemoveNode(node_id, force=True), request_id=f"remove-{node_id}")
+        except FailedPrecondition:  # it holds volumes
+            await world.write(commands.RemoveNode(node_id, True, True), request_id=f"abandon-{node_id}")
         await asyncio.sleep(away_s)
         if replaced:
             successor = world.replace_device(agent)

@@ -140,6 +140,13 @@ class Nemesis:
         agent.power_cycle()
         await self._back(agent)
 
+    async def wipe_disk(self) -> None:
+        """It comes back with its identity and without its volumes."""
+        agent = self._agent()
+        agent.power_cycle()
+        self._world.volumes.wipe(agent)
+        await self._back(agent)
+
     async def freeze_agent(self) -> None:
         await self._freeze(self._agent())
 

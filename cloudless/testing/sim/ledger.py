@@ -161,6 +161,8 @@ class Ledger:
             planned_on = before
             if isinstance(command, commands.ApplyPlan):
                 planned_on = self.states.get(command.planned_at_index, before)
+            if self._world.profile.volumes:
+                self._world.volumes.entry(entry.index, command, before, state)
             self._lifecycle.check(command, planned_on, before, state)
             self._runs.check(command, planned_on, before, state)
 

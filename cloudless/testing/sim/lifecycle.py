@@ -97,6 +97,8 @@ class Lifecycle:
         self._preemptions(plan, planned_on, before, state)
         if was is None or record is None or record.deleting:
             return
+        if record.spec.volumes or record.spec.ordinals is not None:
+            return  # these stop first, and `volumes` checks them
         if self._generations(key, plan, was, record, before, state):
             return
         if record.spec.type is WorkloadType.SERVICE:

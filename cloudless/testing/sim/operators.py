@@ -57,7 +57,7 @@ class People:
             yield from self._of_node(state.nodes[node_id])
         for key in sorted(state.workloads):
             record = state.workloads[key]
-            if not record.deleting:
+            if not record.deleting and key[0] == NAMESPACE:
                 yield from self._of_workload(record)
 
     def _of_node(self, node: Node) -> Iterator[commands.Command]:

@@ -90,6 +90,7 @@ class Profile:
     successors: bool = False
     offline_graces_ms: tuple[int, ...] = (1_000, 3_000, 20_000)  # each workload gets one of them
     deletions: float = 0.0  # the share of the users' writes that delete a replica
+    volumes: bool = False  # devices lend disk space, and `volume_users` are at work
 
     @property
     def jumps_ms(self) -> int:
@@ -152,4 +153,19 @@ def widened(profile: Profile, seed: int) -> Profile:
         faults=(*profile.faults, *faults),
         network=rng.random() < 0.15 and profile.agents <= _AGENTS_MAX_OF_NETWORKS,
         successors=rng.random() < 0.5,
+    )
+
+
+def with_volumes(seed: int, *, coordinators: int = 0) -> Profile:
+    """A seed's profile for the runs with persistent volumes: a small fabric in which disks are lost, too."""
+    drawn = widened(draw(random.Random(seed), coordinators=coordinators), seed)
+    return replace(
+        drawn,
+        volumes=True,
+        agents=min(drawn.agents, 5),
+        safety_s=max(drawn.safety_s, 20.0),
+        faults=(*drawn.faults, ("wipe_disk", 0.5)),
+        services=1,
+        twins=False,
+        network=False,
     )

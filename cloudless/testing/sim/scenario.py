@@ -23,7 +23,8 @@ from cloudless.testing.sim import checks
 from cloudless.testing.sim.clients import EventReader, Work
 from cloudless.testing.sim.faults import Nemesis
 from cloudless.testing.sim.operators import People
-from cloudless.testing.sim.profile import Profile, draw, widened
+from cloudless.testing.sim.profile import Profile, draw, widened, with_volumes
+from cloudless.testing.sim.volume_users import VolumeUsers
 from cloudless.testing.sim.world import World
 from cloudless.testing.sim_raft.processes import PROCESS, ProcessLoop
 
@@ -47,13 +48,13 @@ class SimulationFailed(AssertionError):
     """A check did not hold; the message names the seed that shows it again."""
 
 
-def result_of(work: tuple[int, int]) -> tuple[int, Outcome | None, str]:
+def result_of(work: tuple[int, int], *, volumes: bool = False) -> tuple[int, Outcome | None, str]:
     """For workers of a pool: seed and number of coordinators in; the seed, its outcome, and what failed out. Garbage is
     collected in between, never within."""
     gc.disable()  # for good: switched on at its end, it would first look through all that the run still holds
     seed, coordinators = work
     try:
-        return seed, run_seed(seed, coordinators=coordinators), ""
+        return seed, run_seed(seed, coordinators=coordinators, volumes=volumes), ""
     except SimulationFailed as error:
         return seed, None, str(error)
     finally:
@@ -65,10 +66,13 @@ def run_seed(
     *,
     profile: Profile | None = None,
     coordinators: int = 0,
+    volumes: bool = False,
     trace: Callable[[str], None] | None = None,
 ) -> Outcome:
-    """Runs one seed; `coordinators` other than 0 says how many there are, whatever the seed says. Raises
-    SimulationFailed."""
+    """Runs one seed; `coordinators` other than 0 says how many there are, whatever the seed says. With `volumes` it
+    has persistent volumes and ordinals. Raises SimulationFailed."""
+    if volumes:
+        profile = with_volumes(seed, coordinators=coordinators)
     rng = random.Random(seed)
     drawn = draw(rng, coordinators=coordinators)
     shared = Path("/dev/shm")  # noqa: S108 - journals sync often; nothing secret is in them
@@ -90,9 +94,13 @@ async def _main(world: World, seed: int, rng: random.Random, bugs: list[str]) ->
     reader = EventReader(world, random.Random(rng.getrandbits(64)))
     nemesis = Nemesis(world, random.Random(rng.getrandbits(64)))
     reading = loop.create_task(reader.run())
-    writing = loop.create_task(work.run(profile.safety_s))
+    writing: asyncio.Future[Any] = loop.create_task(work.run(profile.safety_s))
     breaking = loop.create_task(nemesis.run(profile.safety_s))
     tasks = [reading, writing, breaking]
+    users = VolumeUsers(world, random.Random(f"volumes-{seed}"))
+    if profile.volumes:
+        writing = asyncio.gather(writing, users.run(profile.safety_s))
+        tasks.append(writing)
 
     def look() -> None:
         world.raise_failures()
@@ -115,15 +123,21 @@ async def _main(world: World, seed: int, rng: random.Random, bugs: list[str]) ->
     await nemesis.heal()
     await until(lambda: "" if writing.done() else "the client's last write")
     people = People(world, work, random.Random(rng.getrandbits(64)))
-    helping = loop.create_task(people.run())
+    helping: asyncio.Future[Any] = loop.create_task(people.run())
+    if profile.volumes:
+        helping = asyncio.gather(helping, users.mend())
     tasks.append(helping)
-    await until(lambda: checks.converged(world, work.wanted, people.drained))
+
+    def missing() -> str:
+        return checks.converged(world, work.wanted, people.drained) or (users.missing() if profile.volumes else "")
+
+    await until(missing)
     index = -1
     while index != world.ledger.last_index:  # nothing is under way any more
         index = world.ledger.last_index
         await asyncio.sleep(2)
         look()
-    await until(lambda: checks.converged(world, work.wanted, people.drained) or checks.differing(world, index))
+    await until(lambda: missing() or checks.differing(world, index))
     tasks.remove(helping)
     helping.cancel()
     await asyncio.wait([helping])

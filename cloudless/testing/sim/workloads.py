@@ -4,6 +4,7 @@ A container's arguments specify its behaviour on the simulated devices: `[VERSIO
 
     ok       runs until it is stopped
     slow     the same, but starts slowly
+    lingers  the same, but stops slowly
     unready  runs, and never becomes ready
     crash    fails shortly after each start
     done     (jobs) succeeds after a while
@@ -82,6 +83,8 @@ def behaviour_of(arguments: tuple[str, ...], attempt: int) -> Behaviour:
     match word:
         case "slow":
             return Behaviour(start_delay_ms=int(ms))
+        case "lingers":
+            return Behaviour(term_delay_ms=int(ms))
         case "crash":
             return Behaviour(exit_after_ms=int(ms), exit_code=1)
         case "done":

@@ -27,6 +27,7 @@ from cloudless.testing.sim.departures import Farewells
 from cloudless.testing.sim.leases import Tenures
 from cloudless.testing.sim.ledger import Ledger
 from cloudless.testing.sim.profile import Profile
+from cloudless.testing.sim.volumes import VolumeChecks
 from cloudless.testing.sim_raft.processes import PROCESS, ProcessLoop, outside
 
 ZONES: Final = 3
@@ -70,6 +71,7 @@ class World:
         self.ledger = Ledger(self)
         self.tenures = Tenures(self)
         self.farewells = Farewells(self)
+        self.volumes = VolumeChecks(self)
         self._scratch = scratch
         names = [f"c{i + 1}" for i in range(profile.coordinators)]
         self.coordinators = {name: SimCoordinator(self, name) for name in names}
@@ -141,6 +143,8 @@ class World:
             with self.checking():
                 self.tenures.look()
                 self.farewells.look()
+                if self.profile.volumes:
+                    self.volumes.look()
 
     # Who is there
 
