@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from cloudless.core.model import Replica
+if TYPE_CHECKING:  # the CLI imports this module, and starts faster without the model
+    from cloudless.core.model import Replica
 
 ORDINAL_LABELS: Final = ("statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod-index")
 

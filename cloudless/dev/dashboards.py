@@ -366,6 +366,18 @@ RUNTIME: Final = Dashboard(
                 "Bps",
             ),
         ],
+        "Persistent volumes": [
+            Panel("Volumes", {"{{phase}}": "sum by (phase) (cloudless_volumes)"}, width=12),
+            Panel(
+                "Volume use",
+                {
+                    "{{namespace}}/{{volume}}": 'cloudless_volume_bytes{amount="used"}'
+                    ' / ignoring (amount) cloudless_volume_bytes{amount="size"}'
+                },
+                "percentunit",
+                width=12,
+            ),
+        ],
         "Policy and identity": [
             Panel("Active policies", {"": "sum(cloudless_policies)"}, kind="stat", width=4),
             Panel("Policy evaluations", _rates("cloudless_policy_evaluations_total", "result"), "ops", width=10),

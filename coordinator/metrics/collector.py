@@ -28,6 +28,7 @@ from cloudless.coordinator.store.store import Store
 from cloudless.core.model import Node, NodeState, ReplicaPhase, WorkloadPhase
 from cloudless.core.policy import Policy
 from cloudless.core.spec import ResourceAmounts
+from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 
 # Nodes, and workloads, with figures of their own. Where there are more, only those that are away, or lack replicas.
 NAMED_MAX: Final = 250
@@ -47,6 +48,7 @@ _GAUGES: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
     "cloudless_storage_bytes": ("Storage of all ready nodes: offered, reserved by replicas.", ("amount",)),
     "cloudless_workloads": ("Workloads by phase.", ("phase",)),
     "cloudless_replicas": ("Replicas by phase.", ("phase",)),
+    "cloudless_volumes": ("Persistent volumes by phase.", ("phase",)),
     "cloudless_policies": ("Policies in force.", ()),
     # of single nodes and workloads
     "cloudless_node_info": (
@@ -68,6 +70,10 @@ _GAUGES: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
     ),
     "cloudless_workload_replicas_desired": ("Desired replicas of the service.", ("namespace", "workload")),
     "cloudless_workload_replicas_ready": ("Ready replicas of the service.", ("namespace", "workload")),
+    "cloudless_volume_bytes": (
+        "Persistent volume: its size, and its use as last reported.",
+        ("namespace", "volume", "amount"),
+    ),
 }
 
 
@@ -107,6 +113,7 @@ async def count(store: Store[State], live: Callable[[str], LiveNode | None]) -> 
         state = store.snapshot.state
         await _count_nodes(sheet, state, live)
         await _count_workloads(sheet, state)
+        _count_volumes(sheet, state)
         sheet.put("cloudless_policies", len(state.table(Policy)))
         families = tuple(sheet.families.values())
     _latest.families = families if store.leading else ()
@@ -181,6 +188,19 @@ def _tell_node(sheet: _Sheet, node: Node, said: LiveNode | None, of: Mapping[str
     for amount, value in of.items():
         sheet.put("cloudless_node_cpu_cores", value.cpu_millis / 1000, node.id, amount)
         sheet.put("cloudless_node_memory_bytes", value.memory_bytes, node.id, amount)
+
+
+def _count_volumes(sheet: _Sheet, state: State) -> None:
+    """Of more than `NAMED_MAX` volumes, the fullest have series of their own."""
+    volumes = state.table(PersistentVolume).values()
+    phases = Counter(volume.status.phase for volume in volumes)
+    for phase in VolumePhase:
+        sheet.put("cloudless_volumes", phases[phase], phase)
+    ready = (volume for volume in volumes if volume.status.phase is VolumePhase.READY)
+    for volume in heapq.nlargest(NAMED_MAX, ready, key=lambda v: v.status.used_bytes / max(1, v.status.size_bytes)):
+        labels = (volume.metadata.namespace, volume.metadata.name)
+        sheet.put("cloudless_volume_bytes", volume.status.size_bytes, *labels, "size")
+        sheet.put("cloudless_volume_bytes", volume.status.used_bytes, *labels, "used")
 
 
 async def _count_workloads(sheet: _Sheet, state: State) -> None:

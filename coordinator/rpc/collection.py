@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
@@ -11,6 +11,7 @@ from cloudless.coordinator.core.scheduler.topology import labels_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Table
 from cloudless.core.model import JoinToken, Node, Replica, WorkloadRecord
+from cloudless.core.ordinals import replica_name
 
 T = TypeVar("T")
 Key = str | tuple[str, str]
@@ -35,6 +36,8 @@ class Collection(Generic[T]):
     touched: Callable[[Change], Iterable[Key]]
     # As `touched`, for what depends on more than the change itself: the state before, after, and all changes between.
     derived: Derived = _no_keys
+    # The items of a namespace that have a text as their second name, the best first; None: it is no such name.
+    named: Callable[[State, str, str], Sequence[T] | None] = lambda state, namespace, text: None
 
     @staticmethod
     def of(table: Table[T], *, derived: Derived = _no_keys) -> Collection[T]:
@@ -71,6 +74,16 @@ def _workload_labels(state: State, replica: Replica) -> Mapping[str, str]:
     return record.metadata.labels if record is not None else {}
 
 
+def _with_ordinal(state: State, namespace: str, text: str) -> list[Replica] | None:
+    """`db-1` means the replica with that number, and never `db-10`. One on a node comes before a pending successor."""
+    workload, _, number = text.rpartition("-")
+    record = state.workloads.get((namespace, workload))
+    if record is None or record.spec.ordinals is None or not number.isdecimal():
+        return None
+    found = (replica for replica in state.replicas_of(namespace, workload) if replica_name(replica) == text)
+    return sorted(found, key=lambda replica: (not replica.node_id, replica.stopping))
+
+
 NODES: Collection[Node] = Collection(
     name="node",
     table=lambda state: state.nodes,
@@ -97,6 +110,7 @@ REPLICAS: Collection[Replica] = Collection(
     namespace=lambda replica: replica.namespace,
     labels=_workload_labels,
     touched=_own_key("replica"),
+    named=_with_ordinal,
 )
 TOKENS: Collection[JoinToken] = Collection(
     name="token",

@@ -165,6 +165,8 @@ def exact(collection: Collection[T], state: State, text: str, *, namespace: str 
     found = collection.table(state).get(text)
     if found is not None and collection.namespace(found) == namespace:
         return found
+    if named := collection.named(state, namespace, text):
+        return named[0]
     names = sorted(str(collection.key(item)) for item in _beginning(collection, state, text, namespace))
     shown = ", ".join(map(repr, names[:_NAMED_MAX])) + (" or another one" if len(names) > _NAMED_MAX else "")
     raise _not_found(collection, text, namespace, f"did you mean {shown}? Give its whole name" if names else "")
@@ -176,7 +178,8 @@ def by_prefix(collection: Collection[T], state: State, text: str, *, namespace: 
     whole = collection.table(state).get(text)
     if whole is not None and collection.namespace(whole) == namespace:
         return whole
-    found = _beginning(collection, state, text, namespace)
+    named = collection.named(state, namespace, text)
+    found = _beginning(collection, state, text, namespace) if named is None else named[:1]
     if len(found) == 1:
         return found[0]
     if found:

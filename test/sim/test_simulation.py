@@ -34,6 +34,13 @@ def test_the_fabric_keeps_its_promises_and_comes_right(first):
     assert counts["faults"] > 5 * CHUNK
 
 
+@pytest.mark.parametrize("seed", [1, 4])
+def test_volumes_have_one_writer_and_are_not_lost(seed):
+    """Seed 1 once started an ordinal's successor while the evicted replica still had its grace period."""
+    counts = dict(run_seed(seed, volumes=True).counts)
+    assert counts["writers started"] > counts["volumes created"] > 0
+
+
 def _history(seed: int, hash_seed: str) -> str:
     program = (
         "from cloudless.testing.sim.scenario import run_seed; "

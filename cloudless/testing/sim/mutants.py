@@ -1,7 +1,7 @@
 """Mutation tests: injects known bugs in memory to show that the simulation detects them.
 
-The bugs are in the rules for rollouts, drains, reconnects, leases, preemption, runs, removals and services. `python -m
-cloudless.testing.sim.mutants` reports the check that detects each.
+The bugs are in the rules for rollouts, drains, reconnects, leases, preemption, runs, removals, services and volumes.
+`python -m cloudless.testing.sim.mutants` reports the check that detects each.
 
 A mutant replaces text in the source of one function (see `cloudless.testing.sim_raft.mutants`), or changes module
 constants where two places enforce the same rule.
@@ -51,6 +51,8 @@ _OFFLINE: Final = _with(
 _LEAVING: Final = _with(faults=(("remove_node", 1.0),), pause_s=1.5, safety_s=8.0)
 _SERVICES: Final = _with(faults=(("kill_agent", 1.0), ("cut_agent", 1.0)), pause_s=1.0, safety_s=8.0, network=True)
 _OWNERS: Final = _with(faults=(("battery", 2.0), ("cut_agent", 3.0)), pause_s=0.5, safety_s=25.0)
+_VOLUMES: Final = _with(volumes=True, agents=3, services=1, safety_s=8.0, think_s=0.5)
+_VOLUMES_AWAY: Final = replace(_VOLUMES, faults=(("cut_agent", 1.0),), pause_s=2.5, safety_s=16.0, node_lease_ms=4_000)
 
 
 @dataclass(frozen=True, slots=True)
@@ -205,6 +207,41 @@ MUTANTS: Final = (
         "coordinator.sessions.service_catalog:Catalogue.since",
         (("> version,", "> version + 1,"),),
         profile=_SERVICES,
+    ),
+    Mutant(
+        "a node starts a writer beside one of an older epoch",
+        "two writers of one volume",
+        "agent.core.volumes:older_writer",
+        (("each.epoch < attachment.epoch", "each.epoch < 0"),),
+        profile=_VOLUMES,
+    ),
+    Mutant(
+        "an attachment does not begin a new epoch",
+        "two writers of one volume",
+        "coordinator.core.volumes.attachments:attach",
+        (("max(volume.status.epoch, t.index)", "volume.status.epoch"),),
+        profile=_VOLUMES,
+    ),
+    Mutant(
+        "a writer on a lost node is taken for stopped",
+        "may still run",
+        "coordinator.core.volumes.fencing:may_run",
+        (("return bool(replica.node_id)", 'return bool(replica.node_id) and replica.status.phase != "Lost"'),),
+        profile=_VOLUMES_AWAY,
+    ),
+    Mutant(
+        "a missing volume is created again",
+        "again, empty",
+        "agent.core.volumes:next_action",
+        (("Action.CREATE if assigned.create else None", "Action.CREATE"),),
+        profile=replace(_VOLUMES, faults=(("wipe_disk", 1.0),)),
+    ),
+    Mutant(
+        "a node is removed with its volumes without being told to",
+        "was given up without being told to",
+        "coordinator.fsm.apply.volumes:check_node_removal",
+        (("if at_stake and not abandon:", "if at_stake and not node:"),),
+        profile=replace(_VOLUMES, faults=(("remove_node", 1.0),)),
     ),
 )
 

@@ -15,7 +15,7 @@ from cloudless.coordinator.core.scheduler.plan import Board
 from cloudless.coordinator.core.volumes import fencing
 from cloudless.coordinator.core.volumes.inventory import has_volumes
 from cloudless.coordinator.core.workloads import rollouts
-from cloudless.core.model import NodeState, PlacementDecision, Replica, ReplicaPhase, RolloutPhase, WorkloadRevision
+from cloudless.core.model import NodeState, Replica, ReplicaPhase, RolloutPhase, WorkloadRevision
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Ordinals, RolloutStrategy
 
@@ -170,6 +170,8 @@ class _Ordinals:
         if replica is not None and not replica.node_id and replica.generation != generation:
             self._stop(replica, "Replaced")
             return True
+        if replica is not None and fencing.may_run(replica):
+            before = replica
         if before is None:
             if generation not in boards or has_volumes(spec):
                 boards[generation] = draft.board_of(revision, (*self._census.failed, *self._going), ordinal=ordinal)
@@ -177,7 +179,7 @@ class _Ordinals:
         elif replica is None and self._is_reachable(before):
             return True  # an ordinary stop needs no pending replica to explain it
         else:
-            decision = PlacementDecision(decided_at_ms=draft.now_ms, summary=fencing.waits_for(draft.state, before))
+            decision = fencing.waiting_for(draft.state, before, now_ms=draft.now_ms)
         if replica is not None and not replica.node_id:
             draft.place_pending(replica, decision)
         else:

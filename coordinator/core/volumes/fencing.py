@@ -7,15 +7,24 @@ as it asks for. Only the node's report ends that: a replica on an unreachable or
 
 from __future__ import annotations
 
+from typing import Final
+
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.volumes.inventory import claims
-from cloudless.coordinator.core.workloads.runs import ENDED, completion_of
-from cloudless.core.model import NodeState, Replica, WorkloadRecord
+from cloudless.coordinator.core.workloads.runs import ENDED, completion_of, is_result
+from cloudless.core.model import FilterRejection, NodeState, PlacementDecision, Replica, WorkloadRecord
 from cloudless.core.spec import WorkloadSpec
+
+FENCE: Final = "fence"  # the filter that the placement of a waiting replica names
 
 
 def may_run(replica: Replica) -> bool:
-    return bool(replica.node_id) and replica.status.phase not in ENDED
+    """A node reports an evicted replica as failed while its containers still have their grace period."""
+    if replica.status.phase not in ENDED:
+        return bool(replica.node_id)
+    states = {container.state for container in replica.status.containers}
+    # One that is waiting may be about to start. A result stays for its logs, so nothing can wait until it is gone.
+    return "running" in states or ("waiting" in states and not is_result(replica))
 
 
 def predecessor(state: State, record: WorkloadRecord, replica: Replica, spec: WorkloadSpec) -> Replica | None:
@@ -35,12 +44,14 @@ def predecessor(state: State, record: WorkloadRecord, replica: Replica, spec: Wo
     return peers[0] if peers and len(peers) >= allowed else None
 
 
-def waits_for(state: State, other: Replica) -> str:
-    """The reason that a pending replica shows."""
+def waiting_for(state: State, other: Replica, *, now_ms: int) -> PlacementDecision:
+    """The decision that leaves the successor of `other` pending."""
     node = state.nodes[other.node_id]
     if node.state is NodeState.READY:
-        return f"waits for {other.id} to stop on {node.id}"
-    return f"waits for {node.id}, where {other.id} may still run; if the device is gone for good, remove the node"
+        why = f"waits for {other.id} to stop on {node.id}"
+    else:
+        why = f"waits for {node.id}, where {other.id} may still run; if the device is gone for good, remove the node"
+    return PlacementDecision(rejections=(FilterRejection(FENCE, why),), decided_at_ms=now_ms, summary=why)
 
 
 def is_ordinal_free(state: State, record: WorkloadRecord, ordinal: int) -> bool:

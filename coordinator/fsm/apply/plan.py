@@ -43,6 +43,8 @@ from cloudless.core.replacing import replace
 from cloudless.core.spec import ResourceAmounts, WorkloadSpec
 from cloudless.errors import NotFound
 
+_WAITS: Final = {DEPENDENCY: "WaitingForDependency", fencing.FENCE: "WaitingForPredecessor"}  # reasons, by filter
+
 
 def apply_plan(t: Transition, command: ApplyPlan) -> ApplyResult:
     record = t.state.workloads.get((command.namespace, command.workload))
@@ -136,8 +138,8 @@ def _place(t: Transition, record: WorkloadRecord, planned: PlannedReplica, spec:
         ordinal=ordinal,
     )
     replica = replace(replica, generation=planned.generation)
-    if decision.node_id and (why := _fence(t, record, replica, spec, decision.node_id)):
-        decision = replace(decision, node_id="", candidates=(), summary=why)
+    if decision.node_id and (ordinal is not None or has_volumes(spec)):
+        decision = _fenced(t, record, replica, spec, decision)
     if decision.node_id:
         _assign(t, attach(t, replica, spec, decision.node_id), decision, fragment)
         if planned.replaces:
@@ -148,12 +150,14 @@ def _place(t: Transition, record: WorkloadRecord, planned: PlannedReplica, spec:
         _leave_pending(t, replica, decision)
 
 
-def _fence(t: Transition, record: WorkloadRecord, replica: Replica, spec: WorkloadSpec, node_id: str) -> str:
-    """Why the replica's ordinal or volumes keep it from being placed on this node now; empty if they do not."""
-    if replica.ordinal is None and not has_volumes(spec):
-        return ""
-    before = fencing.predecessor(t.state, record, replica, spec)
-    return attach_obstacle(t.state, replica, spec, node_id) if before is None else fencing.waits_for(t.state, before)
+def _fenced(
+    t: Transition, record: WorkloadRecord, replica: Replica, spec: WorkloadSpec, decision: PlacementDecision
+) -> PlacementDecision:
+    """The decision, or one without a node if the replica's predecessor or its volumes forbid it now."""
+    if (before := fencing.predecessor(t.state, record, replica, spec)) is not None:
+        return fencing.waiting_for(t.state, before, now_ms=t.now_ms)
+    why = attach_obstacle(t.state, replica, spec, decision.node_id)
+    return replace(decision, node_id="", candidates=(), summary=why) if why else decision
 
 
 def _is_pending_one_of(replica: Replica, record: WorkloadRecord) -> bool:
@@ -234,13 +238,13 @@ def _tell_of_move(t: Transition, replica: Replica, decision: PlacementDecision) 
 
 
 def _leave_pending(t: Transition, replica: Replica, decision: PlacementDecision) -> None:
-    waits = any(rejection.filter == DEPENDENCY for rejection in decision.rejections)
+    waits = next((_WAITS[each.filter] for each in decision.rejections if each.filter in _WAITS), "")
     t.put_replica(
         replace(
             replica,
             status=ReplicaStatus(
                 phase=ReplicaPhase.PENDING,
-                reason="WaitingForDependency" if waits else "Unplaceable",
+                reason=waits or "Unplaceable",
                 message=decision.summary,
                 since_ms=replica.status.since_ms or t.now_ms,
             ),

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from cloudless.core.ordinals import ordinal_name
 from cloudless.ctl.app import App
 from cloudless.ctl.output.times import age, instant, span
 from cloudless.ctl.resources.describe import amounts, block, command, pair
@@ -37,6 +38,8 @@ def _lines(
     yield pair("Name", item.id)
     yield pair("Namespace", item.namespace)
     yield pair("Workload", f"{item.workload} (generation {item.generation})")
+    if item.HasField("ordinal"):
+        yield pair("Ordinal", f"{item.ordinal} ({ordinal_name(item.workload, item.ordinal)})")
     shown, heard = replica_status(item, unreachable), replica_status(item)
     yield pair("Status", shown if shown == heard else f"{shown}; last heard: {heard}")
     if status.message:
@@ -48,6 +51,8 @@ def _lines(
     yield pair("Ports", ", ".join(map(port, status.ports)))
     yield pair("Runtime", status.runtime)
     yield pair("Reserved", amounts(item.fragment))
+    if item.volumes:
+        yield pair("Volumes", ", ".join(attachment.volume for attachment in item.volumes))
     yield pair("Restarts", restarts(item))
     if item.attempt:
         yield pair("Attempt", f"{item.attempt + 1} (the {item.attempt} before it failed)")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from cloudless.core.ordinals import ordinal_name
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
@@ -50,7 +51,8 @@ def one(app: App, word: str, *, verb: str) -> Any:
     given, it says which. Raises FailedPrecondition."""
     found, single = of(app, word, verb=verb)
     if single:
-        if word.rpartition("/")[2] not in (found[0].id, found[0].workload):
+        numbered = found[0].HasField("ordinal") and ordinal_name(found[0].workload, found[0].ordinal)
+        if word.rpartition("/")[2] not in (found[0].id, found[0].workload, numbered):
             app.note(f"in replica {found[0].id}")
         return found[0]
     running = [

@@ -45,6 +45,7 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         "hints for the commands of other tools": "ctl/cli/suggestions.py",
     },
     "Volume": {
+        "the leader exports the size and use of volumes": "coordinator/metrics/collector.py",
         "placing a replica binds and attaches its volumes, and nodes report them": (
             "coordinator/core/volumes/{attachments,demand,inventory,reports,table}.py coordinator/fsm/apply/volumes.py"
         ),
