@@ -189,7 +189,7 @@ class ChannelServer:
         assignment = self._replicas.assignment(replica_id)
         if assignment is None:
             raise NotFound(f"replica {replica_id} is not on this node", reason="ReplicaNotFound")
-        names = [c.name for c in assignment.spec.containers]
+        names = [c.name for c in (*assignment.spec.containers, *assignment.spec.init_containers)]
         if not container and names:
             return names[0]
         if container not in names:
@@ -399,7 +399,7 @@ def _no_container(replica_id: str, container: str, names: Sequence[str]) -> NotF
 
 
 def _containers(assignment: Assignment | None) -> Sequence[Container]:
-    return () if assignment is None else assignment.spec.containers
+    return () if assignment is None else running_containers(assignment.spec)
 
 
 async def _archive(stream: Stream) -> AsyncIterator[bytes]:

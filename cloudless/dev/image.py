@@ -55,6 +55,7 @@ def build_image(
     labels: Mapping[str, str] | None = None,
     ports: Sequence[int] = (),
     stop_signal: str = "",
+    health_check: Mapping[str, object] | None = None,
 ) -> str:
     """Writes an OCI archive and returns the digest of its manifest.
 
@@ -80,6 +81,8 @@ def build_image(
         settings["ExposedPorts"] = {f"{port}/tcp": {} for port in ports}
     if stop_signal:
         settings["StopSignal"] = stop_signal
+    if health_check:
+        settings["Healthcheck"] = dict(health_check)
     config = _json(
         {
             "created": _EPOCH,

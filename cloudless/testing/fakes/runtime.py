@@ -32,7 +32,7 @@ from cloudless.agent.runtime_api import (
 from cloudless.clock import Clock
 from cloudless.core.model import Feature, PortBinding, RuntimeInfo
 from cloudless.core.replacing import replace
-from cloudless.core.spec import Container
+from cloudless.core.spec import Container, running_containers
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound, Unavailable
 from cloudless.testing.fakes.volume_disk import FakeVolumeDisk
 
@@ -306,7 +306,7 @@ class FakeRuntime:
         if sandbox.replica_id not in self.device.sandboxes:
             ports = tuple(
                 PortBinding(p.name, p.container_port, p.container_port, p.protocol)
-                for container in sandbox.spec.containers
+                for container in running_containers(sandbox.spec)
                 for p in container.ports
             )
             view = SandboxView(

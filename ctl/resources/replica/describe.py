@@ -57,13 +57,23 @@ def _lines(
     if item.attempt:
         yield pair("Attempt", f"{item.attempt + 1} (the {item.attempt} before it failed)")
     yield pair("Created", f"{instant(item.created_at_ms)} ({age(item.created_at_ms, now_ms)} ago)")
-    yield from block("Containers", _containers(status.containers, spec, now_ms))
+    first = {container.name for container in spec.init_containers} if spec is not None else set()
+    if first:
+        yield from block(
+            "Init containers", _containers([c for c in status.containers if c.name in first], spec, now_ms)
+        )
+    yield from block("Containers", _containers([c for c in status.containers if c.name not in first], spec, now_ms))
     yield from block("Placement", placement(item.placement))
     yield from block("Events", event_lines(events, now_ms))
 
 
 def _containers(statuses: Sequence[Any], spec: Any | None, now_ms: int) -> Iterator[str]:
-    images = {container.name: container for container in spec.containers} if spec is not None else {}
+    images = (
+        {container.name: container for container in (*spec.containers, *spec.init_containers)}
+        if spec is not None
+        else {}
+    )
+    run_once = {each.name for each in spec.init_containers if not each.sidecar} if spec is not None else set()
     for status in statuses:
         yield f"{status.name}:"
         container = images.get(status.name)
@@ -82,7 +92,8 @@ def _containers(statuses: Sequence[Any], spec: Any | None, now_ms: int) -> Itera
         if status.retry_at_ms and status.state != "running":
             left_ms = status.retry_at_ms - now_ms
             yield pair("next start", f"in {span(left_ms)}" if left_ms > 0 else "now", 2)
-        yield pair("ready", "yes" if status.ready else "no", 2)
+        if status.name not in run_once:
+            yield pair("ready", "yes" if status.ready else "no", 2)
         yield pair("restarts", status.restart_count, 2)
         if status.last_reason:
             yield pair("last ended", f"{status.last_reason}, exit code {status.last_exit_code}", 2)

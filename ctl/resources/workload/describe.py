@@ -15,7 +15,7 @@ from cloudless.ctl.resources.replica.calls import list_replicas
 from cloudless.ctl.resources.replica.describe import sources
 from cloudless.ctl.resources.replica.placement import placement
 from cloudless.ctl.resources.replica.status import away, replica_status, restarts
-from cloudless.ctl.resources.workload import configuration
+from cloudless.ctl.resources.workload import configuration, lifecycle
 from cloudless.ctl.resources.workload import status as verdicts
 
 REPLICA_EVENTS_READ: Final = 1000  # of a namespace, to find those of one workload's replicas
@@ -89,8 +89,11 @@ def workload_itself(item: Any, now_ms: int) -> Iterator[str]:
 
         strength = "required" if term.required else f"weight {term.weight or 100}"
         yield pair("Node affinity", f"{describe_requirements(term.match_expressions)} ({strength})")
+    yield from lifecycle.of_workload(spec)
     yield from _rollout(item, now_ms)
     yield from _runs(item, now_ms)
+    if spec.init_containers:
+        yield from block("Init containers", _templates(spec.init_containers))
     yield from block("Containers", _templates(spec.containers))
     yield from configuration.volumes(spec)
 
@@ -177,7 +180,8 @@ def _templates(containers: Sequence[Any]) -> Iterator[str]:
         if ports:
             yield pair("ports", ", ".join(ports), 2)
         yield pair("requests", amounts(container.resources.requests), 2)
-        yield pair("limits", amounts(container.resources.limits), 2)
+        yield pair("limits", lifecycle.limits(container.resources), 2)
+        yield from lifecycle.details(container)
         for kind in ("startup", "liveness", "readiness"):
             if container.HasField(f"{kind}_probe"):
                 yield pair(kind, probe(getattr(container, f"{kind}_probe")), 2)

@@ -446,7 +446,7 @@ async def test_what_reaches_beyond_its_container_needs_the_owners_word(tmp_path:
     await watch.look()
     assert watch.limits.allow_privileged, "what the device's features are made of"
     rules.apply()
-    assert supervisor.calls == [("release",)]
+    assert supervisor.calls == [("hold", "OwnerTerms", "only")], "host paths and devices are still refused"
     supervisor.assign("plain")
     supervisor.assign("privileged", context=SecurityContext(privileged=True))
     supervisor.assign("host", context=SecurityContext(host_network=True))

@@ -1,0 +1,73 @@
+"""The lines of `describe workload` on how containers start, run and stop."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from cloudless.core.quantity import format_duration
+from cloudless.ctl.resources.describe import amounts, command, pair
+
+
+def of_workload(spec: Any) -> Iterator[str]:
+    if account := _account(spec.security_context):
+        yield pair("Runs as", account)
+    paths = [f"{each.name}={each.host_path.path}" for each in spec.volumes if each.HasField("host_path")]
+    if paths:
+        yield pair("Host paths", ", ".join(paths))
+
+
+def limits(resources: Any) -> str:
+    stated = amounts(resources.limits)
+    if not resources.unlimited or resources.limits.memory_bytes:
+        return stated
+    bounded = "memory up to what the node's owner lends"
+    return f"{stated}, {bounded}" if resources.limits.ListFields() else bounded
+
+
+def details(container: Any) -> Iterator[str]:
+    """A line for each of these fields that the container sets."""
+    lines = {
+        "sidecar": "yes" if container.sidecar else "",
+        "runs as": _account(container.security_context),
+        "health check": _health_check(container.health_check) if container.HasField("health_check") else "",
+        "post start": "; ".join(map(_hook, container.post_start)),
+        "pre stop": "; ".join(map(_hook, container.pre_stop)),
+        "stop signal": container.stop_signal,
+        "streams": ", ".join(word for word in ("stdin", "tty") if getattr(container, word)),
+        "ulimits": ", ".join(f"{each.name}={each.soft}:{each.hard}" for each in container.ulimits),
+        "devices": ", ".join(map(_device, container.devices)),
+    }
+    return (pair(name, text, 2) for name, text in lines.items() if text)
+
+
+def _account(context: Any) -> str:
+    parts = [f"{key} {name}" for key, name in (("user", context.user), ("group", context.group)) if name]
+    if context.supplemental_groups:
+        parts.append(f"also in {' '.join(context.supplemental_groups)}")
+    return ", ".join(parts)
+
+
+def _health_check(check: Any) -> str:
+    parts = [command(check.command) if check.command else "the image's HEALTHCHECK, if it has one"]
+    for word, time_ms in (
+        ("every", check.interval_ms),
+        ("timeout", check.timeout_ms),
+        ("start period", check.start_period_ms),
+        ("start interval", check.start_interval_ms),
+    ):
+        if time_ms:
+            parts.append(f"{word} {format_duration(time_ms)}")
+    return ", ".join([*parts, f"{check.retries} failures"] if check.retries else parts)
+
+
+def _hook(hook: Any) -> str:
+    if hook.HasField("exec"):
+        return f"exec {command(hook.exec.command)}"
+    if hook.HasField("http"):
+        return f"{hook.http.scheme.lower() or 'http'} :{hook.http.port}{hook.http.path}"
+    return f"sleep {format_duration(hook.sleep_ms)}"
+
+
+def _device(device: Any) -> str:
+    return ":".join(filter(None, (device.cdi, device.host_path, device.container_path, device.permissions)))
