@@ -1,0 +1,177 @@
+"""Start order, finished services, data at stake, disruption budgets and autoscaling, with real containers."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from cloudless.agent.volumes import filesystems
+from cloudless.dev.fabric import AgentPlan, LocalFabric
+from cloudless.errors import CloudlessError
+from cloudless.testing.fabric import require_containerd, running_fabric
+from cloudless.testing.layered_image import directory, write_image
+from cloudless.testing.missing import missing
+
+pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("application-control"), pytest.mark.timeout(400)]
+
+IMAGE = "cloudless.local/with-volume:test"
+NODE = AgentPlan("n1", 1, runtimes=("containerd",), settings={"owner-disk": "1Gi"})
+ONCE = {"policy": "Never", "keepFinished": True}
+
+
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalFabric]:
+    require_containerd()
+    root, settings = tmp_path_factory.mktemp("fabric"), {"scheduler-autoscaler-period": "1s"}
+    with running_fabric(
+        root, tag="clappc", agents=[NODE], subnet_prefix="10.233", coordinator_settings=settings, in_process_ctl=True
+    ) as local:
+        image = write_image(root / "image.tar", IMAGE, [directory("data")], config={"Volumes": {"/data": {}}})
+        local.ctl("image", "import", str(image))
+        yield local
+
+
+@pytest.fixture
+def fabric(shared: LocalFabric) -> Iterator[LocalFabric]:
+    yield shared
+    shared.ctl("delete", "workloads,autoscalers,disruptionbudgets", "--all", "--wait", check=False)
+    shared.ctl("uncordon", "n1")
+
+
+def document(kind: str, name: str, **spec: Any) -> str:
+    return (
+        "---\n"
+        + json.dumps({"apiVersion": "cloudless.dev/v1", "kind": kind, "metadata": {"name": name}, "spec": spec})
+        + "\n"
+    )
+
+
+def workload(name: str, script: str = "exec sleep 100000", *, mounts: Any = (), **more: Any) -> str:
+    resources = {"requests": {"cpu": "20m", "memory": "16Mi"}, "limits": {"cpu": "200m", "memory": "128Mi"}}
+    main = {"name": "main", "image": IMAGE, "command": ["sh", "-c", script], "resources": resources}
+    return document(
+        "Workload",
+        name,
+        containers=[{**main, "volumeMounts": list(mounts)}],
+        termination={"gracePeriod": "1ms"},
+        **more,
+    )
+
+
+def apply(fabric: LocalFabric, *documents: str, check: bool = True) -> Any:
+    return fabric.ctl("apply", "-f", "-", "--wait", "--timeout", "120s", stdin="".join(documents), check=check)
+
+
+def until(fabric: LocalFabric, what: str, condition: Any) -> None:
+    fabric.wait_for(condition, what=what, timeout_s=120, retry=(CloudlessError,))
+
+
+def as_json(fabric: LocalFabric, *arguments: str, **more: Any) -> Any:
+    return json.loads(fabric.ctl(*arguments, "-o", "json", **more).stdout)
+
+
+def test_a_dependent_starts_after_a_task_that_runs_once(fabric: LocalFabric) -> None:
+    web = workload("web", dependsOn=[{"workload": "migrate", "condition": "Completed"}])
+    # The readiness probe keeps it from counting as available before it exits.
+    failing = workload("migrate", "echo broken; exit 3", restartPolicy=ONCE).replace(
+        '"name": "main",', '"name": "main", "readinessProbe": {"tcp": {"port": 1}},'
+    )
+    failed = apply(fabric, web, failing, check=False)
+    assert (failed.returncode, "failed with exit code 3" in failed.stderr) == (1, True), failed.stderr
+    assert "Failed (exit code 3)" in fabric.ctl("get", "workload", "migrate").stdout
+    assert "broken" in fabric.ctl("logs", "workload/migrate").stdout
+    until(fabric, "the reason", lambda: "migrate, which has failed" in fabric.ctl("describe", "workload", "web").stdout)
+    assert "Pending (WaitingForDependency)" in fabric.ctl("get", "replicas").stdout
+
+    apply(fabric, web, workload("migrate", "echo migrated", restartPolicy=ONCE))
+    fabric.ctl("wait", "workload/migrate", "--for", "complete")
+    assert "Completed" in fabric.ctl("get", "workload", "migrate").stdout
+    assert "migrated" in fabric.ctl("logs", "workload/migrate").stdout
+
+
+def test_plan_names_what_an_update_erases_even_of_a_crashed_container(fabric: LocalFabric) -> None:
+    scratch = {"volumes": [{"name": "tmp", "ephemeral": {}}], "mounts": [{"name": "tmp", "mountPath": "/scratch"}]}
+    apply(fabric, workload("db", "exit 1", restartPolicy=ONCE, **scratch), check=False)
+    until(fabric, "its end", lambda: "Failed" in fabric.ctl("get", "workload", "db").stdout)
+    update = workload("db", **scratch)
+    data = as_json(fabric, "plan", "-f", "-", stdin=update)["data"]
+    assert [(each["kind"], each["name"], each["effect"]) for each in data] == [
+        ("ephemeral", "/scratch", "erased"),
+        ("image", "/data", "erased"),
+    ]
+    table = fabric.ctl("plan", "-f", "-", stdin=update).stdout
+    assert ("erases /scratch, /data" in table, "fine" in table) == (True, False), table
+
+
+def test_plan_drain_simulate_and_remove_name_a_persistent_volume(fabric: LocalFabric) -> None:
+    if why := filesystems.why_unavailable():
+        missing(f"volumes: {why}")
+    kept = {"volumes": [{"name": "v", "persistent": {"name": "rows"}}], "mounts": [{"name": "v", "mountPath": "/data"}]}
+    files = document("Volume", "rows", size="32Mi") + document("ConfigMap", "unused") + workload("db", **kept)
+
+    def stakes(*arguments: str, **more: Any) -> list[tuple[Any, ...]]:
+        data = as_json(fabric, *arguments, **more)["data"]
+        return [(each["name"], each["effect"], each["workloads"], int(each["sizeBytes"])) for each in data]
+
+    assert stakes("plan", "-f", "-", stdin=files) == [("rows", "created", ["db"], 32 * 2**20)]
+    apply(fabric, files)
+    fabric.ctl("exec", "workload/db", "--", "sh", "-c", "echo kept > /data/row")
+    assert stakes("plan", "-f", "-", stdin=workload("db", "sleep 999", **kept)) == [
+        ("rows", "kept", ["db"], 32 * 2**20)
+    ]
+    assert stakes("simulate", "--drop-node", "n1") == [("rows", "unavailable", ["db"], 32 * 2**20)]
+    assert "1Gi for volumes, 32Mi reserved" in fabric.ctl("describe", "node", "n1").stdout
+
+    (drained,) = as_json(fabric, "drain", "n1")["nodes"]
+    assert drained["stopped"] == [{"namespace": "default", "workload": "db", "replicas": 1, "pinned": True}]
+    assert (drained["moved"], [volume["name"] for volume in drained["volumes"]]) == (0, ["rows"])
+    refused = fabric.ctl("node", "remove", "n1", "--force", check=False)
+    assert (refused.returncode, "default/rows" in refused.stderr, "--abandon-volumes" in refused.stderr) == (
+        1,
+        True,
+        True,
+    )
+    fabric.ctl("uncordon", "n1")
+    fabric.ctl("wait", "workload/db", "--for", "available")
+    assert fabric.ctl("exec", "workload/db", "--", "cat", "/data/row").stdout == "kept\n"
+
+
+def test_a_drain_names_the_budget_that_holds_it(fabric: LocalFabric) -> None:
+    recreated = workload("web", rollout={"strategy": "Recreate"})  # which a drain would stop at once
+    apply(fabric, document("DisruptionBudget", "all", minAvailable="100%"), recreated)
+    held = fabric.ctl("drain", "n1", "--timeout", "1s", check=False)
+    assert (held.returncode, "disruption budget default/all holds web-" in held.stderr) == (6, True), held.stderr
+    assert "erased with the replicas that move: /data of web-" in held.stderr
+    assert fabric.ctl("get", "pdb", "--no-headers").stdout.split()[:5] == ["all", "100%", "-", "1/1", "0"]
+    fabric.ctl("delete", "pdb", "all")
+    fabric.ctl("wait", "node/n1", "--for", "drained")
+
+
+def test_an_autoscaler_follows_real_load_and_survives_an_apply(fabric: LocalFabric) -> None:
+    metrics = [{"resource": "cpu", "utilization": 50}]
+    scaler = document(
+        "Autoscaler", "web", workload="web", maxReplicas=2, metrics=metrics, scaleDown={"stabilizationSeconds": 0}
+    )
+    web = workload(
+        "web", "mkfifo /data/go; read _ < /data/go; (while :; do :; done) & read _ < /data/go; kill $!; sleep 999"
+    )
+    apply(fabric, web, scaler)
+    (first,) = fabric.get("replicas")
+
+    def toggle_load() -> None:
+        script = "until [ -p /data/go ]; do sleep 0.1; done; echo > /data/go"
+        fabric.ctl("exec", first["id"], "--", "sh", "-c", script)
+
+    def count() -> int:
+        return int(fabric.get("workload", "web")[0]["spec"]["replicas"])
+
+    toggle_load()
+    until(fabric, "the limit", lambda: "limited by maxReplicas" in fabric.ctl("get", "hpa").stdout)
+    assert "workload/web unchanged" in apply(fabric, web).stdout
+    assert count() == 2
+    toggle_load()
+    until(fabric, "scaling down", lambda: count() == 1)
+    assert "scaled web to 2 (cpu: " in fabric.ctl("describe", "hpa", "web").stdout
