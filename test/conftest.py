@@ -19,6 +19,7 @@ from cloudless.testing.soak import repetitions
 SLOW = {
     "chaos/*.py",
     "integration/test_agent_adoption.py",
+    "integration/test_application_control.py",
     "integration/test_bounded_input.py",
     "integration/test_compose.py",
     "integration/test_configuration.py",

@@ -106,7 +106,8 @@ class PlainBoard:
             for i in sorted(state.nodes)
         ]
         self._volumes = volume_needs(state, record, ordinal)
-        self._static = (*self._volumes.filters, *filters.static_filters(record.spec, record.metadata.namespace))
+        own = filters.static_filters(record.spec, me[0], features=filters.imposed_features(state, record))
+        self._static = (*self._volumes.filters, *own)
         self._rooms = filters.rooms(self._fragment)
         self._eligible = [c.node for c in self._candidates if all(self._objection(f, c) is None for f in self._static)]
         self._terms = [(term, self._by_place(state, term)) for term in around.terms]

@@ -129,6 +129,8 @@ def _done(app: App, workload: Any, format: str) -> None:
         app.print(
             f"workload/{workload.metadata.name} is {verdicts.status(workload).lower()}: {workload.status.message}"
         )
+    elif format == "table" and verdicts.is_complete(workload):
+        app.print(f"workload/{workload.metadata.name} has completed")
     elif format == "table":
         status = workload.status
         app.print(f"workload/{workload.metadata.name} is available ({status.ready} of {status.desired} ready)")

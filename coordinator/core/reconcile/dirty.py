@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from cloudless.coordinator.core.network import policies
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.reconcile.dependencies import has_begun
 from cloudless.coordinator.core.scheduler.relations import label_sets, selects
@@ -45,7 +46,7 @@ def dirty_keys(changes: Iterable[Change], state: State) -> set[WorkloadKey]:
             for replica_id in state.replicas_by_node.get(change.key, ()):
                 held = state.replicas[replica_id]
                 keys.add((held.namespace, held.workload))
-        elif change.kind == "volume":
+        elif change.kind in ("volume", policies.KIND):
             room = True
         elif change.kind == "policy":
             keys.update(key for key in state.workloads if change.namespace in ("", key[0]))

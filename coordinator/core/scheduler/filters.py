@@ -11,12 +11,14 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
+from cloudless.coordinator.core.network import policies
 from cloudless.coordinator.core.scheduler import node_affinity
 from cloudless.coordinator.core.scheduler.attributes import PRESSURE, VALUE
+from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.workloads import resources
 from cloudless.core import quantity
 from cloudless.core.host_access import host_access_refusal, uses_host
-from cloudless.core.model import NodeState, Taint
+from cloudless.core.model import NodeState, Taint, WorkloadRecord
 from cloudless.core.security_rules import (
     CONTAINER_CLASSES,
     PRIVILEGED_FEATURE,
@@ -58,9 +60,15 @@ class Filter:
     parts: tuple[Part, ...]
 
 
-def static_filters(spec: WorkloadSpec, namespace: str) -> tuple[Filter, ...]:
-    """The filters whose answer does not change while replicas are placed."""
-    return (*condition_filters(namespace), Filter("pressure", (Part(PRESSURE, _pressure),)), *kind_filters(spec))
+def static_filters(spec: WorkloadSpec, namespace: str, *, features: Sequence[str] = ()) -> tuple[Filter, ...]:
+    """The filters whose answer does not change while replicas are placed. `features` are needed beside the spec's."""
+    pressure = Filter("pressure", (Part(PRESSURE, _pressure),))
+    return (*condition_filters(namespace), pressure, *_kind_filters(spec, features))
+
+
+def imposed_features(state: State, record: WorkloadRecord) -> tuple[str, ...]:
+    """The features that other resources require of the workload's nodes."""
+    return (policies.FEATURE,) if policies.is_restricted(state, record.metadata, record.spec) else ()
 
 
 def condition_filters(namespace: str | None) -> tuple[Filter, ...]:
@@ -78,7 +86,7 @@ def kind_filters(spec: WorkloadSpec) -> tuple[Filter, ...]:
     return tuple(_kind_filters(spec))
 
 
-def _kind_filters(spec: WorkloadSpec) -> Iterator[Filter]:
+def _kind_filters(spec: WorkloadSpec, features: Sequence[str] = ()) -> Iterator[Filter]:
     placement = spec.placement
     yield Filter("taints", (Part("taints", _taints(placement.tolerations)),))
     if placement.node_selector:
@@ -96,7 +104,7 @@ def _kind_filters(spec: WorkloadSpec) -> Iterator[Filter]:
     if classes := _container_classes(spec):
         runtime.append(Part("features", _classes(classes)))
     yield Filter("runtime", tuple(runtime))
-    needed = sorted(_needed_features(spec))
+    needed = sorted(_needed_features(spec).union(features))
     if needed:
         yield Filter("features", (Part("features", _features(needed)),))
 

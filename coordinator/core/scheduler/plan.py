@@ -80,7 +80,9 @@ class Board:
         self.table = table = table_of(state, usage)
         around = company(state, record, relations_of(state), ignoring=ignoring)
         self._volumes = volume_needs(state, record, ordinal)
-        static = judge(table, (*self._volumes.filters, *filters.static_filters(record.spec, record.metadata.namespace)))
+        imposed = filters.imposed_features(state, record)
+        own = filters.static_filters(record.spec, record.metadata.namespace, features=imposed)
+        static = judge(table, (*self._volumes.filters, *own))
         self._terms = self._neighbours(around.terms, static)
         companies = affinity_columns.verdicts(self._terms, nodes=len(table))
         rooms = [judge_room(table, room) for room in filters.rooms(self._fragment)]

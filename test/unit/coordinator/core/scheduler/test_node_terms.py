@@ -10,6 +10,7 @@ from cloudless.coordinator.core.health.records import recordable
 from cloudless.coordinator.core.scheduler import Weights
 from cloudless.coordinator.core.scheduler.suggestions import would_fit_if
 from cloudless.coordinator.core.workloads.resources import fragment_of, host_ports_of
+from cloudless.coordinator.resources.networkpolicy.state import PutNetworkPolicy
 from cloudless.core.model import Coordinator, Feature, OwnerTerms
 from cloudless.core.spec import (
     Affinity,
@@ -26,6 +27,7 @@ from cloudless.core.spec import (
     Volume,
 )
 from cloudless.core.validation import validate_spec
+from cloudless.resources.networkpolicy.model import FEATURE, NetworkPolicySpec
 from cloudless.testing.fakes.fabric_model import MIB, NAMESPACE, Fabric, device, service
 
 
@@ -163,3 +165,12 @@ def test_init_containers_reserve_as_in_kubernetes():
     spec = replace(service(cpu_millis=100, memory_bytes=64 * MIB), init_containers=first)
     assert fragment_of(spec) == ResourceAmounts(870 + 50, (64 + 10) * MIB)
     assert host_ports_of(spec) == {(2, "TCP")}
+
+
+def test_a_replica_under_a_network_policy_needs_a_node_that_enforces_it():
+    fabric = Fabric()
+    fabric.join("a")
+    fabric.apply(PutNetworkPolicy(Metadata("closed", NAMESPACE), NetworkPolicySpec()))
+    assert placed(fabric, service()) == []
+    fabric.join("b", info=replace(device(), features=(Feature(FEATURE, True),)))
+    assert placed(fabric, service(replicas=2)) == ["b", "b"]
