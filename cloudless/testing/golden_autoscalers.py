@@ -23,7 +23,7 @@ def commands() -> Iterator[tuple[str, Command]]:
     spec = AutoscalerSpec("web", 2, 9, metrics, None, ScalingRules(0, (ScalingPolicy(1, 0, 60_000),), "Min"))
     yield alice, PutAutoscaler(web, spec, 0)
     yield alice, PutAutoscaler(web, spec, 0)  # rejected: it exists
-    yield alice, PutAutoscaler(Metadata("second", "team"), spec)  # rejected: the workload has one
+    yield alice, PutAutoscaler(Metadata("second", "team"), spec)
     yield leader, ReportAutoscaler("team", "web", 1, AutoscalerStatus(4, (120, -1), "", 1000), "cpu: 120%/60%")
     yield leader, ReportAutoscaler("team", "web", 1, AutoscalerStatus(5))  # rejected: decided on an older revision
     yield leader, ReportAutoscaler("team", "web", 4, AutoscalerStatus(4, (130, 5), "limited by maxReplicas", 2000))

@@ -11,7 +11,7 @@ from cloudless.coordinator.core.autoscaling.recommendation import Reading, Recom
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.workloads.resources import requested
 from cloudless.core.model import Replica, ReplicaPhase, WorkloadRecord
-from cloudless.core.spec import ResourceAmounts, WorkloadType, running_containers
+from cloudless.core.spec import ResourceAmounts, running_containers
 from cloudless.resources.autoscaler.model import (
     UNKNOWN,
     Autoscaler,
@@ -45,15 +45,10 @@ class Decision:
 
 
 def decide(state: State, autoscaler: Autoscaler, sample: Sample, history: History, *, monotonic_ms: int) -> Decision:
+    """For an autoscaler that is active (`targets.why_inactive`)."""
     spec = autoscaler.spec
-    record = state.workloads.get((autoscaler.metadata.namespace, spec.workload))
-    if record is None or record.deleting:
-        return Decision(0, History(), message=f"workload {spec.workload} does not exist")
+    record = state.workloads[autoscaler.metadata.namespace, spec.workload]
     count = record.spec.replicas
-    if record.spec.type not in (WorkloadType.SERVICE, None):
-        return Decision(count, History(), message=f"workload {spec.workload} is not of type service")
-    if not count:
-        return Decision(0, History(), message=f"inactive while workload {spec.workload} is scaled to 0")
     least = max(1, spec.min_replicas, record.spec.rollout.min_available)
     most = max(least, spec.max_replicas)
     if not least <= count <= most:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State, WorkloadKey
@@ -15,19 +15,37 @@ from cloudless.resources.autoscaler.model import Autoscaler
 
 
 @remembered  # asked for each write of a workload
-def _by_workload(autoscalers: Map[Key, Autoscaler]) -> Mapping[WorkloadKey, Autoscaler]:
-    return {(namespace, each.spec.workload): each for (namespace, _), each in autoscalers.items()}
+def _by_workload(autoscalers: Map[Key, Autoscaler]) -> Mapping[WorkloadKey, Sequence[str]]:
+    found: dict[WorkloadKey, list[str]] = {}
+    for namespace, name in sorted(autoscalers):
+        found.setdefault((namespace, autoscalers[namespace, name].spec.workload), []).append(name)
+    return found
 
 
-def autoscaler_of(state: State, key: WorkloadKey) -> Autoscaler | None:
+def autoscalers_of(state: State, key: WorkloadKey) -> Sequence[str]:
+    """The names of the autoscalers that target the workload, in order."""
     autoscalers = state.table(Autoscaler)
-    return _by_workload(autoscalers).get(key) if autoscalers else None
+    return _by_workload(autoscalers).get(key, ()) if autoscalers else ()
+
+
+def why_inactive(state: State, autoscaler: Autoscaler) -> str:
+    """Why the autoscaler has nothing to measure or decide; empty if it has."""
+    name = autoscaler.spec.workload
+    key = autoscaler.metadata.namespace, name
+    record = state.workloads.get(key)
+    if record is None or record.deleting:
+        return f"workload {name} does not exist"
+    if record.spec.type not in (WorkloadType.SERVICE, None):
+        return f"workload {name} is not of type service"
+    if other := next((each for each in autoscalers_of(state, key) if each != autoscaler.metadata.name), ""):
+        return f"inactive while autoscaler {other} also targets workload {name}; delete one of them"
+    return "" if record.spec.replicas else f"inactive while workload {name} is scaled to 0"
 
 
 def with_autoscaled_count(state: State, stored: WorkloadRecord, spec: WorkloadSpec) -> WorkloadSpec:
     """A manifest's spec with the count that an autoscaler has set. A count of 0, on either side, is a user's decision
     to stop the workload or to start it again, and the manifest's count then applies."""
-    if autoscaler_of(state, (stored.metadata.namespace, stored.metadata.name)) is None:
+    if not autoscalers_of(state, (stored.metadata.namespace, stored.metadata.name)):
         return spec
     if spec.type is not WorkloadType.SERVICE or spec.replicas <= 0 or not stored.spec.replicas or stored.deleting:
         return spec

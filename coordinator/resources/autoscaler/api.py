@@ -9,6 +9,8 @@ from typing import Any, Final
 
 from cloudless.api.v1 import autoscaler_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
+from cloudless.coordinator.core.autoscaling.targets import why_inactive
+from cloudless.coordinator.core.state import State
 from cloudless.coordinator.resources.autoscaler.state import TABLE, DeleteAutoscaler, PutAutoscaler
 from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.access import (
@@ -25,10 +27,11 @@ from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.core import defaults
+from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.core.validation import validate_metadata
 from cloudless.errors import NotFound
-from cloudless.resources.autoscaler.model import Autoscaler, AutoscalerSpec, validate_autoscaler
+from cloudless.resources.autoscaler.model import Autoscaler, AutoscalerSpec, AutoscalerStatus, validate_autoscaler
 
 _AUTOSCALERS: Final = Collection.of(TABLE)
 
@@ -54,14 +57,16 @@ class Autoscalers:
         autoscaler = state.table(Autoscaler).get((metadata.namespace, metadata.name)) or Autoscaler(
             metadata, spec, result.revision
         )
-        return autoscaler_pb2.PutAutoscalerResponse(autoscaler=_to_proto(autoscaler), changed=result.changed)
+        return autoscaler_pb2.PutAutoscalerResponse(
+            autoscaler=_to_proto(self._backend.state, autoscaler), changed=result.changed
+        )
 
     async def GetAutoscaler(self, request: Any, context: Any) -> Any:
         namespace, name = key = _key(request)
         autoscaler = self._backend.state.table(Autoscaler).get(key)
         if autoscaler is None:
             raise NotFound(f"autoscaler {name!r} was not found in namespace {namespace}", reason="AutoscalerNotFound")
-        return autoscaler_pb2.GetAutoscalerResponse(autoscaler=_to_proto(autoscaler))
+        return autoscaler_pb2.GetAutoscalerResponse(autoscaler=_to_proto(self._backend.state, autoscaler))
 
     async def ListAutoscalers(self, request: Any, context: Any) -> Any:
         snapshot, options = self._backend.store.snapshot, request.options
@@ -72,7 +77,7 @@ class Autoscalers:
             query=listing.query(current(), options),
             page_size=options.page_size,
             page_token=options.page_token,
-            render=_to_proto,
+            render=lambda autoscaler: _to_proto(snapshot.state, autoscaler),
         )
         return autoscaler_pb2.ListAutoscalersResponse(
             autoscalers=page.items, next_page_token=page.next_page_token, revision=page.revision
@@ -85,7 +90,7 @@ class Autoscalers:
         ):
             response = autoscaler_pb2.WatchAutoscalersResponse(revision=event.revision)
             if isinstance(event, watching.Present):
-                response.autoscaler.CopyFrom(_to_proto(event.item))
+                response.autoscaler.CopyFrom(_to_proto(event.state, event.item))
             elif isinstance(event, watching.Gone):
                 response.deleted_namespace, response.deleted_name = event.key[0], event.key[1]
             else:
@@ -104,7 +109,9 @@ def _key(request: Any) -> tuple[str, str]:
     return metadata.namespace, metadata.name
 
 
-def _to_proto(autoscaler: Autoscaler) -> Any:
+def _to_proto(state: State, autoscaler: Autoscaler) -> Any:
+    if why := why_inactive(state, autoscaler):  # the controller records nothing for it
+        autoscaler = replace(autoscaler, status=AutoscalerStatus(message=why))
     return to_proto(autoscaler, autoscaler_pb2.Autoscaler)
 
 

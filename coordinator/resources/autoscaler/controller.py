@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterable
 from typing import Final
 
 import structlog
 
 from cloudless.coordinator.core.autoscaling.behavior import History
 from cloudless.coordinator.core.autoscaling.decision import MEASURED, Sample, decide, is_news
+from cloudless.coordinator.core.autoscaling.targets import why_inactive
 from cloudless.coordinator.core.commands import ScaleWorkload
 from cloudless.coordinator.core.policy.admission import Denied, admitted
 from cloudless.coordinator.core.table import Key
@@ -59,27 +61,28 @@ class AutoscalerLoop:
             self._leading.clear()
 
     async def _evaluate_all(self, *, sample_ms: int) -> None:
-        term, autoscalers = self._store.term, self._backend.state.table(Autoscaler)
+        term, state = self._store.term, self._backend.state
+        autoscalers = {key: each for key, each in state.table(Autoscaler).items() if not why_inactive(state, each)}
         present = set(map(_identity, autoscalers.values()))
         self._histories = {key: history for key, history in self._histories.items() if key in present}
         if not autoscalers:
             return
-        sample = await self._sample(sample_ms)
+        sample = await self._sample(autoscalers.values(), sample_ms)
         for key in sorted(autoscalers):
             autoscaler = self._backend.state.table(Autoscaler).get(key)
-            if autoscaler is None or not self._leading.is_set():
+            if autoscaler is None or why_inactive(self._backend.state, autoscaler) or not self._leading.is_set():
                 continue
             try:
                 await self._evaluate(autoscaler, sample, term)
             except CloudlessError as error:  # the next period decides again
                 log.info("autoscaler.refused", autoscaler="/".join(key), reason=error.reason, cause=error.message)
 
-    async def _sample(self, sample_ms: int) -> Sample:
+    async def _sample(self, autoscalers: Iterable[Autoscaler], sample_ms: int) -> Sample:
         state, began_at_ms = self._backend.state, self._store.now_ms()
         replicas = [
             replica
-            for (namespace, _), autoscaler in state.table(Autoscaler).items()
-            for replica in state.replicas_of(namespace, autoscaler.spec.workload)
+            for autoscaler in autoscalers
+            for replica in state.replicas_of(autoscaler.metadata.namespace, autoscaler.spec.workload)
             if replica.status.phase in MEASURED and not replica.stopping
         ]
         answers = await usage_by_node(self._backend.hub, replicas, interval_ms=sample_ms)
@@ -98,9 +101,9 @@ class AutoscalerLoop:
             state, autoscaler, sample, self._histories.get(identity, History()), monotonic_ms=monotonic_ms
         )
         self._histories[identity] = decision.history
-        record = state.workloads.get((metadata.namespace, autoscaler.spec.workload))
+        record = state.workloads[metadata.namespace, autoscaler.spec.workload]
         count, message, because = decision.replicas, decision.message, ""
-        if record is not None and not record.deleting and count != record.spec.replicas:
+        if count != record.spec.replicas:
             scale = ScaleWorkload(metadata.namespace, autoscaler.spec.workload, count)
             try:
                 scale = admitted(state, scale, ACTOR, lambda: Role.OPERATOR, self._store.now_ms)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from cloudless.coordinator.core.autoscaling.targets import autoscaler_of
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
@@ -14,7 +13,7 @@ from cloudless.coordinator.core.transition import Transition
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
-from cloudless.errors import FailedPrecondition, NotFound, ResourceExhausted
+from cloudless.errors import NotFound, ResourceExhausted
 from cloudless.resources.autoscaler.model import Autoscaler, AutoscalerSpec, AutoscalerStatus
 
 AUTOSCALERS_MAX: Final = 1000  # every coordinator holds all records in memory
@@ -55,13 +54,6 @@ def put_autoscaler(t: Transition, command: PutAutoscaler) -> ApplyResult:
         raise ResourceExhausted(f"the limit of {AUTOSCALERS_MAX} autoscalers is reached", reason="TooManyAutoscalers")
     if before is not None and (before.metadata, before.spec) == (metadata, spec):
         return t.accepted("unchanged", revision=before.revision)
-    other = autoscaler_of(t.state, (metadata.namespace, spec.workload))
-    if other is not None and other.metadata.name != metadata.name:
-        raise FailedPrecondition(
-            f"autoscaler {other.metadata.name} already scales workload {spec.workload}",
-            reason="AlreadyAutoscaled",
-            remedy="add the metrics to that autoscaler, or delete it",
-        )
     created_at_ms = t.now_ms if before is None else before.created_at_ms
     status = None if before is None else before.status
     if before is not None and status is not None and before.spec != spec:

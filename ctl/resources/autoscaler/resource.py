@@ -25,7 +25,7 @@ def _targets(autoscaler: Any) -> str:
 
 
 def _replicas(autoscaler: Any) -> str:
-    return str(autoscaler.status.replicas) if autoscaler.HasField("status") else ""
+    return str(autoscaler.status.replicas) if autoscaler.status.replicas else ""
 
 
 def _rules(rules: Any) -> str:

@@ -8,7 +8,7 @@ from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.autoscaling.behavior import History, rate_limited, stabilized
 from cloudless.coordinator.core.autoscaling.decision import Sample, decide, is_news
 from cloudless.coordinator.core.autoscaling.recommendation import Reading, recommend
-from cloudless.coordinator.core.autoscaling.targets import with_autoscaled_count
+from cloudless.coordinator.core.autoscaling.targets import why_inactive, with_autoscaled_count
 from cloudless.coordinator.resources.autoscaler.state import PutAutoscaler
 from cloudless.core.spec import Metadata, ResourceAmounts, Rollout, WorkloadType
 from cloudless.resources.autoscaler.model import (
@@ -20,7 +20,7 @@ from cloudless.resources.autoscaler.model import (
     ScalingRules,
     validate_autoscaler,
 )
-from cloudless.testing.fakes.fabric_model import MIB, NAMESPACE, Fabric, refusal, service
+from cloudless.testing.fakes.fabric_model import MIB, NAMESPACE, Fabric, service
 
 UNREADY, MISSING = Reading(5000, 100, unready=True), Reading(None, 100)
 AT_ONCE = ScalingRules(stabilization_seconds=0)
@@ -105,8 +105,6 @@ def test_decisions_stay_within_bounds_and_say_why():
     assert decided(replace(three, rollout=Rollout(min_available=2)), 0) == (2, "")
     assert decided(service(replicas=9), 50) == (5, "")
     assert decided(three, 900, warm=False) == (3, "the cpu use of no ready replica is known")
-    assert decided(service(replicas=0), 0) == (0, "inactive while workload web is scaled to 0")
-    assert "not of type service" in decided(service(kind=WorkloadType.SYSTEM), 0)[1]
     assert "no cpu request" in decided(service(cpu_millis=0), 10)[1]
 
 
@@ -126,7 +124,7 @@ def test_small_fluctuations_are_recorded_once_a_minute():
     assert is_news(before, AutoscalerStatus(2, (70,)))
 
 
-def test_a_manifest_keeps_the_count_and_a_workload_has_one_autoscaler():
+def test_a_manifest_keeps_the_count():
     fabric = Fabric()
     fabric.put("web", service(replicas=4))
 
@@ -141,7 +139,22 @@ def test_a_manifest_keeps_the_count_and_a_workload_has_one_autoscaler():
     assert (applied(1), applied(0)) == (4, 0)
     fabric.apply(c.ScaleWorkload(NAMESPACE, "web", 0))
     assert applied(2) == 2
-    assert refusal(fabric.apply(PutAutoscaler(Metadata("two", NAMESPACE), spec)))[1] == "AlreadyAutoscaled"
+
+
+def test_an_autoscaler_is_active_only_alone_with_a_running_service():
+    fabric, spec = Fabric(), AutoscalerSpec("web", max_replicas=5)
+    for command, why in (
+        (PutAutoscaler(Metadata("one", NAMESPACE), spec), "workload web does not exist"),
+        (
+            c.PutWorkload(Metadata("web", NAMESPACE), service(kind=WorkloadType.SYSTEM)),
+            "workload web is not of type service",
+        ),
+        (c.PutWorkload(Metadata("web", NAMESPACE), service(replicas=0)), "inactive while workload web is scaled to 0"),
+        (c.ScaleWorkload(NAMESPACE, "web", 1), ""),
+        (PutAutoscaler(Metadata("two", NAMESPACE), spec), "inactive while autoscaler two also targets workload web"),
+    ):
+        fabric.apply(command)
+        assert why_inactive(fabric.state, fabric.state.table(Autoscaler)[NAMESPACE, "one"]).partition(";")[0] == why
 
 
 @pytest.mark.parametrize(
