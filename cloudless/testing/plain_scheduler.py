@@ -10,7 +10,8 @@ from collections import Counter
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
-from cloudless.coordinator.core.scheduler import attributes, filters, nominations, score, topology
+from cloudless.coordinator.core import topology
+from cloudless.coordinator.core.scheduler import attributes, filters, nominations, score
 from cloudless.coordinator.core.scheduler.affinity import Term, company
 from cloudless.coordinator.core.scheduler.explain import obstacles
 from cloudless.coordinator.core.scheduler.plan import CANDIDATES_SHOWN

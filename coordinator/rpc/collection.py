@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
 from cloudless.coordinator.core.outcome import Change
-from cloudless.coordinator.core.scheduler.topology import labels_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Table
+from cloudless.coordinator.core.topology import labels_of
 from cloudless.core.model import JoinToken, Node, Replica, WorkloadRecord
 from cloudless.core.ordinals import replica_name
 

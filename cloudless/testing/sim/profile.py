@@ -91,6 +91,7 @@ class Profile:
     offline_graces_ms: tuple[int, ...] = (1_000, 3_000, 20_000)  # each workload gets one of them
     deletions: float = 0.0  # the share of the users' writes that delete a replica
     volumes: bool = False  # devices lend disk space, and `volume_users` are at work
+    start_order: bool = False  # the users of `start_order` are at work
 
     @property
     def jumps_ms(self) -> int:
@@ -157,11 +158,13 @@ def widened(profile: Profile, seed: int) -> Profile:
 
 
 def with_volumes(seed: int, *, coordinators: int = 0) -> Profile:
-    """A seed's profile for the runs with persistent volumes: a small fabric in which disks are lost, too."""
+    """A seed's profile for the runs with persistent volumes: a small fabric in which disks are lost, too. A third
+    of them also have dependencies between workloads."""
     drawn = widened(draw(random.Random(seed), coordinators=coordinators), seed)
     return replace(
         drawn,
         volumes=True,
+        start_order=seed % 3 == 0,
         agents=min(drawn.agents, 5),
         safety_s=max(drawn.safety_s, 20.0),
         faults=(*drawn.faults, ("wipe_disk", 0.5)),

@@ -24,6 +24,7 @@ from cloudless.testing.sim.clients import EventReader, Work
 from cloudless.testing.sim.faults import Nemesis
 from cloudless.testing.sim.operators import People
 from cloudless.testing.sim.profile import Profile, draw, widened, with_volumes
+from cloudless.testing.sim.start_order import ChainUsers
 from cloudless.testing.sim.volume_users import VolumeUsers
 from cloudless.testing.sim.world import World
 from cloudless.testing.sim_raft.processes import PROCESS, ProcessLoop
@@ -102,8 +103,15 @@ async def _main(world: World, seed: int, rng: random.Random, bugs: list[str]) ->
         writing = asyncio.gather(writing, users.run(profile.safety_s))
         tasks.append(writing)
 
+    chain = ChainUsers(world, random.Random(f"chain-{seed}"))
+    if profile.start_order:
+        writing = asyncio.gather(writing, chain.run(profile.safety_s))
+        tasks.append(writing)
+
     def look() -> None:
         world.raise_failures()
+        if profile.start_order:
+            chain.look()
         assert not bugs, f"a bug was logged: {bugs[0]}"
         for task in tasks:
             if task.done():
@@ -126,10 +134,13 @@ async def _main(world: World, seed: int, rng: random.Random, bugs: list[str]) ->
     helping: asyncio.Future[Any] = loop.create_task(people.run())
     if profile.volumes:
         helping = asyncio.gather(helping, users.mend())
+    if profile.start_order:
+        helping = asyncio.gather(helping, chain.mend())
     tasks.append(helping)
 
     def missing() -> str:
-        return checks.converged(world, work.wanted, people.drained) or (users.missing() if profile.volumes else "")
+        found = checks.converged(world, work.wanted, people.drained) or (users.missing() if profile.volumes else "")
+        return found or (chain.missing() if profile.start_order else "")
 
     await until(missing)
     index = -1

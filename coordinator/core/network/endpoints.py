@@ -11,9 +11,9 @@ from typing import Final, TypeAlias
 
 from cloudless.coordinator.core.network.address_owners import has_address
 from cloudless.coordinator.core.outcome import Change
-from cloudless.coordinator.core.scheduler.topology import value_of
 from cloudless.coordinator.core.state import State, Touched, WorkloadKey, touched_since
 from cloudless.coordinator.core.table import Key
+from cloudless.coordinator.core.topology import value_of
 from cloudless.core.label_matching import replica_labels
 from cloudless.core.model import NodeState, Replica, ReplicaPhase, WorkloadRecord
 from cloudless.core.ordinals import ORDINAL_LABELS, ordinal_labels, replica_name

@@ -75,7 +75,9 @@ def remove_surplus(draft: Draft, serving: Serving, held: list[Replica], surplus:
     keep_newest = bool(returned) and draft.record.spec.disruption.on_reconnect is ReconnectRule.KEEP_NEWEST
 
     def usefulness(replica: Replica) -> tuple[int, int, int, int, str]:
-        if replica.status.phase in (ReplicaPhase.FAILED, ReplicaPhase.SUCCEEDED):
+        if replica.finished and replica.status.phase is ReplicaPhase.SUCCEEDED:
+            rank = 4  # a copy that still runs would only repeat its work
+        elif replica.status.phase in (ReplicaPhase.FAILED, ReplicaPhase.SUCCEEDED):
             rank = 0
         else:
             rank = 3 if replica.id in census.available else 2 if replica.id in census.ready else 1

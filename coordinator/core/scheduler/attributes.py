@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable
 from typing import Final
 
-from cloudless.coordinator.core.scheduler import topology
+from cloudless.coordinator.core import topology
 from cloudless.core.model import Node, NodeUsage
 
 VALUE: Final = "value/"  # of a key, as a node selector compares it: value/arch

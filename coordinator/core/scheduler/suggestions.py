@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Final, TypeVar
 
-from cloudless.coordinator.core.scheduler import topology
+from cloudless.coordinator.core import topology
 from cloudless.coordinator.core.scheduler.filters import FORMAT, Room, rooms, untolerated
 from cloudless.coordinator.core.scheduler.plan import Board
 from cloudless.coordinator.core.scheduler.preemption import victims

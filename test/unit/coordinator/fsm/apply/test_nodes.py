@@ -5,7 +5,7 @@ import dataclasses
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.scheduler import topology
+from cloudless.coordinator.core import topology
 from cloudless.coordinator.fsm import snapshot
 from cloudless.coordinator.fsm.apply.tokens import RETENTION_MS, pattern_admits
 from cloudless.core.model import JoinToken, NodeState, Taint
