@@ -7,15 +7,16 @@ locality are the same as in the kernel's tables.
 from __future__ import annotations
 
 import zlib
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
 from cloudless.agent.core.backends import targets_of
 from cloudless.agent.core.locality import Distance
 from cloudless.agent.core.service_names import Directory, Found, zone_of
-from cloudless.core.service import EVERYBODY, CatalogueService, SessionAffinity
+from cloudless.core.service import EVERYBODY, CatalogueService, ServiceEndpoint, SessionAffinity
 from cloudless.core.spec import Protocol
 from cloudless.errors import FailedPrecondition, NotFound, PermissionDenied
+from cloudless.resources.networkpolicy.matching import denied_by_policy
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,14 +49,21 @@ class Ways:
 class Reach:
     """What is in `services`, by namespace and name, as it is at each question."""
 
-    def __init__(self, services: Mapping[tuple[str, str], CatalogueService], distance: Distance) -> None:
+    def __init__(
+        self,
+        services: Mapping[tuple[str, str], CatalogueService],
+        distance: Distance,
+        admits: Callable[[ServiceEndpoint, int], bool] = lambda *_: True,
+    ) -> None:
+        """`admits` tells whether network policies leave a TCP port of an endpoint open to processes."""
+        self._admits = admits
         self._services = services
         self._distance = distance
 
     def find(self, namespace: str, host: str, port: int) -> Ways | None:
         """The ways to `host` for a replica of `namespace`; None: it is no name of this fabric. Raises NotFound
-        (`ServiceMissing`, `PortMissing`), PermissionDenied (`NamespaceKeptOut`) and FailedPrecondition (`NobodyReady`).
-        """
+        (`ServiceMissing`, `PortMissing`), PermissionDenied (`NamespaceKeptOut`, `NetworkPolicyDenied`) and
+        FailedPrecondition (`NobodyReady`)."""
         found, _ = self._named(namespace, host.lower().rstrip("."))
         if found is None:
             return None
@@ -80,8 +88,11 @@ class Reach:
                 reason="NobodyReady",
                 remedy=f"cloudlessctl -n {service.namespace} describe service {service.name}",
             )
-        ids = {each.address: (each.replica_id, each.node_id) for each in service.endpoints}
-        turns = tuple(Way(address, target, *ids[address]) for address, target in targets)
+        by_address = {each.address: each for each in service.endpoints}
+        ends = ((by_address[address], target) for address, target in targets)
+        turns = tuple(Way(e.address, target, e.replica_id, e.node_id) for e, target in ends if self._admits(e, target))
+        if not turns:
+            raise denied_by_policy(service.namespace, f"service {service.namespace}/{service.name}", port)
         return Ways(service.key, turns, service.session_affinity is SessionAffinity.CLIENT_IP)
 
     def outside(self, namespace: str, host: str) -> str:

@@ -1,4 +1,4 @@
-"""Holds the node's copy of the service catalog and of each address's namespace.
+"""Holds the node's copy of the service catalog, of each address's namespace and of the network policies.
 
 The last version received from the coordinators is stored on disk, for use while none is reachable.
 """
@@ -6,6 +6,7 @@ The last version received from the coordinators is stored on disk, for use while
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
 from collections.abc import Sequence
 from ipaddress import IPv4Network
@@ -15,14 +16,18 @@ from typing import Final
 import structlog
 from google.protobuf.message import DecodeError
 
+from cloudless.agent.network.policies import Policies
 from cloudless.agent.state.journal import frame, unframe
 from cloudless.api.v1 import service_pb2, session_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.core.host_names import parse_address
 from cloudless.core.labels import is_dns_label
-from cloudless.core.service import EVERYBODY, CatalogueNode, CatalogueService, is_reachable
+from cloudless.core.service import EVERYBODY, CatalogueNode, CatalogueService, ServiceEndpoint, is_reachable
+from cloudless.core.spec import Metadata
 from cloudless.errors import Corrupt
 from cloudless.identity.files import write_private
+from cloudless.resources.networkpolicy.matching import admits_anyone
+from cloudless.resources.networkpolicy.model import NetworkPolicy, NetworkPolicySpec
 
 log = structlog.get_logger(__name__)
 _SETTLE_S: Final = 5.0  # a rollout is one write to the disk, not hundreds
@@ -35,6 +40,7 @@ class CatalogueCopy:
     def __init__(self, path: Path, *, fabric: str) -> None:
         self.services: dict[tuple[str, str], CatalogueService] = {}
         self.nodes: dict[str, CatalogueNode] = {}  # by id
+        self.policies: dict[tuple[str, str], NetworkPolicy] = {}
         self.isolated = False  # whether coordinators tell of `nodes`; those of an earlier version do not
         self.network = ""  # of virtual IPs; empty: no coordinator has said anything yet
         self.changed = asyncio.Event()
@@ -42,6 +48,7 @@ class CatalogueCopy:
         self._fabric = fabric
         self._revision = 0
         self._unsaved = asyncio.Event()
+        self._urgent = asyncio.Event()  # a policy changed, which a reboot must not undo
 
     def load(self) -> None:
         """Takes over what was kept, if anything. What is damaged is as good as nothing: the next session brings it."""
@@ -58,17 +65,39 @@ class CatalogueCopy:
         """What a coordinator says: the whole, or what changed since it said it. A change that is older than what is
         known comes from a session that is ending."""
         if parts and (parts[0].full or parts[0].revision >= self._revision):
+            policies = dict(self.policies)
             self._put(parts)
             self._unsaved.set()
+            if self.policies != policies:
+                self._urgent.set()
+
+    def restrictions(self) -> Policies:
+        if not self.policies:
+            return Policies()
+        return Policies(tuple(self.policies.values()), [each for node in self.nodes.values() for each in node.members])
+
+    def admits_process(self, endpoint: ServiceEndpoint, port: int) -> bool:
+        """Whether policies leave a TCP port of an endpoint open to clients without an address of their own."""
+        if not self.policies or not endpoint.replica_id:
+            return True
+        members = self.nodes[endpoint.node_id].members if endpoint.node_id in self.nodes else ()
+        member = next((each for each in members if each.id == endpoint.replica_id), None)
+        return member is not None and admits_anyone(self.policies.values(), member, port)
 
     def _put(self, parts: Sequence[session_pb2.Catalogue]) -> None:
         if parts[0].full:
             self.services.clear()
             self.nodes.clear()
+            self.policies.clear()
         for part in parts:
             self.network, self._revision, self.isolated = _network(part.network), part.revision, part.isolated
             for gone in part.removed:
                 self.services.pop((gone.namespace, gone.name), None)
+            for gone in part.removed_policies:
+                self.policies.pop((gone.namespace, gone.name), None)
+            for policy in part.policies:
+                metadata, spec = Metadata(policy.name, policy.namespace), from_proto(policy.spec, NetworkPolicySpec)
+                self.policies[policy.namespace, policy.name] = NetworkPolicy(metadata, spec)
             for message in part.services:
                 service = from_proto(message, CatalogueService)
                 self.services[service.key] = _reachable(service)
@@ -85,10 +114,13 @@ class CatalogueCopy:
             while True:
                 await self._unsaved.wait()
                 self._unsaved.clear()
+                self._urgent.clear()
                 if not await asyncio.to_thread(self._save, self._written()):
                     self._unsaved.set()
                     await asyncio.sleep(_RETRY_DELAY_S)
-                await asyncio.sleep(_SETTLE_S)
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(_SETTLE_S):
+                        await self._urgent.wait()
         finally:
             if self._unsaved.is_set():
                 self._save(self._written())
@@ -107,6 +139,10 @@ class CatalogueCopy:
         )
         message.services.extend(to_proto(each, service_pb2.CatalogueService) for each in self.services.values())
         message.nodes.extend(to_proto(each, service_pb2.CatalogueNode) for each in self.nodes.values())
+        for (namespace, name), each in self.policies.items():
+            message.policies.add(
+                namespace=namespace, name=name, spec=to_proto(each.spec, service_pb2.NetworkPolicySpec)
+            )
         return frame(message.SerializeToString(), fabric=self._fabric)
 
 
@@ -131,7 +167,8 @@ def _inhabited(node: CatalogueNode) -> CatalogueNode:
         for address, namespace in node.replicas.items()
         if is_reachable(address) and is_dns_label(namespace)
     }
-    return dataclasses.replace(node, subnets=tuple(filter(_network, node.subnets)), replicas=replicas)
+    members = tuple(each for each in node.members if not each.address or is_reachable(each.address))
+    return dataclasses.replace(node, subnets=tuple(filter(_network, node.subnets)), replicas=replicas, members=members)
 
 
 def _network(text: str) -> str:

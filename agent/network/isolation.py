@@ -19,7 +19,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import defaultdict
-from collections.abc import Container, Coroutine, Iterable, Mapping
+from collections.abc import Callable, Container, Coroutine, Iterable, Mapping
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
@@ -29,10 +29,11 @@ import structlog
 
 from cloudless.agent.core import dns, egress_hosts
 from cloudless.agent.core.egress_hosts import NamedAddresses
-from cloudless.agent.network import egress, nft, ports
+from cloudless.agent.network import egress, nft, policies, ports
 from cloudless.agent.network.addresses import gateway, hardware_address
 from cloudless.agent.network.families import IPV4, Family, families
 from cloudless.agent.network.families import remove_tables as remove_named
+from cloudless.agent.network.policies import Policies, Surroundings
 from cloudless.agent.network.tables import Table, script
 from cloudless.core.overlay.embedded import Embedding
 from cloudless.core.overlay.subnets import merged
@@ -189,8 +190,12 @@ def _from(namespace: str) -> str:
 class Isolation:
     """Event loop only. `put`, `drop`, `restore` and `learn` say what is so; `write` brings it into the kernel."""
 
-    def __init__(self, bridge: str, ipv6: Embedding | None = None) -> None:
-        """`ipv6`: None where this node has none."""
+    def __init__(
+        self, bridge: str, ipv6: Embedding | None = None, *, restrictions: Callable[[], Policies] = Policies
+    ) -> None:
+        """`ipv6`: None where this node has none. `restrictions` is read at each write, so that a new replica's first
+        table has the policies that arrived before its assignment."""
+        self._restrictions = restrictions
         self.bridge = bridge
         self.families = families(ipv6)
         self._ipv6 = ipv6
@@ -277,12 +282,17 @@ class Isolation:
                 ).items():
                     self._named.learn(host, addresses)
             known = self._named.current(hosts)
-            work = asyncio.to_thread(self._write, tuple(self._residents.values()), self._beyond, known)
+            work = asyncio.to_thread(self._write, dict(self._residents), self._beyond, known, self._restrictions())
             await nft.to_its_end(work)
 
     def _write(
-        self, residents: tuple[Resident, ...], beyond: Elsewhere, known_hosts: Mapping[str, frozenset[str]]
+        self,
+        by_id: Mapping[str, Resident],
+        beyond: Elsewhere,
+        known_hosts: Mapping[str, frozenset[str]],
+        restrictions: Policies,
     ) -> None:
+        residents = tuple(by_id.values())
         before, self._written = self._written, None
         held = {each.address: each.egress for each in residents if each.egress is not None}
         wanted = [packets(self.bridge, residents, beyond, family) for family in self.families]
@@ -290,6 +300,9 @@ class Isolation:
             wanted += [
                 egress.leaving(self.bridge, held, beyond.inside, known_hosts, family) for family in self.families
             ]
+        local = {id_: (each.namespace, str(each.address)) for id_, each in by_id.items()}
+        around = Surroundings(local, beyond.inside, beyond.services, beyond.nodes)
+        wanted += [policies.table(self.bridge, restrictions, around, family) for family in self.families]
         if not (cause := why_not()):
             wanted.append(frames(self.bridge, residents, self._ipv6))
         elif before is None:
@@ -302,7 +315,7 @@ class Isolation:
 
 def remove_tables(bridge: str) -> None:
     """Repeatable."""
-    remove_named(egress.table_name(bridge), _name(bridge))
+    remove_named(egress.table_name(bridge), policies.table_name(bridge), _name(bridge))
 
 
 @nft.remembered

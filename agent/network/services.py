@@ -62,7 +62,7 @@ class ServiceNetwork:
     def __init__(self, *, bridge: str, node_id: str, path: Path, fabric: str, ipv6: Embedding | None = None) -> None:
         """`path` is where the catalogue is kept. `ipv6`: None where this node has none."""
         self.catalogue = CatalogueCopy(path, fabric=fabric)
-        self.isolation = Isolation(bridge, ipv6)
+        self.isolation = Isolation(bridge, ipv6, restrictions=self.catalogue.restrictions)
         self._ipv6 = ipv6
         self._families = families(ipv6)
         self._bridge = bridge

@@ -50,10 +50,14 @@ def _changes(before: Table, after: Table) -> Iterator[str]:
         known_elements = before.sets[name][1] if name in before.sets else frozenset()
         yield from _elements("delete", f"{table} {name}", known_elements - elements)
         yield from _elements("add", f"{table} {name}", elements - known_elements)
-    for name in sorted(before.chains.keys() - after.chains.keys()):
-        yield f"delete chain {table} {name}"
-    for name in sorted(before.sets.keys() - after.sets.keys()):
-        yield f"delete set {table} {name}"
+    chains, sets = sorted(before.chains.keys() - after.chains.keys()), sorted(before.sets.keys() - after.sets.keys())
+    maps = [name for name in sets if ":" in before.sets[name][0]]
+    # What is gone may refer to other things that are gone.
+    if maps or any("jump " in rule for name in chains for rule in before.chains[name]):
+        yield from (f"flush chain {table} {name}" for name in chains)
+        yield from (f"flush map {table} {name}" for name in maps)
+    yield from (f"delete chain {table} {name}" for name in chains)
+    yield from (f"delete {'map' if name in maps else 'set'} {table} {name}" for name in sets)
 
 
 def _elements(verb: str, where: str, elements: Iterable[str]) -> Iterator[str]:

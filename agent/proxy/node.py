@@ -31,7 +31,11 @@ class NodeProxy:
         self._server = ServiceProxy(data_dir / "proxy")
         self._keeps = services is None
         self._node_id = node_id
-        self._reach = Reach(services.seen if services is not None else self.catalogue.services, self._distance)
+        self._reach = Reach(
+            services.seen if services is not None else self.catalogue.services,
+            self._distance,
+            self.catalogue.admits_process,
+        )
 
     def open(self) -> None:
         """As of `ServiceProxy`."""

@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 import structlog
 
 from cloudless.coordinator.core.assignments import nodes_to_tell
+from cloudless.coordinator.core.network.policies import has_policies
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.sessions.overlay_map import NetworkMaps
@@ -165,7 +166,7 @@ class Follower:
 def _tells_nobody(changes: Sequence[Change], state: State) -> bool:
     """Whether a batch concerns no session, as most do that are about workloads alone: services choose those by their
     labels, and what runs of them hears of other labels only where policies or the downward API may read them."""
-    if state.table(Service):
+    if state.table(Service) or has_policies(state):
         return False
     for change in changes:
         runs = (change.namespace, change.key) in state.replicas_by_workload

@@ -1,4 +1,4 @@
-"""Maintains the service catalog for nodes: service endpoints, address owners, and incremental updates to both.
+"""Maintains the service catalog for nodes: service endpoints, address owners, network policies, and their updates.
 
 Each coordinator builds one from its own state. Changes are batched briefly, so that a rollout of a thousand replicas
 does not send a thousand messages to each node.
@@ -7,7 +7,7 @@ does not send a thousand messages to each node.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import takewhile
 from typing import Final, TypeAlias
 
@@ -15,12 +15,15 @@ from prometheus_client import Gauge
 
 from cloudless.api.v1 import service_pb2, session_pb2
 from cloudless.api.v1.convert import to_proto
+from cloudless.coordinator.core.network import policies
 from cloudless.coordinator.core.network.address_owners import nodes_touched, residents_of
 from cloudless.coordinator.core.network.endpoints import Selection, entry_of, services_touched
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key as ServiceKey
+from cloudless.core.replacing import replace
 from cloudless.core.service import Service
+from cloudless.resources.networkpolicy.model import NetworkPolicy
 
 SERVICES = Gauge("cloudless_services", "Services in the catalog that this coordinator sends to nodes.")
 
@@ -28,8 +31,8 @@ GATHER_S: Final = 0.05
 PART_BYTES: Final = 2**20  # of one message; the transport takes four times as much
 GONE_KEPT: Final = 1000  # of what is no more, told to those who were away meanwhile
 
-Key: TypeAlias = ServiceKey | str  # a service, or a node by its id
-Entry: TypeAlias = service_pb2.CatalogueService | service_pb2.CatalogueNode
+Key: TypeAlias = ServiceKey | str | tuple[str, str, str]  # a service; a node by its id; `policies.KIND` and a policy
+Entry: TypeAlias = service_pb2.CatalogueService | service_pb2.CatalogueNode | service_pb2.CataloguePolicy
 
 
 class Catalogue:
@@ -45,11 +48,16 @@ class Catalogue:
         self._forgotten = 0  # what went before this version is no longer known
         self._dirty: set[Key] = set()
         self._due = asyncio.Event()
+        self._policies: Mapping[ServiceKey, NetworkPolicy] = {}  # as the entries have them
+        self._vocabulary: policies.Vocabulary | None = None
+        self._announced = 0  # the version that all sessions were told of
 
     def note(self, before: State, after: State, changes: Iterable[Change]) -> None:
         """Takes note of what a batch of the log changed."""
         changes = tuple(changes)
-        if touched := services_touched(before, after, changes) | nodes_touched(before, after, changes):
+        touched = services_touched(before, after, changes) | nodes_touched(before, after, changes)
+        touched |= policies.members_touched(before, after, changes)
+        if touched or any(change.kind == policies.KIND for change in changes):
             self._dirty |= touched
             self._due.set()
 
@@ -64,18 +72,36 @@ class Catalogue:
             await self._due.wait()
             await asyncio.sleep(GATHER_S)
             self._due.clear()
-            if self._refresh(*state()):
+            dirty, self._dirty = self._dirty, set()
+            self._refresh(*state(), dirty)
+            if self._announced != self.version:
+                self._announced = self.version
                 on_change()
 
-    def _refresh(self, state: State, index: int) -> bool:
+    def catch_up(self, state: State, index: int, node_id: str) -> bool:
+        """Brings the policies and one node's entry up to `state` at once. True: the node must get the catalog before
+        its assignments, or a new replica would start unrestricted."""
+        if not policies.has_policies(state):
+            return False
+        self._refresh(state, index, {node_id} if self.version else {*state.table(Service), *state.nodes})
+        if self._announced != self.version:
+            self._due.set()
+        return True
+
+    def _refresh(self, state: State, index: int, dirty: set[Key]) -> None:
         selection = self._selection = self._selection or Selection(state)
         selection.follow(state)
-        dirty, self._dirty = self._dirty, set()
+        if (present := state.table(NetworkPolicy)) is not self._policies:
+            known, self._policies = self._policies, present
+            dirty |= {(policies.KIND, *key) for key in (*known, *present) if known.get(key) is not present.get(key)}
+            if (vocabulary := policies.vocabulary_of(state)) != self._vocabulary:
+                self._vocabulary = vocabulary
+                dirty |= {*state.nodes}
         first = self.version == 0
         version = self.version + 1
         changed = first
         for key in sorted(dirty, key=str):
-            entry = _entry(state, key, selection)
+            entry = _entry(state, key, selection, self._vocabulary)
             if entry == self._entries.get(key):
                 continue
             if entry is None:
@@ -90,7 +116,6 @@ class Catalogue:
             self.version = version
             self._forget()
             SERVICES.set(len(state.table(Service)))
-        return changed
 
     def _forget(self) -> None:
         gone = [key for key in self._changed if key not in self._entries]
@@ -112,21 +137,32 @@ class Catalogue:
                 network=self._network,
                 services=[entry for entry in part if isinstance(entry, service_pb2.CatalogueService)],
                 nodes=[entry for entry in part if isinstance(entry, service_pb2.CatalogueNode)],
+                policies=[entry for entry in part if isinstance(entry, service_pb2.CataloguePolicy)],
                 isolated=True,
             )
             for key in gone if number == len(parts) else ():
                 if isinstance(key, str):
                     message.nodes.add(node_id=key)
+                elif len(key) == 3:
+                    message.removed_policies.add(namespace=key[1], name=key[2])
                 else:
                     message.removed.add(namespace=key[0], name=key[1])
             yield message
 
 
-def _entry(state: State, key: Key, selection: Selection) -> Entry | None:
+def _entry(state: State, key: Key, selection: Selection, vocabulary: policies.Vocabulary | None) -> Entry | None:
     """What nodes are told of it; None: it is gone."""
     if isinstance(key, str):
         node = residents_of(state, key)
+        if node is not None and vocabulary is not None:
+            node = replace(node, members=policies.members_of(state, key, vocabulary))
         return None if node is None else to_proto(node, service_pb2.CatalogueNode)
+    if len(key) == 3:
+        policy = state.table(NetworkPolicy).get(key[1:])
+        if policy is None:
+            return None
+        spec = to_proto(policy.spec, service_pb2.NetworkPolicySpec)
+        return service_pb2.CataloguePolicy(namespace=key[1], name=key[2], spec=spec)
     service = state.table(Service).get(key)
     return None if service is None else to_proto(entry_of(state, service, selection), service_pb2.CatalogueService)
 

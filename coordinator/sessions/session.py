@@ -359,6 +359,8 @@ class AgentSession:
         volumes = () if theirs else assigned_volumes(snapshot.state, self.node_id)
         if assignments == self._assignments and volumes == self._volumes:
             return
+        if self._catalogue is not None and self._catalogue.catch_up(snapshot.state, snapshot.index, self.node_id):
+            await self._send_catalogue(self._catalogue)
         with assigning(
             snapshot.state,
             self.node_id,

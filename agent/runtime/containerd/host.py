@@ -10,7 +10,7 @@ import shutil
 from collections.abc import Iterable
 from pathlib import Path
 
-from cloudless.agent.network import egress, families, isolation, load_balancer, ports, shaping
+from cloudless.agent.network import egress, families, isolation, load_balancer, policies, ports, shaping
 from cloudless.agent.runtime.containerd import apparmor, cgroups, classes, idmap, init, profiles, security, storage
 from cloudless.agent.runtime.containerd.spec import APP_ARMOR_PROFILE, CONTROLLERS, Host
 from cloudless.agent.volumes import filesystems
@@ -118,6 +118,9 @@ def features(
             not (cause := cause or ("" if resolves else "replicas on this node do not use the agent's resolver")),
             "nftables",
             cause,
+        ),
+        _feature(
+            "containerd.network-policy", not (cause := isolation.why_not() or policies.why_not()), "nftables", cause
         ),
         _privileged(host),
     ]

@@ -15,7 +15,8 @@ from cloudless.agent.runtime.containerd import classes, labels, profiles, spec, 
 from cloudless.agent.runtime.containerd.idmap import Users
 from cloudless.agent.runtime.containerd.image_volumes import Seed
 from cloudless.agent.runtime.containerd.images import ResolvedImage
-from cloudless.agent.runtime.containerd.sandbox_files import Folders, hostname
+from cloudless.agent.runtime.containerd.sandbox_files import Folders
+from cloudless.agent.runtime.containerd.sandbox_names import hostname
 from cloudless.agent.runtime.containerd.seccomp import Profile
 from cloudless.agent.runtime.containerd.shared_namespaces import Shared
 from cloudless.agent.runtime.containerd.tasks import Plan
@@ -88,7 +89,7 @@ def make_plan(
         host=host,
         surroundings=spec.Surroundings(
             network_namespace=network_namespace,
-            hostname=hostname(sandbox.replica_id),
+            hostname=hostname(sandbox),
             files=folders.mounted_files(sandbox.replica_id),
             environment=environment,
             seccomp_profile=_local_profile(context, seccomp_dir),

@@ -109,10 +109,6 @@ class Folders:
             shutil.rmtree(directory, ignore_errors=True)
 
 
-def hostname(replica_id: str) -> str:
-    return sandbox_names.default_hostname(replica_id)
-
-
 def resolver_configuration(*, keep_loopback: bool) -> str:
     """The host's resolv.conf without servers on loopback, which a replica's own network does not reach."""
     for path in _RESOLV_CONF:

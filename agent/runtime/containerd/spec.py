@@ -141,7 +141,9 @@ def build(
         linux["readonlyPaths"] = list(_READONLY_PATHS)
         if (calls := _seccomp(context, host, capabilities.granted, surroundings)) is not None:
             linux["seccomp"] = calls
-    if settings := _sysctls(context, surroundings):
+    # The spec's own field for it needs runc 1.2.
+    domain = {"kernel.domainname": sandbox.spec.domainname} if sandbox.spec.domainname else {}
+    if settings := _sysctls(context, surroundings) | domain:
         linux["sysctl"] = settings
     return {
         "ociVersion": "1.0.2",

@@ -1,4 +1,5 @@
 from cloudless.api.v1 import control_pb2 as _control_pb2
+from cloudless.api.v1 import service_pb2 as _service_pb2
 from cloudless.api.v1 import spec_pb2 as _spec_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
@@ -8,65 +9,35 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
-class NetworkPolicyPeer(_message.Message):
-    __slots__ = ("replicas", "namespaces", "cidr", "except_cidrs")
-    REPLICAS_FIELD_NUMBER: _ClassVar[int]
-    NAMESPACES_FIELD_NUMBER: _ClassVar[int]
-    CIDR_FIELD_NUMBER: _ClassVar[int]
-    EXCEPT_CIDRS_FIELD_NUMBER: _ClassVar[int]
-    replicas: _spec_pb2.LabelSelector
-    namespaces: _spec_pb2.LabelSelector
-    cidr: str
-    except_cidrs: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, replicas: _Optional[_Union[_spec_pb2.LabelSelector, _Mapping]] = ..., namespaces: _Optional[_Union[_spec_pb2.LabelSelector, _Mapping]] = ..., cidr: _Optional[str] = ..., except_cidrs: _Optional[_Iterable[str]] = ...) -> None: ...
-
-class NetworkPolicyPort(_message.Message):
-    __slots__ = ("protocol", "port", "end_port")
-    PROTOCOL_FIELD_NUMBER: _ClassVar[int]
-    PORT_FIELD_NUMBER: _ClassVar[int]
-    END_PORT_FIELD_NUMBER: _ClassVar[int]
-    protocol: _spec_pb2.Protocol
-    port: str
-    end_port: int
-    def __init__(self, protocol: _Optional[_Union[_spec_pb2.Protocol, str]] = ..., port: _Optional[str] = ..., end_port: _Optional[int] = ...) -> None: ...
-
-class NetworkPolicyRule(_message.Message):
-    __slots__ = ("peers", "ports")
-    PEERS_FIELD_NUMBER: _ClassVar[int]
-    PORTS_FIELD_NUMBER: _ClassVar[int]
-    peers: _containers.RepeatedCompositeFieldContainer[NetworkPolicyPeer]
-    ports: _containers.RepeatedCompositeFieldContainer[NetworkPolicyPort]
-    def __init__(self, peers: _Optional[_Iterable[_Union[NetworkPolicyPeer, _Mapping]]] = ..., ports: _Optional[_Iterable[_Union[NetworkPolicyPort, _Mapping]]] = ...) -> None: ...
-
-class NetworkPolicyRules(_message.Message):
-    __slots__ = ("allow",)
-    ALLOW_FIELD_NUMBER: _ClassVar[int]
-    allow: _containers.RepeatedCompositeFieldContainer[NetworkPolicyRule]
-    def __init__(self, allow: _Optional[_Iterable[_Union[NetworkPolicyRule, _Mapping]]] = ...) -> None: ...
-
-class NetworkPolicySpec(_message.Message):
-    __slots__ = ("selector", "ingress", "egress")
-    SELECTOR_FIELD_NUMBER: _ClassVar[int]
-    INGRESS_FIELD_NUMBER: _ClassVar[int]
-    EGRESS_FIELD_NUMBER: _ClassVar[int]
-    selector: _spec_pb2.LabelSelector
-    ingress: NetworkPolicyRules
-    egress: NetworkPolicyRules
-    def __init__(self, selector: _Optional[_Union[_spec_pb2.LabelSelector, _Mapping]] = ..., ingress: _Optional[_Union[NetworkPolicyRules, _Mapping]] = ..., egress: _Optional[_Union[NetworkPolicyRules, _Mapping]] = ...) -> None: ...
-
 class NetworkPolicy(_message.Message):
-    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms")
+    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "selected", "unenforced_count", "unenforced")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     UPDATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    SELECTED_FIELD_NUMBER: _ClassVar[int]
+    UNENFORCED_COUNT_FIELD_NUMBER: _ClassVar[int]
+    UNENFORCED_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
-    spec: NetworkPolicySpec
+    spec: _service_pb2.NetworkPolicySpec
     revision: int
     created_at_ms: int
     updated_at_ms: int
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[NetworkPolicySpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ...) -> None: ...
+    selected: int
+    unenforced_count: int
+    unenforced: _containers.RepeatedCompositeFieldContainer[UnenforcedReplica]
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_service_pb2.NetworkPolicySpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., selected: _Optional[int] = ..., unenforced_count: _Optional[int] = ..., unenforced: _Optional[_Iterable[_Union[UnenforcedReplica, _Mapping]]] = ...) -> None: ...
+
+class UnenforcedReplica(_message.Message):
+    __slots__ = ("replica_id", "node_id", "reason")
+    REPLICA_ID_FIELD_NUMBER: _ClassVar[int]
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    replica_id: str
+    node_id: str
+    reason: str
+    def __init__(self, replica_id: _Optional[str] = ..., node_id: _Optional[str] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class PutNetworkPolicyRequest(_message.Message):
     __slots__ = ("metadata", "spec", "expected_revision", "dry_run")
@@ -75,10 +46,10 @@ class PutNetworkPolicyRequest(_message.Message):
     EXPECTED_REVISION_FIELD_NUMBER: _ClassVar[int]
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
-    spec: NetworkPolicySpec
+    spec: _service_pb2.NetworkPolicySpec
     expected_revision: int
     dry_run: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[NetworkPolicySpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_service_pb2.NetworkPolicySpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ...) -> None: ...
 
 class PutNetworkPolicyResponse(_message.Message):
     __slots__ = ("networkpolicy", "changed")
@@ -158,9 +129,9 @@ class PutNetworkPolicy(_message.Message):
     SPEC_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_REVISION_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
-    spec: NetworkPolicySpec
+    spec: _service_pb2.NetworkPolicySpec
     expected_revision: int
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[NetworkPolicySpec, _Mapping]] = ..., expected_revision: _Optional[int] = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_service_pb2.NetworkPolicySpec, _Mapping]] = ..., expected_revision: _Optional[int] = ...) -> None: ...
 
 class DeleteNetworkPolicy(_message.Message):
     __slots__ = ("namespace", "name")

@@ -65,7 +65,7 @@ class NetworkPolicyServiceServicer(object):
     """Missing associated documentation comment in .proto file."""
 
     def PutNetworkPolicy(self, request, context):
-        """Creates or replaces a networkpolicy.
+        """Creates or replaces a network policy.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -84,7 +84,7 @@ class NetworkPolicyServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def WatchNetworkPolicies(self, request, context):
-        """Streams the current networkpolicies, then each change.
+        """Streams the current network policies, then each change.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

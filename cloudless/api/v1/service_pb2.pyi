@@ -223,3 +223,59 @@ class CatalogueNode(_message.Message):
     zone: str
     members: _containers.RepeatedCompositeFieldContainer[CatalogueReplica]
     def __init__(self, node_id: _Optional[str] = ..., subnets: _Optional[_Iterable[str]] = ..., replicas: _Optional[_Mapping[str, str]] = ..., region: _Optional[str] = ..., zone: _Optional[str] = ..., members: _Optional[_Iterable[_Union[CatalogueReplica, _Mapping]]] = ...) -> None: ...
+
+class NetworkPolicyPeer(_message.Message):
+    __slots__ = ("replicas", "namespaces", "cidr", "except_cidrs")
+    REPLICAS_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACES_FIELD_NUMBER: _ClassVar[int]
+    CIDR_FIELD_NUMBER: _ClassVar[int]
+    EXCEPT_CIDRS_FIELD_NUMBER: _ClassVar[int]
+    replicas: _spec_pb2.LabelSelector
+    namespaces: _spec_pb2.LabelSelector
+    cidr: str
+    except_cidrs: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, replicas: _Optional[_Union[_spec_pb2.LabelSelector, _Mapping]] = ..., namespaces: _Optional[_Union[_spec_pb2.LabelSelector, _Mapping]] = ..., cidr: _Optional[str] = ..., except_cidrs: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class NetworkPolicyPort(_message.Message):
+    __slots__ = ("protocol", "port", "end_port")
+    PROTOCOL_FIELD_NUMBER: _ClassVar[int]
+    PORT_FIELD_NUMBER: _ClassVar[int]
+    END_PORT_FIELD_NUMBER: _ClassVar[int]
+    protocol: _spec_pb2.Protocol
+    port: str
+    end_port: int
+    def __init__(self, protocol: _Optional[_Union[_spec_pb2.Protocol, str]] = ..., port: _Optional[str] = ..., end_port: _Optional[int] = ...) -> None: ...
+
+class NetworkPolicyRule(_message.Message):
+    __slots__ = ("peers", "ports")
+    PEERS_FIELD_NUMBER: _ClassVar[int]
+    PORTS_FIELD_NUMBER: _ClassVar[int]
+    peers: _containers.RepeatedCompositeFieldContainer[NetworkPolicyPeer]
+    ports: _containers.RepeatedCompositeFieldContainer[NetworkPolicyPort]
+    def __init__(self, peers: _Optional[_Iterable[_Union[NetworkPolicyPeer, _Mapping]]] = ..., ports: _Optional[_Iterable[_Union[NetworkPolicyPort, _Mapping]]] = ...) -> None: ...
+
+class NetworkPolicyRules(_message.Message):
+    __slots__ = ("allow",)
+    ALLOW_FIELD_NUMBER: _ClassVar[int]
+    allow: _containers.RepeatedCompositeFieldContainer[NetworkPolicyRule]
+    def __init__(self, allow: _Optional[_Iterable[_Union[NetworkPolicyRule, _Mapping]]] = ...) -> None: ...
+
+class NetworkPolicySpec(_message.Message):
+    __slots__ = ("selector", "ingress", "egress")
+    SELECTOR_FIELD_NUMBER: _ClassVar[int]
+    INGRESS_FIELD_NUMBER: _ClassVar[int]
+    EGRESS_FIELD_NUMBER: _ClassVar[int]
+    selector: _spec_pb2.LabelSelector
+    ingress: NetworkPolicyRules
+    egress: NetworkPolicyRules
+    def __init__(self, selector: _Optional[_Union[_spec_pb2.LabelSelector, _Mapping]] = ..., ingress: _Optional[_Union[NetworkPolicyRules, _Mapping]] = ..., egress: _Optional[_Union[NetworkPolicyRules, _Mapping]] = ...) -> None: ...
+
+class CataloguePolicy(_message.Message):
+    __slots__ = ("namespace", "name", "spec")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    SPEC_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    spec: NetworkPolicySpec
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., spec: _Optional[_Union[NetworkPolicySpec, _Mapping]] = ...) -> None: ...

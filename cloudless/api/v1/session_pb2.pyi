@@ -77,7 +77,7 @@ class ConnectResponse(_message.Message):
     def __init__(self, welcome: _Optional[_Union[Welcome, _Mapping]] = ..., assignments: _Optional[_Union[AssignmentSet, _Mapping]] = ..., heartbeat_ack: _Optional[_Union[HeartbeatAck, _Mapping]] = ..., open_channel: _Optional[_Union[OpenChannel, _Mapping]] = ..., report_ack: _Optional[_Union[ReportAck, _Mapping]] = ..., coordinators: _Optional[_Union[CoordinatorList, _Mapping]] = ..., signed_assignments: _Optional[_Union[SignedAssignments, _Mapping]] = ..., lease_renewal: _Optional[_Union[SignedLease, _Mapping]] = ..., catalogue: _Optional[_Union[Catalogue, _Mapping]] = ..., network: _Optional[_Union[NetworkMap, _Mapping]] = ..., config_map_part: _Optional[_Union[ConfigMapContent, _Mapping]] = ..., traceparents: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class Catalogue(_message.Message):
-    __slots__ = ("revision", "full", "more", "network", "services", "removed", "nodes", "isolated")
+    __slots__ = ("revision", "full", "more", "network", "services", "removed", "nodes", "isolated", "policies", "removed_policies")
     REVISION_FIELD_NUMBER: _ClassVar[int]
     FULL_FIELD_NUMBER: _ClassVar[int]
     MORE_FIELD_NUMBER: _ClassVar[int]
@@ -86,6 +86,8 @@ class Catalogue(_message.Message):
     REMOVED_FIELD_NUMBER: _ClassVar[int]
     NODES_FIELD_NUMBER: _ClassVar[int]
     ISOLATED_FIELD_NUMBER: _ClassVar[int]
+    POLICIES_FIELD_NUMBER: _ClassVar[int]
+    REMOVED_POLICIES_FIELD_NUMBER: _ClassVar[int]
     revision: int
     full: bool
     more: bool
@@ -94,7 +96,9 @@ class Catalogue(_message.Message):
     removed: _containers.RepeatedCompositeFieldContainer[ServiceName]
     nodes: _containers.RepeatedCompositeFieldContainer[_service_pb2.CatalogueNode]
     isolated: bool
-    def __init__(self, revision: _Optional[int] = ..., full: bool = ..., more: bool = ..., network: _Optional[str] = ..., services: _Optional[_Iterable[_Union[_service_pb2.CatalogueService, _Mapping]]] = ..., removed: _Optional[_Iterable[_Union[ServiceName, _Mapping]]] = ..., nodes: _Optional[_Iterable[_Union[_service_pb2.CatalogueNode, _Mapping]]] = ..., isolated: bool = ...) -> None: ...
+    policies: _containers.RepeatedCompositeFieldContainer[_service_pb2.CataloguePolicy]
+    removed_policies: _containers.RepeatedCompositeFieldContainer[ServiceName]
+    def __init__(self, revision: _Optional[int] = ..., full: bool = ..., more: bool = ..., network: _Optional[str] = ..., services: _Optional[_Iterable[_Union[_service_pb2.CatalogueService, _Mapping]]] = ..., removed: _Optional[_Iterable[_Union[ServiceName, _Mapping]]] = ..., nodes: _Optional[_Iterable[_Union[_service_pb2.CatalogueNode, _Mapping]]] = ..., isolated: bool = ..., policies: _Optional[_Iterable[_Union[_service_pb2.CataloguePolicy, _Mapping]]] = ..., removed_policies: _Optional[_Iterable[_Union[ServiceName, _Mapping]]] = ...) -> None: ...
 
 class ServiceName(_message.Message):
     __slots__ = ("namespace", "name")

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from cloudless.core.label_matching import selects
 from cloudless.core.service import CatalogueReplica
 from cloudless.core.spec import Protocol
+from cloudless.errors import PermissionDenied
 from cloudless.resources.networkpolicy.model import (
     NAMESPACE_LABEL,
     PORT_MAX,
@@ -59,4 +60,13 @@ def admits_anyone(policies: Iterable[NetworkPolicy], replica: CatalogueReplica, 
         for rules in ingress
         for rule in rules.allow
         if not rule.peers
+    )
+
+
+def denied_by_policy(namespace: str, target: str, port: int) -> PermissionDenied:
+    """The refusal for a process that `admits_anyone` does not let in."""
+    return PermissionDenied(
+        f"a network policy closes port {port} of {target} to clients without an address of their own",
+        reason="NetworkPolicyDenied",
+        remedy=f"allow the port with a rule that has no peers; see cloudlessctl -n {namespace} get networkpolicies",
     )

@@ -9,16 +9,18 @@ from __future__ import annotations
 from cloudless.coordinator.core.network.address_owners import has_address
 from cloudless.coordinator.core.network.endpoints import entry_of
 from cloudless.coordinator.core.network.ping_targets import tcp_ports
+from cloudless.coordinator.core.network.policies import admits_process
 from cloudless.coordinator.core.state import State
 from cloudless.core.model import Replica
 from cloudless.core.service import EVERYBODY, Service
 from cloudless.core.spec import all_containers
 from cloudless.errors import NotFound, PermissionDenied
+from cloudless.resources.networkpolicy.matching import denied_by_policy
 
 
 def admit(state: State, node_id: str, *, namespace: str, replica_id: str, port: int) -> Replica:
     """The replica, for one of `namespace` that runs on the node. Raises NotFound (`ReplicaNotFound`) and
-    PermissionDenied (`NamespaceNotHere`, `NamespaceKeptOut`, `PortNotDeclared`)."""
+    PermissionDenied (`NamespaceNotHere`, `NamespaceKeptOut`, `PortNotDeclared`, `NetworkPolicyDenied`)."""
     if not any(each.namespace == namespace and not each.stopping for each in state.replicas_on(node_id)):
         raise PermissionDenied(f"no replica of namespace {namespace} runs on node {node_id}", reason="NamespaceNotHere")
     replica = state.replicas.get(replica_id)
@@ -36,6 +38,8 @@ def admit(state: State, node_id: str, *, namespace: str, replica_id: str, port: 
             reason="PortNotDeclared",
             remedy=f"add containerPort: {port} to the workload {replica.workload}, if it listens there",
         )
+    if _has_own_network(state, replica) and not admits_process(state, replica, port):
+        raise denied_by_policy(replica.namespace, f"replica {replica_id}", port)
     return replica
 
 

@@ -5,10 +5,13 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from functools import partial
 from typing import Any, Final
 
 from cloudless.api.v1 import networkpolicy_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
+from cloudless.coordinator.core.network.policies import selected_by
+from cloudless.coordinator.core.state import State
 from cloudless.coordinator.resources.networkpolicy.state import TABLE, DeleteNetworkPolicy, PutNetworkPolicy
 from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.access import (
@@ -27,9 +30,12 @@ from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.core import defaults
 from cloudless.core.spec import Metadata
 from cloudless.core.validation import validate_metadata
+from cloudless.core.violations import Violation
 from cloudless.errors import NotFound
 from cloudless.resources.networkpolicy.model import NetworkPolicy, NetworkPolicySpec, validate_network_policy
 
+POLICY_BYTES_MAX: Final = 64 * 2**10  # every node gets every policy
+_UNENFORCED_LISTED: Final = 20
 _NETWORKPOLICIES: Final = Collection.of(TABLE)
 
 
@@ -42,6 +48,9 @@ class NetworkPolicies:
             defaults.metadata_of(from_proto(request.metadata, Metadata)),
             from_proto(request.spec, NetworkPolicySpec),
         )
+        if (size_bytes := request.spec.ByteSize()) > POLICY_BYTES_MAX:
+            remedy = f"use at most {POLICY_BYTES_MAX}, or split it"
+            refuse_violations([Violation("spec", f"the policy has {size_bytes} bytes", remedy)])
         refuse_violations(validate_network_policy(metadata, spec))
         put = PutNetworkPolicy(
             metadata, spec, request.expected_revision if request.HasField("expected_revision") else None
@@ -55,7 +64,7 @@ class NetworkPolicies:
             metadata, spec, result.revision
         )
         return networkpolicy_pb2.PutNetworkPolicyResponse(
-            networkpolicy=_to_proto(networkpolicy), changed=result.changed
+            networkpolicy=_to_proto(state, networkpolicy), changed=result.changed
         )
 
     async def GetNetworkPolicy(self, request: Any, context: Any) -> Any:
@@ -63,9 +72,9 @@ class NetworkPolicies:
         networkpolicy = self._backend.state.table(NetworkPolicy).get(key)
         if networkpolicy is None:
             raise NotFound(
-                f"networkpolicy {name!r} was not found in namespace {namespace}", reason="NetworkPolicyNotFound"
+                f"network policy {name!r} was not found in namespace {namespace}", reason="NetworkPolicyNotFound"
             )
-        return networkpolicy_pb2.GetNetworkPolicyResponse(networkpolicy=_to_proto(networkpolicy))
+        return networkpolicy_pb2.GetNetworkPolicyResponse(networkpolicy=_to_proto(self._backend.state, networkpolicy))
 
     async def ListNetworkPolicies(self, request: Any, context: Any) -> Any:
         snapshot, options = self._backend.store.snapshot, request.options
@@ -76,7 +85,7 @@ class NetworkPolicies:
             query=listing.query(current(), options),
             page_size=options.page_size,
             page_token=options.page_token,
-            render=_to_proto,
+            render=partial(_to_proto, snapshot.state),
         )
         return networkpolicy_pb2.ListNetworkPoliciesResponse(
             networkpolicies=page.items, next_page_token=page.next_page_token, revision=page.revision
@@ -89,7 +98,7 @@ class NetworkPolicies:
         ):
             response = networkpolicy_pb2.WatchNetworkPoliciesResponse(revision=event.revision)
             if isinstance(event, watching.Present):
-                response.networkpolicy.CopyFrom(_to_proto(event.item))
+                response.networkpolicy.CopyFrom(_to_proto(event.state, event.item))
             elif isinstance(event, watching.Gone):
                 response.deleted_namespace, response.deleted_name = event.key[0], event.key[1]
             else:
@@ -97,7 +106,7 @@ class NetworkPolicies:
             yield response
 
     async def DeleteNetworkPolicy(self, request: Any, context: Any) -> Any:
-        # The apply function decides whether the networkpolicy exists, so a retry gets the result of the first attempt.
+        # The apply function decides whether the policy exists, so a retry gets the result of the first attempt.
         await self._backend.write(DeleteNetworkPolicy(*_key(request)))
         return networkpolicy_pb2.DeleteNetworkPolicyResponse()
 
@@ -108,8 +117,14 @@ def _key(request: Any) -> tuple[str, str]:
     return metadata.namespace, metadata.name
 
 
-def _to_proto(networkpolicy: NetworkPolicy) -> Any:
-    return to_proto(networkpolicy, networkpolicy_pb2.NetworkPolicy)
+def _to_proto(state: State, policy: NetworkPolicy) -> Any:
+    message = to_proto(policy, networkpolicy_pb2.NetworkPolicy)
+    for replica, reason in selected_by(state, policy):
+        message.selected += 1
+        message.unenforced_count += bool(reason)
+        if reason and len(message.unenforced) < _UNENFORCED_LISTED:
+            message.unenforced.add(replica_id=replica.id, node_id=replica.node_id, reason=reason)
+    return message
 
 
 SERVICERS: Final = (

@@ -1,4 +1,4 @@
-"""Stores networkpolicies."""
+"""Stores network policies."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from cloudless.core.spec import Metadata
 from cloudless.errors import NotFound, ResourceExhausted
 from cloudless.resources.networkpolicy.model import NetworkPolicy, NetworkPolicySpec
 
-NETWORKPOLICIES_MAX: Final = 1000  # every coordinator holds all records in memory
+NETWORKPOLICIES_MAX: Final = 1000  # every node knows them all
 
 
 @quick_frozen
@@ -37,26 +37,33 @@ TABLE: Final = Table(kind="networkpolicy", record=NetworkPolicy, field="networkp
 def put_network_policy(t: Transition, command: PutNetworkPolicy) -> ApplyResult:
     metadata, spec, networkpolicies = command.metadata, command.spec, t.state.table(NetworkPolicy)
     before = networkpolicies.get((metadata.namespace, metadata.name))
-    expect_revision(before, command.expected_revision, resource=f"networkpolicy {metadata.namespace}/{metadata.name}")
+    expect_revision(before, command.expected_revision, resource=f"network policy {metadata.namespace}/{metadata.name}")
     if before is None and len(networkpolicies) >= NETWORKPOLICIES_MAX:
         raise ResourceExhausted(
-            f"the limit of {NETWORKPOLICIES_MAX} networkpolicies is reached", reason="TooManyNetworkPolicies"
+            f"the limit of {NETWORKPOLICIES_MAX} network policies is reached",
+            reason="TooManyNetworkPolicies",
+            remedy="delete or merge policies",
         )
     if before is not None and (before.metadata, before.spec) == (metadata, spec):
         return t.accepted("unchanged", revision=before.revision)
     created_at_ms = t.now_ms if before is None else before.created_at_ms
     t.put(TABLE, NetworkPolicy(metadata, spec, created_at_ms=created_at_ms, updated_at_ms=t.now_ms))
-    return t.accepted("created" if before is None else "updated")
+    return _changed(t, metadata.namespace, metadata.name, "created" if before is None else "updated")
 
 
 def delete_network_policy(t: Transition, command: DeleteNetworkPolicy) -> ApplyResult:
     key = (command.namespace, command.name)
     if key not in t.state.table(NetworkPolicy):
         raise NotFound(
-            f"networkpolicy {command.namespace}/{command.name} does not exist", reason="NetworkPolicyNotFound"
+            f"network policy {command.namespace}/{command.name} does not exist", reason="NetworkPolicyNotFound"
         )
     t.remove(TABLE, key)
-    return t.accepted("deleted")
+    return _changed(t, command.namespace, command.name, "deleted")
+
+
+def _changed(t: Transition, namespace: str, name: str, word: str) -> ApplyResult:
+    t.emit(f"network.policy_{word}", f"networkpolicy/{namespace}/{name}", word, namespace=namespace)
+    return t.accepted(word)
 
 
 COMMANDS: Final = (

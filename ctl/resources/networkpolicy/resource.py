@@ -1,20 +1,81 @@
-"""The table columns of networkpolicies."""
+"""The NetworkPolicy kind: its table columns and description."""
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Iterator
+from typing import Any, Final
 
 from cloudless.api.v1 import networkpolicy_pb2
+from cloudless.ctl.app import App
+from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.times import age
+from cloudless.ctl.resources.describe import block, labels, pair, rows
 from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.standard import standard
 from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
 
+_DIRECTIONS: Final = ("ingress", "egress")
+
+
+def _selector(selector: Any) -> str:
+    from cloudless.core.label_matching import describe_requirements
+
+    terms = [f"{key}={value}" for key, value in sorted(selector.match_labels.items())]
+    return ",".join(filter(None, (*terms, describe_requirements(selector.match_expressions)))) or "all"
+
+
+def _peer(peer: Any) -> str:
+    if peer.cidr:
+        return f"{peer.cidr} except {' '.join(peer.except_cidrs)}" if peer.except_cidrs else str(peer.cidr)
+    namespaces = f" in namespaces: {_selector(peer.namespaces)}" if peer.HasField("namespaces") else ""
+    return f"replicas: {_selector(peer.replicas)}{namespaces}"
+
+
+def _port(port: Any) -> str:
+    last = f"-{port.end_port}" if port.end_port else ""
+    return f"{port.port or 'all'}{last}/{field_word(port, 'protocol').upper() if port.protocol else 'TCP'}"
+
+
+def _enforced(policy: Any) -> str:
+    """`3/4`: on three of the four replicas that it selects."""
+    return f"{policy.selected - policy.unenforced_count}/{policy.selected}"
+
+
+def _status(policy: Any) -> dict[str, Any]:
+    gaps = [{"replica": each.replica_id, "node": each.node_id, "reason": each.reason} for each in policy.unenforced]
+    return {"selected": policy.selected, "enforced": policy.selected - policy.unenforced_count, "notEnforced": gaps}
+
+
+def _describe(app: App, policy: Any) -> Iterator[str]:
+    yield pair("Name", policy.metadata.name)
+    yield pair("Namespace", policy.metadata.namespace)
+    yield pair("Labels", labels(policy.metadata.labels))
+    yield pair("Selector", _selector(policy.spec.selector))
+    yield pair("Enforced on", f"{_enforced(policy)} replicas")
+    yield pair("Revision", f"{policy.revision}, changed {age(policy.updated_at_ms, app.clock.now_ms())} ago")
+    for direction, end in zip(_DIRECTIONS, ("FROM", "TO"), strict=True):
+        allowed = [
+            ("; ".join(map(_peer, rule.peers)) or "anywhere", ",".join(map(_port, rule.ports)) or "all")
+            for rule in getattr(policy.spec, direction).allow
+        ]
+        if allowed:
+            yield from block(f"Allowed {direction}", rows((end, "PORTS"), allowed))
+        else:
+            yield pair(direction.title(), "nothing is allowed" if policy.spec.HasField(direction) else "not restricted")
+    if gaps := [(each.replica_id, each.node_id, each.reason) for each in policy.unenforced]:
+        yield from block("Not enforced", rows(("REPLICA", "NODE", "REASON"), gaps))
+
+
 NETWORKPOLICY: Final = standard(
     Stub(registered("NetworkPolicy"), "NetworkPolicy", networkpolicy_pb2),
     (
-        Column("NAME", lambda networkpolicy, _: networkpolicy.metadata.name),
-        Column("AGE", lambda networkpolicy, at: age(networkpolicy.created_at_ms, at.now_ms)),
+        Column("NAME", lambda policy, _: policy.metadata.name),
+        Column("SELECTOR", lambda policy, _: _selector(policy.spec.selector)),
+        Column("RESTRICTS", lambda policy, _: ",".join(filter(policy.spec.HasField, _DIRECTIONS))),
+        Column("ENFORCED", lambda policy, _: _enforced(policy)),
+        Column("AGE", lambda policy, at: age(policy.created_at_ms, at.now_ms)),
     ),
+    describe=_describe,
+    status=_status,
 )
