@@ -70,7 +70,7 @@ def apply(
     All documents are validated first. If one is invalid, every problem is printed and nothing is applied. Policies,
     secrets and services are applied before workloads. A Node manifest sets labels and taints, and keeps those that it
     does not name. NoExecute taints are applied last, after the workloads that tolerate them have been accepted. A
-    namespace needs no manifest.
+    namespace needs no manifest. The output ends with the addresses of the published ports.
 
     \b
     cloudlessctl apply -f web.yaml --wait
@@ -102,6 +102,10 @@ def apply(
         nodes.check_role(app)
     for change in changes:
         change.put_before_workloads(dry_run=server)
+    if read.uploads and not server:
+        from cloudless.ctl.commands.cp import volume_uploads
+
+        volume_uploads.upload_all(app, read, timeout_ms=timeout_ms)
     registered = [each for each in read.documents if each.kind in KINDS]
     before = _put(app, [each for each in registered if each.kind.apply_order < WORKLOAD.apply_order], dry_run=server)
     outcomes = [
@@ -114,6 +118,7 @@ def apply(
         change.put_after_workloads(accepted=accepted, dry_run=server)
     after = _put(app, [each for each in registered if each.kind.apply_order >= WORKLOAD.apply_order], dry_run=server)
     changed = [_Beside("Node", each.manifest.key, each.changed, each.revision, each.error) for each in changes]
+    published = _published(app, before) if not server else []
     failure = _report(app, [*changed, *before, *outcomes, *after], format, suffix)
     for line in still_open:
         app.note(line)
@@ -121,7 +126,24 @@ def apply(
         keys = [(outcome.namespace, outcome.name) for outcome in outcomes if not outcome.error_code]
         if keys:
             waiting.available(app, keys, timeout_ms=timeout_ms, done=lambda workload: _done(app, workload, format))
+    if format == "table":
+        for line in published:
+            app.print(line)
     return failure
+
+
+def _published(app: App, applied: Sequence[_Beside]) -> list[str]:
+    """Notes on each service where its node ports answer, and returns that as lines."""
+    services = {(each.namespace, each.name): each for each in applied if each.kind == "Service"}
+    if not services:
+        return []
+    from cloudless.ctl.resources.service import published
+
+    ports = published.published_ports(app, [each.record for each in services.values()])
+    for port in ports:
+        where = {"node": port.node, "address": port.address, "port": port.port, "protocol": port.protocol}
+        services[port.namespace, port.service].published.append({**where, "targetPort": port.target_port})
+    return list(published.summary(ports))
 
 
 def _done(app: App, workload: Any, format: str) -> None:
@@ -162,7 +184,8 @@ def _put(app: App, documents: Sequence[Document], *, dry_run: bool) -> list[_Bes
         put, of_kind = resources.load(kind).put, list(group)
         assert put is not None
         for document, answer in zip(of_kind, put(app, of_kind, dry_run=dry_run), strict=True):
-            outcomes.append(_Beside(kind.name, document.key, answer.changed, getattr(answer, kind.singular).revision))
+            record = getattr(answer, kind.singular)
+            outcomes.append(_Beside(kind.name, document.key, answer.changed, record.revision, record=record))
     return outcomes
 
 
@@ -170,9 +193,17 @@ class _Beside:
     """The outcome of a resource that is not a workload. `kind` is spelled as in the manifest."""
 
     def __init__(
-        self, kind: str, key: tuple[str, str], changed: str, revision: int, error: CloudlessError | None = None
+        self,
+        kind: str,
+        key: tuple[str, str],
+        changed: str,
+        revision: int,
+        error: CloudlessError | None = None,
+        *,
+        record: Any = None,
     ) -> None:
-        self.kind = kind
+        self.kind, self.record = kind, record
+        self.published: list[dict[str, Any]] = []
         namespace, name = key
         self.outcome = control_pb2.ApplyOutcome(namespace=namespace, name=name, changed=changed, revision=revision)
         if error is not None:
@@ -189,7 +220,8 @@ def _full_name(outcome: Any) -> str:
 
 def _data(outcome: Any) -> dict[str, Any]:
     if isinstance(outcome, _Beside):
-        return {"kind": outcome.kind, **formats.plain(outcome.outcome)}
+        published = {"published": outcome.published} if outcome.published else {}
+        return {"kind": outcome.kind, **formats.plain(outcome.outcome), **published}
     return formats.plain(outcome)
 
 

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any
+from itertools import islice
+from typing import Any, Final
 
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word
 from cloudless.errors import PermissionDenied
+
+_PORTS_SHOWN: Final = 50
+_NODES_SHOWN: Final = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +56,24 @@ def published_ports(app: App, services: Sequence[Any]) -> list[PublishedPort]:
                 for node, address in (places if number else ())
             ]
     return found
+
+
+def summary(ports: Sequence[PublishedPort]) -> Iterator[str]:
+    """A line for each port, with its first nodes."""
+    by_port: dict[tuple[str, str, int, str, str], list[PublishedPort]] = {}
+    for each in ports:
+        by_port.setdefault((each.namespace, each.service, each.port, each.protocol, each.target_port), []).append(each)
+    for (_, service, _, protocol, target), places in islice(by_port.items(), _PORTS_SHOWN):
+        shown = ", ".join(map(_where, places[:_NODES_SHOWN]))
+        more = f" and on {len(places) - _NODES_SHOWN} more nodes" if len(places) > _NODES_SHOWN else ""
+        yield f"service/{service} port {target}/{protocol} is published at {shown}{more}"
+    if len(by_port) > _PORTS_SHOWN:
+        yield f"... and {len(by_port) - _PORTS_SHOWN} more ports; `cloudlessctl get services` lists them"
+
+
+def _where(place: PublishedPort) -> str:
+    address = host_port(place.address, place.port) if place.address else f"port {place.port}"
+    return f"{address} ({place.node or 'of each node that runs containers'})"
 
 
 def _nodes(app: App) -> list[Any]:

@@ -1,0 +1,75 @@
+"""Copies the large bind mounts of a Compose file into their new volumes, before any replica uses them."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from cloudless.api.v1 import control_pb2, convert
+from cloudless.ctl.app import App
+from cloudless.ctl.commands.cp.transfer import upload
+from cloudless.ctl.resources.cells import rough_bytes
+from cloudless.ctl.resources.stub import fill_spec
+from cloudless.ctl.resources.volume import wait
+from cloudless.ctl.resources.volume.resource import STUB, VOLUME
+from cloudless.errors import FailedPrecondition, NotFound
+from cloudless.resources.volume.manifest import VolumeManifest
+from cloudless.resources.volume.model import INITIAL_BYTES
+
+if TYPE_CHECKING:
+    from cloudless.manifest import Parsed
+    from cloudless.manifest.local_work import VolumeUpload
+
+_AGAIN: Final = "apply again; no workload was applied"
+
+
+def upload_all(app: App, parsed: Parsed, *, timeout_ms: int) -> None:
+    """A volume that was never attached is filled again, so an interrupted upload is completed by the next `apply`.
+    One that was attached holds the application's data, and is left alone. Raises CloudlessError."""
+    volumes = {each.key: each for each in parsed.of(VolumeManifest)}
+    due = {(each.namespace, each.volume): each for each in parsed.uploads if _is_due(app, each)}
+    for key, each in due.items():
+        room_bytes = volumes[key].spec.size_bytes or INITIAL_BYTES * (1 + 2 * each.size_bytes // INITIAL_BYTES)
+        volumes[key] = replace(volumes[key], spec=replace(volumes[key].spec, size_bytes=room_bytes))
+    for key, each in due.items():
+        node = _node_for(app, parsed, list(volumes.values()), each)
+        assert VOLUME.put is not None
+        VOLUME.put(app, [replace(volumes[key], spec=replace(volumes[key].spec, node=node))], dry_run=False)
+        wait.created(app, *key, timeout_ms=timeout_ms, bound=True)
+        app.note(f"copying {each.directory} ({rough_bytes(each.size_bytes)}) to volume/{each.volume} on node/{node}")
+        source = f"{each.directory}/." if each.directory.is_dir() else str(each.directory)
+        if upload(app, source, (f"volume/{each.volume}", "/"), keep_owners=True, namespace=each.namespace):
+            what = f"{each.at}: some files of {each.directory} were not copied"
+            raise FailedPrecondition(what, reason="UploadIncomplete", remedy=f"correct or remove them, and {_AGAIN}")
+
+
+def _is_due(app: App, wanted: VolumeUpload) -> bool:
+    try:
+        return bool(STUB.get(app, wanted.namespace, wanted.volume).status.epoch == 0)
+    except NotFound:
+        return True
+
+
+def _node_for(app: App, parsed: Parsed, volumes: list[VolumeManifest], wanted: VolumeUpload) -> str:
+    """Where the volume is, or where the scheduler would create it."""
+    try:
+        if node := STUB.get(app, wanted.namespace, wanted.volume).status.node_id:
+            return str(node)
+    except NotFound:
+        pass
+    request = control_pb2.PlanWorkloadsRequest()
+    for manifest in parsed.manifests:
+        fill_spec(manifest, request.workloads.add())
+    for volume in volumes:
+        planned = request.volumes.add(size_bytes=volume.spec.size_bytes, node=volume.spec.node)
+        convert.fill(volume.metadata, planned.metadata)
+    answer = app.client.call("Planning", "PlanWorkloads", request)
+    for data in answer.data:
+        if (data.namespace, data.name) == (wanted.namespace, wanted.volume) and data.node_id:
+            return str(data.node_id)
+    causes = [f"{each.name}: {each.message}" for each in answer.workloads if each.message] or ["no replica uses it"]
+    raise FailedPrecondition(
+        f"{wanted.at}: no node can take volume/{wanted.volume} for {wanted.directory} ({'; '.join(causes)})",
+        reason="NoNode",
+        remedy=f"make room on a node, and {_AGAIN}",
+    )
