@@ -39,6 +39,7 @@ class Table:
     name: str
     fields: Mapping[str, Field]
     extensions: bool = False  # whether keys that start with x- are allowed
+    lenient: bool = False  # whether an unknown key with an empty or false value is only a warning
 
 
 def honoured(note: str = "", *, of: Table | None = None, unless: tuple[str, ...] = ()) -> Field:

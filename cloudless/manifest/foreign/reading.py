@@ -227,7 +227,10 @@ class Reader:
             names = sorted(table.fields) if len(self.translation.problems) < _SUGGESTIONS_MAX else []
             remedy = suggest(key, names, "it has ")
             is_long = remedy.startswith("it has ") and len(names) > 12
-            self.refuse(key, f"unknown field {key[:60]!r}", "check its spelling and indentation" if is_long else remedy)
+            node = self._left[key]
+            is_empty = (node.kind == "null" or node.text == "false") if isinstance(node, Scalar) else not node.items
+            report = self.warn if table.lenient and is_empty else self.refuse
+            report(key, f"unknown field {key[:60]!r}", "check its spelling and indentation" if is_long else remedy)
             return
         self.passes(key, *field.unless)
         if key not in self._left:
