@@ -22,6 +22,7 @@ import re
 import shutil
 import struct
 import threading
+import time
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass, replace
@@ -47,6 +48,7 @@ _UNFINISHED: Final = ".unfinished-"
 _UID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
 _MIB: Final = 2**20
 _MOUNT_RETRY_SCANS: Final = 60
+_RESERVE_INTERVAL_S: Final = 60.0
 _FS_IOC_SETFLAGS: Final = 0x4000_6602 | struct.calcsize("l") << 16
 _FS_NOCOW_FL: Final = 0x0080_0000
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -75,6 +77,7 @@ class VolumeStore:
         self._floor_bytes = floor_bytes
         self._locks: defaultdict[str, threading.Lock] = defaultdict(threading.Lock)
         self._records: dict[str, _Record] = {}
+        self._reserve_at_s: dict[str, float] = {}
         self._failed: dict[str, tuple[str, int]] = {}  # by uid: why it did not mount, and scans until the next attempt
 
     async def scan(self) -> Sequence[StoredVolume]:
@@ -188,12 +191,19 @@ class VolumeStore:
                 self._failed[uid] = _cause(error), _MOUNT_RETRY_SCANS
                 log.error("volume.unavailable", uid=uid, cause=_cause(error))
                 return replace(found, error=_cause(error))
-            with contextlib.suppress(OSError):  # fstrim, or a copy of the data directory, leaves holes
-                image = (directory / _IMAGE).stat()
-                if image.st_blocks * 512 < image.st_size:
-                    _allocate(directory / _IMAGE, image.st_size)
+            self._keep_reserved(uid)
         # In steps, so that a few bytes cause no report.
         return replace(found, used_bytes=record.size_bytes - usage.f_bavail * usage.f_frsize // _MIB * _MIB)
+
+    def _keep_reserved(self, uid: str) -> None:
+        """fstrim, or a copy of the data directory, leaves holes. On ZFS they cannot be filled, hence the interval."""
+        if time.monotonic() < self._reserve_at_s.get(uid, 0.0):
+            return
+        self._reserve_at_s[uid] = time.monotonic() + _RESERVE_INTERVAL_S
+        with contextlib.suppress(OSError):
+            image = (self.root / uid / _IMAGE).stat()
+            if image.st_blocks * 512 < image.st_size:
+                _allocate(self.root / uid / _IMAGE, image.st_size)
 
     def _create(self, volume: AssignedVolume) -> None:
         with self._locks[volume.uid]:

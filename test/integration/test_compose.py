@@ -141,19 +141,27 @@ def test_one_looks_into_a_container_that_is_not_root(cluster, hello, tmp_path):
         "image": WEB,
         "command": ["/bin/sleep", "100000"],
         "securityContext": {"runAsUser": 10001},
+        "volumeMounts": [{"name": "data", "mountPath": "/data"}],
     }
     manifest = {
         "apiVersion": "cloudless.dev/v1",
         "kind": "Workload",
         "metadata": {"name": "plain"},
-        "spec": {"replicas": 1, "containers": [container]},
+        "spec": {
+            "replicas": 1,
+            "containers": [container],
+            "volumes": [{"name": "data", "persistent": {"name": "data"}}],
+        },
     }
+    cluster.ctl("volume", "create", "data", "--size", "16Mi")
     cluster.ctl("apply", "-f", "-", "--wait", "--timeout", "60s", stdin=yaml.safe_dump(manifest))
     assert cluster.ctl("exec", "workload/plain", "--", "/bin/busybox", "id", "-u").strip() == "10001"
     (file := tmp_path / "greeting").write_text("hello")
     cluster.ctl("cp", str(file), "workload/plain:/tmp/greeting")
     assert cluster.ctl("exec", "workload/plain", "--", "/bin/busybox", "cat", "/tmp/greeting") == "hello"
-    cluster.ctl("delete", "workload/plain")
+    cluster.ctl("cp", str(file), "volume/data:/")
+    assert cluster.ctl("exec", "workload/plain", "--", "/bin/busybox", "cat", "/data/greeting") == "hello"
+    cluster.ctl("delete", "workload/plain", "--volumes")
 
 
 def test_one_coordinator_becomes_three_and_each_may_be_lost(cluster, hello):

@@ -23,9 +23,18 @@ IMAGE = "cloudless.local/box:1"
 # A container and a plain process, each of which is known by how long it sleeps.
 WORK = f"""\
 apiVersion: cloudless.dev/v1
+kind: Volume
+metadata: {{name: data}}
+spec: {{size: 16Mi}}
+---
+apiVersion: cloudless.dev/v1
 kind: Workload
 metadata: {{name: contained}}
-spec: {{replicas: 1, containers: [{{name: main, image: "{IMAGE}", command: [/bin/sleep, "77001"]}}]}}
+spec:
+  replicas: 1
+  volumes: [{{name: data, persistent: {{name: data}}}}]
+  containers:
+    - {{name: main, image: "{IMAGE}", command: [/bin/sleep, "77001"], volumeMounts: [{{name: data, mountPath: /data}}]}}
 ---
 apiVersion: cloudless.dev/v1
 kind: Workload
@@ -151,11 +160,17 @@ def test_a_device_is_installed_works_is_upgraded_and_is_as_before(machine: Machi
     machine.run("cloudlessctl", "wait", "node/pi-1", "--for", "ready")
     assert pids(machine) == before
 
+    machine.run("cloudlessctl", "cp", "/etc/passwd", "volume/data:/")
+    machine.run("cloudlessctl", "exec", "workload/contained", "--", "test", "-s", "/data/passwd")
+    assert "Add --delete-volumes" in machine.run(INSTALL, "--uninstall", "--purge", check=False).stderr
+    assert pids(machine) == before
+
     assert "still in /var/lib/cloudless" in machine.run(INSTALL, "--uninstall").stdout
     assert machine.run("pgrep", "-f", "cloudless|sleep 7700", check=False).stdout == ""
     for kept in ("agent/identity/credentials.json", "coordinator/bootstrap.done"):
         machine.run("test", "-s", f"/var/lib/cloudless/{kept}")
-    machine.run(INSTALL, "--uninstall", "--purge")
+    assert machine.run("find", "/var/lib/cloudless/agent/persistent", "-name", "disk.img").stdout
+    machine.run(INSTALL, "--uninstall", "--purge", "--delete-volumes")
     assert look(machine) - untouched == set()
 
 
