@@ -21,6 +21,7 @@ from cloudless.ctl.resources.resource import default_namespace
 from cloudless.ctl.resources.selection import selected
 from cloudless.ctl.resources.targets import targets
 from cloudless.ctl.resources.volume import deletion
+from cloudless.ctl.resources.volume import wait as volume_wait
 from cloudless.ctl.resources.workload import compose_projects
 from cloudless.ctl.resources.workload import wait as waiting
 from cloudless.ctl.resources.workload.resource import WORKLOAD
@@ -66,7 +67,7 @@ def delete(
     ] = False,
     force: Annotated[bool, typer.Option("--force", help="Remove a node even if it has replicas.")] = False,
     ignore_not_found: options.IgnoreNotFound = False,
-    wait: Annotated[bool, typer.Option("--wait", help="Wait until workloads and replicas are gone.")] = False,
+    wait: Annotated[bool, typer.Option("--wait", help="Wait until workloads, replicas and volumes are gone.")] = False,
     timeout: options.Timeout = "2m",
 ) -> int:
     """Delete resources by name, label or manifest.
@@ -153,6 +154,8 @@ def run(
                 replicas.gone(app, namespace, name, timeout_ms=timeout_ms)
             if resource is WORKLOAD:
                 waiting.gone(app, (namespace, name), timeout_ms=timeout_ms)
+        for _, namespace, name in planned.volumes:
+            volume_wait.gone(app, namespace, name, timeout_ms=timeout_ms)
     return code or left
 
 

@@ -118,9 +118,10 @@ def test_data_outlives_the_workload_and_a_reboot_without_a_coordinator(fabric: L
         fabric.start_coordinator()
     until(fabric, "the data", lambda: shell(fabric, "db", "ls /data; cat /data/rows") == "rows\nstarts\nrows")
 
-    said = fabric.ctl("delete", "-f", "-", "--volumes", stdin=booted)
+    said = fabric.ctl("delete", "-f", "-", "--volumes", "--wait", stdin=booted)
     assert "node n1 destroys its data" in said.stderr
-    until(fabric, "its deletion", lambda: not data.parents[1].exists() and not fabric.get("volumes"))
+    assert not data.parents[1].exists()
+    assert "db" not in [volume["metadata"]["name"] for volume in fabric.get("volumes")]
 
 
 def test_a_full_volume_fails_only_its_writer_and_can_grow(fabric: LocalFabric) -> None:
@@ -144,7 +145,7 @@ def test_a_full_volume_fails_only_its_writer_and_can_grow(fabric: LocalFabric) -
     assert {each["id"] for each in after} == replicas
     assert {(each["status"]["phase"], each["status"].get("restartCount", 0)) for each in after} == {("Ready", 0)}
 
-    fabric.ctl("delete", "workloads", "--all")
+    fabric.ctl("delete", "workloads", "--all", "--wait")
     assert "would destroy the data of" in fabric.ctl("delete", "volumes", "--all", check=False).stderr
     fabric.ctl("delete", "volumes", "--all", "--yes")
 

@@ -169,7 +169,8 @@ def seed(data: Path, image: RootFilesystem, path: str) -> bool:
     if adopted:
         image_volumes.copy_metadata(source, data, 0)
     if any(data.iterdir()):
-        storage.mark(data.parent / _SEEDED)
+        with contextlib.suppress(OSError):  # a full volume must still start, so that its application can free space
+            storage.mark(data.parent / _SEEDED)
     elif image.children(source):
         _stage(data.parent, image, source)
         return _finish_seed(data)

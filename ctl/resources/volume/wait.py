@@ -1,13 +1,14 @@
-"""Waits until a volume exists on its node."""
+"""Waits until a volume exists on its node, or is gone."""
 
 from __future__ import annotations
 
+import contextlib
 import time
 from typing import Any, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.resources.volume.resource import STUB, phase
-from cloudless.errors import DeadlineExceeded
+from cloudless.errors import DeadlineExceeded, NotFound
 
 _POLL_S: Final = 0.2
 
@@ -24,3 +25,16 @@ def created(app: App, namespace: str, name: str, *, timeout_ms: int, bound: bool
             )
         time.sleep(_POLL_S)
     return volume
+
+
+def gone(app: App, namespace: str, name: str, *, timeout_ms: int) -> None:
+    """Until its node has removed a deleted volume, whose name is then free. Raises DeadlineExceeded."""
+    end_ms = app.clock.monotonic_ms() + timeout_ms
+    with contextlib.suppress(NotFound):
+        while (volume := STUB.get(app, namespace, name)).deleting:
+            if app.clock.monotonic_ms() >= end_ms:
+                raise DeadlineExceeded(
+                    f"node {volume.status.node_id} has not removed volume/{name} yet",
+                    remedy=f"see `cloudlessctl describe volume {name}`",
+                )
+            time.sleep(_POLL_S)
