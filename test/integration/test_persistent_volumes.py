@@ -127,7 +127,7 @@ def test_data_outlives_the_workload_and_a_reboot_without_a_coordinator(fabric: L
 def test_a_full_volume_fails_only_its_writer_and_can_grow(fabric: LocalFabric) -> None:
     apply(fabric, manifest("full", size="512Mi"), manifest("neighbour"))
     replicas = {each["id"] for each in fabric.get("replicas")}
-    fill = "fallocate -l 410m /data/ballast; dd if=/dev/zero of=/data/more bs=1M count=100 2>&1; true"
+    fill = "fallocate -l 380m /data/ballast; dd if=/dev/zero of=/data/more bs=1M count=100 2>&1; true"
     assert "No space left on device" in shell(fabric, "full", fill)
     assert shell(fabric, "full", "echo elsewhere >/dev/shm/file && cat /dev/shm/file") == "elsewhere"
     assert (
