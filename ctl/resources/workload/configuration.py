@@ -28,7 +28,7 @@ def volumes(spec: Any) -> Iterator[str]:
 
 
 def _named(reference: Any, key: str = "") -> str:
-    return reference.name + (f"/{key}" if key else "") + (" (optional)" if reference.optional else "")
+    return str(reference.name) + (f"/{key}" if key else "") + (" (optional)" if reference.optional else "")
 
 
 def _env_source(source: Any) -> str:
