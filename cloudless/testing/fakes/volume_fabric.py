@@ -81,7 +81,9 @@ class VolumeFabric(Fabric):
             elif action is not None:
                 stored = disk.get(uid, StoredVolume(uid, volume.namespace, volume.name))
                 disk[uid] = replace(stored, size_bytes=volume.size_bytes, epoch=max(stored.epoch, volume.epoch))
-        seen = (node_rules.observation(assigned.get(uid), disk.get(uid), error="") for uid in sorted({*disk, *assigned}))
+        seen = (
+            node_rules.observation(assigned.get(uid), disk.get(uid), error="") for uid in sorted({*disk, *assigned})
+        )
         report = report_of(self.state, node_id, filter(None, seen), with_use=True, told=self._told)
         if report is not None:
             self.apply(report, actor=f"node/{node_id}")

@@ -140,6 +140,15 @@ class Nemesis:
         agent.power_cycle()
         await self._back(agent)
 
+    async def vanish(self) -> None:
+        """Its connection breaks, which is noticed at once, and it stays away while its containers run on."""
+        agent = self._agent()
+        agent.end()
+        await asyncio.sleep(0.1)
+        agent.start_later(self._rng.uniform(0.5, 3.0))
+        ways = [way for other in self._names() for way in ((agent.name, other), (other, agent.name))]
+        await self._cut(ways, seconds=self._rng.uniform(4.0, 14.0))
+
     async def wipe_disk(self) -> None:
         """It comes back with its identity and without its volumes."""
         agent = self._agent()

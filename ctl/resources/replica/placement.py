@@ -32,9 +32,10 @@ def placement(decision: Any) -> Iterator[str]:
             )
         header = ["NODE", "TOTAL", *(name.upper().replace("_", " ") for name in terms), ""]
         yield from (f"  {line}" for line in table.layout(header, cells))
-    if decision.rejections:
+    rejections = [each for each in decision.rejections if each.node_count or each.node_ids]  # the others only wait
+    if rejections:
         yield "ruled out:"
-        for rejection in decision.rejections:
+        for rejection in rejections:
             shown = ", ".join(rejection.node_ids[:NODES_SHOWN])
             count = max(rejection.node_count, len(rejection.node_ids))
             more = f" and {count - NODES_SHOWN} more" if count > NODES_SHOWN else ""
