@@ -230,7 +230,7 @@ def test_an_unlimited_container_is_bounded_by_what_the_owner_lends_and_goes_firs
         w.until(lambda: PARENT.bounds().memory_bytes == 400 * MIB, "the lower limit")
         w.shows("limited", "Status: Ready", "Restarts: 0 ")
     finally:
-        w.owner_sets("--unset", "memory_bytes")
+        w.owner_sets("--unset", "memory")
     w.until(lambda: PARENT.bounds().memory_bytes == LENT_MIB * MIB, "the higher limit")
 
 

@@ -55,10 +55,8 @@ def one(app: App, word: str, *, verb: str) -> Any:
         if word.rpartition("/")[2] not in (found[0].id, found[0].workload, numbered):
             app.note(f"in replica {found[0].id}")
         return found[0]
-    running = [
-        r for r in found if r.node_id and not r.stopping and field_word(r.status, "phase") in ("Ready", "Running")
-    ]
-    running.sort(key=lambda r: field_word(r.status, "phase") != "Ready")
+    running = [r for r in found if r.node_id and not r.stopping and _runs(r.status)]
+    running.sort(key=lambda r: ("Ready", "Running", "Starting").index(field_word(r.status, "phase")))
     if not running:
         raise FailedPrecondition(
             f"{word}: none of its {len(found)} replicas is running",
@@ -66,6 +64,14 @@ def one(app: App, word: str, *, verb: str) -> Any:
             remedy=f"`cloudlessctl describe {word if '/' in word else f'workload {word}'}` shows why",
         )
     return running[0]
+
+
+def _runs(status: Any) -> bool:
+    """A replica that is starting counts while one of its containers runs, such as an init container."""
+    phase = field_word(status, "phase")
+    return phase in ("Ready", "Running") or (
+        phase == "Starting" and any(c.state == "running" for c in status.containers)
+    )
 
 
 def _is_workload(app: App, name: str) -> bool:

@@ -4,11 +4,13 @@ import dataclasses
 
 import pytest
 
+from cloudless.coordinator.core.policy.defaults import default_policies
 from cloudless.coordinator.core.policy.evaluation import PolicySet
 from cloudless.core import defaults
 from cloudless.core.policy import (
     CapabilityCondition,
     EgressCondition,
+    HostAccessCondition,
     HostNamespaceCondition,
     HostPortCondition,
     ImageCondition,
@@ -31,10 +33,12 @@ from cloudless.core.spec import (
     Completion,
     Container,
     ContainerPort,
+    Device,
     Egress,
     EgressRule,
     EnvVar,
     EphemeralVolume,
+    HostPathVolume,
     Metadata,
     Placement,
     Protocol,
@@ -47,6 +51,7 @@ from cloudless.core.spec import (
     Sysctl,
     ValueSource,
     Volume,
+    VolumeMount,
     WorkloadSpec,
 )
 from cloudless.testing.signing import ImageSigner
@@ -202,6 +207,27 @@ HOST_PORTS = [
     (DENY, HostPortCondition(protocols=("UDP",)), publishing(53, Protocol.UDP), [f"{PATH}.ports[1].hostPort"]),
     (ALLOW, HostPortCondition(("8000-8999", "9090")), publishing(9090), []),
     (ALLOW, HostPortCondition(("8000-8999", "9090")), publishing(80), [f"{PATH}.ports[1].hostPort"]),
+]
+
+
+def of_host(*, read_only):
+    mounted = container(volume_mounts=(VolumeMount("v", "/v", read_only),), devices=(Device("/dev/ttyUSB0"),))
+    return workload(mounted, volumes=(Volume("v", host_path=HostPathVolume("/srv//media/")),))
+
+
+HOST_PATH, DEVICE = "spec.volumes[0].hostPath", f"{PATH}.devices[0]"
+HOST_ACCESS = [
+    (DENY, HostAccessCondition(), nginx, []),
+    (DENY, HostAccessCondition(), of_host(read_only=True), [HOST_PATH, DEVICE]),
+    (DENY, HostAccessCondition(paths=("/srv/media",)), of_host(read_only=True), [HOST_PATH]),
+    (DENY, HostAccessCondition(require_read_only=True), of_host(read_only=True), []),
+    (DENY, HostAccessCondition(require_read_only=True), of_host(read_only=False), [HOST_PATH]),
+    (ALLOW, HostAccessCondition(devices=("/dev/ttyUSB*",)), of_host(read_only=True), [HOST_PATH]),
+    (ALLOW, HostAccessCondition(("/srv/*",), ("/dev/ttyUSB*",)), of_host(read_only=False), []),
+]
+HOST_NAMESPACES += [
+    (DENY, HostNamespaceCondition(), of_host(read_only=True), [HOST_PATH, DEVICE]),
+    (DENY, HostNamespaceCondition(network=True, pid=True, ipc=True), of_host(read_only=True), []),
 ]
 
 
@@ -396,6 +422,7 @@ TABLES = {
     "privileged": PRIVILEGED,
     "host_namespaces": HOST_NAMESPACES,
     "host_ports": HOST_PORTS,
+    "host_access": HOST_ACCESS,
     "volumes": VOLUMES,
     "resources": RESOURCES,
     "node_selector": NODE_SELECTOR,
@@ -410,6 +437,39 @@ ROWS = [(name, *row) for name, rows in TABLES.items() for row in rows]
 @pytest.mark.parametrize(("name", "effect", "condition", "spec", "paths"), ROWS)
 def test_what_a_condition_finds_and_where(name, effect, condition, spec, paths):
     assert found(rule(effect, **{name: condition}), spec) == paths
+
+
+@pytest.mark.parametrize(
+    ("name", "condition", "path"),
+    [
+        ("registries", RegistryCondition(("evil.example",)), "spec.initContainers[0].image"),
+        ("privileged", PrivilegedCondition(), "spec.initContainers[0].securityContext.privileged"),
+        (
+            "security_context",
+            SecurityContextCondition(run_as_user=("7",)),
+            "spec.securityContext.runAsUser",
+        ),
+        (
+            "security_context",
+            SecurityContextCondition(run_as_group=("7",)),
+            "spec.initContainers[0].securityContext.supplementalGroups",
+        ),
+        ("resources", ResourceCondition(require_limits=("memory",)), "spec.initContainers[0].resources.limits.memory"),
+        ("cel", "spec.containers.exists(c, c.image.startsWith('evil'))", ""),
+    ],
+)
+def test_an_init_container_escapes_no_rule(name, condition, path):
+    context = SecurityContext(privileged=True, user="root", supplemental_groups=("0",))
+    first = Container("first", "evil.example/a:1", security_context=context, resources=Resources(unlimited=True))
+    spec = workload(init_containers=(first,), security_context=SecurityContext(run_as_user=7, run_as_group=7))
+    assert found(rule(DENY, **{name: condition}), spec) == [path]
+
+
+def test_the_default_policy_accepts_unlimited_containers_until_its_label_is_removed():
+    spec = workload(container(resources=Resources(unlimited=True)))
+    assert not PolicySet(default_policies()).evaluate(Metadata("w"), spec, actor=None).denials
+    own = [dataclasses.replace(each, metadata=Metadata(each.metadata.name)) for each in default_policies()]
+    assert PolicySet(own).evaluate(Metadata("w"), spec, actor=None).denials
 
 
 def test_there_is_a_table_for_every_condition():

@@ -1,0 +1,46 @@
+"""CDI files and images' health checks: whatever the input, either a result or a ValueError."""
+
+import contextlib
+import json
+
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from cloudless.agent.core import health_checks
+from cloudless.agent.runtime.containerd import cdi
+from cloudless.core.spec import HealthCheck
+
+FUZZ = settings(max_examples=150, deadline=None)
+
+words = st.sampled_from(("A=1", "/dev/x", "c", "prestart", "CMD", "CMD-SHELL", "NONE"))
+scalars = st.none() | st.booleans() | st.integers(-(2**70), 2**70) | st.floats() | st.text(max_size=8) | words
+keys = st.sampled_from(
+    ("env", "deviceNodes", "mounts", "hooks", "additionalGids", "path", "hostPath", "containerPath", "hookName", "args",
+     "major", "name", "Test", "Interval", "Retries")
+)  # fmt: skip
+values = st.recursive(scalars, lambda inner: st.lists(inner, max_size=3) | st.dictionaries(keys, inner, max_size=4))
+
+
+@FUZZ
+@given(st.binary(max_size=100) | st.text("-:[]{}&*!<>?| \na1", max_size=60).map(str.encode), st.booleans())
+def test_any_bytes(data, is_json):
+    with contextlib.suppress(ValueError):
+        assert cdi.parse(data, is_json=is_json).devices is not None
+
+
+@FUZZ
+@given(values, values)
+def test_any_document(edits, other):
+    document = {"cdiVersion": "1", "kind": "a/b", "devices": [{"name": "c", "containerEdits": edits}]}
+    for each in (document, document | {"devices": other}):
+        with contextlib.suppress(ValueError):
+            for stated in cdi.parse(json.dumps(each).encode(), is_json=True).devices.values():
+                assert all(isinstance(node["path"], str) for node in cdi.edits_of(stated).nodes)
+
+
+@FUZZ
+@given(values, values)
+def test_any_health_check_of_an_image_has_positive_times(stated, shell):
+    image = health_checks.of_image({"Healthcheck": stated, "Shell": shell})
+    check = health_checks.effective(HealthCheck(("x",)), image)
+    assert min(check.interval_ms, check.timeout_ms, check.start_interval_ms, check.retries) > 0
