@@ -186,3 +186,15 @@ def test_an_autoscaler_follows_real_load_and_survives_an_apply(fabric: LocalFabr
     toggle_load()
     until(fabric, "scaling down", lambda: count() == 1)
     assert "scaled web to 2 (cpu: " in fabric.ctl("describe", "hpa", "web").stdout
+
+
+def test_a_node_is_removed_with_its_volumes_only_when_told(shared: LocalFabric) -> None:
+    """Last, because it removes the node."""
+    if why := filesystems.why_unavailable():
+        missing(f"volumes: {why}")
+    shared.ctl("apply", "-f", "-", stdin=document("Volume", "last", size="16Mi", node="n1"))
+    until(shared, "the volume", lambda: shared.get("volume", "last")[0]["status"]["phase"] == "Ready")
+    for flags, removed in ((("--force",), False), (("--force", "--abandon-volumes"), True)):
+        (node,) = as_json(shared, "node", "remove", "n1", *flags, check=False)["nodes"]
+        assert (node["removed"], "last" in [volume["name"] for volume in node["volumes"]]) == (removed, True)
+    assert shared.get("volume", "last")[0]["status"]["phase"] == "Lost"

@@ -41,6 +41,10 @@ def test_volumes_have_one_writer_and_are_not_lost(seed):
     assert counts["writers started"] > counts["volumes created"] > 0
 
 
+def test_dependents_wait_and_what_has_finished_stays():
+    assert dict(run_seed(6, volumes=True).counts)["dependents released"] > 0
+
+
 def _history(seed: int, hash_seed: str) -> str:
     program = (
         "from cloudless.testing.sim.scenario import run_seed; "

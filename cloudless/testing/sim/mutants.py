@@ -51,6 +51,7 @@ _OFFLINE: Final = _with(
 _LEAVING: Final = _with(faults=(("remove_node", 1.0),), pause_s=1.5, safety_s=8.0)
 _SERVICES: Final = _with(faults=(("kill_agent", 1.0), ("cut_agent", 1.0)), pause_s=1.0, safety_s=8.0, network=True)
 _OWNERS: Final = _with(faults=(("battery", 2.0), ("cut_agent", 3.0)), pause_s=0.5, safety_s=25.0)
+_CHAIN: Final = _with(start_order=True, agents=3, services=1, think_s=0.5)
 _VOLUMES: Final = _with(volumes=True, agents=3, services=1, safety_s=8.0, think_s=0.5)
 _VOLUMES_AWAY: Final = replace(_VOLUMES, faults=(("cut_agent", 1.0),), pause_s=2.5, safety_s=16.0, node_lease_ms=4_000)
 
@@ -242,6 +243,20 @@ MUTANTS: Final = (
         "coordinator.fsm.apply.volumes:check_node_removal",
         (("if at_stake and not abandon:", "if at_stake and not node:"),),
         profile=replace(_VOLUMES, faults=(("remove_node", 1.0),)),
+    ),
+    Mutant(
+        "a dependency's previous generation counts",
+        "did not wait for",
+        "coordinator.core.reconcile.dependencies:_newest",
+        (("r.generation == record.generation and ", ""),),
+        profile=_CHAIN,
+    ),
+    Mutant(
+        "a replica that has finished with a failure is replaced",
+        "runs again",
+        "coordinator.core.reconcile.replica_groups:take",
+        (("elif replica.finished and not replica.stopping:", "elif False:"),),
+        profile=_CHAIN,
     ),
 )
 
