@@ -211,3 +211,23 @@ def test_owners_are_the_same_with_a_user_namespace(fabric: LocalFabric, tmp_path
     assert (volume / "mount/data/rows").stat().st_uid == 1000
     assert mounts.mounted_below(volume) == [volume / "mount"]
     fabric.ctl("delete", "volume", "mapped")
+
+
+def test_each_ordinal_finds_its_own_volume_and_never_overlaps_its_predecessor(fabric: LocalFabric) -> None:
+    # Each replica records its start, and its end after a slow shutdown.
+    script = "trap 'sleep 1; echo end >>/data/log; exit' TERM; echo $(hostname) >>/data/log; sleep 100000 & wait"
+    spec = json.loads(manifest("set", replicas=2, ordinals={}).split("---")[1])["spec"]
+    spec["volumes"][0]["persistent"] = {"perReplica": {"size": "32Mi"}}
+    spec["containers"][0]["command"] = ["sh", "-c", script]
+    spec["termination"] = {"gracePeriod": "60s"}
+
+    def logs() -> list[list[str]]:
+        return [fabric.ctl("exec", name, "--", "cat", "/data/log").stdout.split() for name in ("set-0", "set-1")]
+
+    apply(fabric, document("Workload", "set", spec))
+    until(fabric, "the first starts", lambda: logs() == [["set-0"], ["set-1"]])
+    apply(fabric, document("Workload", "set", {**spec, "replicaLabels": {"version": "2"}}))
+    until(fabric, "the update", lambda: logs() == [["set-0", "end", "set-0"], ["set-1", "end", "set-1"]])
+    assert status(fabric, "data-set-1")["attachments"] == [fabric.get("replica", "set-1")[0]["id"]]
+    assert "1 (set-1)" in fabric.ctl("describe", "replica", "set-1").stdout
+    fabric.ctl("delete", "workload", "set", "--volumes")
