@@ -26,6 +26,7 @@ from prometheus_client import Gauge, Histogram
 
 from cloudless.agent.network import (
     addresses,
+    docker_resolver,
     forwarding,
     host_firewall,
     isolation,
@@ -41,6 +42,7 @@ from cloudless.agent.network.isolation import Isolation, NameServers, Resident
 from cloudless.agent.network.netlink import Netlink
 from cloudless.agent.network.porttable import PortTable
 from cloudless.agent.network.subnets import Subnets
+from cloudless.core.host_name_rules import DOCKER_RESOLVER
 from cloudless.core.model import PortBinding
 from cloudless.core.overlay.subnets import merged
 from cloudless.core.spec import Egress
@@ -200,6 +202,9 @@ class ReplicaNetworks:
         began = time.monotonic()
         try:
             await self._run(self._make, replica_id, address, egress_bps, users)
+            if DOCKER_RESOLVER in nameservers:
+                resolver = addresses.gateway(self._subnets.of(address)).ip
+                await self._run(docker_resolver.redirect, self.namespace_path(replica_id), _INNER, resolver)
         except OSError as error:
             raise FailedPrecondition(
                 f"cannot create the network of {replica_id}: {error.strerror}", reason="NetworkUnavailable"
@@ -464,7 +469,8 @@ class ReplicaNetworks:
     def _resident(
         self, replica_id: str, address: IPv4Address, owner: str, egress: Egress | None, nameservers: tuple[str, ...]
     ) -> Resident:
-        servers = NameServers(nameservers, self.namespace_path(replica_id)) if nameservers else None
+        upstream = tuple(each for each in nameservers if each != DOCKER_RESOLVER)
+        servers = NameServers(upstream, self.namespace_path(replica_id)) if upstream else None
         return Resident(self._link_name(replica_id), address, owner.partition("/")[0], egress, servers)
 
     def _link_name(self, replica_id: str) -> str:

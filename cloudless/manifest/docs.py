@@ -484,7 +484,10 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "hostnames": "Names for that address.",
     },
     spec.DnsConfig: {
-        "nameservers": "Servers for names outside the fabric, instead of the node's.",
+        "nameservers": (
+            "Servers for names outside the fabric, instead of the node's. 127.0.0.11 is no such server: listing it "
+            "makes the node's resolver answer at that address too, as in Docker."
+        ),
         "searches": "Additional search domains.",
         "options": "Resolver options, such as ndots:2.",
         "replace": "Whether the file has only these entries, so that service names do not resolve.",

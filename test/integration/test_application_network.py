@@ -17,6 +17,7 @@ from cloudless.agent.core import dns
 from cloudless.agent.network import namespaces
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_image
+from cloudless.errors import DeadlineExceeded
 from cloudless.testing.dns import ask, read_answer
 from cloudless.testing.fabric import BOX, require_containerd, running_fabric
 from cloudless.testing.fixtures.underlay import Underlay
@@ -46,7 +47,7 @@ def application(world: str) -> str:
     names = (
         "hostname: front, domainname: example.test, "
         "hostAliases: [{ip: self, hostnames: [me]}, {ip: host-gateway, hostnames: [host.docker.internal]}], "
-        f"dns: {{nameservers: [{world}], searches: [example.com], options: ['timeout:10']}}"
+        f"dns: {{nameservers: [127.0.0.11, {world}], searches: [example.com], options: ['timeout:10']}}"
     )
     published = (
         "{port: 8080, nodePort: 8001, nodeOnly: true}, {port: 8080, autoNodePort: true, nodeOnly: true}, "
@@ -113,19 +114,19 @@ class Application:
             return ""
 
     def resolve(self, source: str, name: str, kind: int = dns.A) -> list[str]:
-        """Without a search list, as nginx asks."""
+        """At Docker's address and without a search list, as nginx asks."""
 
         def query() -> bytes:
             with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as asking:
                 asking.settimeout(5)
-                asking.sendto(ask(name, kind), (self.address(source).rpartition(".")[0] + ".1", 53))
+                asking.sendto(ask(name, kind), ("127.0.0.11", 53))
                 return asking.recv(4096)
 
         return read_answer(namespaces.inside(self.network(source), query)).records
 
     def expect(self, look, wanted) -> None:
         """Nodes learn of a change shortly after the command that made it has returned."""
-        with contextlib.suppress(Exception):
+        with contextlib.suppress(DeadlineExceeded):
             self.fabric.wait_for(lambda: look() == wanted, what="the expected result", timeout_s=60, retry=(OSError,))
             return
         assert look() == wanted
@@ -209,7 +210,7 @@ def test_every_form_of_a_name_leads_to_its_service(app: Application) -> None:
         "web.default.svc:8080": "web", "web.default.svc.cluster.local:8080": "web", "first": "db-0",
         "db-1.db:8080": "db-1", "db-0.db.default:8080": "db-0", "db-1.db.default.svc.cluster.local:8080": "db-1",
     }  # fmt: skip
-    command = f"for url in {' '.join(wanted)}; do wget -T 5 -qO- http://$url/ || echo failed; done"
+    command = f"for url in {' '.join(wanted)}; do timeout 20 wget -qO- http://$url/ || echo failed; done"
     app.expect(lambda: dict(zip(wanted, app.run("app", command).split(), strict=False)), wanted)
     assert app.resolve("app", "web") == [app.services["web"]["virtualIP"]]
     assert app.resolve("app", "api") == ["api.example.com", WORLD["api.example.com"]], "through its own name server"
@@ -275,14 +276,15 @@ def test_networks_restrict_what_enters_through_a_node_port(app: Application) -> 
 def test_egress_is_restricted_from_a_replica_s_first_packet_and_without_coordinators(app: Application) -> None:
     only_web = "egress: {allow: [{peers: [{replicas: {matchLabels: {app: web}}}], ports: [{port: http}]}]}"
     selector = "selector: {matchExpressions: [{key: app, operator: In, values: [app, late]}]}"
-    attempt = f"wget -T 20 -qO- {app.address('db@n1')}:8080 || echo blocked; sleep 1000"
+    attempt = f"wget -qO- {app.address('db@n1')}:8080 2>&1; echo done; sleep 1000"
     late = workload("late", "placement: {nodeSelector: {node: n1}}", attempt)
     wanted = {pair for pair in ALL if not pair.startswith("app>")} | {"app>web"}
     with app.policies(f"{selector}, {only_web}"):
         app.fabric.ctl("apply", "-f", "-", "--wait", "--timeout", "120s", stdin=late)
-        app.expect(lambda: "blocked" in app.fabric.ctl("logs", "workload/late").stdout, True)
+        app.expect(lambda: "done" in app.fabric.ctl("logs", "workload/late").stdout, True)
+        assert "Connection refused" in app.fabric.ctl("logs", "workload/late").stdout
         app.expect(app.reachable, wanted)
-        assert app.run("app", "wget -T 20 -qO- web:8080") == "web", "names resolve"
+        assert app.run("app", "wget -qO- web:8080") == "web", "names resolve"
         app.fabric.stop_coordinator()
         try:
             app.fabric.stop("agent-n1")

@@ -11,7 +11,7 @@ from google.protobuf.message import DecodeError
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.api.v1 import spec_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
-from cloudless.core.host_name_rules import HOST_GATEWAY, SELF
+from cloudless.core.host_name_rules import DOCKER_RESOLVER, HOST_GATEWAY, SELF
 from cloudless.core.service import KUBERNETES_DOMAIN
 from cloudless.core.spec import DnsConfig, WorkloadSpec
 from cloudless.identity.files import write_private
@@ -86,8 +86,8 @@ def with_dns(text: str, dns: DnsConfig, *, forwarded: bool) -> str:
             searches = values
         elif key == "options":
             options += values
-    if dns.replace or (dns.nameservers and not forwarded):
-        servers = list(dns.nameservers)
+    if dns.replace or not forwarded:
+        servers = [each for each in dns.nameservers if forwarded or each != DOCKER_RESOLVER] or servers
     searches = [each for each in dict.fromkeys([*searches, *dns.searches]) if each != "."]
     options = list({each.partition(":")[0]: each for each in (*options, *dns.options)}.values())
     lines = [f"nameserver {server}" for server in servers]

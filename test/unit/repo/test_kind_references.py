@@ -56,6 +56,15 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         "`cp` copies a volume's files": "coordinator/rpc/services/port_forward_cp.py ctl/commands/cp/transfer.py",
         "`delete` keeps the volumes of manifests and workloads": "ctl/commands/delete.py",
     },
+    "NetworkPolicy": {
+        "the coordinator sends policies to the nodes": (
+            "coordinator/core/network/policies.py coordinator/sessions/service_catalog.py"
+        ),
+        "the agent's firewall enforces them": "agent/network/{catalogue,policies}.py",
+        "they also apply to the proxy for processes": (
+            "agent/core/proxy_routing.py coordinator/core/network/tunnel_access.py"
+        ),
+    },
     "Secret": {
         PUBLIC: "cloudless/core/{secret,secret_rules}.py cloudless/manifest/{documents,secrets}.py",
         "workloads mount secrets as volumes": (
@@ -72,9 +81,13 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
             "coordinator/sessions/{dispatcher,service_catalog}.py"
         ),
         "the agent's DNS, load balancer and firewall implement services": (
-            "agent/core/{backends,locality,proxy_routing,service_dns}.py "
-            "agent/network/{catalogue,isolation,services}.py "
-            "agent/runtime/containerd/sandbox_files.py cloudless/core/egress_rules.py"
+            "agent/core/{backends,locality,proxy_routing,service_dns,service_names}.py "
+            "agent/network/{catalogue,isolation,load_balancer,services}.py "
+            "agent/runtime/containerd/{sandbox_files,sandbox_names}.py cloudless/core/egress_rules.py"
+        ),
+        "network policies select the replicas of the service catalog": (
+            "agent/network/policies.py cloudless/resources/networkpolicy/matching.py "
+            "coordinator/core/network/policies.py"
         ),
         "node ports conflict with the host ports of workloads": (
             "coordinator/core/workloads/resources.py coordinator/fsm/apply/workloads.py"

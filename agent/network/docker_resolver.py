@@ -1,0 +1,42 @@
+"""Makes the node's resolver answer at Docker's address for it, which configurations of nginx and HAProxy hard-code.
+
+The translation is in the replica's own network namespace, so a program there can still listen on port 53.
+"""
+
+from __future__ import annotations
+
+from ipaddress import IPv4Address
+from pathlib import Path
+from typing import Final
+
+from cloudless.agent.network import namespaces, nft
+from cloudless.core.host_name_rules import DOCKER_RESOLVER
+
+_TABLE: Final = "ip cloudless_resolver"
+
+
+def redirect(namespace: Path, link: str, resolver: IPv4Address) -> None:
+    """Repeatable. Blocks for about 10 ms. Raises OSError, and as `nft.run`."""
+    script = f"""add table {_TABLE}
+delete table {_TABLE}
+table {_TABLE} {{
+  chain guard {{
+    type filter hook prerouting priority raw;
+    iifname "{link}" ip daddr 127.0.0.0/8 drop
+  }}
+  chain queries {{
+    type nat hook output priority -100;
+    ip daddr {DOCKER_RESOLVER} meta l4proto {{ tcp, udp }} th dport 53 dnat to {resolver}
+  }}
+  chain leaving {{
+    type nat hook postrouting priority srcnat;
+    oifname "{link}" ip saddr 127.0.0.0/8 masquerade
+  }}
+}}
+"""
+
+    def write() -> None:
+        nft.run(script)
+        Path(f"/proc/sys/net/ipv4/conf/{link}/route_localnet").write_text("1")
+
+    namespaces.inside(namespace, write)
