@@ -53,7 +53,7 @@ _SERVICES: Final = _with(faults=(("kill_agent", 1.0), ("cut_agent", 1.0)), pause
 _OWNERS: Final = _with(faults=(("battery", 2.0), ("cut_agent", 3.0)), pause_s=0.5, safety_s=25.0)
 _CHAIN: Final = _with(start_order=True, agents=3, services=1, think_s=0.5)
 _VOLUMES: Final = _with(volumes=True, agents=3, services=1, safety_s=8.0, think_s=0.5)
-_VOLUMES_AWAY: Final = replace(_VOLUMES, faults=(("cut_agent", 1.0),), pause_s=2.5, safety_s=16.0, node_lease_ms=4_000)
+_VOLUMES_AWAY: Final = replace(_VOLUMES, faults=(("vanish", 1.0),), pause_s=3.0, safety_s=14.0, node_lease_ms=4_000)
 
 
 @dataclass(frozen=True, slots=True)
