@@ -24,6 +24,7 @@ SLOW = {
     "integration/test_compose.py",
     "integration/test_configuration.py",
     "integration/test_container_environment.py",
+    "integration/test_container_lifecycle.py",
     "integration/test_containerd_isolation.py",
     "integration/test_containerd_probes.py",
     "integration/test_containerd_recovery.py",

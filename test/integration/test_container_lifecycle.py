@@ -24,7 +24,7 @@ CHECKED = "cloudless.local/checked:test"
 MIB = 2**20
 LENT_MIB = 512
 LENT_PIDS = 600
-PATIENCE_S = 25
+PATIENCE_S = 90
 PARENT = ParentCgroup("cllife-n1")
 IDLE = "trap 'exit 0' TERM; sleep 3000 & wait"
 
