@@ -1,201 +1,115 @@
-"""Converts a Kubernetes container: its environment, probes, resources and security context."""
+"""Converts a Kubernetes container: its ports, resources, mounts, probes, hooks and security context."""
 
 from __future__ import annotations
 
-import re
+import posixpath
 from collections.abc import Mapping
-from dataclasses import dataclass, field
 from typing import Final
 
-from cloudless.manifest.foreign.reading import ANYTHING, Reader, Writer
-from cloudless.manifest.loader import Mapping as MappingNode
+from cloudless.core import quantity
+from cloudless.core.container_rules import CPU_LIMIT_MILLIS_MIN
+from cloudless.core.spec import Substitution
+from cloudless.manifest.foreign.kubernetes_objects import ConfigMaps as ConfigMaps
+from cloudless.manifest.foreign.kubernetes_values import (
+    amount,
+    integer,
+    put_bytes,
+    put_number,
+    put_seconds,
+    put_switch,
+    put_texts,
+    put_word,
+    words,
+)
+from cloudless.manifest.foreign.pod_environment import environment
+from cloudless.manifest.foreign.reading import Reader, Writer
 from cloudless.manifest.loader import Node, Scalar
 
-_REFERENCE: Final = re.compile(r"\$(\$?)\(([A-Za-z_][A-Za-z0-9_.-]*)\)")
-# What a replica knows of itself; the runtime fills it in.
-_FIELDS: Final[Mapping[str, str]] = {
-    "metadata.name": "$(CLOUDLESS_REPLICA)",
-    "metadata.namespace": "$(CLOUDLESS_NAMESPACE)",
-    "spec.nodeName": "$(CLOUDLESS_NODE)",
-}
-_VALUES_PER_VARIABLE: Final = 5  # as a manifest has it: a mapping, two keys and two values
-_PROFILES: Final = ("seccompProfile", "appArmorProfile")
+_GPUS: Final = ("nvidia.com/gpu", "amd.com/gpu")  # also their CDI kinds
+_GPUS_MAX: Final = 16
+_LOOPBACK: Final = ("localhost", "127.0.0.1", "::1")
 
 
-@dataclass(slots=True)
-class ConfigMaps:
-    """The data of those in the same files, by namespace and name, and where each stands; `used` by some workload."""
-
-    data: dict[tuple[str, str], Mapping[str, Scalar]] = field(default_factory=dict)
-    places: dict[tuple[str, str], tuple[str, int, int]] = field(default_factory=dict)
-    used: set[tuple[str, str]] = field(default_factory=set)
-
-    def of(self, source: Reader, namespace: str, key: str = "name") -> Mapping[str, Scalar]:
-        """The one that `source` names; a problem where it is not there, unless it may be missing."""
-        name, optional = source.word(key), source.word("optional") == "true"
-        found = self.data.get((namespace, name))
-        if found is not None:
-            self.used.add((namespace, name))
-        elif not optional:
-            remedy = "apply it together with the workloads that use it; it is inlined into them"
-            source.refuse(key, f"there is no ConfigMap {name[:60]!r} in these files", remedy)
-        return found or {}
-
-
-def container(source: Reader, configs: ConfigMaps, namespace: str) -> Writer:
-    """`source` is taken from and left open."""
+def container(source: Reader, configs: ConfigMaps, namespace: str, known: Mapping[str, str] | None = None) -> Writer:
+    """Leaves `source` open for the fields that depend on the Pod. `known` has constant downward API fields."""
     written = Writer(source.at)
-    written.move(source, "name", "image", "workingDir", "imagePullPolicy")
-    variables = _environment(source, configs, namespace)
-    rows: list[Node] = []
-    for name, node in variables.items():
-        row = Writer((node.line, node.column))
-        row.text("name", name, (node.line, node.column))
-        row.put("value" if isinstance(node, Scalar) else "valueFrom.secretKeyRef", node)
-        rows.append(row.node)
-    written.list("env", rows, source.at)
-    for key in ("command", "args"):
-        at = source.place(key)
-        written.list(key, [_filled(source, key, node, variables) for node in source.nodes(key)], at)
-    written.list("ports", [_port(port).node for port in source.items("ports")], source.at)
+    written.move(source, "name", "image", "command", "args")
+    put_word(written, "imagePullPolicy", source, "imagePullPolicy")
+    written.text("workingDir", _absolute(source.word("workingDir")), source.place("workingDir"))
+    written.text("substitution", Substitution.KUBERNETES, source.at)
+    for key in ("stdin", "tty"):
+        put_switch(written, key, source, key)
+    environment(source, written, configs, namespace, known or {})
+    written.list("ports", [_port(port).node for port in source.items("ports")], source.place("ports"))
     _resources(source.inner("resources"), written)
-    written.list("volumeMounts", [_mount(mount).node for mount in source.items("volumeMounts")], source.at)
+    mounts = [_mount(mount).node for mount in source.items("volumeMounts")]
+    written.list("volumeMounts", mounts, source.place("volumeMounts"))
     for key in ("startupProbe", "livenessProbe", "readinessProbe"):
         if probe := source.inner(key):
             written.put(key, _probe(probe).node, probe.at)
     rights(source.inner("securityContext"), written)
-    source.passes("terminationMessagePath", "/dev/termination-log")
-    source.passes("terminationMessagePolicy", "File", "FallbackToLogsOnError")
-    source.hints(
-        {
-            "resizePolicy": "leave it out; a change of resources is a rollout",
-            "volumeDevices": "containers cannot use raw devices",
-            "stdin": "use `cloudlessctl exec -i` or `attach`",
-            "tty": "use `cloudlessctl exec -it`",
-        }
-    )
     return written
 
 
-Environment = dict[str, Scalar | MappingNode]  # values by name, or which secret it is
-
-
-def _environment(source: Reader, configs: ConfigMaps, namespace: str) -> Environment:
-    """References to what came before are filled in, as Kubernetes does it; those to secrets are for the runtime."""
-    found: Environment = {}
-    for entry in source.items("envFrom"):
-        prefix = entry.word("prefix")
-        if reference := entry.inner("configMapRef"):
-            for key, given in configs.of(reference, namespace).items():
-                source.translation.count(entry.at, prefix, key, given.text, values=_VALUES_PER_VARIABLE)
-                found[prefix + key] = given
-            reference.close()
-        entry.hints({"secretRef": "list its keys under env, or mount it as a volume"})
-        entry.close()
-    for entry in source.items("env"):
-        name, at = entry.word("name"), entry.at
-        value = entry.take("value")
-        if origin := entry.inner("valueFrom"):
-            if secret := origin.inner("secretKeyRef"):
-                found[name] = _secret(secret).node
-                origin.close()
-                entry.close()
-                continue
-            value = _from(origin, configs, namespace)
-            origin.close()
-            if value is None:  # it may be missing: the variable stays as it was
-                entry.close()
-                continue
-        text = Scalar(*at, "str", "") if value is None else value
-        if isinstance(text, Scalar):
-            found[name] = Scalar(text.line, text.column, text.kind, _expanded(entry, text.text, found))
-        else:
-            entry.text_of(text, "value")
-        entry.close()
-    return found
-
-
-def _secret(source: Reader) -> Writer:
-    written = Writer(source.at)
-    written.move(source, "name", "key")
-    source.hints({"optional": "the replica waits until the secret exists"})
-    source.close()
-    return written
-
-
-def _from(origin: Reader, configs: ConfigMaps, namespace: str) -> Scalar | None:
-    origin.hints({"resourceFieldRef": "write the value as a literal"})
-    if reference := origin.inner("configMapKeyRef"):
-        optional = reference.peek("optional") == "true"
-        is_here = (namespace, reference.peek("name")) in configs.data
-        data, key = configs.of(reference, namespace), reference.word("key")
-        if is_here and key not in data and not optional:
-            reference.refuse("key", f"the ConfigMap has no key {key[:60]!r}", f"it has {', '.join(data) or 'none'}")
-        reference.close()
-        return data.get(key)
-    if reference := origin.inner("fieldRef"):
-        reference.passes("apiVersion", "v1")
-        at, path = reference.place("fieldPath"), reference.word("fieldPath")
-        if path not in _FIELDS:
-            reference.refuse(
-                "fieldPath", f"{path[:60]!r} is not available to a replica", f"use one of {', '.join(_FIELDS)}"
-            )
-        reference.close()
-        return Scalar(*at, "str", _FIELDS.get(path, ""))
-    return None
-
-
-def _expanded(source: Reader, text: str, known: Mapping[str, Scalar | MappingNode]) -> str:
-    def value(found: re.Match[str]) -> str:
-        if found[1]:
-            return f"$({found[2]})"  # it was escaped
-        value = known.get(found[2])
-        if not isinstance(value, Scalar):
-            return found[0]
-        source.translation.count(source.at, value.text)
-        return value.text
-
-    source.translation.count(source.at, text)
-    return _REFERENCE.sub(value, text)
-
-
-def _filled(source: Reader, key: str, node: Node, known: Environment) -> Node:
-    """A word of a command line. What only the runtime knows cannot stand there."""
-    if not isinstance(node, Scalar):
-        return node
-    text = _expanded(source, node.text, known)
-    secret = [f"$({name})" for name, value in known.items() if isinstance(value, MappingNode)]
-    if any(reference in text for reference in (*_FIELDS.values(), *secret)):
-        remedy = "let a shell read the variable: [/bin/sh, -c, 'exec program --node=$NODE']"
-        source.refuse(key, "a command line cannot refer to values that are known only at run time", remedy)
-    return Scalar(node.line, node.column, node.kind, text)
+def _absolute(path: str) -> str:
+    """The kubelet resolves a relative path from the root."""
+    return path if not path or path.startswith("/") else posixpath.normpath(f"/{path}")
 
 
 def _port(source: Reader) -> Writer:
     written = Writer(source.at)
-    written.move(source, "name", "containerPort", "protocol", "hostPort")
-    source.passes("hostIP", "0.0.0.0")  # noqa: S104 (where it listens anyway)
+    for key in ("name", "protocol"):
+        put_word(written, key, source, key)
+    for key in ("containerPort", "hostPort"):
+        put_number(written, key, source, key)
     source.close()
     return written
 
 
-def _resources(source: Reader, container: Writer) -> None:
-    for kind in ("requests", "limits"):
-        amounts = source.inner(kind)
-        at = amounts.place("ephemeral-storage")
-        container.put(f"resources.{kind}.storage", amounts.take("ephemeral-storage"), at)
-        for key in ("cpu", "memory"):
-            container.put(f"resources.{kind}.{key}", amounts.take(key), amounts.place(key))
-        amounts.close()
+def _resources(source: Reader, target: Writer) -> None:
+    target.switch("resources.unlimited", on=True, at=source.at)
+    gpus: dict[str, tuple[int, tuple[int, int]]] = {}
+    for side in ("requests", "limits"):
+        amounts = source.inner(side)
+        if millis := amount(amounts, "cpu", per_unit=1000):
+            # Kubernetes, too, raises a limit to the smallest quota that the kernel accepts.
+            millis = max(millis, CPU_LIMIT_MILLIS_MIN) if side == "limits" else millis
+            target.text(f"resources.{side}.cpu", quantity.format_cpu(millis), amounts.place("cpu"))
+        for key, native in (("memory", "memory"), ("ephemeral-storage", "storage")):
+            put_bytes(target, f"resources.{side}.{native}", amount(amounts, key), amounts.place(key))
+        for key in amounts.names():
+            count = amount(amounts, key)
+            if count and key in _GPUS and count <= _GPUS_MAX:
+                gpus[key] = count, amounts.place(key)
+            elif count:
+                remedy = f"use cpu, memory, ephemeral-storage, or up to {_GPUS_MAX} of {' or '.join(_GPUS)}"
+                amounts.refuse(key, "not supported: nodes do not offer this resource", remedy)
+    devices: list[Node] = []
+    for kind, (count, at) in gpus.items():
+        message = "GPUs are not reserved, so replicas on one node share them"
+        source.translation.warn(at, source.path, message, "use podAntiAffinity to keep them apart")
+        devices += [cdi_device(f"{kind}={index}", at) for index in range(count)]
+    target.list("devices", devices, source.at)
     source.close()
+
+
+def cdi_device(name: str, at: tuple[int, int]) -> Node:
+    written = Writer(at)
+    written.text("cdi", name, at)
+    return written.node
 
 
 def _mount(source: Reader) -> Writer:
     written = Writer(source.at)
-    written.move(source, "name", "mountPath", "readOnly")
-    source.passes("mountPropagation", "None")
-    source.passes("recursiveReadOnly", "Disabled")
-    source.hints({"subPath": "mount the whole volume in its own directory"})
+    for key in ("name", "subPath", "subPathExpr"):
+        put_word(written, key, source, key)
+    written.text("mountPath", _absolute(source.word("mountPath")), source.place("mountPath"))
+    put_switch(written, "readOnly", source, "readOnly")
+    propagation = source.word("mountPropagation")
+    if propagation == "HostToContainer":
+        source.warn("mountPropagation", "ignored: what the node mounts there later stays invisible to the container")
+    elif propagation not in ("", "None"):
+        source.refuse("mountPropagation", "not supported: a container's mounts never reach the node")
     source.close()
     return written
 
@@ -203,60 +117,102 @@ def _mount(source: Reader) -> Writer:
 def _probe(source: Reader) -> Writer:
     written = action(source)
     if tcp := source.inner("tcpSocket"):
-        written.put("tcp.port", tcp.take("port"), tcp.at)
+        written.put("tcp", _destination(tcp).node, tcp.at)
         tcp.close()
     if grpc := source.inner("grpc"):
-        written.put("grpc.port", grpc.take("port"), grpc.at)
-        written.text("grpc.service", grpc.word("service"), grpc.at)
+        written.put("grpc.port", grpc.take("port"), grpc.place("port"))
+        put_word(written, "grpc.service", grpc, "service")
         grpc.close()
     for key in ("initialDelay", "period", "timeout"):
-        written.seconds(key, source, f"{key}Seconds")
-    written.move(source, "successThreshold", "failureThreshold")
+        put_seconds(written, key, source, f"{key}Seconds")
+    for key in ("successThreshold", "failureThreshold"):
+        put_number(written, key, source, key)
     source.close()
     return written
+
+
+def _destination(source: Reader) -> Writer:
+    written = Writer(source.at)
+    written.move(source, "port")
+    host = source.word("host")
+    if host in _LOOPBACK:
+        source.warn("host", "ignored: the connection goes to the replica's own address")
+    elif host:
+        source.refuse("host", "not supported: probes and hooks always connect to the replica", "use an exec command")
+    return written
+
+
+def hook(source: Reader) -> Writer | None:
+    """A postStart or preStop handler; None if it does nothing."""
+    written = action(source)
+    if pause := source.inner("sleep"):
+        put_seconds(written, "sleep", pause, "seconds")
+        pause.close()
+    source.close()
+    return written if written.node.items else None
 
 
 def action(source: Reader) -> Writer:
     """What probes and hooks may both do: `exec` and `httpGet`."""
     written = Writer(source.at)
     if program := source.inner("exec"):
-        written.put("exec.command", program.take("command"), program.at)
+        command = Writer(program.at)
+        command.move(program, "command")
+        written.put("exec", command.node, program.at)
         program.close()
     if http := source.inner("httpGet"):
-        for key in ("path", "port", "scheme"):
-            written.put(f"http.{key}", http.take(key), http.place(key))
-        headers = MappingNode(*http.at)
+        written.put("http", _destination(http).node, http.at)
+        path = http.word("path").replace(" ", "%20")
+        written.text("http.path", path if not path or path.startswith("/") else f"/{path}", http.place("path"))
+        put_word(written, "http.scheme", http, "scheme")
+        values: dict[str, list[str]] = {}
         for header in http.items("httpHeaders"):
-            name, value = header.word("name"), header.take("value")
-            if value is not None:
-                headers.items[name], headers.keys[name] = value, header.at
+            values.setdefault(header.word("name"), []).append(header.word("value"))
             header.close()
-        if headers.items:
-            written.put("http.headers", headers)
-        http.hints({"host": "probes always connect to the replica"})
+        at = http.place("httpHeaders")
+        put_texts(written, "http.headers", {name: Scalar(*at, "str", ", ".join(values[name])) for name in values}, at)
         http.close()
     return written
 
 
 def rights(source: Reader, target: Writer) -> None:
     """A securityContext, of a container or of a pod."""
-    prefix = "securityContext"
-    for key in ("runAsNonRoot", "runAsUser", "runAsGroup", "readOnlyRootFilesystem", "privileged"):
-        target.put(f"{prefix}.{key}", source.take(key), source.place(key))
-    for key in ("seLinuxOptions", "sysctls", "capabilities"):
-        target.put(f"{prefix}.{key}", source.take(key), source.place(key))
-    for key in _PROFILES:
+    written = Writer(source.at)
+    for key in ("runAsNonRoot", "readOnlyRootFilesystem", "privileged"):
+        put_switch(written, key, source, key)
+    for key in ("runAsUser", "runAsGroup"):
+        written.number(key, integer(source, key), source.place(key))
+    if capabilities := source.inner("capabilities"):
+        written.put("capabilities", Writer(capabilities.at).node, capabilities.at)
+        for key in ("add", "drop"):
+            written.list(f"capabilities.{key}", map(_capability, words(capabilities, key)), capabilities.place(key))
+        capabilities.close()
+    if label := source.inner("seLinuxOptions"):
+        written.put("seLinuxOptions", _fields(label, "user", "role", "type", "level"), label.at)
+    sysctls = [_fields(each, "name", "value") for each in source.items("sysctls")]
+    written.list("sysctls", sysctls, source.place("sysctls"))
+    for key in ("seccompProfile", "appArmorProfile"):
         if profile := source.inner(key):
-            target.put(f"{prefix}.{key}.type", profile.take("type"), profile.at)
-            target.put(f"{prefix}.{key}.path", profile.take("localhostProfile"), profile.at)
+            put_word(written, f"{key}.type", profile, "type")
+            put_word(written, f"{key}.path", profile, "localhostProfile")
             profile.close()
-    source.passes("procMount", "Default")
-    source.passes("fsGroupChangePolicy", ANYTHING)
-    source.hints(
-        {
-            "allowPrivilegeEscalation": "leave it out: privilege escalation is always disabled",
-            "fsGroup": "leave it out: volumes are owned by the container's user",
-            "supplementalGroups": "add the image's user to these groups",
-        }
-    )
+    if source.table is None or "fsGroup" in source.table.fields:
+        written.number("fsGroup", integer(source, "fsGroup"), source.place("fsGroup"))
+        written.list("supplementalGroups", words(source, "supplementalGroups"), source.place("supplementalGroups"))
+    if written.node.items:
+        target.put("securityContext", written.node, source.at)
     source.close()
+
+
+def _capability(name: Node) -> Node:
+    """Container runtimes accept any case, with or without CAP_."""
+    assert isinstance(name, Scalar)
+    return Scalar(name.line, name.column, "str", name.text.upper().removeprefix("CAP_"))
+
+
+def _fields(source: Reader, *keys: str) -> Node:
+    written = Writer(source.at)
+    for key in keys:
+        put_word(written, key, source, key)
+    source.close()
+    return written.node

@@ -1,23 +1,38 @@
-"""Converts Kubernetes objects by kind.
-
-The kinds are Deployment, StatefulSet, DaemonSet, Job, CronJob, Service, Secret, ConfigMap, Namespace and List.
-"""
+"""Converts Kubernetes objects by kind. `kubernetes_fields.KINDS` says what becomes of each kind."""
 
 from __future__ import annotations
 
+import difflib
+import json
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
+from cloudless.core.labels import NAME_LENGTH_MAX
 from cloudless.manifest import schema
+from cloudless.manifest.foreign import kubernetes_data, kubernetes_policies, kubernetes_services, workloads
 from cloudless.manifest.foreign.containers import ConfigMaps
-from cloudless.manifest.foreign.reading import ANYTHING, WRITTEN_BY_KUBERNETES, Reader, Translation, Writer, word
-from cloudless.manifest.foreign.workloads import Make, cron_job, daemon_set, deployment, job, running, stateful_set
+from cloudless.manifest.foreign.field_table import Treatment
+from cloudless.manifest.foreign.kubernetes_fields import KINDS, OTHER_KINDS
+from cloudless.manifest.foreign.kubernetes_values import (
+    below,
+    is_on,
+    native_name,
+    put_texts,
+    put_word,
+    suffix,
+    text_below,
+    text_map,
+)
+from cloudless.manifest.foreign.reading import Reader, Translation, Writer, word
+from cloudless.manifest.foreign.workloads import Make, running
 from cloudless.manifest.loader import Mapping as MappingNode
 from cloudless.manifest.loader import Node, Scalar
 from cloudless.manifest.loader import Sequence as SequenceNode
 
-_NEAR: Final = ("PreferClose", "PreferSameZone", "PreferSameNode")  # ours: the node, then the zone, then the region
 _NOTES: Final = ("kubectl.kubernetes.io/", "deployment.kubernetes.io/")  # its own, among the annotations
+_KEEP_THEIR_NAMES: Final = ("ConfigMap", "Secret", "Namespace", "Service")
+_GROUPS: Final = ("", "apps", "batch", "extensions", "autoscaling", "policy", "networking.k8s.io", "discovery.k8s.io")
+_SUGGESTIONS_MAX: Final = 200
 
 
 def is_one(root: Node) -> bool:
@@ -25,134 +40,134 @@ def is_one(root: Node) -> bool:
 
 
 def documents(roots: Iterable[Node]) -> Iterator[Node]:
-    """Each of them, those in lists by themselves."""
+    """The documents, with the items of a List, or of a typed list such as PodList, in its place."""
     for root in roots:
-        items = root.items.get("items") if isinstance(root, MappingNode) and word(root, "kind") == "List" else None
-        if is_one(root) and isinstance(items, SequenceNode):
-            yield from documents(items.items)
-        else:
+        kind, items = word(root, "kind"), below(root, "items")
+        is_list = is_one(root) and kind.endswith("List") and (kind == "List" or kind.removesuffix("List") in KINDS)
+        if is_list and isinstance(items, SequenceNode):
+            yield from documents(_typed(item, root) for item in items.items)
+        elif not (is_list and (items is None or (isinstance(items, Scalar) and items.kind == "null"))):
             yield root
 
 
+def _typed(item: Node, root: Node) -> Node:
+    """The API leaves out the kind of the items of a typed list."""
+    kind, at = word(root, "kind").removesuffix("List"), (item.line, item.column)
+    if not kind or not isinstance(item, MappingNode):
+        return item
+    header: dict[str, Node] = {
+        "apiVersion": Scalar(*at, "str", word(root, "apiVersion")),
+        "kind": Scalar(*at, "str", kind),
+    }
+    return MappingNode(*at, header | item.items, dict.fromkeys(header, at) | item.keys, item.size)
+
+
 def config_maps(files: Iterable[tuple[str, Node]], namespace: str) -> ConfigMaps:
-    """What those among these documents hold; each with its file."""
+    """Indexes the ConfigMaps and the other Kubernetes objects among these documents, each given with its file."""
     found = ConfigMaps()
     for file, root in files:
-        if is_one(root) and word(root, "kind") == "ConfigMap":
-            assert isinstance(root, MappingNode)
-            data, metadata = root.items.get("data"), root.items.get("metadata", root)
-            texts = data.items.items() if isinstance(data, MappingNode) else ()
-            key = (word(metadata, "namespace") or namespace, word(metadata, "name"))
-            found.data[key] = {name: text for name, text in texts if isinstance(text, Scalar)}
-            found.places[key] = (file, root.line, root.column)
+        if is_one(root):
+            found.add(file, root, namespace)
     return found
 
 
 def translate(translation: Translation, root: MappingNode, configs: ConfigMaps, namespace: str) -> list[MappingNode]:
-    """Our document for one of Kubernetes'; none for what only gives something to others."""
-    source = Reader(translation, root, "")
-    kind, at = source.word("kind"), source.place("kind")
+    """The native document for a Kubernetes object; none for one that is ignored or only contributes to others."""
+    kind, group = word(root, "kind"), word(root, "apiVersion").rpartition("/")[0]
+    field = KINDS.get(kind, OTHER_KINDS)
+    if field.of is not None and group not in _GROUPS:
+        field = OTHER_KINDS  # such as Calico's NetworkPolicy
+    source = Reader(translation, root, "", field.of)
     source.take("apiVersion")
-    source.take("status")
-    make = _KINDS.get(kind)
-    if make is None:
-        known = ", ".join(sorted(_KINDS))
-        translation.report(at, "kind", f"the kind {kind[:60] or '(none)'} is not supported", f"use one of {known}")
+    source.take("kind")
+    namespace = text_below(root, "metadata", "namespace") or namespace
+    if field.treatment is Treatment.IGNORED:
+        name = text_below(root, "metadata", "name")[:80]
+        source.warn("kind", f"the {kind} {name!r} is ignored: {field.text}", field.remedy)
         return []
-    written = Writer((root.line, root.column))
-    written.text("apiVersion", schema.API_VERSION, at)
-    _metadata(source.inner("metadata"), written)
-    made = make(source, written, configs, word(root.items.get("metadata", root), "namespace") or namespace)
+    if field.treatment is Treatment.REFUSED:
+        may_be_typo = kind not in KINDS and group in _GROUPS and len(translation.problems) < _SUGGESTIONS_MAX
+        if not kind:
+            source.refuse("kind", "the kind is missing", "write one, such as kind: Deployment")
+        elif may_be_typo and (close := difflib.get_close_matches(kind[:60], KINDS, n=1, cutoff=0.75)):
+            source.refuse("kind", f"unknown kind {kind[:60]!r}", f"did you mean {close[0]!r}?")
+        else:
+            source.refuse("kind", f"the kind {kind[:60]} is not supported: {field.text}", field.remedy)
+        return []
+    metadata = source.inner("metadata")
+    if owner := _controller(metadata, configs, namespace):
+        source.warn("kind", f"this {kind} is skipped, because it belongs to the {owner} in these files")
+        return []
+    written = Writer(source.at)
+    written.text("apiVersion", schema.API_VERSION, source.place("apiVersion"))
+    _metadata(metadata, written, root)
+    made = _KINDS[kind](source, written, configs, namespace)
     source.close()
     return [written.node] if made else []
 
 
-def _metadata(source: Reader, target: Writer) -> None:
-    for key in ("name", "namespace", "labels"):
-        target.put(f"metadata.{key}", source.take(key), source.place(key))
-    annotations = MappingNode(*source.place("annotations"))
-    for key, text, at in source.entries("annotations"):
-        if not key.startswith(_NOTES):
-            annotations.items[key], annotations.keys[key] = Scalar(*at, "str", text), at
-    if annotations.items:
-        target.put("metadata.annotations", annotations)
-    for key in WRITTEN_BY_KUBERNETES:
-        source.passes(key, ANYTHING)
-    source.hints({"generateName": "give it a name"})
+def _controller(metadata: Reader, configs: ConfigMaps, namespace: str) -> str:
+    """`kubectl get all` lists a Deployment together with its ReplicaSets and Pods, which must not run twice."""
+    for owner in metadata.nodes("ownerReferences"):
+        kind, name = text_below(owner, "kind"), text_below(owner, "name")
+        if is_on(text_below(owner, "controller")) and kind in _KINDS and (kind, namespace, name) in configs.objects:
+            return f"{kind} {name[:80]!r}"
+    return ""
+
+
+def _metadata(source: Reader, target: Writer, root: Node) -> None:
+    target.put("metadata", Writer(source.at).node, source.at)
+    kind, name, prefix = word(root, "kind"), source.word("name"), source.word("generateName")
+    if prefix and not name:
+        name = prefix.replace(".", "-")[: NAME_LENGTH_MAX - len(suffix(""))] + suffix(json.dumps(_content(root)))
+        source.warn("generateName", f"it is named {name}; only a changed object gets a new name")
+    elif kind not in _KEEP_THEIR_NAMES and kind in _CREATED and native_name(name) != name:
+        name = native_name(name)
+        source.warn("name", f"it is named {name}, because names here have no dots and at most 63 characters")
+    target.text("metadata.name", name, source.place("name"))
+    if kind == "Namespace":
+        source.take("namespace")  # kustomize and charts set it, and Kubernetes drops it
+    put_word(target, "metadata.namespace", source, "namespace")
+    put_texts(target, "metadata.labels", text_map(source, "labels"), source.place("labels"))
+    annotations = {key: text for key, text in text_map(source, "annotations").items() if not key.startswith(_NOTES)}
+    put_texts(target, "metadata.annotations", annotations, source.place("annotations"))
     source.close()
 
 
-def _service(source: Reader, target: Writer, _configs: ConfigMaps, _namespace: str) -> bool:
-    target.text("kind", "Service", source.at)
-    spec = source.inner("spec")
-    for key in ("selector", "sessionAffinity"):
-        target.put(f"spec.{key}", spec.take(key), spec.place(key))
-    if spec.peek("clusterIP") == "None":
-        target.switch("spec.headless", on=True, at=spec.place("clusterIP"))
-    spec.passes("clusterIP", "None")
-    spec.passes("clusterIPs", ANYTHING)
-    open_to_all = spec.peek("type") == "NodePort"
-    spec.passes("type", "ClusterIP", "NodePort")
-    ports: list[Node] = []
-    for port in spec.items("ports"):
-        if open_to_all and port.peek("nodePort") in ("", "0"):
-            port.refuse("nodePort", "a node port needs an explicit number", "write one, such as nodePort: 30080")
-        row = Writer(port.at)
-        row.move(port, "name", "port", "targetPort", "protocol", "nodePort")
-        port.passes("appProtocol", ANYTHING)  # a word for others; connections are passed on as they are
-        port.close()
-        ports.append(row.node)
-    target.list("spec.ports", ports, spec.place("ports"))
-    target.put("spec.ipFamilies", spec.take("ipFamilies"), spec.place("ipFamilies"))
-    spec.passes("ipFamilyPolicy", ANYTHING)  # the families say it
-    spec.passes("internalTrafficPolicy", "Cluster")
-    spec.passes("externalTrafficPolicy", "Cluster")
-    if spec.peek("trafficDistribution") in _NEAR:
-        target.switch("spec.preferClose", on=True, at=spec.place("trafficDistribution"))
-        spec.take("trafficDistribution")
-    spec.hints(
-        {
-            "type": "use NodePort, and point your router or DNS at the nodes",
-            "externalName": "use backends with addresses in a cloudless.dev/v1 manifest",
-            "externalIPs": "use a nodePort",
-            "clusterIP": "leave it out: the fabric allocates each service's address",
-        }
-    )
-    spec.close()
-    return True
+def _content(node: Node) -> object:
+    """The values of a tree, without positions or the order of keys."""
+    if isinstance(node, MappingNode):
+        return [(key, _content(node.items[key])) for key in sorted(node.items) if key not in ("data", "stringData")]
+    return [_content(item) for item in node.items] if isinstance(node, SequenceNode) else node.text
 
 
-def _secret(source: Reader, target: Writer, _configs: ConfigMaps, _namespace: str) -> bool:
-    """Ours have the same shape."""
-    target.text("kind", "Secret", source.at)
-    target.move(source, "type", "data", "stringData")
-    source.passes("immutable", "false")
-    return True
-
-
-def _config_map(source: Reader, _target: Writer, _configs: ConfigMaps, _namespace: str) -> bool:
-    """It becomes part of the workloads that use it."""
-    source.take("data")
-    source.passes("immutable", ANYTHING)
-    source.hints({"binaryData": "put binary files into the image"})
-    return False
-
-
-def _namespace_of(source: Reader, target: Writer, _configs: ConfigMaps, _namespace: str) -> bool:
-    """Its spec is only of how Kubernetes ends it."""
+def _namespace(source: Reader, target: Writer, _configs: ConfigMaps, _name: str) -> bool:
     target.text("kind", "Namespace", source.at)
-    source.passes("spec", ANYTHING)
     return True
 
 
+_CREATED: Final[Mapping[str, Make]] = {
+    "Pod": workloads.bare_pod,
+    "Deployment": running("service", workloads.deployment),
+    "ReplicaSet": running("service", workloads.replica_set),
+    "ReplicationController": running("service", workloads.replica_set),
+    "StatefulSet": running("service", workloads.stateful_set),
+    "DaemonSet": running("system", workloads.daemon_set),
+    "Job": workloads.job,
+    "CronJob": workloads.cron_job,
+    "Service": kubernetes_services.service,
+    "ConfigMap": kubernetes_data.config_map,
+    "Secret": kubernetes_data.secret,
+    "PersistentVolumeClaim": kubernetes_data.claim,
+    "NetworkPolicy": kubernetes_policies.network_policy,
+    "PodDisruptionBudget": kubernetes_policies.disruption_budget,
+    "HorizontalPodAutoscaler": kubernetes_policies.autoscaler,
+    "Namespace": _namespace,
+}
 _KINDS: Final[Mapping[str, Make]] = {
-    "Deployment": running("service", deployment),
-    "StatefulSet": running("service", stateful_set),
-    "DaemonSet": running("system", daemon_set),
-    "Job": job,
-    "CronJob": cron_job,
-    "Service": _service,
-    "Secret": _secret,
-    "ConfigMap": _config_map,
-    "Namespace": _namespace_of,
+    **_CREATED,
+    "Endpoints": kubernetes_services.endpoints,
+    "EndpointSlice": kubernetes_services.endpoints,
+    "PersistentVolume": kubernetes_data.persistent_volume,
+    "ServiceAccount": kubernetes_data.service_account,
 }

@@ -1,227 +1,185 @@
-"""Converts a pod template: the settings that its containers share, and its placement."""
+"""Converts the spec of a Kubernetes Pod: its containers, and the settings that they share."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from typing import Final
 
-from cloudless.manifest.foreign.containers import ConfigMaps, action, container, rights
-from cloudless.manifest.foreign.reading import ANYTHING, Reader, Writer
-from cloudless.manifest.loader import Mapping as MappingNode
-from cloudless.manifest.loader import Node, Scalar
+from cloudless.core.label_matching import meets_all
+from cloudless.manifest.foreign.containers import ConfigMaps, cdi_device, container, hook, rights
+from cloudless.manifest.foreign.kubernetes_values import (
+    as_selector,
+    integer,
+    is_off,
+    items_below,
+    label_selector,
+    put_switch,
+    put_word,
+    text_below,
+    words,
+)
+from cloudless.manifest.foreign.pod_placement import placement
+from cloudless.manifest.foreign.pod_volumes import volumes
+from cloudless.manifest.foreign.reading import Reader, Writer, texts
+from cloudless.manifest.loader import Node
+from cloudless.manifest.loader import Sequence as SequenceNode
 
-# Kubernetes' names of what every node has here.
-_NODE_LABELS: Final[Mapping[str, str]] = {
-    "kubernetes.io/arch": "arch",
-    "kubernetes.io/os": "os",
-    "kubernetes.io/hostname": "node",
-    "topology.kubernetes.io/zone": "zone",
-    "topology.kubernetes.io/region": "region",
-}
-_HARD: Final = "requiredDuringSchedulingIgnoredDuringExecution"
-_SOFT: Final = "preferredDuringSchedulingIgnoredDuringExecution"
-_BY_HAND: Final = "use placement in a cloudless.dev/v1 manifest"
-
-
-def pod(source: Reader, target: Writer, configs: ConfigMaps, namespace: str, labels: Mapping[str, str]) -> None:
-    """Writes a pod's spec below `spec` of a workload; `labels` are its own."""
-    rows: list[Node] = []
-    for each in source.items("containers"):
-        rows.append(container(each, configs, namespace).node)
-        _hooks(each.inner("lifecycle"), target)
-        each.close()
-    if len(rows) > 1 and "termination" in target.node.items.get("spec", MappingNode(0, 0)).items:  # type: ignore[union-attr]
-        source.refuse(
-            "containers", "a hook applies to the whole replica, and this pod has several containers", _BY_HAND
-        )
-    target.list("spec.containers", rows, source.at)
-    target.list("spec.volumes", [_volume(each, configs, namespace).node for each in source.items("volumes")], source.at)
-    if "terminationGracePeriodSeconds" not in source:
-        target.text("spec.termination.gracePeriod", "30s", source.at)  # Kubernetes' default, not ours
-    target.seconds("spec.termination.gracePeriod", source, "terminationGracePeriodSeconds")
-    target.put("spec.imagePullSecrets", source.take("imagePullSecrets"), source.place("imagePullSecrets"))
-    _placement(source, target, labels)
-    inner = Writer(source.at)
-    rights(source.inner("securityContext"), inner)
-    for key in ("hostNetwork", "hostPID", "hostIPC", "hostUsers", "runtimeClassName"):
-        inner.put(f"securityContext.{key}", source.take(key), source.place(key))
-    target.put("spec.securityContext", inner.node.items.get("securityContext"))
-    source.passes("dnsPolicy", "ClusterFirst", "ClusterFirstWithHostNet")
-    source.passes("schedulerName", "default-scheduler")
-    source.passes("enableServiceLinks", ANYTHING)
-    source.passes("automountServiceAccountToken", "false")
-    for key in ("serviceAccountName", "serviceAccount"):
-        source.passes(key, "default")
-    source.hints(
-        {
-            "initContainers": "do the initialization in the program, or at image build time",
-            "serviceAccountName": "leave it out: replicas have no service accounts",
-            "priorityClassName": "use priority (0 to 100) in a cloudless.dev/v1 manifest",
-            "priority": "use priority (0 to 100) in a cloudless.dev/v1 manifest",
-            "nodeName": "use a nodeSelector {kubernetes.io/hostname: NODE}",
-            "hostAliases": "create a Service with external backends",
-        }
-    )
+_GRACE_S: Final = 30
+_DNS_POLICIES: Final = ("", "ClusterFirst", "ClusterFirstWithHostNet", "Default", "None")
 
 
-def _hooks(source: Reader, target: Writer) -> None:
-    if before := source.inner("preStop"):
-        hook = action(before)
-        if pause := before.inner("sleep"):
-            hook.seconds("sleep", pause, "seconds")
-            pause.close()
-        before.close()
-        target.put("spec.termination.preStop", hook.node, before.at)
-    source.hints({"postStart": "do this in the program at startup"})
-    source.close()
+def pod(
+    source: Reader, target: Writer, configs: ConfigMaps, namespace: str, labels: Mapping[str, str], name: str = ""
+) -> None:
+    """Writes a Pod's spec below `spec` of a workload, and leaves `source` open. `labels` are the Pod's, and `name` is
+    that of a Pod without a controller."""
+    account = _service_account(source, target, configs, namespace)
+    known = {"spec.serviceAccountName": account} | ({"metadata.name": name} if name else {})
+    containers = _containers(source, target, configs, namespace, known)
+    rows = volumes(source, [each.node for each in containers], configs, namespace)
+    target.list("spec.volumes", rows, source.place("volumes"))
+    placement(source, target, namespace, labels)
+    _security(source, target, containers)
+    _names(source, target, name)
+    _dns(source, target)
 
 
-def _volume(source: Reader, configs: ConfigMaps, namespace: str) -> Writer:
-    written = Writer(source.at)
-    written.move(source, "name")
-    if "emptyDir" in source:
-        place = source.place("emptyDir")
-        room = source.inner("emptyDir")
-        kind = MappingNode(*place)
-        written.put("ephemeral", kind, place)
-        written.put("ephemeral.sizeLimit", room.take("sizeLimit"), place)
-        room.passes("medium", "")
-        room.hints({"medium": "leave it out: only secret volumes are kept in memory"})
-        room.close()
-    if secret := source.inner("secret"):
-        written.put("secret.name", secret.take("secretName"), secret.at)
-        secret.passes("defaultMode", ANYTHING)  # who runs can read them, nobody can write them
-        secret.close()
-    if config := source.inner("configMap"):
-        written.put("config.files", _files(config, configs, namespace), config.at)
-        config.close()
-    source.hints(
-        {"persistentVolumeClaim": ("volumes are deleted with their replica: keep persistent data outside the fabric")}
-    )
-    source.close()
-    return written
-
-
-def _files(config: Reader, configs: ConfigMaps, namespace: str) -> Node:
-    """All of a ConfigMap's files, or those that are chosen, under their names there."""
-    config.passes("defaultMode", ANYTHING)
-    optional = config.peek("optional") == "true"
-    data = configs.of(config, namespace)
-    chosen = {} if "items" in config else dict(data)
-    if "items" in config:
-        for item in config.items("items"):
-            key = item.word("key")
-            if data and key not in data and not optional:
-                item.refuse("key", f"the ConfigMap has no key {key[:60]!r}", f"it has {', '.join(data)}")
-            elif key in data:
-                chosen[item.word("path") or key] = data[key]
-            item.passes("path", ANYTHING)
-            item.passes("mode", ANYTHING)
-            item.close()
-    files = MappingNode(*config.at)
-    for name, text in chosen.items():
-        config.translation.count(config.at, name, text.text, values=2)
-        files.items[name], files.keys[name] = text, (text.line, text.column)
-    return files
-
-
-def _placement(source: Reader, target: Writer, labels: Mapping[str, str]) -> None:
-    selector = Writer(source.at)
-    for key, value, at in source.entries("nodeSelector"):
-        source.demand(selector.node, _node_label(key), Scalar(*at, "str", value), source.below("nodeSelector"))
-    affinity = source.inner("affinity")
-    _node_affinity(affinity.inner("nodeAffinity"), selector)
-    if selector.node.items:
-        target.put("spec.placement.nodeSelector", selector.node)
-    for key, to in (("podAffinity", "affinity"), ("podAntiAffinity", "antiAffinity")):
-        terms = affinity.inner(key)
-        rows = [_neighbours(term, term.at, 0).node for term in terms.items(_HARD)]
-        for wish in terms.items(_SOFT):
-            weight = wish.number("weight") or 1
-            rows.append(_neighbours(wish.inner("podAffinityTerm"), wish.at, weight).node)
-            wish.close()
-        target.list(f"spec.placement.{to}", rows, terms.at)
-        terms.close()
-    affinity.close()
-    target.list(
-        "spec.placement.tolerations", [_toleration(each).node for each in source.items("tolerations")], source.at
-    )
-    spread = [_spread(each, labels).node for each in source.items("topologySpreadConstraints")]
-    target.list("spec.placement.spread", spread, source.at)
-
-
-def _node_label(key: str) -> str:
-    return _NODE_LABELS.get(key, key)
-
-
-def _node_affinity(source: Reader, selector: Writer) -> None:
-    """Only what a selector says as well: one value of each label."""
-    required = source.inner(_HARD)
-    terms = list(required.items("nodeSelectorTerms"))
-    if len(terms) > 1:
-        required.refuse("nodeSelectorTerms", "alternative terms are not supported", _BY_HAND)
-    for term in terms[:1]:
-        for each in term.items("matchExpressions"):
-            key, operator, values = each.word("key"), each.word("operator"), each.nodes("values")
-            if operator == "In" and len(values) == 1 and isinstance(values[0], Scalar):
-                each.demand(selector.node, _node_label(key), values[0], each.below("values"))
-            else:
-                each.refuse(
-                    "operator", f"{operator} with {len(values)} values is not supported", "use In with one value"
-                )
+def _containers(
+    source: Reader, target: Writer, configs: ConfigMaps, namespace: str, known: Mapping[str, str]
+) -> list[Writer]:
+    stated_s = integer(source, "terminationGracePeriodSeconds")
+    grace_s = _GRACE_S if stated_s is None else stated_s
+    grace = f"{grace_s}s" if grace_s else "1ms"  # 0 would mean our default
+    target.text("spec.termination.gracePeriod", grace, source.place("terminationGracePeriodSeconds"))
+    policy = text_below(source.node, "restartPolicy") or "Always"
+    converted: list[Writer] = []
+    running: list[tuple[Writer, Writer | None, tuple[int, int]]] = []  # each with its preStop hook
+    ports: set[tuple[str, str]] = set()
+    for key in ("initContainers", "containers"):
+        rows: list[Node] = []
+        for each in source.items(key):
+            written = container(each, configs, namespace, known)
+            own_policy = each.word("restartPolicy")
+            is_sidecar = key == "initContainers" and own_policy == "Always"
+            if is_sidecar:
+                written.switch("sidecar", on=True, at=each.place("restartPolicy"))
+            elif own_policy not in ("", policy):
+                each.refuse("restartPolicy", "not supported: all containers have the Pod's restart policy")
+            lifecycle = each.inner("lifecycle")
+            put_word(written, "stopSignal", lifecycle, "stopSignal")
+            if after := hook(lifecycle.inner("postStart")):
+                written.list("postStart", [after.node], lifecycle.place("postStart"))
+            before = hook(lifecycle.inner("preStop"))
+            if is_sidecar or key == "containers":
+                running.append((written, before, lifecycle.place("preStop")))
+                _drop_repeated_ports(written, ports)
+            elif before:
+                lifecycle.refuse("preStop", "an init container that is no sidecar cannot have hooks")
+            lifecycle.close()
             each.close()
-        term.close()
-    required.close()
-    source.hints({_SOFT: "set preferred regions and zones in a cloudless.dev/v1 manifest, or leave it out"})
-    source.close()
+            rows.append(written.node)
+            converted.append(written)
+        target.list(f"spec.{key}", rows, source.place(key))
+    for written, before, at in running:
+        # A pause that outlasts the grace period is an error in a hook of the whole replica.
+        sleep_s = int(text_below(before.node, "sleep").removesuffix("s") or 0) if before else 0
+        if before and len(running) == 1 and (not sleep_s or sleep_s < grace_s):
+            target.put("spec.termination.preStop", before.node, at)
+        elif before:
+            written.list("preStop", [before.node], at)
+    return converted
 
 
-def _neighbours(term: Reader, at: tuple[int, int], weight: int) -> Writer:
-    """`weight` 0: it is required."""
-    written = Writer(at)
-    selector = term.inner("labelSelector")
-    written.put("matchLabels", selector.take("matchLabels"), selector.at)
-    selector.hints({"matchExpressions": "use matchLabels"})
-    selector.close()
-    _topology(term, written)
-    if weight:
-        written.number("weight", weight, at)
-    else:
-        written.switch("required", on=True, at=at)
-    term.hints({"namespaces": "terms match only workloads in the same namespace"})
-    term.close()
-    return written
+def _drop_repeated_ports(written: Writer, seen: set[tuple[str, str]]) -> None:
+    """Kubernetes lets a Pod declare a port twice. A repetition without a name or host port adds nothing."""
+    ports = written.node.items.get("ports")
+    if isinstance(ports, SequenceNode):
+        kept = []
+        for port in ports.items:
+            key = (text_below(port, "containerPort"), text_below(port, "protocol") or "TCP")
+            if key not in seen or text_below(port, "name") or text_below(port, "hostPort"):
+                kept.append(port)
+            seen.add(key)
+        ports.items = kept
 
 
-def _topology(source: Reader, written: Writer) -> None:
-    at = source.place("topologyKey")
-    written.text("topologyKey", _node_label(source.word("topologyKey")), at)
+def _service_account(source: Reader, target: Writer, configs: ConfigMaps, namespace: str) -> str:
+    """Writes the pull secrets, which are the account's unless the Pod has its own. Returns the account's name."""
+    names = {key: source.word(key) for key in ("serviceAccountName", "serviceAccount")}
+    key, name = next(((key, name) for key, name in names.items() if name), ("serviceAccountName", "default"))
+    account = configs.objects.get(("ServiceAccount", namespace, name))
+    secrets: dict[str, tuple[int, int]] = {}
+    for each in source.items("imagePullSecrets"):
+        secrets.setdefault(each.word("name"), each.at)
+        each.close()
+    for inherited in () if secrets else items_below(account, "imagePullSecrets"):
+        source.translation.count(source.at, text_below(inherited, "name"), values=3)
+        secrets[text_below(inherited, "name")] = source.place(key)
+    rows: list[Node] = []
+    for secret, at in secrets.items():
+        row = Writer(at)
+        row.text("name", secret, at)
+        rows += [row.node] if secret else []
+    target.list("spec.imagePullSecrets", rows, source.place("imagePullSecrets"))
+    if account is None and name != "default":
+        tokenless = is_off(source.peek("automountServiceAccountToken"))
+        message = "the ServiceAccount is not in these files, so its imagePullSecrets do not apply"
+        source.warn(key, message if tokenless else f"{message}; there is no Kubernetes API, so no token is mounted")
+    return name
 
 
-def _toleration(source: Reader) -> Writer:
+def _security(source: Reader, target: Writer, containers: list[Writer]) -> None:
     written = Writer(source.at)
-    written.move(source, "key", "operator", "value", "effect")
-    source.hints({"tolerationSeconds": "use disruption.offlineGrace in a cloudless.dev/v1 manifest"})
-    source.close()
-    return written
+    rights(source.inner("securityContext"), written)
+    for key in ("hostNetwork", "hostPID", "hostIPC", "hostUsers"):
+        put_switch(written, f"securityContext.{key}", source, key)
+    at, runtime = source.place("runtimeClassName"), source.word("runtimeClassName")
+    if runtime != "nvidia":
+        written.text("securityContext.runtimeClassName", runtime, at)
+    elif not any("devices" in each.node.items for each in containers):
+        for each in containers:
+            each.list("devices", [cdi_device("nvidia.com/gpu=all", at)], at)
+    target.put("spec.securityContext", written.node.items.get("securityContext"), source.place("securityContext"))
 
 
-def _spread(source: Reader, labels: Mapping[str, str]) -> Writer:
-    written = Writer(source.at)
-    written.move(source, "maxSkew")
-    _topology(source, written)
-    unsatisfiable = source.word("whenUnsatisfiable")
-    if unsatisfiable != "ScheduleAnyway":
-        written.switch("required", on=True, at=source.at)
-    own_only(source.inner("labelSelector"), labels)
-    source.close()
-    return written
+def _names(source: Reader, target: Writer, name: str) -> None:
+    target.text("spec.hostname", name[:63].rstrip("-."), source.at)
+    for key in ("hostname", "hostnameOverride"):
+        put_word(target, "spec.hostname", source, key)
+    put_word(target, "spec.subdomain", source, "subdomain")
+    rows: list[Node] = []
+    for alias in source.items("hostAliases"):
+        row = Writer(alias.at)
+        row.move(alias, "ip", "hostnames")
+        alias.close()
+        rows.append(row.node)
+    target.list("spec.hostAliases", rows, source.place("hostAliases"))
+
+
+def _dns(source: Reader, target: Writer) -> None:
+    config, policy = source.inner("dnsConfig"), source.word("dnsPolicy")
+    written = Writer(config.at)
+    for key in ("nameservers", "searches"):
+        written.list(key, words(config, key), config.place(key))
+    options: list[Node] = []
+    for option in config.items("options"):
+        options += texts([":".join(filter(None, (option.word("name"), option.word("value"))))], option.at)
+        option.close()
+    written.list("options", options, config.place("options"))
+    config.close()
+    if policy == "None":
+        written.switch("replace", on=True, at=source.place("dnsPolicy"))
+    elif policy not in _DNS_POLICIES:
+        source.refuse("dnsPolicy", f"{policy[:40]!r} is not a DNS policy", f"use one of {', '.join(_DNS_POLICIES[1:])}")
+    if written.node.items:
+        target.put("spec.dns", written.node, config.at)
 
 
 def own_only(selector: Reader, labels: Mapping[str, str]) -> None:
-    """A selector has to mean the workload itself: here, nothing else can be meant."""
-    for key, value, at in selector.entries("matchLabels"):
+    """Refuses a controller's selector that does not match its own template, as Kubernetes does."""
+    wanted = as_selector(label_selector(selector).node)
+    for key, value in wanted.match_labels.items():
         if labels.get(key) != value:
-            message = f"the workload has no label {key}={value}"
-            selector.translation.report(at, selector.below("matchLabels"), message[:160], "select its own labels")
-    selector.close()
+            selector.refuse("matchLabels", f"the template has no label {key}={value}"[:160], "select its own labels")
+    if not meets_all(wanted.match_expressions, labels):
+        selector.refuse("matchExpressions", "the template's labels do not match", "select its own labels")
