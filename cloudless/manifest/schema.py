@@ -25,7 +25,7 @@ from cloudless.core.spec import (
 
 API_VERSION: Final = "cloudless.dev/v1"
 KINDS: Final = tuple(kind.name for kind in (resources.WORKLOAD, *resources.KINDS, resources.NODE, resources.NAMESPACE))
-_KUBERNETES: Final = frozenset({"v1", "apps/v1", "batch/v1"})
+_KUBERNETES: Final = re.compile(r"v1|(apps|batch|extensions|autoscaling|policy)/v[12](beta[12])?")
 _OF_OTHERS: Final = re.compile(r"(?!cloudless)[a-z0-9.-]+/v[0-9]+((alpha|beta)[0-9]+)?")
 LATER_KINDS: Final = frozenset(
     {"Bucket", "Deployment", "StatefulSet", "DaemonSet", "Job"} | {"CronJob", "ConfigMap", "Pod", "List"}
@@ -112,7 +112,7 @@ ELSEWHERE: Final[Mapping[str, str]] = {
 
 def is_kubernetes(version: str, kind: str) -> bool:
     """Whether a document of this header is one of Kubernetes, whose kinds are read as ours, or refused as its own."""
-    if version in _KUBERNETES:
+    if _KUBERNETES.fullmatch(version):
         return kind not in ("Workload", "Policy", "Node")
     if version.partition("/")[0].endswith(".k8s.io"):
         return kind not in ("", "Workload", "Policy", "Node")

@@ -24,7 +24,7 @@ from cloudless.manifest.foreign.pod_fields import (
 _STATUS: Final = satisfied("Kubernetes writes it, and it asks for nothing")
 
 
-def _kind(name: str, spec: Table | None = None, **fields: Field) -> Table:
+def _kind(name: str, spec: Table | None = None, /, **fields: Field) -> Table:
     if spec is not None:
         fields["spec"] = honoured(of=spec)
     return table(name, "apiVersion", "kind", metadata=honoured(of=METADATA), **fields, status=_STATUS)

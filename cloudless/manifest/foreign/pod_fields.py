@@ -7,10 +7,9 @@ from typing import Final
 from cloudless.manifest.foreign.field_table import Field, Table, honoured, ignored, refused, satisfied
 
 OFF: Final = ("false", "False", "FALSE", "no", "off")
-ON: Final = ("true", "True", "TRUE", "yes", "on")
 
 
-def table(name: str, *plain: str, **fields: Field) -> Table:
+def table(name: str, /, *plain: str, **fields: Field) -> Table:
     """`plain` names the fields that are honoured without a note."""
     return Table(name, {**dict.fromkeys(plain, honoured()), **fields}, lenient=True)
 

@@ -1,0 +1,76 @@
+"""Copies the values of config maps into the workloads that use them, for calls that can store only workloads."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from cloudless.core.replacing import replace
+from cloudless.core.spec import ConfigVolume, Container, EnvVar, Substitution, Volume, WorkloadSpec
+from cloudless.resources.configmap.manifest import ConfigMapManifest
+
+
+class ConfigInliner:
+    """`unused` holds the config maps that no workload has taken, and `incomplete` those that one still refers to."""
+
+    def __init__(self, config_maps: Iterable[ConfigMapManifest]) -> None:
+        self._maps = {each.key: each for each in config_maps}
+        self.unused = dict(self._maps)
+        self.incomplete: dict[tuple[str, str], ConfigMapManifest] = {}
+
+    def inlined(self, namespace: str, spec: WorkloadSpec) -> WorkloadSpec:
+        return replace(
+            spec,
+            containers=tuple(self._container(namespace, each) for each in spec.containers),
+            init_containers=tuple(self._container(namespace, each) for each in spec.init_containers),
+            volumes=tuple(self._volume(namespace, each) for each in spec.volumes),
+        )
+
+    def _data(self, namespace: str, name: str, *, possible: bool) -> Mapping[str, str] | None:
+        """None if the reference has to stay."""
+        found = self._maps.get((namespace, name))
+        if found is None:
+            return None
+        self.unused.pop(found.key, None)
+        if possible and not found.spec.binary_data:
+            return found.spec.data
+        self.incomplete[found.key] = found
+        return None
+
+    def _container(self, namespace: str, container: Container) -> Container:
+        can_escape = container.substitution is Substitution.KUBERNETES
+        env: list[EnvVar] = []
+        sources = container.env_from
+        # Inlined variables override every envFrom that stays, so only the last ones can be inlined.
+        is_last = True
+        for source in reversed(container.env_from):
+            name = source.config_map_ref.name if source.config_map_ref else ""
+            data = self._data(namespace, name, possible=can_escape and is_last)
+            is_last = data is not None
+            if data is not None:
+                env[:0] = [_literal(source.prefix + key, value) for key, value in data.items()]
+                sources = sources[:-1]
+        for variable in container.env:
+            reference = variable.value_from.config_map_key_ref if variable.value_from else None
+            data = self._data(namespace, reference.name, possible=can_escape) if reference else None
+            if reference is None or data is None or (reference.key not in data and not reference.optional):
+                env.append(variable)
+            elif reference.key in data:
+                env.append(_literal(variable.name, data[reference.key]))
+        return replace(container, env=tuple(env), env_from=sources)
+
+    def _volume(self, namespace: str, volume: Volume) -> Volume:
+        for each in volume.projected.config_maps if volume.projected else ():
+            self._data(namespace, each.name, possible=False)
+        source = volume.config_map
+        if source is None:
+            return volume
+        is_flat = all(item.mode in (0, source.default_mode) and "/" not in item.path for item in source.items)
+        data = self._data(namespace, source.name, possible=is_flat)
+        if data is None or not (source.optional or all(item.key in data for item in source.items)):
+            return volume
+        files = {item.path or item.key: data[item.key] for item in source.items if item.key in data}
+        return Volume(volume.name, config=ConfigVolume(files if source.items else data, source.default_mode))
+
+
+def _literal(name: str, value: str) -> EnvVar:
+    return EnvVar(name, value.replace("$", "$$"))
