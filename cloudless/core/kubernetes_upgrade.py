@@ -106,6 +106,8 @@ def _volume(volume: Volume, stored: Volume, consumed: Consumed) -> Volume:
             return volume
         consumed.update({(FILE, volume.name, path): text for path, text in stored.config.files.items()})
         return Volume(volume.name, config=stored.config)
+    if volume.config is not None and volume.config.default_mode == _FILE_MODE:  # the HTTP gateway still inlines
+        return replace(volume, config=replace(volume.config, default_mode=0))
     if secret is not None and secret == SecretVolume(secret.name, default_mode=_FILE_MODE):
         return replace(volume, secret=SecretVolume(secret.name))
     if directory is not None and directory == EphemeralVolume(directory.size_limit_bytes, mode=_DIRECTORY_MODE):

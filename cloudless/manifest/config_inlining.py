@@ -3,10 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from typing import Final
 
+from cloudless.core.config_digest import CONFIG_DIGEST
 from cloudless.core.replacing import replace
 from cloudless.core.spec import ConfigVolume, Container, EnvVar, Substitution, Volume, WorkloadSpec
+from cloudless.errors import InvalidArgument
+from cloudless.manifest.loader import EXPANDED_BYTES_MAX
 from cloudless.resources.configmap.manifest import ConfigMapManifest
+
+_ENTRY_BYTES: Final = 32  # counted for each value, so that many empty ones reach the limit too
 
 
 class ConfigInliner:
@@ -16,10 +22,13 @@ class ConfigInliner:
         self._maps = {each.key: each for each in config_maps}
         self.unused = dict(self._maps)
         self.incomplete: dict[tuple[str, str], ConfigMapManifest] = {}
+        self._bytes = 0
 
     def inlined(self, namespace: str, spec: WorkloadSpec) -> WorkloadSpec:
+        """Raises InvalidArgument if the copies grow too large."""
         return replace(
             spec,
+            replica_annotations={key: text for key, text in spec.replica_annotations.items() if key != CONFIG_DIGEST},
             containers=tuple(self._container(namespace, each) for each in spec.containers),
             init_containers=tuple(self._container(namespace, each) for each in spec.init_containers),
             volumes=tuple(self._volume(namespace, each) for each in spec.volumes),
@@ -47,7 +56,7 @@ class ConfigInliner:
             data = self._data(namespace, name, possible=can_escape and is_last)
             is_last = data is not None
             if data is not None:
-                env[:0] = [_literal(source.prefix + key, value) for key, value in data.items()]
+                env[:0] = [self._literal(source.prefix + key, value) for key, value in data.items()]
                 sources = sources[:-1]
         for variable in container.env:
             reference = variable.value_from.config_map_key_ref if variable.value_from else None
@@ -55,7 +64,7 @@ class ConfigInliner:
             if reference is None or data is None or (reference.key not in data and not reference.optional):
                 env.append(variable)
             elif reference.key in data:
-                env.append(_literal(variable.name, data[reference.key]))
+                env.append(self._literal(variable.name, data[reference.key]))
         return replace(container, env=tuple(env), env_from=sources)
 
     def _volume(self, namespace: str, volume: Volume) -> Volume:
@@ -69,8 +78,16 @@ class ConfigInliner:
         if data is None or not (source.optional or all(item.key in data for item in source.items)):
             return volume
         files = {item.path or item.key: data[item.key] for item in source.items if item.key in data}
+        for path, text in (files if source.items else data).items():
+            self._count(path, text)
         return Volume(volume.name, config=ConfigVolume(files if source.items else data, source.default_mode))
 
+    def _literal(self, name: str, value: str) -> EnvVar:
+        self._count(name, value)
+        return EnvVar(name, value.replace("$", "$$"))
 
-def _literal(name: str, value: str) -> EnvVar:
-    return EnvVar(name, value.replace("$", "$$"))
+    def _count(self, name: str, value: str) -> None:
+        self._bytes += len(name) + len(value) + _ENTRY_BYTES
+        if self._bytes > EXPANDED_BYTES_MAX:
+            message = f"the config maps expand to more than {EXPANDED_BYTES_MAX // 2**20} MiB in the workloads"
+            raise InvalidArgument(message, reason="BadManifest", remedy="store them with their own call")

@@ -30,17 +30,10 @@ def deployment(container: str = "", pod: str = "", *, config: str = "") -> str:
     )
 
 
-def doubling(count: int) -> str:
-    return ", ".join(f"{{name: V{n + 1}, value: '$(V{n})$(V{n})'}}" for n in range(count))
-
-
 MANY_KEYS = repeated("key#: v", 5000)
 KEY_REF = "{name: V#, valueFrom: {configMapKeyRef: {name: c, key: k}}}"
 EXPANDING = {
-    "references": deployment(f"env: [{{name: A, value: {LONG}}}], args: ['{'$(A)' * 5000}']"),
-    "doubling references": deployment(f"env: [{{name: V0, value: x}}, {doubling(40)}]"),
     "ConfigMap key": deployment(f"env: [{repeated(KEY_REF, 2000)}]", config=f"k: {LONG}"),
-    "missing ConfigMap key": deployment(f"env: [{repeated(KEY_REF, 8000)}]", config=MANY_KEYS),
     "ConfigMap volume": deployment(
         pod=f"volumes: [{repeated('{name: v#, configMap: {name: c}}', 2000)}]", config=f"k: {LONG}"
     ),

@@ -73,6 +73,29 @@ async def test_a_manifest_is_applied_as_it_is_written(coordinator):
         assert "body:4: spec.containers[0].nam: unknown field 'nam'; did you mean 'name'?" in refused["message"]
 
 
+async def test_a_kubernetes_body_takes_its_config_map_along_and_gets_warnings(coordinator):
+    config = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: site}\ndata: {PRICE: $5}\n"
+    pod = """apiVersion: v1
+kind: Pod
+metadata: {name: web}
+spec:
+  priorityClassName: high
+  containers: [{name: main, image: "web:1", envFrom: [{configMapRef: {name: site}}]}]
+  volumes: [{name: files, configMap: {name: site}}]
+"""
+    yaml = {"Content-Type": "application/yaml"}
+    async with coordinator.http() as http:
+        async with http.post("/v1/workloads:apply", data=f"{config}---\n{pod}", headers=yaml) as response:
+            assert response.status == 200, await response.text()
+            (warning,) = response.headers.getall("Warning")
+        assert warning.startswith('299 - "body:10: spec.priorityClassName: ignored')
+        spec = (await answer_of(http.get("/v1/workloads/web")))["workload"]["spec"]
+        assert [(each["name"], each["value"]) for each in spec["containers"][0]["env"]] == [("PRICE", "$$5")]
+        assert spec["volumes"][0]["config"]["files"] == {"PRICE": "$5"}
+        refused = await refusal_of(http.post("/v1/workloads:apply", data=config, headers=yaml), 400)
+        assert refused["message"] == "body:1: only workloads are accepted here"
+
+
 async def test_many_are_listed_while_everything_else_goes_on(coordinator):
     many = {
         "workloads": [{**WEB, "metadata": {"name": f"web-{n}", "annotations": {"a": "x" * 900}}} for n in range(60)]

@@ -36,16 +36,19 @@ class Bodies:
         """Those that wait are given up."""
         self._reader.shutdown(wait=False, cancel_futures=True)
 
-    async def fill(self, message: Message, parameters: Sequence[tuple[str, str]], request: web.BaseRequest) -> Message:
+    async def fill(
+        self, message: Message, parameters: Sequence[tuple[str, str]], request: web.BaseRequest, warnings: list[str]
+    ) -> Message:
         """Writes into an empty message what a request says, and returns it; `parameters` are those of path and query.
+        Adds those of a manifest to `warnings`.
         Raises ResourceExhausted (TooLarge), DeadlineExceeded (RequestTimeout), InvalidArgument."""
         yaml = request.content_type in YAML
         body = await _received(request, _YAML_BYTES_MAX if yaml else _JSON_BYTES_MAX)
         if yaml or len(body) > LARGE_BYTES:  # a few aliases of YAML can mean a lot
             loop = asyncio.get_running_loop()
-            await loop.run_in_executor(self._reader, _fill, message, parameters, body, yaml)
+            await loop.run_in_executor(self._reader, _fill, message, parameters, body, yaml, warnings)
         else:
-            _fill(message, parameters, body, yaml)
+            _fill(message, parameters, body, yaml, warnings)
         return message
 
 
@@ -83,8 +86,10 @@ async def _ask_for_it(request: web.BaseRequest) -> None:
         request.writer.output_size = 0  # the answer has not begun
 
 
-def _fill(message: Message, parameters: Sequence[tuple[str, str]], body: bytes, yaml: bool) -> None:
+def _fill(
+    message: Message, parameters: Sequence[tuple[str, str]], body: bytes, yaml: bool, warnings: list[str]
+) -> None:
     if yaml:
-        parameters, body = fill_workloads(message, body, parameters), b""
+        parameters, body = fill_workloads(message, body, parameters, warnings), b""
     fill(message, parameters, body)
     check_request_size(message)

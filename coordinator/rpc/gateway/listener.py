@@ -27,6 +27,7 @@ from cloudless.coordinator.rpc.authentication import Authentication
 from cloudless.coordinator.rpc.call import Unread
 from cloudless.coordinator.rpc.gateway.bodies import LARGE_BYTES, WITHOUT_BODY, Bodies
 from cloudless.coordinator.rpc.gateway.context import HTTP_STATUS, HttpContext
+from cloudless.coordinator.rpc.gateway.manifests import warning_headers
 from cloudless.coordinator.rpc.gateway.routes import find
 from cloudless.coordinator.rpc.gateway.transcoding import fill, to_json
 from cloudless.coordinator.rpc.pipeline import Pipeline
@@ -107,7 +108,7 @@ class Gateway:
             parameters = [*route.defaults.items(), *variables.items(), *request.rel_url.query.items()]
             message = handler.request_deserializer(b"")
             if request.body_exists or request.method not in WITHOUT_BODY:
-                message = Unread(partial(self._bodies.fill, message, parameters, request))
+                message = Unread(partial(self._bodies.fill, message, parameters, request, answer.warnings))
             else:
                 fill(message, parameters, b"")
         except CloudlessError as error:
@@ -128,6 +129,7 @@ class _Answer:
 
     def __init__(self, request: web.BaseRequest) -> None:
         self.plain = ""
+        self.warnings: list[str] = []
         self.response = web.StreamResponse()
         self.ends_with_head = request.method == "HEAD"
         self._request = request
@@ -152,7 +154,8 @@ class _Answer:
             if refusal:
                 return _refused(context.status, refusal)
             if result is not None:
-                return web.Response(text=await _json(result) + "\n", content_type=_JSON)
+                headers = warning_headers(self.warnings)
+                return web.Response(text=await _json(result) + "\n", content_type=_JSON, headers=headers)
             with suppress(asyncio.CancelledError):
                 await self.begin()  # a stream of nothing
         if self.ends_with_head:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Sequence
 from typing import Any, Final
 
@@ -9,18 +10,26 @@ from google.protobuf.message import Message
 
 from cloudless.api.v1 import convert
 from cloudless.core import defaults
+from cloudless.core.labels import COMPOSE_SERVICE
 from cloudless.errors import InvalidArgument
 from cloudless.manifest import Source, parse
+from cloudless.manifest.config_inlining import ConfigInliner
+from cloudless.manifest.documents import ServiceManifest
+from cloudless.resources.configmap.manifest import ConfigMapManifest
+from cloudless.resources.document import Document
 
 YAML: Final = frozenset({"application/yaml", "application/x-yaml", "text/yaml"})
 _PROBLEMS_SHOWN: Final = 10
+_WARNING_LENGTH_MAX: Final = 300
 _FIELD: Final = "workloads"
 
 
-def fill_workloads(message: Message, body: bytes, parameters: Sequence[tuple[str, str]]) -> list[tuple[str, str]]:
+def fill_workloads(
+    message: Message, body: bytes, parameters: Sequence[tuple[str, str]], warnings: list[str] | None = None
+) -> list[tuple[str, str]]:
     """Writes the workloads of all documents into a request that takes some. Returns the parameters that are left:
-    `namespace` is that of manifests which say none. Raises InvalidArgument (`BadManifest`) with every problem and its
-    line."""
+    `namespace` is that of manifests which say none. Adds to `warnings`. Raises InvalidArgument (`BadManifest`) with
+    every problem and its line."""
     if _FIELD not in message.DESCRIPTOR.fields_by_name:
         raise InvalidArgument(
             f"{message.DESCRIPTOR.name} does not accept manifests",
@@ -34,13 +43,37 @@ def fill_workloads(message: Message, body: bytes, parameters: Sequence[tuple[str
         problems.append(f"... and {len(parsed.problems) - _PROBLEMS_SHOWN} more")
     if problems:
         raise InvalidArgument("\n".join(problems), reason="BadManifest")
-    if lines := [other.line for other in parsed.others]:
-        raise InvalidArgument(f"body:{min(lines)}: only workloads are accepted here", reason="BadManifest")
+    inliner = ConfigInliner(parsed.of(ConfigMapManifest))
+    specs = [inliner.inlined(manifest.metadata.namespace, manifest.spec) for manifest in parsed.manifests]
+    names = [each for each in parsed.others if _only_names_a_workload(each)]
+    others = [
+        each for each in parsed.others if not (isinstance(each, ConfigMapManifest) or _only_names_a_workload(each))
+    ]
+    if lines := [other.line for other in (*others, *inliner.unused.values(), *inliner.incomplete.values())]:
+        message, remedy = "only workloads are accepted here", "send it to its own route, or use `cloudlessctl apply`"
+        raise InvalidArgument(f"body:{min(lines)}: {message}", reason="BadManifest", remedy=remedy)
     if not parsed.manifests:
         raise InvalidArgument("the body contains no manifest", reason="BadManifest")
     rows: Any = getattr(message, _FIELD)
-    for manifest in parsed.manifests:
+    for manifest, spec in zip(parsed.manifests, specs, strict=True):
         row = rows.add()
         convert.fill(manifest.metadata, row.metadata)
-        convert.fill(manifest.spec, row.spec)
+        convert.fill(spec, row.spec)
+    if warnings is not None:
+        warnings += map(str, parsed.warnings)
+        warnings += [f"body:{each.line}: {each.metadata.name} gets no DNS name from this call" for each in names]
     return [(name, text) for name, text in parameters if name != "namespace"]
+
+
+def _only_names_a_workload(document: Document) -> bool:
+    """The service that a Compose service without ports gets for its name. Such a file has always been accepted here."""
+    is_compose = COMPOSE_SERVICE in document.metadata.labels
+    return is_compose and isinstance(document, ServiceManifest) and not document.spec.ports
+
+
+def warning_headers(warnings: Sequence[str]) -> list[tuple[str, str]]:
+    """In the form that Kubernetes' API uses (RFC 7234, section 5.5)."""
+    shown = [warning[:_WARNING_LENGTH_MAX] for warning in warnings[:_PROBLEMS_SHOWN]]
+    if len(warnings) > len(shown):
+        shown.append(f"... and {len(warnings) - len(shown)} more")
+    return [("Warning", f"299 - {json.dumps(warning)}") for warning in shown]

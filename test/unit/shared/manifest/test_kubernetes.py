@@ -1,4 +1,4 @@
-"""Manifests of Kubernetes mean the same here, and what cannot be meant is named."""
+"""Kubernetes workloads and services keep their meaning, and an unsupported field is named."""
 
 from __future__ import annotations
 
@@ -11,18 +11,14 @@ from cloudless.core.spec import (
     Affinity,
     AntiAffinity,
     ConcurrencyPolicy,
-    EnvVar,
     ExecProbe,
     HttpProbe,
     Metadata,
     Probe,
     Protocol,
     RestartPolicyKind,
-    SecretKeyReference,
     SpreadConstraint,
     Toleration,
-    ValueSource,
-    VolumeMount,
     WorkloadType,
 )
 from cloudless.manifest import Parsed, Source, parse
@@ -55,14 +51,6 @@ def only(parsed):
     return manifest
 
 
-CONFIG = {
-    "apiVersion": "v1",
-    "kind": "ConfigMap",
-    "metadata": {"name": "site"},
-    "data": {"index.html": "hello\n", "MODE": "prod"},
-}
-
-
 def test_a_deployment_is_a_service_workload_with_its_pods_labels():
     document = deployment(replicas=5, minReadySeconds=3, progressDeadlineSeconds=90, revisionHistoryLimit=10)
     document["metadata"] |= {"namespace": "shop", "labels": {"team": "a"}, "uid": "x", "generation": 3}
@@ -77,46 +65,20 @@ def test_a_deployment_is_a_service_workload_with_its_pods_labels():
 
 @pytest.mark.parametrize(
     ("replicas", "surge", "unavailable", "wanted"),
-    [(4, "25%", "25%", (1, 1)), (5, "25%", "30%", (2, 1)), (3, 2, 0, (2, 0)), (None, "100%", "0%", (1, 0))],
+    [
+        (4, "25%", "25%", (1, 1)),
+        (5, "25%", "30%", (2, 1)),
+        (3, 2, 0, (2, 0)),
+        (None, "100%", "0%", (1, 0)),
+        (3, 0, "10%", (0, 1)),
+        (9, None, None, (3, 2)),
+    ],
 )
 def test_shares_of_replicas_are_rounded_as_kubernetes_does(replicas, surge, unavailable, wanted):
     strategy = {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": surge, "maxUnavailable": unavailable}}
     spec = {"strategy": strategy} | ({} if replicas is None else {"replicas": replicas})
     rollout = only(read(deployment(**spec))).spec.rollout
     assert (rollout.max_surge, rollout.max_unavailable) == wanted
-
-
-def test_environment_and_files_come_from_config_maps_and_references_are_filled_in():
-    container = {
-        "envFrom": [{"prefix": "X_", "configMapRef": {"name": "site"}}],
-        "env": [
-            {"name": "MODE", "valueFrom": {"configMapKeyRef": {"name": "site", "key": "MODE"}}},
-            {"name": "NONE", "valueFrom": {"configMapKeyRef": {"name": "other", "key": "a", "optional": True}}},
-            {"name": "URL", "value": "http://$(MODE)/$(UNKNOWN)/$$(MODE)"},
-            {"name": "NODE", "valueFrom": {"fieldRef": {"fieldPath": "spec.nodeName"}}},
-        ],
-        "args": ["--mode=$(MODE)", "$(date)"],
-        "volumeMounts": [{"name": "html", "mountPath": "/srv", "readOnly": True}],
-    }
-    volumes = [
-        {"name": "html", "configMap": {"name": "site", "items": [{"key": "index.html", "path": "start.html"}]}},
-        {"name": "key", "secret": {"secretName": "tls", "defaultMode": 420}},
-        {"name": "room", "emptyDir": {"sizeLimit": "1Gi"}},
-        {"name": "more", "emptyDir": {}},
-    ]
-    spec = only(read(CONFIG, deployment(container=container, pod={"volumes": volumes}))).spec
-    (main,) = spec.containers
-    assert main.env[2:] == (
-        EnvVar("MODE", "prod"),
-        EnvVar("URL", "http://prod/$(UNKNOWN)/$(MODE)"),
-        EnvVar("NODE", "$(CLOUDLESS_NODE)"),
-    )
-    assert {each.name for each in main.env[:2]} == {"X_index.html", "X_MODE"}
-    assert main.args == ("--mode=prod", "$(date)")
-    assert main.volume_mounts == (VolumeMount("html", "/srv", read_only=True),)
-    html, key, room, more = spec.volumes
-    assert html.config.files == {"start.html": "hello\n"}
-    assert (key.secret.name, room.ephemeral.size_limit_bytes, more.ephemeral.size_limit_bytes) == ("tls", 2**30, 0)
 
 
 def test_checks_hooks_resources_and_rights():
@@ -222,18 +184,6 @@ def test_services_secrets_lists_and_namespaces():
     assert parsed.secrets[0].data == {"password": b"x"}
 
 
-SECRET = {"name": "PASSWORD", "valueFrom": {"secretKeyRef": {"name": "db", "key": "password"}}}
-
-
-def test_a_secret_in_the_environment_stays_one():
-    url = {"name": "URL", "value": "db://user:$(PASSWORD)@db"}
-    (main,) = only(read(deployment(container={"env": [SECRET, url]}))).spec.containers
-    assert main.env == (
-        EnvVar("PASSWORD", value_from=ValueSource(SecretKeyReference("db", "password"))),
-        EnvVar("URL", "db://user:$(PASSWORD)@db"),
-    )
-
-
 POD = "spec.template.spec"
 MAIN = f"{POD}.containers[0]"
 
@@ -241,31 +191,26 @@ MAIN = f"{POD}.containers[0]"
 @pytest.mark.parametrize(
     ("document", "wanted"),
     [
-        (deployment(pod={"initContainers": [{"name": "a"}]}), f"{POD}.initContainers: this is not supported"),
-        (deployment(pod={"serviceAccountName": "robot"}), f"{POD}.serviceAccountName"),
-        (deployment(pod={"restartPolicy": "Never"}), f"{POD}.restartPolicy: this is not supported"),
-        (deployment(pod={"colour": "red"}), f"{POD}.colour: this is not supported; leave it out"),
-        (deployment(container={"lifecycle": {"postStart": {"exec": {}}}}), f"{MAIN}.lifecycle.postStart"),
-        (deployment(container={"securityContext": {"allowPrivilegeEscalation": True}}), "always disabled"),
-        (deployment(container={"resources": {"limits": {"nvidia.com/gpu": 1}}}), "limits.nvidia.com/gpu"),
-        (deployment(container={"envFrom": [{"secretRef": {"name": "a"}}]}), "list its keys under env"),
-        (deployment(container={"env": [SECRET], "args": ["-p=$(PASSWORD)"]}), "a command line cannot refer"),
-        (deployment(container={"envFrom": [{"configMapRef": {"name": "x"}}]}), "there is no ConfigMap 'x'"),
-        (deployment(container={"volumeMounts": [{"name": "a", "mountPath": "/a", "subPath": "b"}]}), "subPath"),
-        (deployment(pod={"volumes": [{"name": "d", "persistentVolumeClaim": {"claimName": "d"}}]}), "persistent data"),
-        (deployment(pod={"volumes": [{"name": "d", "emptyDir": {"medium": "Memory"}}]}), "kept in memory"),
-        (deployment(selector={"matchLabels": {"app": "api"}}), "the workload has no label app=api"),
-        (deployment(paused=True), "spec.paused: this is not supported; use `cloudlessctl rollout pause`"),
-        (deployment("StatefulSet", volumeClaimTemplates=[{}]), "spec.volumeClaimTemplates"),
+        (deployment(pod={"restartPolicy": "Never"}), f"{POD}.restartPolicy: only Always is allowed here"),
+        (deployment(pod={"volume": [1]}), f"{POD}.volume: unknown field 'volume'; did you mean 'volumes'?"),
+        (deployment(container={"resources": {"limits": {"hugepages-2Mi": "4Mi"}}}), "limits.hugepages-2Mi: not supp"),
+        (deployment(container={"resources": {"limits": {"memory": "1GB"}}}), "'1GB' is not a quantity"),
+        (deployment(pod={"volumes": [{"name": "d", "nfs": {"path": "/"}}]}), f"{POD}.volumes[0].nfs: not supported"),
+        (deployment(pod={"shareProcessNamespace": True}), "cannot signal the others"),
+        (deployment(selector={"matchLabels": {"app": "api"}}), "the template has no label app=api"),
+        (deployment(paused=True), "spec.paused: not supported: the change would be rolled out; use `cloudlessctl"),
         (deployment("DaemonSet", updateStrategy={"type": "OnDelete"}), "replicas are always updated"),
-        (deployment("DaemonSet", updateStrategy={"rollingUpdate": {"maxUnavailable": "10%"}}), "unknown replica count"),
-        (deployment("ReplicaSet"), "the kind ReplicaSet is not supported"),
-        ({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress"}, "the kind Ingress is not supported"),
-        ({"apiVersion": "traefik.io/v1alpha1", "kind": "IngressRoute"}, "the kind IngressRoute is not supported"),
+        (deployment("Deploymnet"), "kind: unknown kind 'Deploymnet'; did you mean 'Deployment'?"),
+        ({"apiVersion": "cert-manager.io/v1", "kind": "Certificate"}, "the kind Certificate is not supported"),
+        ({"apiVersion": "v1", "kind": "ResourceQuota"}, "its limits would not be enforced"),
         (deployment(template="x"), "spec.template: expected a mapping, got the text 'x'"),
         (deployment(minReadySeconds="soon"), "spec.minReadySeconds: expected a whole number"),
-        (deployment(container={"image": 7}), "spec.containers[0].image: expected text"),
-        (CONFIG, ": no workload in these files uses the ConfigMap 'site'"),
+        (deployment(container={"image": 7}), f"{MAIN}.image: expected text"),
+        (deployment(container={"image": None}), f"{MAIN}.image: an image is required"),
+        (deployment(container={"livenessProbe": {"httpGet": {"port": "a"}}}), f"{MAIN}.livenessProbe.httpGet.port: "),
+        (deployment(container={"args": ["a", 7]}), f"{MAIN}.args[1]: expected text"),
+        (deployment(pod={"nodeSelector": {"a b": "c"}}), f"{POD}.nodeSelector.a b: "),
+        (deployment(replicas=-1), "spec.replicas: "),
     ],
 )  # fmt: skip
 def test_what_cannot_be_carried_over_is_named(document, wanted):
@@ -276,10 +221,10 @@ def test_what_cannot_be_carried_over_is_named(document, wanted):
 @pytest.mark.parametrize(
     ("spec", "wanted"),
     [
-        ({"type": "LoadBalancer"}, "use NodePort, and point your router or DNS at the nodes"),
-        ({"type": "NodePort"}, "spec.ports[0].nodePort: a node port needs an explicit number"),
-        ({"clusterIP": "10.0.0.7"}, "the fabric allocates each service's address"),
-        ({"externalTrafficPolicy": "Local"}, "spec.externalTrafficPolicy"),
+        ({"type": "Balancer"}, "spec.type: 'Balancer' is not a type of Service"),
+        ({"externalIPs": ["192.0.2.1"]}, "spec.externalIPs: not supported"),
+        ({"type": "LoadBalancer", "loadBalancerSourceRanges": ["10.0.0.0/8"]}, "would be open to every address"),
+        ({"ports": [{"port": 80, "protocol": "SCTP"}]}, "spec.ports[0].protocol: 'SCTP' is not one of TCP, UDP"),
     ],
 )
 def test_what_a_service_cannot_be(spec, wanted):
@@ -330,32 +275,10 @@ def test_selectors_that_contradict_each_other_are_named():
     assert "disk must be both ssd and hdd, so no node matches; remove one of the two" in problem
 
 
-@pytest.mark.parametrize("config", ["site", "other"])
-def test_a_key_that_may_be_missing_leaves_the_variable_unset(config):
-    reference = {"name": config, "key": "nothing", "optional": True}
-    env = [
-        {"name": "KEPT", "value": "1"},
-        {"name": "KEPT", "valueFrom": {"configMapKeyRef": reference}},
-        {"name": "UNSET", "valueFrom": {"configMapKeyRef": reference}},
-    ]
-    files = {"configMap": {"name": config, "optional": True, "items": [{"key": "nothing", "path": "a"}]}}
-    pod = {"volumes": [{"name": "v", **files}, {"name": "w", "configMap": {"name": "site"}}]}
-    parsed = read(CONFIG, deployment(container={"env": env}, pod=pod))
-    assert not any("has no key" in str(problem) for problem in parsed.problems), parsed.problems
-    assert parsed.manifests[0].spec.containers[0].env == (EnvVar("KEPT", "1"),)
-
-
-def test_a_key_that_has_to_be_there_is_named_also_where_there_is_none():
-    empty = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "none"}}
-    env = [{"name": "A", "valueFrom": {"configMapKeyRef": {"name": "none", "key": "a"}}}]
-    (problem,) = problems(empty, deployment(container={"env": env}))
-    assert "the ConfigMap has no key 'a'" in problem
-
-
 @pytest.mark.parametrize("word", ["PreferClose", "PreferSameZone", "PreferSameNode"])
 def test_services_that_prefer_what_is_near(word):
     spec = {"selector": {"app": "web"}, "ports": [{"port": 80}], "trafficDistribution": word}
     document = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": spec}
     assert read(document).services[0].spec.prefer_close
     found = problems({**document, "spec": {**spec, "trafficDistribution": "Elsewhere"}})
-    assert any("spec.trafficDistribution: this is not supported" in problem for problem in found), found
+    assert any("spec.trafficDistribution: 'Elsewhere' is not known" in problem for problem in found), found

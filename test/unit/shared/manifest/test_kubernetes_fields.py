@@ -107,6 +107,8 @@ def sample(kind: Model | str, is_list: bool) -> object:
 def translated(model: Model, path: tuple, key: str, value: object) -> tuple[Translation, str]:
     """An object that has nothing but this field."""
     tree, spelled = {key: value}, key
+    if key == "activeDeadlineSeconds" and model[1] == "Pod":
+        tree["restartPolicy"] = "Never"
     for name, is_list in reversed(path):
         tree = {name: [tree] if is_list else tree}
         if name == "containerResource":
@@ -119,7 +121,7 @@ def translated(model: Model, path: tuple, key: str, value: object) -> tuple[Tran
 
 
 def test_the_translator_treats_each_field_as_its_table_says():
-    """An honoured field is taken in at least one of the places where it can stand. Any other always gets its message."""
+    """An honoured field is taken in at least one of its places. Any other field always gets its message."""
     taken, honoured, wrong, seen = set(), set(), [], set()
     for model in MODELS:
         for each, table, path in walk(model, KINDS[model[1]].of):
