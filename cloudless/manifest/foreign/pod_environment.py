@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from cloudless.core.config_digest import VARIABLE
@@ -95,7 +95,7 @@ def downward(source: Reader, target: Writer, prefix: str) -> None:
         reference.close()
 
 
-def _warn_of_service_links(source: Reader, variables: list[Node]) -> None:
+def _warn_of_service_links(source: Reader, variables: Sequence[Node]) -> None:
     defined = {text_below(each, "name") for each in variables}
     texts = {"env": [text_below(each, "value") for each in variables]}
     texts |= {key: [text_below(each) for each in items_below(source.node, key)] for key in ("command", "args")}

@@ -9,7 +9,8 @@ docstrings are ignored. A file names the kind `Thing` if it
   or commands (`PutThing`, `ListThings`, ...), as an identifier or in a string;
 - or has the string "Thing", "thing" or "things".
 
-`EXCEPTIONS` lists the files that do not count, each with its reason.
+`EXCEPTIONS` lists the files that do not count, each with its reason. `TRANSLATORS` count for no kind: they map the
+kinds of other formats onto all of ours.
 """
 
 from __future__ import annotations
@@ -26,6 +27,11 @@ from cloudless.resources import KINDS, Kind
 
 ROOT = Path(__file__).parents[3]
 FILES_MAX = 3
+TRANSLATORS = (
+    "cloudless/manifest/foreign/",
+    "cloudless/manifest/config_inlining.py",
+    "coordinator/rpc/gateway/manifests.py",
+)
 
 # The model modules of kinds that were released before they had a package. Their import paths are public.
 RELEASED: dict[str, tuple[str, ...]] = {
@@ -71,7 +77,6 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
             "agent/runtime/containerd/storage.py cloudless/core/{policy_rules,volume_rules}.py "
             "cloudless/manifest/docs.py"
         ),
-        "Compose and Kubernetes manifests contain secrets": "cloudless/manifest/foreign/{compose,kubernetes,pods}.py",
         "hints for the commands of other tools": "ctl/cli/suggestions.py",
     },
     "Service": {
@@ -95,12 +100,9 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         "a service is a target of `network ping`": (
             "coordinator/core/network/ping_targets.py coordinator/rpc/services/network.py ctl/commands/network/ping.py"
         ),
-        "Compose and Kubernetes manifests are translated to services": (
-            "cloudless/manifest/foreign/{compose,compose_ports,kubernetes}.py "
-            "ctl/resources/workload/compose_projects.py"
-        ),
+        "Compose and Kubernetes manifests are translated to services": ("ctl/resources/workload/compose_projects.py"),
         HOMONYM: (  # a gRPC service, a workload type, a Compose service, a registry's token service
-            "agent/images/login.py cloudless/core/spec.py cloudless/manifest/{docs,parse,foreign/containers}.py "
+            "agent/images/login.py cloudless/core/spec.py cloudless/manifest/{docs,parse}.py "
             "ctl/{cli/suggestions,client/client,resources/stub}.py"
         ),
     },
@@ -165,7 +167,8 @@ def _words(source: str) -> Iterator[tuple[str, str]]:
 
 def naming(kind: Kind) -> set[str]:
     own = re.compile(rf"(cloudless|coordinator|ctl)/resources/{kind.singular}/|ctl/commands/{kind.singular}(/|\.py)")
-    return {name for name, source in sources().items() if not own.match(name) and names_kind(source, kind)}
+    counted = {name: source for name, source in sources().items() if not name.startswith(TRANSLATORS)}
+    return {name for name, source in counted.items() if not own.match(name) and names_kind(source, kind)}
 
 
 def excepted(kind: Kind) -> set[str]:

@@ -164,7 +164,8 @@ def test_autoscalers_of_both_versions():
         "v2",
         """metrics: [{type: Resource, resource: {name: memory, target: {type: AverageValue, averageValue: .5Gi}}},
         {type: ContainerResource, containerResource: {name: cpu, container: a, target: {averageUtilization: 70}}}],
-        behavior: {scaleDown: {stabilizationWindowSeconds: 0, policies: [{type: Pods, value: 2, periodSeconds: 60}]}}""",
+        behavior: {scaleDown: {stabilizationWindowSeconds: 0,
+        policies: [{type: Pods, value: 2, periodSeconds: 60}]}}""",
     )
     assert second.metrics == (AutoscalerMetric("memory", average="512Mi"), AutoscalerMetric("cpu", "a", 70))
     assert second.scale_down == ScalingRules(0, (ScalingPolicy(2, period_ms=60_000),))
