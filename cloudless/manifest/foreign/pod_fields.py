@@ -318,7 +318,7 @@ _SPREAD: Final = table(
     "TopologySpreadConstraint",
     *("maxSkew", "topologyKey", "whenUnsatisfiable"),
     labelSelector=honoured("only the workload's own replicas are counted", of=SELECTOR),
-    matchLabelKeys=ignored("replicas of all versions of the workload are counted together"),
+    matchLabelKeys=satisfied("during a rollout, only the new replicas are counted"),
     minDomains=ignored("replicas are spread over the domains that exist, however few", unless=("1",)),
     nodeAffinityPolicy=ignored("only nodes that the replicas may run on are counted", unless=("Honor",)),
     nodeTaintsPolicy=ignored("only nodes that the replicas may run on are counted", unless=("Honor",)),
