@@ -13,6 +13,8 @@
         not-before: 1767225600000   # of the certificate, wall clock ms; written by programs that have parsed it
         expires-at: 1769817600000
 
+A context can have a bearer token in place of `certificate` and `key`: `token`, or `token-file` with its path.
+
 The file is `$CLOUDLESS_CONFIG`, or else `~/.config/cloudless/config.yaml`. It has mode 0600 because it holds private
 keys. Values are immutable: `merge`, `add`, `use`, `rename` and `delete` return a new object, and `save` writes it
 atomically. `update` changes and saves the file's current contents, for programs that store something as a side effect.
@@ -33,6 +35,7 @@ from typing import Any
 import yaml
 
 from cloudless.errors import AlreadyExists, InvalidArgument, NotFound
+from cloudless.identity import bearer
 from cloudless.identity.credentials import Credentials, renew_at_ms
 from cloudless.identity.files import make_private_directory, write_private
 from cloudless.identity.spiffe import USER, SpiffeId
@@ -42,7 +45,7 @@ from cloudless.yamlfile.document import decimal, load_document
 MAX_BYTES = 4 * 2**20
 _LOCK_ATTEMPTS = 50
 _LOCK_PAUSE_S = 0.02
-_TEXTS = ("name", "trust-domain", "namespace", "user", "certificate", "key", "bundle")
+_TEXTS = ("name", "trust-domain", "namespace", "user", "certificate", "key", "bundle", "token", "token-file")
 _TIMES = ("not-before", "expires-at")
 _TIME_MAX_MS = 253_402_300_799_999  # the end of the year 9999
 
@@ -51,7 +54,8 @@ _TIME_MAX_MS = 253_402_300_799_999  # the end of the year 9999
 class Context:
     """One fabric as one person. `coordinators` are addresses (host:port) of the mTLS listener, tried in order;
     `certificate`, `key` and `bundle` are PEM texts. `not_before_ms` and `expires_at_ms` are the certificate's times,
-    wall clock ms; both 0 when nobody has read it yet."""
+    wall clock ms; both 0 when nobody has read it yet. `token_file` takes precedence over `token`, and both over the
+    certificate."""
 
     name: str
     coordinators: tuple[str, ...] = ()
@@ -63,9 +67,39 @@ class Context:
     bundle: str = dataclasses.field(default="", repr=False)
     not_before_ms: int = 0
     expires_at_ms: int = 0
+    token: str = dataclasses.field(default="", repr=False)
+    token_file: str = ""
+
+    @property
+    def has_token(self) -> bool:
+        return bool(self.token or self.token_file)
+
+    def bearer_token(self) -> str:
+        """The token, read from its file on each call. Raises InvalidArgument with reason `BadToken`."""
+        if self.token_file:
+            return bearer.read_token(self.token_file)
+        return bearer.checked(self.token, f"context {self.name!r}")
+
+    def with_token(self, token: str) -> Context:
+        """The same fabric, with this token as the only credential."""
+        return dataclasses.replace(
+            self, certificate="", key="", not_before_ms=0, expires_at_ms=0, token=token, token_file=""
+        )
+
+    def anonymous_credentials(self) -> Credentials:
+        """For a channel that only verifies the coordinator, as a login needs. Raises as `credentials`."""
+        if not self.bundle.startswith("-----BEGIN ") or not self.bundle.isascii():
+            raise _bad(f"context {self.name!r}: its bundle is not in PEM format")
+        return Credentials(
+            self.trust_domain, SpiffeId(self.trust_domain, USER, "anonymous"), b"", b"", self.bundle.encode()
+        )
 
     def credentials(self) -> Credentials:
-        """What a channel needs; no certificate is parsed. Raises InvalidArgument with reason `BadContext`."""
+        """What a channel needs; no certificate is parsed. Raises InvalidArgument with reason `BadContext` or
+        `BadToken`."""
+        if self.has_token:
+            self.bearer_token()
+            return dataclasses.replace(self.anonymous_credentials(), token=self.bearer_token)
         for what, value in (("certificate", self.certificate), ("key", self.key), ("bundle", self.bundle)):
             if not value.startswith("-----BEGIN ") or not value.isascii():
                 raise _bad(f"context {self.name!r}: its {what} is not in PEM format")
@@ -191,6 +225,45 @@ def default_path(environment: Mapping[str, str]) -> Path:
     return (Path(base) if base else Path("~/.config").expanduser()) / "cloudless" / "config.yaml"
 
 
+def select(
+    stored: Callable[[], Contexts], environment: Mapping[str, str], *, name: str = "", token_file: str = ""
+) -> Context:
+    """The context that a program uses: the stored one of this name, or the current one.
+
+    `token_file`, else `CLOUDLESS_TOKEN`, else `CLOUDLESS_TOKEN_FILE` replaces its credential. With such a token,
+    `CLOUDLESS_API` and no `name`, no stored context is needed: `CLOUDLESS_API` has the addresses, separated by commas,
+    `CLOUDLESS_CA_FILE` the trust bundle, and `CLOUDLESS_TRUST_DOMAIN` the trust domain. A replica with a service
+    account has these variables. Raises NotFound, InvalidArgument."""
+    token = "" if token_file else environment.get("CLOUDLESS_TOKEN", "")
+    if token:
+        token = bearer.checked(token, "CLOUDLESS_TOKEN")
+    elif not (token_file := token_file or environment.get("CLOUDLESS_TOKEN_FILE", "")):
+        return stored().get(name)
+    elif not Path(token_file).expanduser().is_file():  # a pipe can be read only once
+        token, token_file = bearer.read_token(token_file), ""
+    context = _from_environment(environment) if environment.get("CLOUDLESS_API") and not name else stored().get(name)
+    return dataclasses.replace(context.with_token(token), token_file=token_file)
+
+
+def _from_environment(environment: Mapping[str, str]) -> Context:
+    try:
+        with Path(environment.get("CLOUDLESS_CA_FILE", "")).expanduser().open("rb") as file:
+            bundle = file.read(MAX_BYTES).decode("latin-1")
+    except OSError:
+        raise InvalidArgument(
+            "CLOUDLESS_API is set, but CLOUDLESS_CA_FILE does not name a readable file",
+            reason="BadContext",
+            remedy="set it to a file with the fabric's trust bundle, which `cloudlessctl auth bundle` prints",
+        ) from None
+    return Context(
+        name="environment",
+        coordinators=tuple(environment["CLOUDLESS_API"].replace(",", " ").split()),
+        trust_domain=environment.get("CLOUDLESS_TRUST_DOMAIN") or "cloudless.local",
+        namespace=environment.get("CLOUDLESS_NAMESPACE") or "default",
+        bundle=bundle,
+    )
+
+
 def load(path: Path) -> Contexts:
     """The file's content; no file reads as no contexts. Raises InvalidArgument with reason `BadContextsFile`, naming
     the file and what is wrong with it."""
@@ -248,6 +321,8 @@ def encode(contexts: Contexts) -> bytes:
                 "certificate": context.certificate,
                 "key": context.key,
                 "bundle": context.bundle,
+                **({"token": context.token} if context.token else {}),
+                **({"token-file": context.token_file} if context.token_file else {}),
                 **({"not-before": context.not_before_ms} if context.not_before_ms else {}),
                 **({"expires-at": context.expires_at_ms} if context.expires_at_ms else {}),
             }
@@ -316,6 +391,8 @@ def _context(entry: loader.Node, place: str) -> Context:
         bundle=texts["bundle"],
         not_before_ms=times["not-before"],
         expires_at_ms=times["expires-at"],
+        token=texts["token"],
+        token_file=texts["token-file"],
     )
 
 

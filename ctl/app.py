@@ -126,7 +126,14 @@ class App:
 
     @cached_property
     def context(self) -> Context:
-        return self.contexts.get(self.settings.text("context", "CLOUDLESS_CONTEXT"))
+        from cloudless import contexts
+
+        return contexts.select(
+            lambda: self.contexts,
+            self.environment,
+            name=self.settings.text("context", "CLOUDLESS_CONTEXT"),
+            token_file=str(self.settings.flags.get("token_file") or ""),
+        )
 
     @property
     def namespace(self) -> str:

@@ -25,7 +25,7 @@ TIMEOUT_MS: Final = 2_000
 def renew_if_due(app: App) -> None:
     """Renews the certificate of the context in use once two thirds of its life are over, and saves it. A contexts
     file that belongs to somebody else, or cannot be written, is left alone."""
-    if app.clock.now_ms() < app.context.renew_at_ms() or not _is_ours(app):
+    if app.context.has_token or app.clock.now_ms() < app.context.renew_at_ms() or not _is_ours(app):
         return
     cause = _renew(app)
     if cause and app.settings.verbose:
@@ -34,6 +34,8 @@ def renew_if_due(app: App) -> None:
 
 def renew_or_say_why(app: App) -> str:
     """As `renew_if_due`, for who wants to know: why a certificate that is due was not renewed, else ""."""
+    if app.context.has_token:
+        return ""
     try:
         _learn_times(app)
     except CloudlessError as error:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 import grpc
@@ -17,6 +17,7 @@ from grpc._cython import cygrpc
 
 from cloudless import errors
 from cloudless.errors import CloudlessError, Unauthenticated, Unavailable
+from cloudless.identity.bearer import AUTHORIZATION_METADATA
 from cloudless.identity.credentials import NEW_FOR_A_PERSON, Credentials
 from cloudless.identity.spiffe import COORDINATOR, NODE, USER, server_name
 
@@ -99,7 +100,25 @@ def channel_options(trust_domain: str, options: Sequence[Option] = ()) -> list[O
     return list(dict([*CLIENT_OPTIONS, ("grpc.ssl_target_name_override", server_name(trust_domain)), *options]).items())
 
 
+class _Bearer(grpc.AuthMetadataPlugin):  # type: ignore[misc]
+    def __init__(self, token: Callable[[], str]) -> None:
+        self._token = token
+
+    def __call__(self, context: Any, callback: Any) -> None:
+        try:
+            metadata = ((AUTHORIZATION_METADATA, f"Bearer {self._token()}"),)
+        except CloudlessError as error:
+            callback((), error)
+        else:
+            callback(metadata, None)
+
+
 def _channel_credentials(credentials: Credentials) -> grpc.ChannelCredentials:
+    if not credentials.key_pem:
+        tls = grpc.ssl_channel_credentials(root_certificates=credentials.bundle_pem)
+        if credentials.token is None:
+            return tls
+        return grpc.composite_channel_credentials(tls, grpc.metadata_call_credentials(_Bearer(credentials.token)))
     return grpc.ssl_channel_credentials(
         root_certificates=credentials.bundle_pem,
         private_key=credentials.key_pem,
@@ -226,7 +245,11 @@ def explain_handshake(credentials: Credentials, error: grpc.RpcError, now_ms: in
         return distrust
     # A server that refuses a client's certificate can only hang up (TLS 1.3); which client side faults are
     # possible is known here.
-    if "failed to connect" in details and ("Socket closed" in details or "reset by peer" in details):
+    if (
+        credentials.key_pem
+        and "failed to connect" in details
+        and ("Socket closed" in details or "reset by peer" in details)
+    ):
         return _refused(credentials, now_ms)
     return Unavailable(details or "the coordinator cannot be reached", reason="CoordinatorUnreachable")
 

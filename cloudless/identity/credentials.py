@@ -7,7 +7,8 @@ is stored next to the certificate, so reading the file needs no certificate pars
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
+from collections.abc import Callable
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from cloudless.errors import Corrupt, NotFound
@@ -32,7 +33,8 @@ def renew_at_ms(*, not_before_ms: int, expires_at_ms: int) -> int:
 @dataclass(frozen=True, slots=True)
 class Credentials:
     """PEM texts of one member. `chain_pem` is the leaf, then the intermediate. Times are wall clock ms; both 0 when
-    not known (credentials read from a context file)."""
+    not known (credentials read from a context file). A client with a `token` has no key and no chain; the function is
+    called for each RPC, so that a renewed token file takes effect."""
 
     trust_domain: str
     spiffe_id: SpiffeId
@@ -41,6 +43,7 @@ class Credentials:
     bundle_pem: bytes
     expires_at_ms: int = 0
     not_before_ms: int = 0
+    token: Callable[[], str] | None = field(default=None, compare=False)
 
     def __repr__(self) -> str:
         return f"Credentials({self.spiffe_id}, expires_at_ms={self.expires_at_ms})"  # never the key

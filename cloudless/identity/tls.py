@@ -37,12 +37,17 @@ class MutualTls:
         return cls(accepting, dialling)
 
 
-def accepting(credentials: Callable[[], Credentials], *, protocols: Sequence[str] = ()) -> ssl.SSLContext:
+def accepting(
+    credentials: Callable[[], Credentials], *, protocols: Sequence[str] = (), require_client: bool = True
+) -> ssl.SSLContext:
     """A context for a listener, which shows the credentials as they are at each handshake, and speaks one of these
-    protocols (ALPN). Raises as `MutualTls.of`."""
+    protocols (ALPN). Without `require_client`, a client may present no certificate, but not an invalid one. Raises
+    as `MutualTls.of`."""
 
     def made(current: Credentials) -> ssl.SSLContext:
         context = MutualTls.of(current).accepting
+        if not require_client:
+            context.verify_mode = ssl.CERT_OPTIONAL
         if protocols:
             context.set_alpn_protocols(list(protocols))
         return context

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Any, Final, TypeAlias
 
 from cloudless.coordinator.core.rbac import EVERYWHERE
+from cloudless.coordinator.rpc.call import ANONYMOUS
 from cloudless.core.model import Role
 from cloudless.identity.spiffe import COORDINATOR, NODE, USER
 
@@ -29,12 +30,14 @@ class Scope(enum.Enum):
 @dataclass(frozen=True, slots=True)
 class Rule:
     """The kinds of caller that are admitted, and the role that a user needs. `namespaces` reads them from a request
-    (for a stream, from its first message); it returns None if the request asks for all namespaces."""
+    (for a stream, from its first message); it returns None if the request asks for all namespaces.
+    `by_certificate` refuses tokens: the call yields a credential or key that would outlive the token."""
 
     kinds: frozenset[str]
     role: Role | None = None
     scope: Scope = Scope.NONE
     namespaces: Namespaces = lambda request: ()
+    by_certificate: bool = False
 
 
 def namespace_or_default(namespace: str) -> str:
@@ -82,6 +85,10 @@ MEMBER: Final = Rule(frozenset({COORDINATOR}))
 CLUSTER_ADMIN: Final = Rule(_USERS, Role.ADMIN, Scope.CLUSTER)
 CLUSTER_OPERATOR: Final = Rule(_USERS, Role.OPERATOR, Scope.CLUSTER)
 CLUSTER_VIEWER: Final = Rule(_USERS, Role.VIEWER, Scope.CLUSTER)
+CERTIFIED_USER: Final = Rule(_USERS, by_certificate=True)
+CERTIFIED_ADMIN: Final = Rule(_USERS, Role.ADMIN, Scope.CLUSTER, by_certificate=True)
+# For unary login RPCs on the API listener. Credentials are ignored, and the caller is `call.ANONYMOUS`.
+LOGIN: Final = Rule(frozenset({ANONYMOUS.kind}))
 # For the enrollment listener, which does not authenticate. On the API listener this rule admits nobody.
 OPEN: Final = Rule(frozenset())
 

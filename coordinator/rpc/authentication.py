@@ -1,17 +1,19 @@
-"""Authentication: checks the SPIFFE id of the verified client certificate against the replicated state."""
+"""Authentication: checks the bearer token or the verified client certificate against the replicated state."""
 
 from __future__ import annotations
 
 import dataclasses
 from collections import OrderedDict
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Any
 
 from prometheus_client import Counter
 
 from cloudless.clock import Clock
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.rpc.call import Call, Principal, Signature
+from cloudless.coordinator.rpc import bearer
+from cloudless.coordinator.rpc.call import ANONYMOUS, Call, Principal, Signature
+from cloudless.coordinator.rpc.failure_limit import FailureLimit
 from cloudless.coordinator.rpc.pipeline import Proceed
 from cloudless.core.model import Node, RoleBinding
 from cloudless.errors import CloudlessError, Unauthenticated
@@ -42,13 +44,27 @@ class _Known:
 class Authentication:
     """Sets `call.principal`. Raises Unauthenticated with a reason: CertificateMissing, CertificateInvalid,
     CertificateExpired (TLS checks it at the handshake only), WrongTrustDomain, UserRevoked, UserUnknown,
-    NodeRemoved, CertificateSuperseded, CoordinatorRemoved.
+    NodeRemoved, CertificateSuperseded, CoordinatorRemoved; or that of a token's verifier. A token takes precedence over
+    a certificate. `admit` is called with the peer of each valid token. The methods in `login` need no credential.
 
     Certificates are parsed once: what each said is kept by its bytes, and with it the person that it stood for, who is
     looked at anew once anything about people has changed.
     """
 
-    def __init__(self, *, trust_domain: str, state: Callable[[], State], clock: Clock) -> None:
+    def __init__(
+        self,
+        *,
+        trust_domain: str,
+        state: Callable[[], State],
+        clock: Clock,
+        verifiers: Sequence[bearer.Verifier] = (),
+        login: Collection[str] = (),
+        admit: Callable[[str], None] = lambda peer: None,
+    ) -> None:
+        self._verifiers = verifiers
+        self._login = login
+        self._admit = admit
+        self.failures = FailureLimit(clock)
         self._trust_domain = trust_domain
         self._state = state
         self._clock = clock
@@ -60,18 +76,30 @@ class Authentication:
             call.principal = self.caller(call.context)
             return proceed(call, request)
 
-        return authenticate
+        def anonymous(call: Call, request: Any) -> Awaitable[Any]:
+            call.principal = ANONYMOUS
+            return proceed(call, request)
+
+        return anonymous if method.name in self._login else authenticate
 
     def caller(self, context: Any) -> Principal:
         """Who makes a call, by its context, as far as is known here at this moment."""
         pems = context.auth_context().get("x509_pem_cert")
-        if not pems:
-            REFUSED.labels("CertificateMissing").inc()
-            raise Unauthenticated(
-                "the call carries no client certificate",
-                reason="CertificateMissing",
-                remedy="use the certificate that enrolment or an administrator gave you",
-            )
+        try:
+            if (token := bearer.presented(context)) is not None:
+                principal = bearer.verify(token, self._verifiers)
+                self._admit(context.peer())
+                return principal
+            if not pems:
+                raise Unauthenticated(
+                    "the call has neither a client certificate nor a bearer token",
+                    reason="CertificateMissing",
+                    remedy="use the certificate that enrolment or an administrator gave you, or an API token",
+                )
+        except Unauthenticated as error:
+            REFUSED.labels(error.reason).inc()
+            self.failures.check(context.peer())
+            raise
         known = self._known.get(pems[0]) or self._read(pems[0])
         users = self._state().users
         if known.users is users and known.certificate.expires_at_ms > self._clock.now_ms():
@@ -81,6 +109,10 @@ class Authentication:
         if principal.kind == USER:
             known.principal, known.users = principal, users
         return principal
+
+    def bearer_now(self, context: Any) -> Principal:
+        """The caller of an open stream that was authenticated by a token. Raises Unauthenticated."""
+        return bearer.verify(bearer.presented(context) or "", self._verifiers)
 
     def principal(self, certificate: CertificateInfo) -> Principal:
         """The caller that a verified certificate stands for, at this moment."""

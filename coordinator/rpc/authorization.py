@@ -33,6 +33,10 @@ _FIRST_MESSAGE_S = 30.0
 STREAMS_PER_CALLER_MAX = 512
 _NEVER_MS = 2**63
 _NOBODY = Rule(frozenset())
+_REMEDIES = {
+    "RoleRequired": "ask an administrator for the role",
+    "CertificateRequired": "use a context with a client certificate",
+}
 
 
 class _Stream:
@@ -49,7 +53,7 @@ class _Stream:
 
 
 class Authorization:
-    """Refuses with PermissionDenied (reasons NotForThisCaller, RoleRequired), a stream too many with
+    """Refuses with PermissionDenied (NotForThisCaller, CertificateRequired, RoleRequired), a stream too many with
     ResourceExhausted (TooManyStreams), or lets pass.
 
     A stream outlives the moment of its authorisation: `watch_streams` ends those whose caller lost the right.
@@ -79,6 +83,9 @@ class Authorization:
             caller = call.caller
             if caller.kind not in rule.kinds:
                 self._deny(call, f"{call.method.lstrip('/')} is not for a {caller.kind}", "NotForThisCaller")
+            if rule.by_certificate and caller.token_id:
+                what = call.method.rpartition("/")[2]
+                self._deny(call, f"{what} yields credentials, so a token may not call it", "CertificateRequired")
             if streaming or isinstance(request, Unread):
                 return self._unhurried(call, rule, request, proceed)
             if rule.role is not None:
@@ -109,7 +116,8 @@ class Authorization:
     async def watch_streams(self, *, interval_s: float = 1.0) -> None:
         """Runs for ever. Checks open streams whenever people, nodes or coordinators changed or a certificate ended: a
         stream ends with Unauthenticated when its caller was revoked or removed or its certificate expired without
-        renewal, and with PermissionDenied when the caller lost the role."""
+        renewal, and with PermissionDenied when the caller lost the role. Streams with a token are checked in every
+        round."""
         seen: tuple[Any, ...] = ()
         while True:
             await asyncio.sleep(interval_s)
@@ -117,15 +125,19 @@ class Authorization:
             watched = (state.users, state.nodes, state.coordinators)
             unchanged = len(seen) == len(watched) and all(map(operator.is_, seen, watched))
             if unchanged and self._clock.now_ms() < self._earliest_expiry_ms:
+                self._check_streams([stream for stream in self._streams if stream.call.caller.token_id])
                 continue
             seen = watched
             self.check_streams()
 
     def check_streams(self) -> None:
         """One round of `watch_streams`."""
-        now_ms = self._clock.now_ms()
         self._earliest_expiry_ms = _NEVER_MS
-        for stream in tuple(self._streams):
+        self._check_streams(tuple(self._streams))
+
+    def _check_streams(self, streams: Iterable[_Stream]) -> None:
+        now_ms = self._clock.now_ms()
+        for stream in streams:
             try:
                 self._still(stream, now_ms)
             except CloudlessError as error:
@@ -172,6 +184,11 @@ class Authorization:
 
     def _still(self, stream: _Stream, now_ms: int) -> None:
         caller = stream.call.caller
+        if caller.token_id:
+            stream.call.principal = caller = self._authentication.bearer_now(stream.call.context)
+            if stream.rule.role is not None:
+                self._check(stream.call, stream.rule, caller, stream.subject)
+            return
         until_ms = self._authentication.current_until_ms(caller)
         if until_ms <= now_ms:
             raise expired(caller.kind)
@@ -209,7 +226,7 @@ class Authorization:
     def _deny(self, call: Call, message: str, reason: str) -> NoReturn:
         DENIED.labels(call.method, reason).inc()
         log.warning("security.authz_denied", caller=call.caller.actor, reason=reason, detail=message)
-        remedy = "ask an administrator for the role" if reason == "RoleRequired" else ""
+        remedy = _REMEDIES.get(reason, "")
         raise PermissionDenied(message, reason=reason, remedy=remedy)
 
 

@@ -16,21 +16,25 @@ from cloudless.observe.log import SERVED
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Principal:
-    """Who calls, as the peer's certificate says. `bindings` are a person's, from the replicated state at the
-    moment of the call; nodes and coordinators have none. `public_key_sha256`, `issued_at_ms`: of the certificate."""
+    """Who calls, according to the certificate or bearer token. `bindings` come from the replicated state at the moment
+    of the call. Every caller with bindings is of kind `user`, whatever its credential, so `name` is a key of
+    `state.users` only without `token_id`. `public_key_sha256`, `issued_at_ms`: of the certificate."""
 
-    kind: str  # node, user, coordinator
+    kind: str  # node, user, coordinator, anonymous, or a verifier's own
     name: str
     spiffe_id: str
-    certificate_expires_at_ms: int
+    certificate_expires_at_ms: int  # or the expiry of the token
     certificate_ttl_ms: int = 0  # the life that it was issued for
     bindings: tuple[RoleBinding, ...] = ()
     public_key_sha256: str = ""
     issued_at_ms: int = 0
-    actor: str = dataclasses.field(init=False)  # as log entries and events name it: `user/alice`
+    token_id: str = ""  # names the bearer token, and is not secret; empty for a certificate
+    actor: str = ""  # as log entries and events name it; by default `kind/name`
+    claims: Any = None  # what a verifier passes on to the handlers of its own RPCs
 
     def __post_init__(self) -> None:
-        object.__setattr__(self, "actor", f"{self.kind}/{self.name}")
+        if not self.actor:
+            object.__setattr__(self, "actor", f"{self.kind}/{self.name}")
 
     def may(self, role: Role, namespace: str) -> bool:
         """Whether a binding grants `role` or more in `namespace` (`*`: cluster-wide)."""
@@ -38,6 +42,9 @@ class Principal:
 
     def may_anywhere(self, role: Role) -> bool:
         return rbac.grants_somewhere(self.bindings, role)
+
+
+ANONYMOUS: Final = Principal("anonymous", "", "", 0, actor="anonymous")  # the caller of a login RPC
 
 
 class Signature(NamedTuple):

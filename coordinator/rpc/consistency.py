@@ -15,17 +15,19 @@ from typing import Any, Final, Protocol
 
 from prometheus_client import Counter
 
+from cloudless.coordinator.rpc.access import LOGIN
 from cloudless.coordinator.rpc.call import Call, Principal, Signature
 from cloudless.coordinator.rpc.method import READ, Method
 from cloudless.coordinator.rpc.pipeline import Proceed
 from cloudless.errors import InvalidArgument, NotFound, PermissionDenied, Unauthenticated, Unavailable
 from cloudless.identity.channel import CONSISTENCY_METADATA, LINEARIZABLE, STALE
-from cloudless.identity.spiffe import USER
+from cloudless.identity.spiffe import COORDINATOR, NODE
 from cloudless.observe.counters import LoopCounter
 
+_UNKNOWN: Final = frozenset({"UserUnknown", "TokenUnknown"})
 # What a coordinator that lags behind may say, and a current one may not.
 _LACKING: Final = frozenset(
-    {"UserUnknown", "NodeRemoved", "CertificateSuperseded", "RoleRequired", "PolicyDenied", "SecretNotAssigned"}
+    {*_UNKNOWN, "NodeRemoved", "CertificateSuperseded", "RoleRequired", "PolicyDenied", "SecretNotAssigned"}
 )
 
 _STOPPING: Final = frozenset({"StoreClosed", "ShuttingDown"})
@@ -73,7 +75,7 @@ class Consistency:
             raise InvalidArgument(
                 f"metadata {CONSISTENCY_METADATA} must be {LINEARIZABLE} or {STALE}", reason="BadConsistency"
             )
-        if self._may_be_let_in(call):
+        if self._methods[call.method].access is LOGIN or self._may_be_let_in(call):
             await self._barrier()
         return await proceed(call, request)
 
@@ -82,7 +84,7 @@ class Consistency:
         try:
             return await proceed(call, request)
         except Unauthenticated as error:
-            if error.reason != "UserUnknown" or self._store.leading:
+            if error.reason not in _UNKNOWN or self._store.leading:
                 raise
         await self._barrier(
             "restore a majority of the coordinators: `cloudlessctl cluster doctor` shows which are missing"
@@ -92,9 +94,9 @@ class Consistency:
     def _may_be_let_in(self, call: Call) -> bool:
         """Who was revoked never comes back, and no node becomes a person; but somebody may have been added just now."""
         try:
-            return self._identify(call.context).kind == USER
+            return self._identify(call.context).kind not in (NODE, COORDINATOR)
         except Unauthenticated as error:
-            if error.reason != "UserUnknown":
+            if error.reason not in _UNKNOWN:
                 raise
             return True
 

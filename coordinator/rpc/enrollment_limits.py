@@ -2,20 +2,18 @@
 
 from __future__ import annotations
 
-import ipaddress
 from collections import Counter
 from typing import Any, Final
-from urllib.parse import unquote
 
 import structlog
 
 from cloudless.coordinator.rpc.authentication import REFUSED
 from cloudless.coordinator.rpc.call import Call, Signature
 from cloudless.coordinator.rpc.pipeline import Proceed
+from cloudless.coordinator.rpc.sources import source_of
 from cloudless.errors import Unavailable
 
 TOO_MANY_CALLS: Final = "TooManyCalls"
-_IPV6_SUBSCRIBER_BITS: Final = 64  # one subscriber has at least all of these
 
 log = structlog.get_logger(__name__)
 
@@ -58,17 +56,3 @@ class Fairness:
             reason=TOO_MANY_CALLS,
             remedy="try again in a moment; devices retry automatically",
         )
-
-
-def source_of(peer: str) -> str:
-    """The address in what gRPC calls a peer, without the port; of IPv6 the network of its subscriber."""
-    host = unquote(peer.partition(":")[2].rpartition(":")[0]).strip("[]").partition("%")[0]
-    try:
-        address = ipaddress.ip_address(host)
-    except ValueError:
-        return host
-    if isinstance(address, ipaddress.IPv4Address):
-        return str(address)
-    if address.ipv4_mapped is not None:
-        return str(address.ipv4_mapped)
-    return str(ipaddress.ip_network((address, _IPV6_SUBSCRIBER_BITS), strict=False))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 import grpc
@@ -11,6 +11,7 @@ import grpc.aio
 from google.protobuf.message import DecodeError
 
 from cloudless.coordinator.rpc import failures, request_timeout
+from cloudless.coordinator.rpc.call import Unread
 from cloudless.coordinator.rpc.http2.connection import Handlers
 from cloudless.identity.channel import Option
 
@@ -22,9 +23,14 @@ class GrpcioServer(grpc.GenericRpcHandler):  # type: ignore[misc]
 
     grpcio reports complete messages only. A call with a single request therefore gets a limit on the total time, and a
     client stream gets none: one that has stopped within a message cannot be told from an idle one.
+
+    Behind a proxy, `adapt` gives a call's context the client's identity; it returns None if the client has gone.
     """
 
-    def __init__(self, handlers: Handlers, options: Sequence[Option]) -> None:
+    def __init__(
+        self, handlers: Handlers, options: Sequence[Option], *, adapt: Callable[[Any], Any] | None = None
+    ) -> None:
+        self._adapt = adapt
         self._handlers = handlers
         self._server = grpc.aio.server(handlers=[self], options=options)
         self._calls: set[asyncio.Task[Any]] = set()  # each until its status is written
@@ -67,6 +73,12 @@ class GrpcioServer(grpc.GenericRpcHandler):  # type: ignore[misc]
             assert task is not None
             self._calls.add(task)
             task.add_done_callback(self._calls.discard)
+            if self._adapt is not None:
+                if (adapted := self._adapt(context)) is None:
+                    return _refuse(context, grpc.StatusCode.UNAVAILABLE, "the connection is closed")
+                context = adapted
+                if not handler.request_streaming and not context.auth_context():  # its token is checked first
+                    return await function(Unread(lambda: request_timeout.read_request(context)), context)
             if not handler.request_streaming and (request := await _request(context)) is None:
                 return None
             return await function(request, context)
@@ -79,9 +91,8 @@ class GrpcioServer(grpc.GenericRpcHandler):  # type: ignore[misc]
 
 
 async def _request(context: Any) -> Any:
-    """The only request of a call, or None if the call was refused. A client on a slow link gets more time by stating a
-    longer deadline."""
-    limit_s = min(max(context.time_remaining() or 0, request_timeout.STALL_S), request_timeout.TOTAL_S)
+    """The only request of a call, or None if the call was refused."""
+    limit_s = request_timeout.limit_s(context)
     try:
         async with asyncio.timeout(limit_s):
             request = await context.read()

@@ -12,6 +12,7 @@ from google.protobuf.descriptor import ServiceDescriptor
 from google.protobuf.message_factory import GetMessageClass
 
 from cloudless.coordinator.rpc.access import Rule
+from cloudless.coordinator.rpc.bearer import Verifier
 from cloudless.coordinator.rpc.pipeline import HANDLER_OF
 
 if TYPE_CHECKING:
@@ -57,6 +58,7 @@ class Servicer:
     service: ServiceDescriptor
     create: Callable[[Backend], object]
     methods: tuple[Method, ...]
+    verifier: Callable[[Backend], Verifier] | None = None  # for the bearer tokens that this service issues
 
     @property
     def by_path(self) -> dict[str, Method]:

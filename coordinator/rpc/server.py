@@ -1,4 +1,4 @@
-"""The two gRPC listeners: the API listener (mTLS) and the enrollment listener (no client certificate)."""
+"""The two gRPC listeners: the API listener (certificate or token) and the enrollment listener (no credential)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from grpc_health.v1 import health_pb2
 
 from cloudless.coordinator.cluster.addresses import Directory
 from cloudless.coordinator.rpc import addresses, registry
-from cloudless.coordinator.rpc.access import API
+from cloudless.coordinator.rpc.access import API, LOGIN
 from cloudless.coordinator.rpc.authentication import Authentication
 from cloudless.coordinator.rpc.authorization import Authorization
 from cloudless.coordinator.rpc.backend import Backend
@@ -28,6 +28,8 @@ from cloudless.coordinator.rpc.http2.server import Http2Server
 from cloudless.coordinator.rpc.member_hints import Learning
 from cloudless.coordinator.rpc.observation import Observation
 from cloudless.coordinator.rpc.pipeline import Pipeline
+from cloudless.coordinator.rpc.probation import Probation
+from cloudless.coordinator.rpc.tls_proxy import ProxiedServer
 from cloudless.errors import Unauthenticated, Unavailable
 from cloudless.identity.channel import (
     SERVER_OPTIONS,
@@ -78,13 +80,22 @@ class RpcServer:
         self._health: Any = registry.HEALTH.create(backend)
         store, clock = backend.store, backend.clock
         state = partial(attrgetter("snapshot.state"), store)
-        authentication = Authentication(trust_domain=backend.trust_domain, state=state, clock=clock)
+        self._probation = Probation()
+        authentication = Authentication(
+            trust_domain=backend.trust_domain,
+            state=state,
+            clock=clock,
+            verifiers=[servicer.verifier(backend) for servicer in registry.SERVICERS if servicer.verifier],
+            login={path for path, method in registry.METHODS.items() if method.access is LOGIN},
+            admit=self._probation.admit,
+        )
         self._authorization = Authorization(registry.METHODS, authentication, state=state, clock=clock)
         observation = Observation()
         api = (
             observation,
             Deadlines(),
             Learning(backend.directory.api_addresses),
+            authentication.failures,
             Consistency(registry.METHODS, store, authentication.caller),
             authentication,
             self._authorization,
@@ -96,13 +107,13 @@ class RpcServer:
         )
         self._api_services = Pipeline(api, known=registry.METHODS)
         self._enroll_services = Pipeline(enroll, known=registry.OPEN_METHODS, early=True)
-        self._api: Http2Server | GrpcioServer
+        self._api: Http2Server | ProxiedServer
+        tls = accepting(lambda: certificate.current, protocols=("h2",), require_client=False)
         if why_not := session.why_not():
             log.info("rpc.slower_server", cause=why_not)
-            self._api = GrpcioServer(self._api_services, _API_OPTIONS)
+            self._api = ProxiedServer(self._api_services, _API_OPTIONS, tls, self._probation)
         else:
-            tls = accepting(lambda: certificate.current, protocols=("h2",))
-            self._api = Http2Server(self._api_services, tls)
+            self._api = Http2Server(self._api_services, tls, probation=self._probation)
         self._enroll = GrpcioServer(self._enroll_services, _ENROLL_OPTIONS)
         self._watcher: asyncio.Task[None] | None = None
         self._authentication = authentication
@@ -114,8 +125,8 @@ class RpcServer:
     async def start(self) -> None:
         """Binds and serves. Raises FailedPrecondition (PortInUse), InvalidArgument (BadSetting)."""
         listen = self._backend.config.listen
-        self.api_address = self._bind(self._api, listen.api, "listen.api", require_client=True)
-        self.enroll_address = self._bind(self._enroll, listen.enroll, "listen.enroll", require_client=False)
+        self.api_address = self._bind(self._api, listen.api, "listen.api")
+        self.enroll_address = self._bind(self._enroll, listen.enroll, "listen.enroll")
         self._backend.directory.listening(
             api=tuple(addresses.advertised(listen.advertise, self.api_address)),
             enroll=tuple(addresses.advertised(listen.advertise_enroll, self.enroll_address)),
@@ -155,17 +166,17 @@ class RpcServer:
             Gateway,
         )  # costs who does not want it neither time nor memory
 
-        self._gateway = Gateway(self._api_services, self._authentication)
+        self._gateway = Gateway(self._api_services, self._authentication, self._probation)
         await self._gateway.start(address, self._certificate)
         self.http_address = self._gateway.address
 
-    def _bind(self, server: Http2Server | GrpcioServer, address: str, setting: str, *, require_client: bool) -> str:
+    def _bind(self, server: Http2Server | ProxiedServer | GrpcioServer, address: str, setting: str) -> str:
         host, port = addresses.split(address, setting)
         try:
-            if isinstance(server, Http2Server):
+            if not isinstance(server, GrpcioServer):
                 bound = server.bind(host, port)
             else:
-                credentials = server_credentials(self._certificate, require_client=require_client)
+                credentials = server_credentials(self._certificate, require_client=False)
                 bound = server.bind(address, credentials)
         except (RuntimeError, OSError) as error:
             raise addresses.in_use(address, setting) from error

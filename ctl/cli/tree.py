@@ -70,6 +70,10 @@ def _global_flags(
     config_file: Annotated[
         str | None, typer.Option("--config", metavar="FILE", help="Contexts file.  [env: CLOUDLESS_CONFIG]")
     ] = None,
+    token_file: Annotated[
+        str | None,
+        typer.Option("--token-file", metavar="FILE", help="File with a bearer token.  [env: CLOUDLESS_TOKEN_FILE]"),
+    ] = None,
     namespace: Annotated[
         str | None, typer.Option("-n", "--namespace", metavar="NAME", help="Namespace.  [env: CLOUDLESS_NAMESPACE]")
     ] = None,

@@ -93,7 +93,11 @@ async def test_without_a_certificate_only_enrolment_and_health_answer(c: Running
                 assert _status(failure) == ("UNAUTHENTICATED", "TokenAltered")
     async with _without_certificate(c, c.api_address) as channel:
         for method in [*_every_rpc(), "/made.up.Service/Method"]:
-            assert _status(await _call(channel, method))[0] == "UNAVAILABLE", method  # the handshake fails
+            status = _status(await _call(channel, method))
+            if method in METHODS:
+                assert status == ("UNAUTHENTICATED", "CertificateMissing"), method
+            else:
+                assert status[0] == "UNIMPLEMENTED", method
 
 
 async def test_without_tls_nothing_answers(c: RunningCoordinator) -> None:

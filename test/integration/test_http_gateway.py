@@ -221,11 +221,15 @@ async def test_without_a_certificate_of_the_fabric_there_is_no_answer(coordinato
     other = Fabric(tmp_path / "other", trust_domain=coordinator.trust_domain).member(USER, "admin")
     (file := tmp_path / "stranger.pem").write_bytes(other.chain_pem + other.key_pem)
     stranger.load_cert_chain(file)
-    for context in (bare, stranger):
-        async with coordinator.http(tls=context) as http:
-            for path in ("/", "/v1/openapi.json", "/v1/workloads"):
-                with pytest.raises((aiohttp.ClientError, ssl.SSLError)):
-                    await http.get(path)
+    async with coordinator.http(tls=stranger) as http:
+        for path in ("/", "/v1/openapi.json", "/v1/workloads"):
+            with pytest.raises((aiohttp.ClientError, ssl.SSLError)):
+                await http.get(path)
+    async with coordinator.http(tls=bare) as http:
+        for path in ("/v1/openapi.json", "/v1/workloads"):
+            answer = await http.get(path)
+            assert (answer.status, (await answer.json())["error"]["reason"]) == (401, "CertificateMissing")
+            assert answer.headers["WWW-Authenticate"].startswith("Bearer")
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""The HTTP listener. It uses the same mTLS and the same pipeline as the gRPC listener.
+"""The HTTP listener. It uses the same credentials and the same pipeline as the gRPC listener.
 
 Unary calls return one JSON object. Streams return one object per line (application/x-ndjson); logs and backups return
 raw bytes. A failed JSON stream ends with the line `{"error": ...}`; a failed byte stream is aborted.
@@ -31,7 +31,10 @@ from cloudless.coordinator.rpc.gateway.manifests import warning_headers
 from cloudless.coordinator.rpc.gateway.routes import find
 from cloudless.coordinator.rpc.gateway.transcoding import fill, to_json
 from cloudless.coordinator.rpc.pipeline import Pipeline
-from cloudless.errors import CloudlessError, InvalidArgument, NotFound, PermissionDenied
+from cloudless.coordinator.rpc.probation import Probation
+from cloudless.coordinator.rpc.sources import peer_name
+from cloudless.errors import CloudlessError, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
+from cloudless.identity.bearer import AUTHORIZATION_METADATA
 from cloudless.identity.channel import REQUEST_ID_METADATA, ServerCertificate
 from cloudless.identity.tls import accepting
 from cloudless.observe import tracing
@@ -44,12 +47,14 @@ _LINES: Final = "application/x-ndjson"
 _IDEMPOTENCY_KEY: Final = "idempotency-key"  # the name that other APIs have for our request id
 _KEEPALIVE_S: Final = 60
 _HANDSHAKE_S: Final = 10  # a stranger holds a connection for no longer
+_REFUSAL_HEADERS: Final = {401: {"WWW-Authenticate": 'Bearer realm="cloudless"'}}
 
 
 class Gateway:
     """Serves until stopped. `address` is the real one (port 0 picks one)."""
 
-    def __init__(self, pipeline: Pipeline, authentication: Authentication) -> None:
+    def __init__(self, pipeline: Pipeline, authentication: Authentication, probation: Probation | None = None) -> None:
+        self._probation = probation or Probation()
         self._pipeline = pipeline
         self._authentication = authentication
         self._bodies = Bodies()
@@ -64,10 +69,10 @@ class Gateway:
         host, port = addresses.split(address, "listen.http")
         try:
             self._server = await asyncio.get_running_loop().create_server(
-                self._protocol,
+                self._probation.guard(self._protocol),
                 host.strip("[]"),
                 port,
-                ssl=accepting(lambda: certificate.current),
+                ssl=accepting(lambda: certificate.current, require_client=False),
                 ssl_handshake_timeout=_HANDSHAKE_S,
             )
         except OSError as error:
@@ -86,7 +91,7 @@ class Gateway:
         context = HttpContext(
             certificate=_certificate(request),
             metadata=_metadata(request),
-            peer=f"http:{request.remote}",
+            peer=peer_name(request.get_extra_info("peername")),
             begin=answer.begin,
             write=answer.write,
         )
@@ -112,6 +117,8 @@ class Gateway:
             else:
                 fill(message, parameters, b"")
         except CloudlessError as error:
+            if isinstance(error, Unauthenticated):
+                self._authentication.failures.failed(context.peer())
             return _refused(HTTP_STATUS_OF[error.grpc_status], _words(error))
         # In a task of its own, as gRPC does it: the pipeline ends a call by cancelling its task.
         call = asyncio.create_task((handler.unary_unary or handler.unary_stream)(message, context))
@@ -203,7 +210,8 @@ async def _json(message: Message) -> str:
 
 
 def _refused(status: int, words: Mapping[str, str]) -> web.Response:
-    return web.Response(text=json.dumps({"error": words}) + "\n", status=status, content_type=_JSON)
+    text = json.dumps({"error": words}) + "\n"
+    return web.Response(text=text, status=status, content_type=_JSON, headers=_REFUSAL_HEADERS.get(status))
 
 
 def _allowed(verb: str, path: str, found: tuple[str, ...]) -> str:
@@ -241,6 +249,8 @@ def _metadata(request: web.BaseRequest) -> dict[str, str]:
         key = name.lower()
         if key == _IDEMPOTENCY_KEY:
             metadata[REQUEST_ID_METADATA] = text
+        elif key == AUTHORIZATION_METADATA:
+            metadata[key] = "" if key in metadata else text  # a repeated header is malformed
         elif key.startswith("cloudless-") or key == tracing.TRACEPARENT:
             metadata[key] = text
     return metadata

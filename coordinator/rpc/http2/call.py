@@ -13,6 +13,8 @@ import grpc.aio
 import msgspec
 import structlog
 
+from cloudless.coordinator.rpc import request_timeout
+from cloudless.coordinator.rpc.call import Unread
 from cloudless.coordinator.rpc.http2 import metadata
 from cloudless.coordinator.rpc.http2.metadata import Head
 
@@ -97,6 +99,13 @@ class ServerCall(msgspec.Struct, eq=False):
             self._messages = deque()
             self.task = asyncio.Task(self._serve(None), loop=self._link.loop, name=self._head.method)
 
+    def begin_unread(self) -> None:
+        """Starts a call with a single request at its headers, so that its token is checked before the request is
+        received."""
+        self._messages = deque()
+        request = Unread(lambda: request_timeout.read_request(self))
+        self.task = asyncio.Task(self._serve(request), loop=self._link.loop, name=self._head.method)
+
     # As a context
 
     def peer(self) -> str:
@@ -178,7 +187,7 @@ class ServerCall(msgspec.Struct, eq=False):
                 return
             data = unpacked
         self._ended = last
-        if not self._method.request_streaming:
+        if self._messages is _NONE:
             if self.task is None:
                 self.task = asyncio.Task(self._serve(data), loop=self._link.loop, name=self._head.method)
             return
@@ -224,7 +233,7 @@ class ServerCall(msgspec.Struct, eq=False):
         self._running = True
         method = self._method
         try:
-            if request is not None and method.deserialize:
+            if type(request) is bytes and method.deserialize:
                 request = method.deserialize(request)
             answer = await method.serve(request, self)
             if self._code is not _OK or method.response_streaming:

@@ -8,7 +8,6 @@ import struct
 from collections import deque
 from collections.abc import Callable, Mapping
 from typing import Any, Final, NamedTuple, Protocol, cast
-from urllib.parse import quote
 
 import grpc
 
@@ -18,6 +17,7 @@ from cloudless.coordinator.rpc.http2.call import Method, ServerCall
 from cloudless.coordinator.rpc.http2.metadata import Head
 from cloudless.coordinator.rpc.http2.partial import PartialMessage, PartialMessages
 from cloudless.coordinator.rpc.http2.session import UNARY, Record, Session
+from cloudless.coordinator.rpc.sources import peer_name
 
 CHECK_S: Final = 5.0
 # Checks in a row with nothing heard before them. After ten seconds the peer is asked whether it is there, which also
@@ -29,7 +29,6 @@ _UNSENT_BYTES_LOW: Final = 2**16
 _CALLS_PER_TURN: Final = 32
 _BEGINNINGS: Final = (session.REQUEST, UNARY)
 _RECORDS_MAX: Final = 4096  # that wait for their turn; then no more is read
-_IPV4_MAPPED: Final = "::ffff:"
 
 
 class Handlers(Protocol):
@@ -70,6 +69,7 @@ class Connection(asyncio.Protocol):
         # All was said, by both sides; and then the socket is closed, for which some clients take their time.
         self.done: asyncio.Future[None] = self.loop.create_future()
         self.closed: asyncio.Future[None] = self.loop.create_future()
+        self._anonymous = False  # TLS without a client certificate
         self.peer = ""
         self.identity: Mapping[str, list[bytes]] = {}
 
@@ -85,7 +85,8 @@ class Connection(asyncio.Protocol):
             certificate = tls.getpeercert(binary_form=True)
             if certificate:
                 self.identity = {"x509_pem_cert": [ssl.DER_cert_to_PEM_cert(certificate).encode()]}
-        self.peer = _name_of(transport.get_extra_info("peername"))
+            self._anonymous = not certificate
+        self.peer = peer_name(transport.get_extra_info("peername"))
         self._session = session.begin(message_bytes_max=self.message_bytes_max)
         self._flush()
         self._begun(self)
@@ -192,6 +193,8 @@ class Connection(asyncio.Protocol):
             call.begin()
         if message is not None:
             call.received(message, False, True)
+        elif self._anonymous and not method.request_streaming:
+            call.begin_unread()
 
     def answer(self, stream: int, message: bytes | None, trailers: bytes | None = None) -> int:
         """As `Session.answer`."""
@@ -313,15 +316,3 @@ class Connection(asyncio.Protocol):
 
     def abort(self) -> None:
         self._transport.abort()
-
-
-def _name_of(address: Any) -> str:
-    """As gRPC writes it: `ipv4:192.0.2.7:40000`, `ipv6:%5B2001:db8::7%5D:40000`."""
-    if not address:
-        return ""
-    host, port = address[0], address[1]
-    if ":" not in host:
-        return f"ipv4:{host}:{port}"
-    if host.lower().startswith(_IPV4_MAPPED) and "." in host:
-        return f"ipv4:{host[len(_IPV4_MAPPED) :]}:{port}"
-    return f"ipv6:{quote(f'[{host}]', safe=':')}:{port}"

@@ -1,8 +1,8 @@
 """A gRPC server that runs directly on the event loop.
 
 grpcio's server uses threads that hand each call to the loop and take its response back. Here, calls that arrive
-together start in the loop iteration that reads them, and their responses are sent together. It serves only clients with
-a verified certificate; grpcio's server handles the rest (see docs/adr/0038-http2-server.md).
+together start in the loop iteration that reads them, and their responses are sent together. A client without a
+certificate is on `probation` until it shows a valid token (see docs/adr/0038-http2-server.md).
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from typing import Any, Final
 
 from cloudless.coordinator.rpc.http2.connection import CHECK_S, Connection, Handlers, Limits
 from cloudless.coordinator.rpc.http2.listener import Listener
+from cloudless.coordinator.rpc.probation import Probation
 from cloudless.identity.channel import MAX_ANSWER_BYTES, MAX_MESSAGE_BYTES
 
 _BACKLOG: Final = 4096
@@ -37,49 +38,30 @@ class Http2Server:
         tls: ssl.SSLContext | None,
         *,
         limits: Limits = _LIMITS,
+        probation: Probation | None = None,
     ) -> None:
         self._handlers = handlers
         self._tls = tls
         self._limits = limits
-        self._sockets: list[socket.socket] = []
+        self._probation = probation or Probation()
+        self._sockets = Sockets()
         self._listeners: list[Listener] = []
         self._connections: set[Connection] = set()
         self._checking: asyncio.Task[None] | None = None
 
     def bind(self, host: str, port: int) -> int:
-        """The port, which is a free one where 0 is given. Clients wait there until `start`. Raises OSError."""
-        places = _places(host, port)
-        try:
-            return self._bind(places, port)
-        except OSError as error:
-            if error.errno not in _NO_IPV6 or places != _EVERYWHERE:
-                raise
-            return self._bind([(socket.AF_INET, ("0.0.0.0", port))], port)  # noqa: S104
-
-    def _bind(self, places: Sequence[_Place], port: int) -> int:
-        for family, address in places:
-            bound = socket.socket(family, socket.SOCK_STREAM)
-            self._sockets.append(bound)
-            bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            if family == socket.AF_INET6:
-                bound.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, places != _EVERYWHERE)
-            try:
-                bound.bind((address[0], port, *address[2:]))
-                bound.listen(_BACKLOG)
-            except OSError:
-                self._unbind()
-                raise
-            port = bound.getsockname()[1]
-        return port
+        """As `Sockets.bind`."""
+        return self._sockets.bind(host, port)
 
     async def start(self) -> None:
-        self._listeners = [Listener(bound, self._tls, self._connect) for bound in self._sockets]
-        self._sockets.clear()
+        self._listeners = [
+            Listener(bound, self._tls, self._probation.guard(self._connect)) for bound in self._sockets.take()
+        ]
         self._checking = asyncio.create_task(self._check(), name="rpc.check_connections")
 
     async def stop(self, grace_s: float | None) -> None:
         """Takes no new calls, gives those under way `grace_s`, then ends them. Safe to call twice."""
-        self._unbind()
+        self._sockets.close()
         for listener in self._listeners:
             listener.close()
         self._listeners.clear()
@@ -111,10 +93,46 @@ class Http2Server:
             for connection in tuple(self._connections):
                 connection.check()
 
-    def _unbind(self) -> None:
-        for bound in self._sockets:
+
+class Sockets:
+    """Listening sockets that no `Listener` has taken yet."""
+
+    def __init__(self) -> None:
+        self._sockets: list[socket.socket] = []
+
+    def bind(self, host: str, port: int) -> int:
+        """The port, which is a free one where 0 is given. Clients wait there until `start`. Raises OSError."""
+        places = _places(host, port)
+        try:
+            return self._bind(places, port)
+        except OSError as error:
+            if error.errno not in _NO_IPV6 or places != _EVERYWHERE:
+                raise
+            return self._bind([(socket.AF_INET, ("0.0.0.0", port))], port)  # noqa: S104
+
+    def _bind(self, places: Sequence[_Place], port: int) -> int:
+        for family, address in places:
+            bound = socket.socket(family, socket.SOCK_STREAM)
+            self._sockets.append(bound)
+            bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            if family == socket.AF_INET6:
+                bound.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, places != _EVERYWHERE)
+            try:
+                bound.bind((address[0], port, *address[2:]))
+                bound.listen(_BACKLOG)
+            except OSError:
+                self.close()
+                raise
+            port = bound.getsockname()[1]
+        return port
+
+    def take(self) -> list[socket.socket]:
+        taken, self._sockets = self._sockets, []
+        return taken
+
+    def close(self) -> None:
+        for bound in self.take():
             bound.close()
-        self._sockets.clear()
 
 
 async def _wait(futures: Sequence[asyncio.Future[None]], within_s: float) -> None:

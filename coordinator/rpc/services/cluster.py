@@ -23,7 +23,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.views import workload_status
 from cloudless.coordinator.engine.interface import EngineStatus, MemberStatus
 from cloudless.coordinator.fsm.snapshot import state_hash
-from cloudless.coordinator.rpc.access import CLUSTER_ADMIN, Rule
+from cloudless.coordinator.rpc.access import CERTIFIED_ADMIN, CLUSTER_ADMIN, Rule
 from cloudless.coordinator.rpc.backend import Backend, derived_id, refuse_violations, required
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import LOCAL, WRITE, Method, Servicer
@@ -296,10 +296,10 @@ SERVICER: Final = Servicer(
         Method("GetStatus", Rule(frozenset({USER, COORDINATOR})), LOCAL, "GET /v1/status"),
         # Returns only addresses: agents and users discover the other coordinators with it.
         Method("ListCoordinators", Rule(frozenset({NODE, USER})), LOCAL, "GET /v1/coordinators"),
-        Method("AddCoordinator", CLUSTER_ADMIN, WRITE, "POST /v1/coordinators"),
+        Method("AddCoordinator", CERTIFIED_ADMIN, WRITE, "POST /v1/coordinators"),
         Method("RemoveCoordinator", CLUSTER_ADMIN, WRITE, "DELETE /v1/coordinators/{id}"),
         Method("PromoteCoordinator", CLUSTER_ADMIN, WRITE, "POST /v1/coordinators/{id}:promote"),
         Method("TransferLeadership", CLUSTER_ADMIN, WRITE, "POST /v1/coordinators:transfer-leadership"),
-        Method("Backup", CLUSTER_ADMIN, WRITE, "GET /v1/backup", http_content_type="application/octet-stream"),
+        Method("Backup", CERTIFIED_ADMIN, WRITE, "GET /v1/backup", http_content_type="application/octet-stream"),
     ),
 )

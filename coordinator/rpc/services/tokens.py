@@ -11,7 +11,7 @@ from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.core.commands import CreateToken, RevokeToken
 from cloudless.coordinator.rpc import listing
-from cloudless.coordinator.rpc.access import CLUSTER_ADMIN
+from cloudless.coordinator.rpc.access import CERTIFIED_ADMIN, CLUSTER_ADMIN
 from cloudless.coordinator.rpc.backend import Backend, derived_id, refuse_violations, required
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import TOKENS
@@ -78,7 +78,7 @@ SERVICER: Final = Servicer(
     control_pb2.DESCRIPTOR.services_by_name["TokenService"],
     Tokens,
     (
-        Method("CreateToken", CLUSTER_ADMIN, WRITE, "POST /v1/tokens"),
+        Method("CreateToken", CERTIFIED_ADMIN, WRITE, "POST /v1/tokens"),
         Method("ListTokens", CLUSTER_ADMIN, READ, "GET /v1/tokens"),
         Method("RevokeToken", CLUSTER_ADMIN, WRITE, "DELETE /v1/tokens/{id}"),
     ),

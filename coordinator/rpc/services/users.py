@@ -12,7 +12,7 @@ from prometheus_client import Counter
 from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.core.commands import PutUser, RevokeUser
-from cloudless.coordinator.rpc.access import ANY_USER, CLUSTER_ADMIN
+from cloudless.coordinator.rpc.access import ANY_USER, CERTIFIED_ADMIN, CERTIFIED_USER, CLUSTER_ADMIN
 from cloudless.coordinator.rpc.backend import Backend, refuse_violations, required
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import LOCAL, READ, WRITE, Method, Servicer
@@ -95,10 +95,10 @@ SERVICER: Final = Servicer(
     control_pb2.DESCRIPTOR.services_by_name["UserService"],
     Users,
     (
-        Method("PutUser", CLUSTER_ADMIN, WRITE, "PUT /v1/users/{name}"),
+        Method("PutUser", CERTIFIED_ADMIN, WRITE, "PUT /v1/users/{name}"),
         Method("ListUsers", CLUSTER_ADMIN, READ, "GET /v1/users"),
         Method("RevokeUser", CLUSTER_ADMIN, WRITE, "DELETE /v1/users/{name}"),
         Method("WhoAmI", ANY_USER, READ, "GET /v1/whoami"),
-        Method("RenewUserCertificate", ANY_USER, LOCAL, "POST /v1/whoami:renew"),
+        Method("RenewUserCertificate", CERTIFIED_USER, LOCAL, "POST /v1/whoami:renew"),
     ),
 )

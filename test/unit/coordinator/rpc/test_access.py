@@ -262,6 +262,9 @@ class Context:
     def __init__(self, text: str) -> None:
         self.pem = text.encode()
 
+    def invocation_metadata(self) -> tuple[()]:
+        return ()
+
     def auth_context(self) -> dict[str, list[bytes]]:
         return {"x509_pem_cert": [self.pem]}
 

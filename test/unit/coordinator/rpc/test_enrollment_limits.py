@@ -9,7 +9,8 @@ from typing import Any
 import pytest
 
 from cloudless.coordinator.rpc.call import Call, Signature
-from cloudless.coordinator.rpc.enrollment_limits import Fairness, source_of
+from cloudless.coordinator.rpc.enrollment_limits import Fairness
+from cloudless.coordinator.rpc.sources import source_of
 from cloudless.errors import Unavailable
 
 

@@ -1,0 +1,67 @@
+"""Rate-limits failed authentications by source address.
+
+A credential is verified before the limit is consulted, so a valid one always passes, whatever else comes from its
+address. Tokens are too long to guess; the limit bounds the work that failures cause, such as read barriers.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Awaitable
+from typing import Any, Final
+
+import structlog
+
+from cloudless.clock import Clock
+from cloudless.coordinator.rpc.call import Call, Signature
+from cloudless.coordinator.rpc.pipeline import Proceed
+from cloudless.coordinator.rpc.sources import source_of
+from cloudless.errors import ResourceExhausted, Unauthenticated
+
+TOO_MANY_FAILURES: Final = "TooManyFailures"
+BURST: Final = 100
+INTERVAL_MS: Final = 1000  # between failures, once the burst is used up
+SOURCES_MAX: Final = 10_000
+
+log = structlog.get_logger(__name__)
+
+
+class FailureLimit:
+    """A leaky bucket for each source. As an interceptor, it counts the calls that end with Unauthenticated, except
+    those that present only a certificate: TLS has verified that, and agents act on the reason of a refusal."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._empty_at_ms: OrderedDict[str, int] = OrderedDict()  # the source that failed last is at the end
+
+    def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
+        async def counted(call: Call, request: Any) -> Any:
+            try:
+                return await proceed(call, request)
+            except Unauthenticated:
+                self.failed(call.context.peer())
+                raise
+
+        def limit(call: Call, request: Any) -> Awaitable[Any]:
+            if "authorization" in call.metadata or not call.context.auth_context().get("x509_pem_cert"):
+                return counted(call, request)
+            return proceed(call, request)
+
+        return limit
+
+    def failed(self, peer: str) -> None:
+        source, now_ms = source_of(peer), self._clock.monotonic_ms()
+        empty_at_ms = max(self._empty_at_ms.pop(source, now_ms), now_ms) + INTERVAL_MS
+        self._empty_at_ms[source] = min(empty_at_ms, now_ms + BURST * INTERVAL_MS)
+        if len(self._empty_at_ms) > SOURCES_MAX:
+            self._empty_at_ms.popitem(last=False)
+
+    def check(self, peer: str) -> None:
+        """Raises ResourceExhausted (TooManyFailures) if the peer's address has used up its failures."""
+        source, now_ms = source_of(peer), self._clock.monotonic_ms()
+        if self._empty_at_ms.get(source, now_ms) - now_ms > (BURST - 1) * INTERVAL_MS:
+            raise ResourceExhausted(
+                f"authentication failed, and too many attempts from {source} have failed recently",
+                reason=TOO_MANY_FAILURES,
+                remedy="check the credential, and wait a few seconds; valid credentials are not limited",
+            )

@@ -1,0 +1,116 @@
+"""Bounds what a connection without a client certificate can cost, until one of its calls has a valid token."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Final, cast
+
+from cloudless.coordinator.rpc.sources import peer_name, source_of
+
+BYTES_MAX: Final = 64 * 1024  # then reading pauses
+PAUSED_S: Final = 5.0  # enough to verify the token in the headers that were read
+LIFETIME_S: Final = 30.0
+GOODBYE_S: Final = 10.0  # before the end, a protocol with a `leave` method tells its client to reconnect
+CONNECTIONS_MAX: Final = 512
+CONNECTIONS_PER_SOURCE_MAX: Final = 128
+
+
+class Probation:
+    """The unauthenticated connections of one server. At a limit the oldest connection is closed, not the new one, so
+    idle connections cannot keep a valid client out."""
+
+    def __init__(self) -> None:
+        self._waiting: dict[str, _Guard] = {}  # by peer, oldest first
+
+    def guard(self, protocol: Callable[[], asyncio.Protocol]) -> Callable[[], asyncio.Protocol]:
+        """Wraps the protocol factory of a TLS listener."""
+        return lambda: _Guard(self, protocol())
+
+    def admit(self, peer: str) -> None:
+        """Lifts the limits of this peer's connection."""
+        if (guard := self._waiting.pop(peer, None)) is not None:
+            guard.admit()
+
+    def enter(self, guard: _Guard) -> None:
+        same_source = [other for other in self._waiting.values() if other.source == guard.source]
+        if guard.peer in self._waiting:  # the same client port, connected to another listener
+            self._waiting[guard.peer].close()
+        elif len(same_source) >= CONNECTIONS_PER_SOURCE_MAX:
+            same_source[0].close()
+        elif len(self._waiting) >= CONNECTIONS_MAX:
+            next(iter(self._waiting.values())).close()
+        self._waiting[guard.peer] = guard
+
+    def forget(self, guard: _Guard) -> None:
+        if self._waiting.get(guard.peer) is guard:
+            del self._waiting[guard.peer]
+
+
+class _Guard(asyncio.Protocol):
+    def __init__(self, probation: Probation, inner: asyncio.Protocol) -> None:
+        self._probation = probation
+        self._inner = inner
+        self._transport: asyncio.Transport
+        self._left_bytes: int | None = None  # None: no limit
+        self._held = b""
+        self._timers: list[asyncio.TimerHandle] = []
+        self.peer = self.source = ""
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast(asyncio.Transport, transport)
+        tls = transport.get_extra_info("ssl_object")
+        if tls is not None and not tls.getpeercert(binary_form=True):
+            self.peer = peer_name(transport.get_extra_info("peername"))
+            self.source = source_of(self.peer)
+            self._left_bytes = BYTES_MAX
+            self._after(LIFETIME_S, self.close)
+            if leave := getattr(self._inner, "leave", None):
+                self._after(LIFETIME_S - GOODBYE_S, leave)
+            self._probation.enter(self)
+        self._inner.connection_made(transport)
+
+    def data_received(self, data: bytes) -> None:
+        if self._left_bytes is not None:
+            data, excess = data[: self._left_bytes], data[self._left_bytes :]
+            self._left_bytes -= len(data)
+            if excess:
+                if not self._held:
+                    self._after(PAUSED_S, self.close)
+                self._held += excess
+                self._transport.pause_reading()
+            if not data:
+                return
+        self._inner.data_received(data)
+
+    def admit(self) -> None:
+        self._cancel_timers()
+        held, self._held, self._left_bytes = self._held, b"", None
+        if held:
+            self._inner.data_received(held)
+            self._transport.resume_reading()
+
+    def close(self) -> None:
+        self._probation.forget(self)
+        self._transport.abort()
+
+    def eof_received(self) -> bool | None:
+        return self._inner.eof_received()
+
+    def pause_writing(self) -> None:
+        self._inner.pause_writing()
+
+    def resume_writing(self) -> None:
+        self._inner.resume_writing()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._cancel_timers()
+        self._probation.forget(self)
+        self._inner.connection_lost(exc)
+
+    def _after(self, delay_s: float, action: Callable[[], object]) -> None:
+        self._timers.append(asyncio.get_running_loop().call_later(delay_s, action))
+
+    def _cancel_timers(self) -> None:
+        while self._timers:
+            self._timers.pop().cancel()
