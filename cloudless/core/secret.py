@@ -34,6 +34,11 @@ class Secret:
     revision: int = 0
     created_at_ms: int = 0
     updated_at_ms: int = 0
+    # Sorted. The workloads, by name, and the access tokens that may read it. Empty: every workload, and no token.
+    audiences: tuple[str, ...] = ()
+    immutable: bool = False
+    expires_at_ms: int = 0  # 0: never
+    restored_version: int = 0  # the version whose values a rollback copied; 0: this version was written
 
 
 @quick_frozen
@@ -46,6 +51,49 @@ class SealedData:
 
 
 @quick_frozen
+class SecretVersion:
+    """An earlier version, with its own data key. Its metadata has only the name and the namespace."""
+
+    secret: Secret = Secret()
+    sealed: SealedData = SealedData()
+
+
+@quick_frozen
 class SecretRecord:
     secret: Secret = Secret()
     sealed: SealedData = SealedData()
+    history: tuple[SecretVersion, ...] = ()  # oldest first, without the current version
+
+
+@quick_frozen
+class AccessToken:
+    """The replicated record of an access token. The token itself is not stored."""
+
+    id: str = ""
+    audience: str = ""
+    expires_at_ms: int = 0
+    max_uses: int = 0  # 0: no limit
+    uses: int = 0  # counted only if there is a limit
+    revoked: bool = False
+    created_by: str = ""
+    created_at_ms: int = 0
+
+
+@quick_frozen
+class SecretTokens:
+    """The access tokens of the secret that `metadata` names."""
+
+    metadata: Metadata = Metadata()
+    tokens: tuple[AccessToken, ...] = ()  # by id; never empty in the state
+    first_expiry_ms: int = 0
+    revision: int = 0
+
+
+def kept_versions(record: SecretRecord) -> tuple[SecretRecord, ...]:
+    """Each version as a record without history, oldest first and the current one last."""
+    earlier = (SecretRecord(each.secret, each.sealed) for each in record.history)
+    return (*earlier, SecretRecord(record.secret, record.sealed))
+
+
+def is_expired(secret: Secret, *, now_ms: int) -> bool:
+    return 0 < secret.expires_at_ms <= now_ms

@@ -8,7 +8,8 @@ import dataclasses
 from collections.abc import Iterator
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.resources.secret.state import DeleteSecret, PutSecret, RewrappedKey, RotateMasterKey
+from cloudless.coordinator.resources.secret.rotation import RewrappedKey, RotateMasterKey
+from cloudless.coordinator.resources.secret.state import DeleteSecret, PutSecret
 from cloudless.core.secret import REGISTRY, SealedData, Secret, SecretEntry
 from cloudless.core.spec import (
     ConfigVolume,

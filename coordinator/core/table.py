@@ -37,6 +37,7 @@ class Table(Generic[R]):
     record: type[R]
     field: str  # the repeated field of `StateSnapshot` in log.proto
     since: int  # the snapshot schema that introduced the field
+    needs: Callable[[R], int] | None = None  # the snapshot schema of a record, if later schemas added fields
     epoch_field: str = ""  # the int64 field of `StateSnapshot`; empty: the table has no epoch
     # Gets all records and the epoch, and raises AssertionError if an invariant is broken. For `State.validate`.
     invariants: Callable[[Map[Key, R], int], None] | None = None
@@ -56,6 +57,12 @@ class TableContents(Generic[R]):
     table: Table[R]
     records: Map[Key, R]
     epoch: int
+
+    @property
+    def schema(self) -> int:
+        """The oldest snapshot schema that holds all records."""
+        since, needs = self.table.since, self.table.needs
+        return since if needs is None else max([since, *map(needs, self.records.values())])
 
     def validate(self) -> None:
         """Raises AssertionError if a record is stored under the wrong key or an invariant is broken."""

@@ -30,7 +30,10 @@ _NO_OP: Final = CommandType(NoOp, lambda t, command: t.accepted("unchanged"), si
 COMMANDS: Final[Mapping[type[Command], CommandType[Any]]] = {NoOp: _NO_OP} | {
     declared.cls: declared for module in (*_BUILT_IN, *_OF_KINDS) for declared in module.COMMANDS
 }
-TABLES: Final[tuple[Table[Any], ...]] = tuple(module.TABLE for module in _OF_KINDS)
+# `MORE_TABLES`: those of records that belong to a kind and are no resources themselves.
+TABLES: Final[tuple[Table[Any], ...]] = tuple(
+    table for module in _OF_KINDS for table in (module.TABLE, *getattr(module, "MORE_TABLES", ()))
+)
 
 
 def schema_of(command: Command) -> int:

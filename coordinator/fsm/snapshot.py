@@ -146,7 +146,7 @@ def _check_schema(schema: int) -> None:
 
 def _schema_of(state: State) -> int:
     """The oldest schema that holds all of the state: a version that would drop a part must refuse the whole."""
-    return max([_built_in_schema(state), *(contents.table.since for contents in state.tables.values())])
+    return max([_built_in_schema(state), *(contents.schema for contents in state.tables.values())])
 
 
 def _built_in_schema(state: State) -> int:

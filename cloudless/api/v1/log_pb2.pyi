@@ -17,7 +17,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class RaftEntry(_message.Message):
-    __slots__ = ("schema", "request_id", "issued_at_ms", "actor", "traceparent", "since_index", "no_op", "create_token", "revoke_token", "enroll_node", "renew_certificate", "update_node", "remove_node", "report_node", "put_workload", "scale_workload", "delete_workload", "apply_plan", "report_replicas", "put_user", "revoke_user", "restart_workload", "enroll_coordinator", "announce_coordinator", "remove_coordinator", "record_event", "control_rollout", "start_run", "put_policy", "delete_policy", "put_secret", "delete_secret", "rotate_master_key", "put_service", "delete_service", "report_network", "put_config_map", "delete_config_map", "put_volume", "delete_volume", "put_network_policy", "delete_network_policy", "put_disruption_budget", "delete_disruption_budget", "put_autoscaler", "delete_autoscaler", "report_volumes", "report_autoscaler")
+    __slots__ = ("schema", "request_id", "issued_at_ms", "actor", "traceparent", "since_index", "no_op", "create_token", "revoke_token", "enroll_node", "renew_certificate", "update_node", "remove_node", "report_node", "put_workload", "scale_workload", "delete_workload", "apply_plan", "report_replicas", "put_user", "revoke_user", "restart_workload", "enroll_coordinator", "announce_coordinator", "remove_coordinator", "record_event", "control_rollout", "start_run", "put_policy", "delete_policy", "put_secret", "delete_secret", "rotate_master_key", "put_service", "delete_service", "report_network", "put_config_map", "delete_config_map", "put_volume", "delete_volume", "put_network_policy", "delete_network_policy", "put_disruption_budget", "delete_disruption_budget", "put_autoscaler", "delete_autoscaler", "report_volumes", "report_autoscaler", "create_access_token", "use_access_token", "revoke_access_tokens")
     SCHEMA_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     ISSUED_AT_MS_FIELD_NUMBER: _ClassVar[int]
@@ -66,6 +66,9 @@ class RaftEntry(_message.Message):
     DELETE_AUTOSCALER_FIELD_NUMBER: _ClassVar[int]
     REPORT_VOLUMES_FIELD_NUMBER: _ClassVar[int]
     REPORT_AUTOSCALER_FIELD_NUMBER: _ClassVar[int]
+    CREATE_ACCESS_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    USE_ACCESS_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    REVOKE_ACCESS_TOKENS_FIELD_NUMBER: _ClassVar[int]
     schema: int
     request_id: str
     issued_at_ms: int
@@ -114,7 +117,10 @@ class RaftEntry(_message.Message):
     delete_autoscaler: _autoscaler_pb2.DeleteAutoscaler
     report_volumes: _volume_pb2.ReportVolumes
     report_autoscaler: _autoscaler_pb2.ReportAutoscaler
-    def __init__(self, schema: _Optional[int] = ..., request_id: _Optional[str] = ..., issued_at_ms: _Optional[int] = ..., actor: _Optional[str] = ..., traceparent: _Optional[str] = ..., since_index: _Optional[int] = ..., no_op: _Optional[_Union[NoOp, _Mapping]] = ..., create_token: _Optional[_Union[CreateToken, _Mapping]] = ..., revoke_token: _Optional[_Union[RevokeToken, _Mapping]] = ..., enroll_node: _Optional[_Union[EnrollNode, _Mapping]] = ..., renew_certificate: _Optional[_Union[RenewCertificate, _Mapping]] = ..., update_node: _Optional[_Union[UpdateNode, _Mapping]] = ..., remove_node: _Optional[_Union[RemoveNode, _Mapping]] = ..., report_node: _Optional[_Union[ReportNode, _Mapping]] = ..., put_workload: _Optional[_Union[PutWorkload, _Mapping]] = ..., scale_workload: _Optional[_Union[ScaleWorkload, _Mapping]] = ..., delete_workload: _Optional[_Union[DeleteWorkload, _Mapping]] = ..., apply_plan: _Optional[_Union[ApplyPlan, _Mapping]] = ..., report_replicas: _Optional[_Union[ReportReplicas, _Mapping]] = ..., put_user: _Optional[_Union[PutUser, _Mapping]] = ..., revoke_user: _Optional[_Union[RevokeUser, _Mapping]] = ..., restart_workload: _Optional[_Union[RestartWorkload, _Mapping]] = ..., enroll_coordinator: _Optional[_Union[EnrollCoordinator, _Mapping]] = ..., announce_coordinator: _Optional[_Union[AnnounceCoordinator, _Mapping]] = ..., remove_coordinator: _Optional[_Union[RemoveCoordinator, _Mapping]] = ..., record_event: _Optional[_Union[RecordEvent, _Mapping]] = ..., control_rollout: _Optional[_Union[ControlRollout, _Mapping]] = ..., start_run: _Optional[_Union[StartRun, _Mapping]] = ..., put_policy: _Optional[_Union[PutPolicy, _Mapping]] = ..., delete_policy: _Optional[_Union[DeletePolicy, _Mapping]] = ..., put_secret: _Optional[_Union[PutSecret, _Mapping]] = ..., delete_secret: _Optional[_Union[DeleteSecret, _Mapping]] = ..., rotate_master_key: _Optional[_Union[RotateMasterKey, _Mapping]] = ..., put_service: _Optional[_Union[PutService, _Mapping]] = ..., delete_service: _Optional[_Union[DeleteService, _Mapping]] = ..., report_network: _Optional[_Union[ReportNetwork, _Mapping]] = ..., put_config_map: _Optional[_Union[_configmap_pb2.PutConfigMap, _Mapping]] = ..., delete_config_map: _Optional[_Union[_configmap_pb2.DeleteConfigMap, _Mapping]] = ..., put_volume: _Optional[_Union[_volume_pb2.PutVolume, _Mapping]] = ..., delete_volume: _Optional[_Union[_volume_pb2.DeleteVolume, _Mapping]] = ..., put_network_policy: _Optional[_Union[_networkpolicy_pb2.PutNetworkPolicy, _Mapping]] = ..., delete_network_policy: _Optional[_Union[_networkpolicy_pb2.DeleteNetworkPolicy, _Mapping]] = ..., put_disruption_budget: _Optional[_Union[_disruptionbudget_pb2.PutDisruptionBudget, _Mapping]] = ..., delete_disruption_budget: _Optional[_Union[_disruptionbudget_pb2.DeleteDisruptionBudget, _Mapping]] = ..., put_autoscaler: _Optional[_Union[_autoscaler_pb2.PutAutoscaler, _Mapping]] = ..., delete_autoscaler: _Optional[_Union[_autoscaler_pb2.DeleteAutoscaler, _Mapping]] = ..., report_volumes: _Optional[_Union[_volume_pb2.ReportVolumes, _Mapping]] = ..., report_autoscaler: _Optional[_Union[_autoscaler_pb2.ReportAutoscaler, _Mapping]] = ...) -> None: ...
+    create_access_token: CreateAccessToken
+    use_access_token: UseAccessToken
+    revoke_access_tokens: RevokeAccessTokens
+    def __init__(self, schema: _Optional[int] = ..., request_id: _Optional[str] = ..., issued_at_ms: _Optional[int] = ..., actor: _Optional[str] = ..., traceparent: _Optional[str] = ..., since_index: _Optional[int] = ..., no_op: _Optional[_Union[NoOp, _Mapping]] = ..., create_token: _Optional[_Union[CreateToken, _Mapping]] = ..., revoke_token: _Optional[_Union[RevokeToken, _Mapping]] = ..., enroll_node: _Optional[_Union[EnrollNode, _Mapping]] = ..., renew_certificate: _Optional[_Union[RenewCertificate, _Mapping]] = ..., update_node: _Optional[_Union[UpdateNode, _Mapping]] = ..., remove_node: _Optional[_Union[RemoveNode, _Mapping]] = ..., report_node: _Optional[_Union[ReportNode, _Mapping]] = ..., put_workload: _Optional[_Union[PutWorkload, _Mapping]] = ..., scale_workload: _Optional[_Union[ScaleWorkload, _Mapping]] = ..., delete_workload: _Optional[_Union[DeleteWorkload, _Mapping]] = ..., apply_plan: _Optional[_Union[ApplyPlan, _Mapping]] = ..., report_replicas: _Optional[_Union[ReportReplicas, _Mapping]] = ..., put_user: _Optional[_Union[PutUser, _Mapping]] = ..., revoke_user: _Optional[_Union[RevokeUser, _Mapping]] = ..., restart_workload: _Optional[_Union[RestartWorkload, _Mapping]] = ..., enroll_coordinator: _Optional[_Union[EnrollCoordinator, _Mapping]] = ..., announce_coordinator: _Optional[_Union[AnnounceCoordinator, _Mapping]] = ..., remove_coordinator: _Optional[_Union[RemoveCoordinator, _Mapping]] = ..., record_event: _Optional[_Union[RecordEvent, _Mapping]] = ..., control_rollout: _Optional[_Union[ControlRollout, _Mapping]] = ..., start_run: _Optional[_Union[StartRun, _Mapping]] = ..., put_policy: _Optional[_Union[PutPolicy, _Mapping]] = ..., delete_policy: _Optional[_Union[DeletePolicy, _Mapping]] = ..., put_secret: _Optional[_Union[PutSecret, _Mapping]] = ..., delete_secret: _Optional[_Union[DeleteSecret, _Mapping]] = ..., rotate_master_key: _Optional[_Union[RotateMasterKey, _Mapping]] = ..., put_service: _Optional[_Union[PutService, _Mapping]] = ..., delete_service: _Optional[_Union[DeleteService, _Mapping]] = ..., report_network: _Optional[_Union[ReportNetwork, _Mapping]] = ..., put_config_map: _Optional[_Union[_configmap_pb2.PutConfigMap, _Mapping]] = ..., delete_config_map: _Optional[_Union[_configmap_pb2.DeleteConfigMap, _Mapping]] = ..., put_volume: _Optional[_Union[_volume_pb2.PutVolume, _Mapping]] = ..., delete_volume: _Optional[_Union[_volume_pb2.DeleteVolume, _Mapping]] = ..., put_network_policy: _Optional[_Union[_networkpolicy_pb2.PutNetworkPolicy, _Mapping]] = ..., delete_network_policy: _Optional[_Union[_networkpolicy_pb2.DeleteNetworkPolicy, _Mapping]] = ..., put_disruption_budget: _Optional[_Union[_disruptionbudget_pb2.PutDisruptionBudget, _Mapping]] = ..., delete_disruption_budget: _Optional[_Union[_disruptionbudget_pb2.DeleteDisruptionBudget, _Mapping]] = ..., put_autoscaler: _Optional[_Union[_autoscaler_pb2.PutAutoscaler, _Mapping]] = ..., delete_autoscaler: _Optional[_Union[_autoscaler_pb2.DeleteAutoscaler, _Mapping]] = ..., report_volumes: _Optional[_Union[_volume_pb2.ReportVolumes, _Mapping]] = ..., report_autoscaler: _Optional[_Union[_autoscaler_pb2.ReportAutoscaler, _Mapping]] = ..., create_access_token: _Optional[_Union[CreateAccessToken, _Mapping]] = ..., use_access_token: _Optional[_Union[UseAccessToken, _Mapping]] = ..., revoke_access_tokens: _Optional[_Union[RevokeAccessTokens, _Mapping]] = ...) -> None: ...
 
 class NoOp(_message.Message):
     __slots__ = ()
@@ -382,12 +388,58 @@ class SealedData(_message.Message):
     def __init__(self, data: _Optional[bytes] = ..., data_key: _Optional[bytes] = ..., master_key: _Optional[int] = ...) -> None: ...
 
 class PutSecret(_message.Message):
-    __slots__ = ("secret", "sealed")
+    __slots__ = ("secret", "sealed", "history_max", "based_on")
     SECRET_FIELD_NUMBER: _ClassVar[int]
     SEALED_FIELD_NUMBER: _ClassVar[int]
+    HISTORY_MAX_FIELD_NUMBER: _ClassVar[int]
+    BASED_ON_FIELD_NUMBER: _ClassVar[int]
     secret: _secret_pb2.Secret
     sealed: SealedData
-    def __init__(self, secret: _Optional[_Union[_secret_pb2.Secret, _Mapping]] = ..., sealed: _Optional[_Union[SealedData, _Mapping]] = ...) -> None: ...
+    history_max: int
+    based_on: int
+    def __init__(self, secret: _Optional[_Union[_secret_pb2.Secret, _Mapping]] = ..., sealed: _Optional[_Union[SealedData, _Mapping]] = ..., history_max: _Optional[int] = ..., based_on: _Optional[int] = ...) -> None: ...
+
+class CreateAccessToken(_message.Message):
+    __slots__ = ("namespace", "secret", "token")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    SECRET_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    secret: str
+    token: _secret_pb2.AccessToken
+    def __init__(self, namespace: _Optional[str] = ..., secret: _Optional[str] = ..., token: _Optional[_Union[_secret_pb2.AccessToken, _Mapping]] = ...) -> None: ...
+
+class UseAccessToken(_message.Message):
+    __slots__ = ("namespace", "secret", "token_id")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    SECRET_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_ID_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    secret: str
+    token_id: str
+    def __init__(self, namespace: _Optional[str] = ..., secret: _Optional[str] = ..., token_id: _Optional[str] = ...) -> None: ...
+
+class RevokeAccessTokens(_message.Message):
+    __slots__ = ("namespace", "secret", "token_id")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    SECRET_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_ID_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    secret: str
+    token_id: str
+    def __init__(self, namespace: _Optional[str] = ..., secret: _Optional[str] = ..., token_id: _Optional[str] = ...) -> None: ...
+
+class SecretTokens(_message.Message):
+    __slots__ = ("metadata", "tokens", "first_expiry_ms", "revision")
+    METADATA_FIELD_NUMBER: _ClassVar[int]
+    TOKENS_FIELD_NUMBER: _ClassVar[int]
+    FIRST_EXPIRY_MS_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    metadata: _spec_pb2.Metadata
+    tokens: _containers.RepeatedCompositeFieldContainer[_secret_pb2.AccessToken]
+    first_expiry_ms: int
+    revision: int
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., tokens: _Optional[_Iterable[_Union[_secret_pb2.AccessToken, _Mapping]]] = ..., first_expiry_ms: _Optional[int] = ..., revision: _Optional[int] = ...) -> None: ...
 
 class DeleteSecret(_message.Message):
     __slots__ = ("namespace", "name")
@@ -417,13 +469,23 @@ class RotateMasterKey(_message.Message):
     data_keys: _containers.RepeatedCompositeFieldContainer[RewrappedKey]
     def __init__(self, master_key: _Optional[int] = ..., data_keys: _Optional[_Iterable[_Union[RewrappedKey, _Mapping]]] = ...) -> None: ...
 
-class SecretRecord(_message.Message):
+class SecretVersion(_message.Message):
     __slots__ = ("secret", "sealed")
     SECRET_FIELD_NUMBER: _ClassVar[int]
     SEALED_FIELD_NUMBER: _ClassVar[int]
     secret: _secret_pb2.Secret
     sealed: SealedData
     def __init__(self, secret: _Optional[_Union[_secret_pb2.Secret, _Mapping]] = ..., sealed: _Optional[_Union[SealedData, _Mapping]] = ...) -> None: ...
+
+class SecretRecord(_message.Message):
+    __slots__ = ("secret", "sealed", "history")
+    SECRET_FIELD_NUMBER: _ClassVar[int]
+    SEALED_FIELD_NUMBER: _ClassVar[int]
+    HISTORY_FIELD_NUMBER: _ClassVar[int]
+    secret: _secret_pb2.Secret
+    sealed: SealedData
+    history: _containers.RepeatedCompositeFieldContainer[SecretVersion]
+    def __init__(self, secret: _Optional[_Union[_secret_pb2.Secret, _Mapping]] = ..., sealed: _Optional[_Union[SealedData, _Mapping]] = ..., history: _Optional[_Iterable[_Union[SecretVersion, _Mapping]]] = ...) -> None: ...
 
 class PutService(_message.Message):
     __slots__ = ("metadata", "spec", "expected_revision", "network")
@@ -595,7 +657,7 @@ class WorkloadRecord(_message.Message):
     def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., generation: _Optional[int] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., deleting: bool = ..., history: _Optional[_Iterable[_Union[_types_pb2.WorkloadRevision, _Mapping]]] = ..., rollout: _Optional[_Union[_types_pb2.RolloutProgress, _Mapping]] = ..., runs: _Optional[_Iterable[_Union[_types_pb2.JobRun, _Mapping]]] = ..., scheduled_until_ms: _Optional[int] = ..., last_run: _Optional[int] = ...) -> None: ...
 
 class StateSnapshot(_message.Message):
-    __slots__ = ("schema", "index", "term", "trust_domain", "nodes", "workloads", "replicas", "tokens", "users", "events", "results", "coordinators", "policies", "policies_revision", "secrets", "master_key", "services", "configmaps", "volumes", "networkpolicies", "disruptionbudgets", "autoscalers")
+    __slots__ = ("schema", "index", "term", "trust_domain", "nodes", "workloads", "replicas", "tokens", "users", "events", "results", "coordinators", "policies", "policies_revision", "secrets", "master_key", "services", "configmaps", "volumes", "networkpolicies", "disruptionbudgets", "autoscalers", "secret_tokens")
     SCHEMA_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
@@ -618,6 +680,7 @@ class StateSnapshot(_message.Message):
     NETWORKPOLICIES_FIELD_NUMBER: _ClassVar[int]
     DISRUPTIONBUDGETS_FIELD_NUMBER: _ClassVar[int]
     AUTOSCALERS_FIELD_NUMBER: _ClassVar[int]
+    SECRET_TOKENS_FIELD_NUMBER: _ClassVar[int]
     schema: int
     index: int
     term: int
@@ -640,4 +703,5 @@ class StateSnapshot(_message.Message):
     networkpolicies: _containers.RepeatedCompositeFieldContainer[_networkpolicy_pb2.NetworkPolicy]
     disruptionbudgets: _containers.RepeatedCompositeFieldContainer[_disruptionbudget_pb2.DisruptionBudget]
     autoscalers: _containers.RepeatedCompositeFieldContainer[_autoscaler_pb2.Autoscaler]
-    def __init__(self, schema: _Optional[int] = ..., index: _Optional[int] = ..., term: _Optional[int] = ..., trust_domain: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[_types_pb2.Node, _Mapping]]] = ..., workloads: _Optional[_Iterable[_Union[WorkloadRecord, _Mapping]]] = ..., replicas: _Optional[_Iterable[_Union[_types_pb2.Replica, _Mapping]]] = ..., tokens: _Optional[_Iterable[_Union[_types_pb2.JoinToken, _Mapping]]] = ..., users: _Optional[_Iterable[_Union[_types_pb2.User, _Mapping]]] = ..., events: _Optional[_Iterable[_Union[_types_pb2.Event, _Mapping]]] = ..., results: _Optional[_Iterable[_Union[RememberedResult, _Mapping]]] = ..., coordinators: _Optional[_Iterable[_Union[_types_pb2.Coordinator, _Mapping]]] = ..., policies: _Optional[_Iterable[_Union[_policy_pb2.Policy, _Mapping]]] = ..., policies_revision: _Optional[int] = ..., secrets: _Optional[_Iterable[_Union[SecretRecord, _Mapping]]] = ..., master_key: _Optional[int] = ..., services: _Optional[_Iterable[_Union[_service_pb2.Service, _Mapping]]] = ..., configmaps: _Optional[_Iterable[_Union[_configmap_pb2.ConfigMap, _Mapping]]] = ..., volumes: _Optional[_Iterable[_Union[_volume_pb2.PersistentVolume, _Mapping]]] = ..., networkpolicies: _Optional[_Iterable[_Union[_networkpolicy_pb2.NetworkPolicy, _Mapping]]] = ..., disruptionbudgets: _Optional[_Iterable[_Union[_disruptionbudget_pb2.DisruptionBudget, _Mapping]]] = ..., autoscalers: _Optional[_Iterable[_Union[_autoscaler_pb2.Autoscaler, _Mapping]]] = ...) -> None: ...
+    secret_tokens: _containers.RepeatedCompositeFieldContainer[SecretTokens]
+    def __init__(self, schema: _Optional[int] = ..., index: _Optional[int] = ..., term: _Optional[int] = ..., trust_domain: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[_types_pb2.Node, _Mapping]]] = ..., workloads: _Optional[_Iterable[_Union[WorkloadRecord, _Mapping]]] = ..., replicas: _Optional[_Iterable[_Union[_types_pb2.Replica, _Mapping]]] = ..., tokens: _Optional[_Iterable[_Union[_types_pb2.JoinToken, _Mapping]]] = ..., users: _Optional[_Iterable[_Union[_types_pb2.User, _Mapping]]] = ..., events: _Optional[_Iterable[_Union[_types_pb2.Event, _Mapping]]] = ..., results: _Optional[_Iterable[_Union[RememberedResult, _Mapping]]] = ..., coordinators: _Optional[_Iterable[_Union[_types_pb2.Coordinator, _Mapping]]] = ..., policies: _Optional[_Iterable[_Union[_policy_pb2.Policy, _Mapping]]] = ..., policies_revision: _Optional[int] = ..., secrets: _Optional[_Iterable[_Union[SecretRecord, _Mapping]]] = ..., master_key: _Optional[int] = ..., services: _Optional[_Iterable[_Union[_service_pb2.Service, _Mapping]]] = ..., configmaps: _Optional[_Iterable[_Union[_configmap_pb2.ConfigMap, _Mapping]]] = ..., volumes: _Optional[_Iterable[_Union[_volume_pb2.PersistentVolume, _Mapping]]] = ..., networkpolicies: _Optional[_Iterable[_Union[_networkpolicy_pb2.NetworkPolicy, _Mapping]]] = ..., disruptionbudgets: _Optional[_Iterable[_Union[_disruptionbudget_pb2.DisruptionBudget, _Mapping]]] = ..., autoscalers: _Optional[_Iterable[_Union[_autoscaler_pb2.Autoscaler, _Mapping]]] = ..., secret_tokens: _Optional[_Iterable[_Union[SecretTokens, _Mapping]]] = ...) -> None: ...

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from cloudless.api.v1 import spec_pb2 as cloudless_dot_api_dot_v1_dot_spec__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x63loudless/api/v1/secret.proto\x12\x10\x63loudless.api.v1\x1a\x1b\x63loudless/api/v1/spec.proto\".\n\x0bSecretEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x12\n\nsize_bytes\x18\x02 \x01(\x03\"\xc5\x01\n\x06Secret\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x0c\n\x04type\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\x03\x12.\n\x07\x65ntries\x18\x04 \x03(\x0b\x32\x1d.cloudless.api.v1.SecretEntry\x12\x10\n\x08revision\x18\x05 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x06 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x07 \x01(\x03\"\xc8\x01\n\x10PutSecretRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x0c\n\x04type\x18\x02 \x01(\t\x12:\n\x04\x64\x61ta\x18\x03 \x03(\x0b\x32,.cloudless.api.v1.PutSecretRequest.DataEntry\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x1a+\n\tDataEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\"N\n\x11PutSecretResponse\x12(\n\x06secret\x18\x01 \x01(\x0b\x32\x18.cloudless.api.v1.Secret\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\"3\n\x10GetSecretRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"=\n\x11GetSecretResponse\x12(\n\x06secret\x18\x01 \x01(\x0b\x32\x18.cloudless.api.v1.Secret\"~\n\x12ListSecretsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x16\n\x0e\x61ll_namespaces\x18\x02 \x01(\x08\x12\x16\n\x0elabel_selector\x18\x03 \x01(\t\x12\x11\n\tpage_size\x18\x04 \x01(\x05\x12\x12\n\npage_token\x18\x05 \x01(\t\"k\n\x13ListSecretsResponse\x12)\n\x07secrets\x18\x01 \x03(\x0b\x32\x18.cloudless.api.v1.Secret\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\"6\n\x13\x44\x65leteSecretRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x16\n\x14\x44\x65leteSecretResponse\"\x18\n\x16RotateMasterKeyRequest\">\n\x17RotateMasterKeyResponse\x12\x12\n\nmaster_key\x18\x01 \x01(\x03\x12\x0f\n\x07secrets\x18\x02 \x01(\x05\"x\n\nSecretData\x12:\n\x07\x65ntries\x18\x01 \x03(\x0b\x32).cloudless.api.v1.SecretData.EntriesEntry\x1a.\n\x0c\x45ntriesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\x32\xde\x03\n\rSecretService\x12T\n\tPutSecret\x12\".cloudless.api.v1.PutSecretRequest\x1a#.cloudless.api.v1.PutSecretResponse\x12T\n\tGetSecret\x12\".cloudless.api.v1.GetSecretRequest\x1a#.cloudless.api.v1.GetSecretResponse\x12Z\n\x0bListSecrets\x12$.cloudless.api.v1.ListSecretsRequest\x1a%.cloudless.api.v1.ListSecretsResponse\x12]\n\x0c\x44\x65leteSecret\x12%.cloudless.api.v1.DeleteSecretRequest\x1a&.cloudless.api.v1.DeleteSecretResponse\x12\x66\n\x0fRotateMasterKey\x12(.cloudless.api.v1.RotateMasterKeyRequest\x1a).cloudless.api.v1.RotateMasterKeyResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x63loudless/api/v1/secret.proto\x12\x10\x63loudless.api.v1\x1a\x1b\x63loudless/api/v1/spec.proto\".\n\x0bSecretEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x12\n\nsize_bytes\x18\x02 \x01(\x03\"\x9c\x02\n\x06Secret\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x0c\n\x04type\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\x03\x12.\n\x07\x65ntries\x18\x04 \x03(\x0b\x32\x1d.cloudless.api.v1.SecretEntry\x12\x10\n\x08revision\x18\x05 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x06 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x07 \x01(\x03\x12\x11\n\taudiences\x18\x08 \x03(\t\x12\x11\n\timmutable\x18\t \x01(\x08\x12\x15\n\rexpires_at_ms\x18\n \x01(\x03\x12\x18\n\x10restored_version\x18\x0b \x01(\x03\"\x9e\x01\n\x0b\x41\x63\x63\x65ssToken\x12\n\n\x02id\x18\x01 \x01(\t\x12\x10\n\x08\x61udience\x18\x02 \x01(\t\x12\x15\n\rexpires_at_ms\x18\x03 \x01(\x03\x12\x10\n\x08max_uses\x18\x04 \x01(\x05\x12\x0c\n\x04uses\x18\x05 \x01(\x05\x12\x0f\n\x07revoked\x18\x06 \x01(\x08\x12\x12\n\ncreated_by\x18\x07 \x01(\t\x12\x15\n\rcreated_at_ms\x18\x08 \x01(\x03\"\xc8\x01\n\x10PutSecretRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x0c\n\x04type\x18\x02 \x01(\t\x12:\n\x04\x64\x61ta\x18\x03 \x03(\x0b\x32,.cloudless.api.v1.PutSecretRequest.DataEntry\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x1a+\n\tDataEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\"N\n\x11PutSecretResponse\x12(\n\x06secret\x18\x01 \x01(\x0b\x32\x18.cloudless.api.v1.Secret\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\"3\n\x10GetSecretRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"=\n\x11GetSecretResponse\x12(\n\x06secret\x18\x01 \x01(\x0b\x32\x18.cloudless.api.v1.Secret\"~\n\x12ListSecretsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x16\n\x0e\x61ll_namespaces\x18\x02 \x01(\x08\x12\x16\n\x0elabel_selector\x18\x03 \x01(\t\x12\x11\n\tpage_size\x18\x04 \x01(\x05\x12\x12\n\npage_token\x18\x05 \x01(\t\"k\n\x13ListSecretsResponse\x12)\n\x07secrets\x18\x01 \x03(\x0b\x32\x18.cloudless.api.v1.Secret\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\"6\n\x13\x44\x65leteSecretRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x16\n\x14\x44\x65leteSecretResponse\"\x18\n\x16RotateMasterKeyRequest\">\n\x17RotateMasterKeyResponse\x12\x12\n\nmaster_key\x18\x01 \x01(\x03\x12\x0f\n\x07secrets\x18\x02 \x01(\x05\"x\n\nSecretData\x12:\n\x07\x65ntries\x18\x01 \x03(\x0b\x32).cloudless.api.v1.SecretData.EntriesEntry\x1a.\n\x0c\x45ntriesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\x32\xde\x03\n\rSecretService\x12T\n\tPutSecret\x12\".cloudless.api.v1.PutSecretRequest\x1a#.cloudless.api.v1.PutSecretResponse\x12T\n\tGetSecret\x12\".cloudless.api.v1.GetSecretRequest\x1a#.cloudless.api.v1.GetSecretResponse\x12Z\n\x0bListSecrets\x12$.cloudless.api.v1.ListSecretsRequest\x1a%.cloudless.api.v1.ListSecretsResponse\x12]\n\x0c\x44\x65leteSecret\x12%.cloudless.api.v1.DeleteSecretRequest\x1a&.cloudless.api.v1.DeleteSecretResponse\x12\x66\n\x0fRotateMasterKey\x12(.cloudless.api.v1.RotateMasterKeyRequest\x1a).cloudless.api.v1.RotateMasterKeyResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -39,33 +39,35 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_SECRETENTRY']._serialized_start=80
   _globals['_SECRETENTRY']._serialized_end=126
   _globals['_SECRET']._serialized_start=129
-  _globals['_SECRET']._serialized_end=326
-  _globals['_PUTSECRETREQUEST']._serialized_start=329
-  _globals['_PUTSECRETREQUEST']._serialized_end=529
-  _globals['_PUTSECRETREQUEST_DATAENTRY']._serialized_start=486
-  _globals['_PUTSECRETREQUEST_DATAENTRY']._serialized_end=529
-  _globals['_PUTSECRETRESPONSE']._serialized_start=531
-  _globals['_PUTSECRETRESPONSE']._serialized_end=609
-  _globals['_GETSECRETREQUEST']._serialized_start=611
-  _globals['_GETSECRETREQUEST']._serialized_end=662
-  _globals['_GETSECRETRESPONSE']._serialized_start=664
-  _globals['_GETSECRETRESPONSE']._serialized_end=725
-  _globals['_LISTSECRETSREQUEST']._serialized_start=727
-  _globals['_LISTSECRETSREQUEST']._serialized_end=853
-  _globals['_LISTSECRETSRESPONSE']._serialized_start=855
-  _globals['_LISTSECRETSRESPONSE']._serialized_end=962
-  _globals['_DELETESECRETREQUEST']._serialized_start=964
-  _globals['_DELETESECRETREQUEST']._serialized_end=1018
-  _globals['_DELETESECRETRESPONSE']._serialized_start=1020
-  _globals['_DELETESECRETRESPONSE']._serialized_end=1042
-  _globals['_ROTATEMASTERKEYREQUEST']._serialized_start=1044
-  _globals['_ROTATEMASTERKEYREQUEST']._serialized_end=1068
-  _globals['_ROTATEMASTERKEYRESPONSE']._serialized_start=1070
-  _globals['_ROTATEMASTERKEYRESPONSE']._serialized_end=1132
-  _globals['_SECRETDATA']._serialized_start=1134
-  _globals['_SECRETDATA']._serialized_end=1254
-  _globals['_SECRETDATA_ENTRIESENTRY']._serialized_start=1208
-  _globals['_SECRETDATA_ENTRIESENTRY']._serialized_end=1254
-  _globals['_SECRETSERVICE']._serialized_start=1257
-  _globals['_SECRETSERVICE']._serialized_end=1735
+  _globals['_SECRET']._serialized_end=413
+  _globals['_ACCESSTOKEN']._serialized_start=416
+  _globals['_ACCESSTOKEN']._serialized_end=574
+  _globals['_PUTSECRETREQUEST']._serialized_start=577
+  _globals['_PUTSECRETREQUEST']._serialized_end=777
+  _globals['_PUTSECRETREQUEST_DATAENTRY']._serialized_start=734
+  _globals['_PUTSECRETREQUEST_DATAENTRY']._serialized_end=777
+  _globals['_PUTSECRETRESPONSE']._serialized_start=779
+  _globals['_PUTSECRETRESPONSE']._serialized_end=857
+  _globals['_GETSECRETREQUEST']._serialized_start=859
+  _globals['_GETSECRETREQUEST']._serialized_end=910
+  _globals['_GETSECRETRESPONSE']._serialized_start=912
+  _globals['_GETSECRETRESPONSE']._serialized_end=973
+  _globals['_LISTSECRETSREQUEST']._serialized_start=975
+  _globals['_LISTSECRETSREQUEST']._serialized_end=1101
+  _globals['_LISTSECRETSRESPONSE']._serialized_start=1103
+  _globals['_LISTSECRETSRESPONSE']._serialized_end=1210
+  _globals['_DELETESECRETREQUEST']._serialized_start=1212
+  _globals['_DELETESECRETREQUEST']._serialized_end=1266
+  _globals['_DELETESECRETRESPONSE']._serialized_start=1268
+  _globals['_DELETESECRETRESPONSE']._serialized_end=1290
+  _globals['_ROTATEMASTERKEYREQUEST']._serialized_start=1292
+  _globals['_ROTATEMASTERKEYREQUEST']._serialized_end=1316
+  _globals['_ROTATEMASTERKEYRESPONSE']._serialized_start=1318
+  _globals['_ROTATEMASTERKEYRESPONSE']._serialized_end=1380
+  _globals['_SECRETDATA']._serialized_start=1382
+  _globals['_SECRETDATA']._serialized_end=1502
+  _globals['_SECRETDATA_ENTRIESENTRY']._serialized_start=1456
+  _globals['_SECRETDATA_ENTRIESENTRY']._serialized_end=1502
+  _globals['_SECRETSERVICE']._serialized_start=1505
+  _globals['_SECRETSERVICE']._serialized_end=1983
 # @@protoc_insertion_point(module_scope)

@@ -16,7 +16,7 @@ class SecretEntry(_message.Message):
     def __init__(self, key: _Optional[str] = ..., size_bytes: _Optional[int] = ...) -> None: ...
 
 class Secret(_message.Message):
-    __slots__ = ("metadata", "type", "version", "entries", "revision", "created_at_ms", "updated_at_ms")
+    __slots__ = ("metadata", "type", "version", "entries", "revision", "created_at_ms", "updated_at_ms", "audiences", "immutable", "expires_at_ms", "restored_version")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     TYPE_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
@@ -24,6 +24,10 @@ class Secret(_message.Message):
     REVISION_FIELD_NUMBER: _ClassVar[int]
     CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     UPDATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    AUDIENCES_FIELD_NUMBER: _ClassVar[int]
+    IMMUTABLE_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    RESTORED_VERSION_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     type: str
     version: int
@@ -31,7 +35,31 @@ class Secret(_message.Message):
     revision: int
     created_at_ms: int
     updated_at_ms: int
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., type: _Optional[str] = ..., version: _Optional[int] = ..., entries: _Optional[_Iterable[_Union[SecretEntry, _Mapping]]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ...) -> None: ...
+    audiences: _containers.RepeatedScalarFieldContainer[str]
+    immutable: bool
+    expires_at_ms: int
+    restored_version: int
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., type: _Optional[str] = ..., version: _Optional[int] = ..., entries: _Optional[_Iterable[_Union[SecretEntry, _Mapping]]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., audiences: _Optional[_Iterable[str]] = ..., immutable: bool = ..., expires_at_ms: _Optional[int] = ..., restored_version: _Optional[int] = ...) -> None: ...
+
+class AccessToken(_message.Message):
+    __slots__ = ("id", "audience", "expires_at_ms", "max_uses", "uses", "revoked", "created_by", "created_at_ms")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    AUDIENCE_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    MAX_USES_FIELD_NUMBER: _ClassVar[int]
+    USES_FIELD_NUMBER: _ClassVar[int]
+    REVOKED_FIELD_NUMBER: _ClassVar[int]
+    CREATED_BY_FIELD_NUMBER: _ClassVar[int]
+    CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    audience: str
+    expires_at_ms: int
+    max_uses: int
+    uses: int
+    revoked: bool
+    created_by: str
+    created_at_ms: int
+    def __init__(self, id: _Optional[str] = ..., audience: _Optional[str] = ..., expires_at_ms: _Optional[int] = ..., max_uses: _Optional[int] = ..., uses: _Optional[int] = ..., revoked: bool = ..., created_by: _Optional[str] = ..., created_at_ms: _Optional[int] = ...) -> None: ...
 
 class PutSecretRequest(_message.Message):
     __slots__ = ("metadata", "type", "data", "dry_run")

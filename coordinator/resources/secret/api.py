@@ -15,7 +15,8 @@ from cloudless.coordinator.core.preconditions import DECIDED_BEFORE
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.resources.secret import delivery, proposals
 from cloudless.coordinator.resources.secret.encryption import Envelope
-from cloudless.coordinator.resources.secret.state import TABLE, DeleteSecret, master_key_of
+from cloudless.coordinator.resources.secret.state import DeleteSecret
+from cloudless.coordinator.resources.secret.table import TABLE, master_key_of
 from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import (
     CLUSTER_ADMIN,

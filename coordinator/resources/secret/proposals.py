@@ -10,7 +10,9 @@ import structlog
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.resources.secret.encryption import Envelope
-from cloudless.coordinator.resources.secret.state import PutSecret, RewrappedKey, RotateMasterKey, master_key_of
+from cloudless.coordinator.resources.secret.rotation import RewrappedKey, RotateMasterKey
+from cloudless.coordinator.resources.secret.state import PutSecret
+from cloudless.coordinator.resources.secret.table import master_key_of
 from cloudless.core.replacing import replace
 from cloudless.core.secret import Secret, SecretEntry, SecretRecord
 from cloudless.core.spec import Metadata

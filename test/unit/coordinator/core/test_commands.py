@@ -32,6 +32,7 @@ def test_tags_are_permanent():
         "put_network_policy": 44, "delete_network_policy": 45, "put_disruption_budget": 46,
         "delete_disruption_budget": 47, "put_autoscaler": 48, "delete_autoscaler": 49,
         "report_volumes": 50, "report_autoscaler": 51,
+        "create_access_token": 80, "use_access_token": 81, "revoke_access_tokens": 82,
     }  # fmt: skip
 
 

@@ -1,0 +1,45 @@
+"""The table of secrets. Its epoch is the number of the master key."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.coordinator.core.persistent import Map
+from cloudless.coordinator.core.preconditions import DECIDED_BEFORE
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Key, Table
+from cloudless.core.replacing import replace
+from cloudless.core.secret import Secret, SecretRecord
+from cloudless.errors import Conflict
+
+
+def has_fields_of_15(secret: Secret) -> bool:
+    return bool(secret.audiences or secret.immutable or secret.expires_at_ms or secret.restored_version)
+
+
+def _invariants(secrets: Map[Key, SecretRecord], master_key: int) -> None:
+    for key, record in secrets.items():
+        number = record.sealed.master_key
+        assert number == master_key, f"the data key of {key} is under master key {number}"
+
+
+TABLE: Final[Table[SecretRecord]] = Table(
+    kind="secret",
+    record=SecretRecord,
+    field="secrets",
+    epoch_field="master_key",
+    since=5,
+    needs=lambda record: 9 if record.history or has_fields_of_15(record.secret) else 5,
+    invariants=_invariants,
+    metadata=lambda record: record.secret.metadata,
+    with_revision=lambda record, revision: replace(record, secret=replace(record.secret, revision=revision)),
+)
+
+
+def master_key_of(state: State) -> int:
+    """The number of the master key that wraps the data keys of all secrets."""
+    return state.epoch(SecretRecord)
+
+
+def sealed_before(what: str) -> Conflict:
+    return Conflict(f"{what} has changed since this was sealed", reason=DECIDED_BEFORE, remedy="repeat the change")
