@@ -717,6 +717,7 @@ class WorkloadSpec:
     domainname: str = ""
     host_aliases: tuple[HostAlias, ...] = ()
     dns: DnsConfig | None = None
+    service_account: str = ""
 
 
 def all_containers(spec: WorkloadSpec) -> tuple[Container, ...]:

@@ -1,4 +1,4 @@
-"""Tells whether a workload spec has fields of log schema 14, which older coordinators and agents would drop."""
+"""Tells whether a workload spec has fields of log schema 14 or 15, which older coordinators and agents would drop."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any, Final
 from cloudless.core import spec as s
 from cloudless.core.volume_rules import mount_path_problem, volume_mount_problem
 
-SPEC_SCHEMA: Final = 14  # the newest that this software understands
+SPEC_SCHEMA: Final = 15  # the newest that this software understands
 
 FIELDS_OF_14: Final[Mapping[type, tuple[str, ...]]] = {
     s.WorkloadSpec: (
@@ -34,15 +34,29 @@ FIELDS_OF_14: Final[Mapping[type, tuple[str, ...]]] = {
     s.Affinity: ("match_expressions",),
     s.AntiAffinity: ("match_expressions",),
 }  # fmt: skip
-_UNSET: Final = {cls: (attrgetter(*names), attrgetter(*names)(cls())) for cls, names in FIELDS_OF_14.items()}
+FIELDS_OF_15: Final[Mapping[type, tuple[str, ...]]] = {
+    s.WorkloadSpec: ("service_account",),
+}
+_UNSET_14, _UNSET_15 = (
+    {cls: (attrgetter(*names), attrgetter(*names)(cls())) for cls, names in fields.items()}
+    for fields in (FIELDS_OF_14, FIELDS_OF_15)
+)
+
+
+def spec_schema_of(spec: s.WorkloadSpec) -> int:
+    """The schema that coordinators and the agent must support; 0 if the spec has no field of schema 14 or later."""
+    if _sets_any(_UNSET_15, spec):
+        return 15
+    return 14 if needs_schema_14(spec) else 0
+
+
+def _sets_any(fields: Mapping[type, tuple[Any, Any]], spec: s.WorkloadSpec) -> bool:
+    return any((found := fields.get(type(part))) is not None and found[0](part) != found[1] for part in _parts(spec))
 
 
 def needs_schema_14(spec: s.WorkloadSpec) -> bool:
-    for part in _parts(spec):
-        if part is not None:
-            read, unset = _UNSET[type(part)]
-            if read(part) != unset:
-                return True
+    if _sets_any(_UNSET_14, spec):
+        return True
     # Older agents refuse mount paths with a trailing slash, and those in /dev.
     mounts = (mount for container in spec.containers for mount in container.volume_mounts)
     return any(mount_path_problem(each.mount_path) and not volume_mount_problem(each.mount_path) for each in mounts)
@@ -53,7 +67,7 @@ def _parts(spec: s.WorkloadSpec) -> Iterator[Any]:
     yield spec.restart_policy
     for volume in spec.volumes:
         yield from (volume, volume.ephemeral, volume.config, volume.secret)
-    for container in spec.containers:
+    for container in s.all_containers(spec):
         yield from (container, container.resources, container.security_context, *container.volume_mounts)
         for variable in container.env:
             if variable.value_from is not None:

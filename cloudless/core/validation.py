@@ -151,6 +151,10 @@ def _spec(spec: WorkloadSpec) -> Iterator[Violation]:
     yield from replica_violations(spec)
     yield from egress_violations(spec)
     yield from host_name_violations(spec)
+    if spec.service_account:
+        yield from validate_name(spec.service_account, "spec.serviceAccount")
+        if any(container.module for container in all_containers(spec)):
+            yield Violation("spec.serviceAccount", "a Wasm module cannot open connections to the API", "remove it")
     yield from volumes_violations(spec, "spec")
     yield from downward_violations(spec)
     yield from pull_secret_violations(spec.image_pull_secrets, "spec.imagePullSecrets")

@@ -62,6 +62,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "replica_annotations": "Annotations of the replicas, for the downward API. A change replaces the replicas.",
         "hostname": "Host name of the replicas; the replica's name when left out.",
         "subdomain": "Name of a headless service under which each replica resolves as HOSTNAME.SUBDOMAIN.",
+        "service_account": "Service account in the same namespace, whose API token the replicas get.",
         "domainname": "NIS domain name of the replicas.",
         "host_aliases": "Additional entries of /etc/hosts.",
         "dns": "Additional resolver settings.",

@@ -13,7 +13,7 @@ from typing import Any, Final, TypeAlias, TypeVar
 from cloudless.core.namespace_spec import NamespaceSpec, validate_namespace
 from cloudless.core.node_spec import NodeSpec, validate_node
 from cloudless.core.spec import WorkloadSpec
-from cloudless.core.spec_schema import needs_schema_14
+from cloudless.core.spec_schema import spec_schema_of
 from cloudless.core.violations import Violation
 from cloudless.manifest.local_work import ImageBuild, VolumeUpload
 from cloudless.manifest.problem import Problem
@@ -36,7 +36,7 @@ class Manifest(Document):
     field_docs = {"metadata": "Names the workload.", "spec": "The desired containers, replica count and placement."}
 
     def schema(self) -> int:
-        return 14 if needs_schema_14(self.spec) else 0
+        return spec_schema_of(self.spec)
 
 
 @dataclass(frozen=True, slots=True)

@@ -28,7 +28,7 @@ from cloudless.core.model import DeviceInfo
 from cloudless.core.remembered import remembered
 from cloudless.core.replacing import replace
 from cloudless.core.spec import AUTO, NO_RETRIES, RolloutStrategy, SecurityContext, WorkloadSpec, WorkloadType
-from cloudless.core.spec_schema import needs_schema_14
+from cloudless.core.spec_schema import spec_schema_of
 
 SCHEMA: Final = 15  # the newest that this software understands
 DEVICE_SHARE_SCHEMA: Final = 14  # of devices that report their spec schema, or lend disk space, paths or devices
@@ -51,8 +51,8 @@ FOUNDATION: Final = frozenset({CreateToken, EnrollCoordinator, AnnounceCoordinat
 
 
 def _workload_schema(spec: WorkloadSpec) -> int:
-    if needs_schema_14(spec):
-        return 14
+    if schema := spec_schema_of(spec):
+        return schema
     if _says_what_13_knows(spec):
         return 13
     if spec.restart_policy.max_retries == NO_RETRIES:

@@ -29,7 +29,7 @@ from cloudless.core.security_rules import (
 )
 from cloudless.core.sources import Source, sources_for
 from cloudless.core.spec import ResourceAmounts, TaintEffect, Toleration, WorkloadSpec, all_containers, secrets_of
-from cloudless.core.spec_schema import SPEC_SCHEMA, needs_schema_14
+from cloudless.core.spec_schema import spec_schema_of
 
 _RUNTIMES_FOR: Final = {
     Source.IMAGE: ("containerd", "fake"),
@@ -96,8 +96,8 @@ def _kind_filters(spec: WorkloadSpec, features: Sequence[str] = ()) -> Iterator[
         yield Filter("node_affinity", (Part(node_affinity.facet_of(terms), node_affinity.any_of(terms)),))
     if placement.required and (placement.regions or placement.zones):
         yield Filter("locality", (Part("place", _locality(placement.regions, placement.zones)),))
-    if needs_schema_14(spec):
-        yield Filter("agent", (Part("spec_schema", _agent),))
+    if schema := spec_schema_of(spec):
+        yield Filter("agent", (Part("spec_schema", _agent(schema)),))
     if uses_host(spec):
         yield Filter("host_access", (Part("host_access", _host_access(spec)),))
     runtime = [Part("runtimes", _runtime(spec))]
@@ -194,9 +194,10 @@ def _locality(regions: tuple[str, ...], zones: tuple[str, ...]) -> Check:
     return check
 
 
-def _agent(spec_schema: int) -> str | None:
+def _agent(needed: int) -> Callable[[int], str | None]:
     """An older agent would drop the fields that it does not know, and run something else."""
-    return None if spec_schema >= SPEC_SCHEMA else "its agent is too old for fields of this workload; upgrade the agent"
+    too_old = "its agent is too old for fields of this workload; upgrade the agent"
+    return lambda spec_schema: None if spec_schema >= needed else too_old
 
 
 def _host_access(spec: WorkloadSpec) -> Check:

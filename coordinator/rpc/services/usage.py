@@ -13,9 +13,9 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.services.logs_exec import raise_failure, received
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.core.model import Replica
-from cloudless.core.spec_schema import SPEC_SCHEMA
 from cloudless.errors import CloudlessError, ResourceExhausted
 
+_IMAGE_VOLUMES_SCHEMA: Final = 14  # of agents that report image volumes
 USAGE_INTERVAL_MS: Final = 500
 USAGE_TIMEOUT_S: Final = 5.0  # of a measurement over USAGE_INTERVAL_MS; a longer one gets that much more
 NODES_AT_ONCE: Final = 256
@@ -43,7 +43,9 @@ async def image_volumes_of(hub: SessionHub, state: State, replicas: Iterable[Rep
     """The paths of the image volumes of the replicas that have some; [""] where the node cannot or does not say."""
     containers = [replica for replica in replicas if replica.status.runtime == "containerd"]
     found = {replica.id: [""] for replica in containers}
-    able = (replica for replica in containers if state.nodes[replica.node_id].device.spec_schema >= SPEC_SCHEMA)
+    able = (
+        replica for replica in containers if state.nodes[replica.node_id].device.spec_schema >= _IMAGE_VOLUMES_SCHEMA
+    )
     for answer in await _ask_all(hub, able, session_pb2.UsageOpen(image_volumes=True)):
         if answer.failure:
             continue
