@@ -119,6 +119,8 @@ class State:
     reserved: Map[str, ResourceAmounts]  # per node, the sum of the fragments of its replicas
     first_token_end_ms: int  # the earliest `expires_at_ms` of all tokens, which for a token never changes
     subnets: Map[int, str]  # the node that has each block of addresses (`core.overlay.subnets`)
+    # -- not an index: the last entry that changed the on-disk tables (`disk_table`); 0: none ---------------
+    rows_index: int = 0
     # -- for caches of what follows from a state; says nothing about its content ---------------------------
     touched_nodes: Touched | None = field(default=None, compare=False)  # node, reservation or host ports changed
     touched_workloads: Touched | None = field(default=None, compare=False)
@@ -269,16 +271,16 @@ class State:
             return replace(self, tables=self.tables.set(table.record, TableContents(table, records, epoch)))
         return replace(self, tables=self.tables.delete(table.record)) if table.record in self.tables else self
 
-    def with_outcome(self, events: Sequence[Event], remembered: RememberedResult | None) -> State:
+    def with_outcome(self, events: Sequence[Event], remembered: RememberedResult | None, rows_index: int = 0) -> State:
         """What an entry leaves behind: its events, and the answer to its request id, which is not remembered yet (None:
-        it has none). The oldest ones may leave."""
-        if remembered is None and not events:
+        it has none). The oldest ones may leave. `rows_index` is the entry's index if it changed rows."""
+        if remembered is None and not events and not rows_index:
             return self
         log = self.events
         for event in events:
             log = log.appended(event)
         results = self.results if remembered is None else self.results.appended(remembered)
-        return replace(self, events=log, results=results)
+        return replace(self, events=log, results=results, rows_index=rows_index or self.rows_index)
 
     def with_results(self, remembered: Sequence[RememberedResult]) -> State:
         """Remembers answers to request ids that are new and differ from each other, in this order."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final, TypeVar
 
+from cloudless.coordinator.core.disk_table import RowChange
 from cloudless.coordinator.core.outcome import ApplyResult, Change
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State
@@ -32,6 +33,7 @@ class Transition:
         self.actor = actor
         self.request_id = request_id
         self.events: list[Event] = []
+        self.rows: list[RowChange] = []  # for the on-disk tables, in order; apply functions append to it
         self._changes: dict[tuple[str, str, str], Change] = {}
 
     @property

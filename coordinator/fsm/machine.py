@@ -10,6 +10,7 @@ from typing import Final
 
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas, versions
+from cloudless.coordinator.core.disk_table import RowChange
 from cloudless.coordinator.core.outcome import ApplyResult, Change, RememberedResult
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
@@ -28,13 +29,14 @@ _REMEDY_MAX: Final = 512
 @quick_frozen
 class Applied:
     """What one entry led to. `events` are those that it added, `changes` one per object that it touched; `traceparent`
-    is the entry's own."""
+    is the entry's own; `rows` are for the on-disk tables."""
 
     state: State
     result: ApplyResult
     changes: tuple[Change, ...] = ()
     events: tuple[Event, ...] = ()
     traceparent: str = ""
+    rows: tuple[RowChange, ...] = ()
 
 
 def apply(
@@ -75,8 +77,8 @@ def apply(
     remembered = None
     if entry.request_id and not (type(entry.command) is c.ApplyPlan and versions.forget_plans(state)):
         remembered = RememberedResult(entry.request_id, index, result)
-    after = t.state.with_outcome(t.events, remembered)
-    return Applied(after, result, t.changes, tuple(t.events), entry.traceparent)
+    after = t.state.with_outcome(t.events, remembered, index if t.rows else 0)
+    return Applied(after, result, t.changes, tuple(t.events), entry.traceparent, tuple(t.rows))
 
 
 def _forgotten() -> FailedPrecondition:

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command, NoOp
+from cloudless.coordinator.core.disk_table import DiskTable
 from cloudless.coordinator.core.table import Table
 from cloudless.coordinator.fsm.apply import (
     coordinators,
@@ -33,6 +34,9 @@ COMMANDS: Final[Mapping[type[Command], CommandType[Any]]] = {NoOp: _NO_OP} | {
 # `MORE_TABLES`: those of records that belong to a kind and are no resources themselves.
 TABLES: Final[tuple[Table[Any], ...]] = tuple(
     table for module in _OF_KINDS for table in (module.TABLE, *getattr(module, "MORE_TABLES", ()))
+)
+DISK_TABLES: Final[tuple[DiskTable, ...]] = tuple(
+    table for module in (*_BUILT_IN, *_OF_KINDS) for table in getattr(module, "DISK_TABLES", ())
 )
 
 

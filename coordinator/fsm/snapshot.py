@@ -16,6 +16,7 @@ from typing import Any, Final
 from google.protobuf.message import DecodeError
 
 from cloudless.api.v1 import convert, log_pb2
+from cloudless.coordinator.core import disk_table
 from cloudless.coordinator.core.outcome import RememberedResult
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State
@@ -23,12 +24,12 @@ from cloudless.coordinator.fsm import chunks
 from cloudless.coordinator.fsm.registry import TABLES
 from cloudless.coordinator.fsm.snapshot_builder import StateBuilder
 from cloudless.core.model import Coordinator, Event, JoinToken, Node, Replica, User, WorkloadRecord
-from cloudless.core.quick import quick_frozen
+from cloudless.core.quick import quick_frozen, replace
 from cloudless.errors import Corrupt
 
 # The newest snapshot schema that this version reads and writes. 2 added coordinators and their tokens; 3 rollouts, runs
 # and node reliability; 7 node subnets. Each table declares its own (`Table.since`).
-SCHEMA: Final = max(7, *(table.since for table in TABLES))
+SCHEMA: Final = max(disk_table.SNAPSHOT_SCHEMA, *(table.since for table in TABLES))
 
 _WRITE_OBJECTS: Final = 16  # at once
 _READ_BYTES: Final = 16 * 2**10
@@ -42,6 +43,7 @@ _FIELDS: Final[dict[str, Any]] = {
     "index": int,
     "term": int,
     "trust_domain": str,
+    "rows_index": int,
     "nodes": tuple[Node, ...],
     "workloads": tuple[WorkloadRecord, ...],
     "replicas": tuple[Replica, ...],
@@ -75,6 +77,7 @@ def encode(state: State, *, index: int, term: int, between: Between = lambda: No
         **{table.field: _by_key(state.table(table.record)) for table in TABLES},
     }
     epochs = {table.epoch_field: state.epoch(table.record) for table in TABLES if table.epoch_field}
+    epochs["rows_index"] = state.rows_index
     # In field number order, as protobuf writes a whole message.
     numbers = log_pb2.StateSnapshot.DESCRIPTOR.fields_by_name
     for field in sorted((*repeated, *epochs), key=lambda name: numbers[name].number):
@@ -100,6 +103,7 @@ def decode(data: bytes, *, between: Between = lambda: None) -> tuple[State, int,
     """The state, its log index and term. Raises Corrupt for bytes that are no snapshot of this version."""
     builder = StateBuilder()
     schema, index, term, trust_domain = 0, 0, 0, ""
+    rows_index = 0
     try:
         for piece in chunks.split(data, piece_bytes=_READ_BYTES):
             part = convert.decode(piece, _Part, log_pb2.StateSnapshot)
@@ -107,12 +111,13 @@ def decode(data: bytes, *, between: Between = lambda: None) -> tuple[State, int,
             _check_schema(schema)  # it comes first: what follows may be of a newer one
             index, term = part.index or index, part.term or term
             trust_domain = part.trust_domain or trust_domain
+            rows_index = part.rows_index or rows_index
             _read(part, builder)
             between()
     except (DecodeError, ValueError) as error:
         raise Corrupt(f"not a snapshot: {error}", reason="BadSnapshot") from None
     _check_schema(schema)
-    return builder.finish(trust_domain), index, term
+    return replace(builder.finish(trust_domain), rows_index=rows_index), index, term
 
 
 def _read(part: Any, builder: StateBuilder) -> None:
@@ -150,6 +155,8 @@ def _schema_of(state: State) -> int:
 
 
 def _built_in_schema(state: State) -> int:
+    if state.rows_index:
+        return disk_table.SNAPSHOT_SCHEMA
     if any(node.network for node in state.nodes.values()):
         return 7
     if any(revision.spec.image_pull_secrets for record in state.workloads.values() for revision in record.history):

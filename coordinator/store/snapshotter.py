@@ -8,7 +8,7 @@ without it.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from typing import Generic
 
@@ -19,7 +19,7 @@ from cloudless.coordinator.engine.interface import Engine, RunBlocking
 from cloudless.coordinator.wal.machine import Machine, S
 from cloudless.coordinator.wal.snapshots import StoredSnapshot
 from cloudless.core.quick import quick_frozen
-from cloudless.errors import DiskFull, Unavailable
+from cloudless.errors import Corrupt, DiskFull, Unavailable
 from cloudless.observe.counters import from_zero
 
 log = structlog.get_logger(__name__)
@@ -40,7 +40,7 @@ class Snapshot(Generic[S]):
 
 class SnapshotWriter(Generic[S]):
     """One per store. `newest` returns the state as it is now; `entries` lie between two snapshots. `seconds` is a
-    monotonic timer. Event loop only."""
+    monotonic timer. `sync_tables` makes the row changes of all applied entries durable. Event loop only."""
 
     def __init__(
         self,
@@ -48,12 +48,14 @@ class SnapshotWriter(Generic[S]):
         newest: Callable[[], Snapshot[S]],
         *,
         entries: int,
+        sync_tables: Callable[[], Awaitable[None]],
         run_blocking: RunBlocking,
         seconds: Callable[[], float],
     ) -> None:
         self._machine = machine
         self._newest = newest
         self._entries = entries
+        self._sync_tables = sync_tables
         self._run_blocking = run_blocking
         self._seconds = seconds
         self.stored_index = 0  # of the newest snapshot that is stored
@@ -107,8 +109,9 @@ class SnapshotWriter(Generic[S]):
             body = await self._run_blocking(
                 lambda: self._machine.encode(snapshot.state, index=snapshot.index, term=snapshot.term)
             )
+            await self._sync_tables()  # recovery replays only the entries after the snapshot
             size, removed = await engine.save_snapshot(StoredSnapshot(snapshot.index, snapshot.term, body))
-        except (DiskFull, OSError, Unavailable) as error:
+        except (Corrupt, DiskFull, OSError, Unavailable) as error:
             SNAPSHOTS.labels("failed").inc()
             log.warning("snapshot.failed", index=snapshot.index, cause=str(error))
             self._due_index = self._newest().index + max(1, self._entries // 4)

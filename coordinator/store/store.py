@@ -6,8 +6,10 @@
 
 The store owns the data directory and the state. It applies committed entries to the pure state machine in order, keeps
 recent changes for watchers (`watch`), retries proposals whose outcome is unknown (`proposer`), and writes snapshots
-when they are due (`snapshotter`). Its `engine.interface.Engine`, for which it is the `StateHost`, commits entries and
-manages the disk. All methods must be called on the event loop.
+when they are due (`snapshotter`). Row changes go to its on-disk `tables`.
+
+Its `engine.interface.Engine`, for which it is the `StateHost`, commits entries and manages the disk. All methods
+must be called on the event loop.
 """
 
 from __future__ import annotations
@@ -19,6 +21,7 @@ import time
 import weakref
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, Generic
 
@@ -44,12 +47,16 @@ from cloudless.coordinator.engine.single import open_single
 from cloudless.coordinator.store.proposer import PROPOSE_TIMEOUT_S, Proposer
 from cloudless.coordinator.store.snapshotter import Snapshot, SnapshotWriter
 from cloudless.coordinator.store.watch import Batch, Feed, Watch
+from cloudless.coordinator.tables import errors as table_errors
+from cloudless.coordinator.tables.database import OsDatabase
+from cloudless.coordinator.tables.file import TableFile
+from cloudless.coordinator.tables.tables import Tables
 from cloudless.coordinator.wal import gc_tuning
 from cloudless.coordinator.wal.files import DirectoryLock, Filesystem, OsFilesystem
-from cloudless.coordinator.wal.machine import Machine, S
+from cloudless.coordinator.wal.machine import Machine, S, TableMachine
 from cloudless.coordinator.wal.record import LogEntry, is_internal
 from cloudless.core.model import Event
-from cloudless.errors import CloudlessError, InvalidArgument, from_code
+from cloudless.errors import CloudlessError, Corrupt, InvalidArgument, from_code
 from cloudless.observe import tracing
 from cloudless.observe.histograms import LoopHistogram
 
@@ -69,6 +76,7 @@ _HAND_OVER_S = 2.0  # then it is left to the engine's own end
 _ENGINES = ("raft", "single", "etcd")
 _EVENTS_FOR_TIME = 1000  # of a snapshot, that are looked at for one of a leader
 _THREADS = 4  # the log; a snapshot written beside it; one that is received; one that is sent
+_TABLE_READERS = 3
 
 
 class Store(Generic[S]):
@@ -83,8 +91,16 @@ class Store(Generic[S]):
         run_blocking: RunBlocking,
         seconds: Callable[[], float],
         new_request_id: Callable[[], str],
+        table_file: TableFile,
+        run_table_writer: RunBlocking,
+        run_table_reader: RunBlocking,
     ) -> None:
         self._machine = machine
+        self._table_machine = machine if isinstance(machine, TableMachine) else None
+        self.tables = Tables(
+            table_file, run_writer=run_table_writer, run_reader=run_table_reader, on_failure=self._on_failure
+        )
+        self._tables_behind: Corrupt | None = None  # why the newest snapshot could not be loaded
         self._clock = clock
         self._run_blocking = run_blocking
         self._seconds = seconds
@@ -94,6 +110,7 @@ class Store(Generic[S]):
             machine,
             lambda: self._snapshot,
             entries=config.snapshot_entries,
+            sync_tables=self.tables.sync,
             run_blocking=run_blocking,
             seconds=seconds,
         )
@@ -128,7 +145,9 @@ class Store(Generic[S]):
 
         `engine` replicates: that of a single member unless given, whatever the settings say. `filesystem`,
         `run_blocking`, `seconds` (a monotonic timer) and `random_bits` are the real ones unless a simulation gives its
-        own. `propose_timeout_s`: see `propose`. Raises FailedPrecondition (DataDirectoryInUse), Corrupt (damage that
+        own. A `filesystem` that simulates databases, too, has an `open_database`.
+
+        `propose_timeout_s`: see `propose`. Raises FailedPrecondition (DataDirectoryInUse), Corrupt (damage that
         needs the operator; nothing was changed), DiskFull (not even an empty log fits), InvalidArgument (unknown
         engine), and what the engine raises.
         """
@@ -143,10 +162,21 @@ class Store(Generic[S]):
         filesystem = filesystem or OsFilesystem()
         filesystem.make_dir(directory)
         lock = filesystem.lock(directory / "lock")
-        stop_threads: Callable[[], None] = lambda: None  # noqa: E731
-        if run_blocking is None:
-            run_blocking, stop_threads = _threads()
+        threads = ExitStack()
+        stop_threads = threads.close
+        # The tables have their own threads, so that neither a batch nor a query delays the log.
+        run_table_writer = run_blocking or _threads(1, "tables", threads)
+        run_table_reader = run_blocking or _threads(_TABLE_READERS, "queries", threads)
+        run_blocking = run_blocking or _threads(_THREADS, "store", threads)
+        table_file = TableFile(
+            directory,
+            machine.disk_tables() if isinstance(machine, TableMachine) else (),
+            filesystem=filesystem,
+            open_database=getattr(filesystem, "open_database", OsDatabase),
+        )
         try:
+            table_file.remove_leftovers()
+            table_file.open()
             self = cls(
                 machine=machine,
                 config=config,
@@ -154,6 +184,9 @@ class Store(Generic[S]):
                 run_blocking=run_blocking,
                 seconds=seconds,
                 new_request_id=lambda: f"{random_bits(128):032x}",
+                table_file=table_file,
+                run_table_writer=run_table_writer,
+                run_table_reader=run_table_reader,
             )
             parts = EngineParts(
                 directory=directory,
@@ -169,8 +202,9 @@ class Store(Generic[S]):
             )
             began = seconds()
             with gc_tuning.paused():
-                self._engine = await (engine or open_single)(parts, self)
+                self._engine = await self._open_engine(engine or open_single, parts)
         except BaseException:
+            table_file.close()
             lock.release()
             stop_threads()
             raise
@@ -179,6 +213,15 @@ class Store(Generic[S]):
         self._learn_past()
         self._recovered(seconds() - began)
         return self
+
+    async def _open_engine(self, engine: OpenEngine, parts: EngineParts) -> Engine:
+        try:
+            return await engine(parts, self)
+        except Corrupt as error:
+            # The engine fell back to an older snapshot or to none, and lacks the log for that. Name the first cause.
+            if self._tables_behind is not None and not self._snapshot.index:
+                raise self._tables_behind from error
+            raise
 
     def _recovered(self, took_s: float) -> None:
         this = weakref.ref(self)
@@ -191,6 +234,7 @@ class Store(Generic[S]):
             entries=self._snapshot.index - self._snapshot_writer.stored_index,
             seconds=round(took_s, 3),
         )
+        self.tables.start()
         self._snapshot_writer.start(self._running)
 
     # Reading
@@ -276,6 +320,8 @@ class Store(Generic[S]):
         id.
         """
         with tracing.span(tracer, "store.propose") as span:
+            if self.tables.congested:
+                await self.tables.admit()
             try:
                 data = self._machine.entry(
                     command,
@@ -352,6 +398,8 @@ class Store(Generic[S]):
             applied = self._machine.apply(before.state, entry.data, index=index, term=entry.term)
             self._snapshot = Snapshot(applied.state, index, entry.term)
             APPLY_SECONDS.observe(self._seconds() - began)
+            if self._table_machine is not None and (rows := applied.rows):  # type: ignore[attr-defined]
+                self.tables.add(index, rows, len(entry.data))
             self._reached.note(index, began)
             self._feed.add(index, applied)
             for event in applied.events:
@@ -365,6 +413,7 @@ class Store(Generic[S]):
 
     def load(self, body: bytes) -> tuple[int, int]:
         state, index, term = self._machine.decode(body)
+        self._check_tables(state)
         self._replace(Snapshot(state, index, term))
         return index, term
 
@@ -372,10 +421,22 @@ class Store(Generic[S]):
         with self._snapshot_writer.paused():
             state, index, term = await self._run_blocking(lambda: self._decode(body))
         if index > self._snapshot.index:
+            self._check_tables(state)
             self._replace(Snapshot(state, index, term))
             self._learn_past()
             log.info("store.installed", index=index, term=term, bytes=len(body))
         return index, term
+
+    def rows_index(self, state: S) -> int:
+        """The entry that the table file must have reached to fit this state."""
+        return 0 if self._table_machine is None else self._table_machine.rows_index(state)
+
+    def _check_tables(self, state: S) -> None:
+        file, needed = self.tables.file, self.rows_index(state)
+        if file.index < needed:
+            behind = table_errors.behind(file.path, index=file.index, needed=needed)
+            self._tables_behind = self._tables_behind or behind
+            raise behind
 
     def _decode(self, body: bytes) -> tuple[S, int, int]:
         with gc_tuning.paused(freeze=True):
@@ -421,7 +482,10 @@ class Store(Generic[S]):
             if writing is not None:
                 await self._hand_over()  # it may end meanwhile
                 await asyncio.wait([writing])
-            await self._running.close()
+            try:
+                await self._running.close()
+            finally:
+                await self.tables.close()
         finally:
             self._feed.close()
             if self._lock is not None:
@@ -440,10 +504,11 @@ class Store(Generic[S]):
                 log.info("store.kept_leadership", cause=str(error))
 
 
-def _threads() -> tuple[RunBlocking, Callable[[], None]]:
-    executor = ThreadPoolExecutor(_THREADS, thread_name_prefix="cloudless-store")
+def _threads(count: int, name: str, stack: ExitStack) -> RunBlocking:
+    executor = ThreadPoolExecutor(count, thread_name_prefix=f"cloudless-{name}")
+    stack.callback(executor.shutdown, wait=False)
 
     def run(work: Callable[[], Any]) -> Any:
         return asyncio.get_running_loop().run_in_executor(executor, work)
 
-    return run, lambda: executor.shutdown(wait=False)
+    return run

@@ -6,10 +6,11 @@ The log, recovery and the store depend only on `Machine`, and know nothing about
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable
-from typing import Any, Protocol, TypeVar
+from collections.abc import Iterable, Sequence
+from typing import Any, Protocol, TypeVar, runtime_checkable
 
 from cloudless.coordinator.core import schemas, versions
+from cloudless.coordinator.core.disk_table import DiskTable
 from cloudless.coordinator.core.outcome import ApplyResult, Change
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, machine, registry, snapshot
@@ -68,6 +69,17 @@ class Machine(Protocol[S]):
 
     def events(self, state: S) -> Iterable[Event]:
         """The events that a state remembers, the newest first."""
+        ...
+
+
+@runtime_checkable
+class TableMachine(Protocol):
+    """A `Machine` with on-disk tables. What its `apply` returns also has `rows`, a sequence of `RowChange`."""
+
+    def disk_tables(self) -> Sequence[DiskTable]: ...
+
+    def rows_index(self, state: Any) -> int:
+        """The last entry that had `rows`; 0: none."""
         ...
 
 
@@ -130,6 +142,12 @@ class FabricMachine:
 
     def events(self, state: State) -> Iterable[Event]:
         return state.events.newest_first()
+
+    def disk_tables(self) -> Sequence[DiskTable]:
+        return registry.DISK_TABLES
+
+    def rows_index(self, state: State) -> int:
+        return state.rows_index
 
     def _check_understood(self, state: State) -> None:
         """Whoever proposes a newer command has seen every coordinator say that it understands it. So what they say

@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from cloudless.coordinator.wal.files import AppendFile, DirectoryLock, in_use
+from cloudless.testing.fakes.database import SimDatabase
 
 SECTOR_BYTES = 512
 T = TypeVar("T")
@@ -234,6 +235,10 @@ class SimDisk:
             raise in_use(path, "")
         self._locks[path] = self._epoch
         return _SimLock(self, path)
+
+    def open_database(self, path: Path) -> SimDatabase:
+        """The store opens its table file with this in place of SQLite's own file access."""
+        return SimDatabase(self, path)
 
     # Inside
 

@@ -1,0 +1,109 @@
+"""Where a SQLite database is stored: a protocol and its real implementation."""
+
+from __future__ import annotations
+
+import os
+import sqlite3
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+from typing import Final, Protocol
+
+_CACHE_KIB: Final = 4096  # of each connection; the system's page cache does the rest
+_JOURNAL_BYTES: Final = 16 * 2**20  # to which the write-ahead journal shrinks after a large transaction
+_STATEMENTS: Final = 16  # prepared ones that are kept; one for many rows takes some 100 KiB
+JOURNAL_SUFFIXES: Final = ("-wal", "-shm", "-journal")
+
+
+class Database(Protocol):
+    """Every method may block, and raises sqlite3.Error or OSError. Connections are in autocommit mode, and may be used
+    by any thread, one at a time."""
+
+    connection: sqlite3.Connection  # the only one that writes
+
+    def commit(self, *, durable: bool) -> None:
+        """Commits the open transaction. If `durable`, it and all earlier ones survive a power cut; otherwise the newest
+        transactions may be lost, each as a whole."""
+        ...
+
+    def reader(self) -> sqlite3.Connection:
+        """A new connection, which keeps seeing the data that is committed now. The caller closes it."""
+        ...
+
+    def copy(self, reader: sqlite3.Connection, target: Path) -> None:
+        """Writes what a reader sees to a new, self-contained file. It is not synced."""
+        ...
+
+    def close(self) -> None:
+        """Every reader must be closed. Afterwards the database is one file, unless the disk is full."""
+        ...
+
+
+OpenDatabase = Callable[[Path], Database]
+"""Opens the database in this file, and creates it (mode 0600) if there is none."""
+
+
+class OsDatabase:
+    """A file in SQLite's WAL mode, so that readers and the writer never wait for each other."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        _create(path)
+        self.connection = _connect(path)
+        try:
+            self.connection.execute("PRAGMA journal_mode = WAL")
+            self.connection.execute("PRAGMA synchronous = NORMAL")
+            self.connection.execute(f"PRAGMA journal_size_limit = {_JOURNAL_BYTES}")
+        except BaseException:
+            self.connection.close()
+            raise
+
+    def commit(self, *, durable: bool) -> None:
+        self.connection.execute("COMMIT")
+        if not durable:
+            return
+        # SQLite syncs its journal only for a transaction that writes a page, and its level is fixed inside one.
+        self.connection.execute("PRAGMA synchronous = FULL")
+        try:
+            (version,) = self.connection.execute("PRAGMA user_version").fetchone()
+            self.connection.execute(f"PRAGMA user_version = {version}")
+        finally:
+            self.connection.execute("PRAGMA synchronous = NORMAL")
+
+    def reader(self) -> sqlite3.Connection:
+        connection = _connect(self._path)
+        try:
+            connection.execute("PRAGMA query_only = ON")
+            connection.execute("BEGIN")
+            connection.execute("SELECT count(*) FROM sqlite_master").fetchone()  # the first read fixes the version
+        except BaseException:
+            connection.close()
+            raise
+        return connection
+
+    def copy(self, reader: sqlite3.Connection, target: Path) -> None:
+        _create(target)
+        with closing(_connect(target)) as copied:
+            copied.execute("PRAGMA journal_mode = OFF")
+            copied.execute("PRAGMA synchronous = OFF")
+            reader.backup(copied)
+
+    def close(self) -> None:
+        self.connection.close()
+
+
+def _create(path: Path) -> None:
+    """SQLite would use the umask. An existing file is not opened: closing it would drop this process's locks on it."""
+    if not path.exists():
+        os.close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600))
+
+
+def _connect(path: Path) -> sqlite3.Connection:
+    connection = sqlite3.connect(path, isolation_level=None, check_same_thread=False, cached_statements=_STATEMENTS)
+    try:
+        connection.execute("PRAGMA trusted_schema = OFF")  # the file may come from a backup
+        connection.execute(f"PRAGMA cache_size = -{_CACHE_KIB}")
+    except BaseException:
+        connection.close()
+        raise
+    return connection

@@ -1,0 +1,211 @@
+"""The table file of one coordinator: its rows, and the log index that they have reached."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterator, Sequence
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import Final, TypeAlias
+
+import structlog
+from prometheus_client import Counter
+
+from cloudless.coordinator.core.disk_table import DiskTable, RowChange
+from cloudless.coordinator.tables import errors, statements
+from cloudless.coordinator.tables.database import JOURNAL_SUFFIXES, Database, OpenDatabase
+from cloudless.coordinator.wal.files import Filesystem
+from cloudless.errors import FailedPrecondition
+
+log = structlog.get_logger(__name__)
+
+SKIPPED = Counter("cloudless_tables_skipped_changes_total", "Row changes that did not fit their table: a bug.")
+
+FORMAT: Final = 1  # SQLite's `user_version`
+DIRECTORY: Final = "tables"
+NAME: Final = "tables.db"
+TEMPORARY: Final = ".tmp"
+
+EntryRows: TypeAlias = tuple[int, Sequence[RowChange]]  # the index of an entry, and its changes
+
+
+class TableFile:
+    """The file is created with the first row. Every method blocks, and raises what `errors.translated` does. One thread
+    at a time, except for `reader`, `copy`, `examine` and `remove`."""
+
+    def __init__(
+        self, directory: Path, tables: Sequence[DiskTable], *, filesystem: Filesystem, open_database: OpenDatabase
+    ) -> None:
+        """`directory` is the store's."""
+        self.path = directory / DIRECTORY / NAME
+        self.filesystem = filesystem
+        self.index = 0  # of the last entry whose changes are committed here
+        self._tables = tables
+        self._open_database = open_database
+        self._database: Database | None = None  # None: there is no file, or it is closed
+
+    def open(self) -> None:
+        """Opens and migrates the file, if there is one. Raises FailedPrecondition (CoordinatorTooOld), too."""
+        if NAME in self._names():
+            self._open()
+
+    def _open(self) -> Database:
+        with errors.translated(self.path):
+            self.filesystem.make_dir(self.path.parent)
+            database = self._open_database(self.path)
+            try:
+                with _transaction(database) as connection:
+                    if _format(connection, self.path) == 0:
+                        connection.execute("CREATE TABLE _log (applied_index INTEGER NOT NULL)")
+                        connection.execute("INSERT INTO _log VALUES (0)")
+                        connection.execute(f"PRAGMA user_version = {FORMAT}")
+                    index = index_of(connection, self.path)
+                    for table in self._tables:
+                        statements.migrate(connection, table)
+                self.filesystem.fsync_dir(self.path.parent)
+            except BaseException:
+                database.close()
+                raise
+        self._database, self.index = database, index
+        return database
+
+    def write(self, batch: Sequence[EntryRows], *, durable: bool = False) -> None:
+        """Commits the changes of these entries together with the last one's index; skips entries that the file has. If
+        `durable`, the whole file survives a power cut afterwards. May be repeated after an error."""
+        last = batch[-1][0] if batch else 0
+        if last <= self.index and not (durable and self.index):
+            return
+        database = self._database or self._open()
+        with errors.translated(self.path), _transaction(database, durable=durable) as connection:
+            found = index_of(connection, self.path)  # after a failed sync, it is above `self.index`
+            changes = [change for index, rows in batch if index > found for change in rows]
+            if _attempt(connection, changes) is not None:
+                _write_each(connection, changes)
+            if last > found:
+                connection.execute("UPDATE _log SET applied_index = ?", (last,))
+        self.index = max(last, found)
+
+    def reader(self) -> sqlite3.Connection | None:
+        """See `Database.reader`; None while there is no file."""
+        with errors.translated(self.path):
+            return None if self._database is None else self._database.reader()
+
+    def copy(self, reader: sqlite3.Connection, target: Path) -> None:
+        """Writes what a reader sees to a new file, and closes the reader. The structure is checked first, so that
+        damage spreads neither to other members nor to backups."""
+        assert self._database is not None
+        with closing(reader):
+            with errors.translated(self.path):
+                _check_structure(reader, self.path)
+            with errors.translated(target):
+                self._database.copy(reader, target)
+
+    def examine(self, copy: Path) -> int:
+        """Checks a copy that came from elsewhere, and returns its index."""
+        with errors.translated(copy), closing(self._open_database(copy)) as database:
+            _format(database.connection, copy)
+            _check_structure(database.connection, copy)
+            return index_of(database.connection, copy)
+
+    def replace(self, copy: Path) -> None:
+        """Makes a synced copy in the same directory the file, durably. No reader may be open."""
+        self.close()
+        try:
+            with errors.translated(self.path):
+                if any(NAME + suffix in self._names() for suffix in JOURNAL_SUFFIXES):
+                    # SQLite would apply the old journal to the new file, and the old file is incomplete without it.
+                    raise errors.journal_left(self.path)
+                self.filesystem.fsync_dir(self.path.parent)
+                self.filesystem.rename(copy, self.path)
+                self.filesystem.fsync_dir(self.path.parent)
+        finally:
+            self.open()
+
+    def remove(self, path: Path) -> None:
+        """Removes a temporary file, if it is there."""
+        for suffix in ("", *JOURNAL_SUFFIXES):
+            try:
+                self.filesystem.unlink(path.with_name(path.name + suffix))
+            except FileNotFoundError:
+                pass
+            except OSError as error:
+                log.warning("tables.file_not_removed", file=str(path), cause=str(error))
+
+    def remove_leftovers(self) -> None:
+        """Removes the temporary files of an earlier process, and a journal whose file was deleted."""
+        names = self._names()
+        for name in names:
+            if TEMPORARY in name or (NAME not in names and name.removeprefix(NAME) in JOURNAL_SUFFIXES):
+                self.remove(self.path.with_name(name))
+
+    def close(self) -> None:
+        """May be repeated."""
+        database, self._database = self._database, None
+        if database is not None:
+            database.close()
+
+    def _names(self) -> tuple[str, ...]:
+        return self.filesystem.list_names(self.path.parent)
+
+
+def index_of(connection: sqlite3.Connection, path: Path) -> int:
+    """The last entry whose changes this connection sees."""
+    try:
+        rows = connection.execute("SELECT applied_index FROM _log").fetchall()
+    except sqlite3.OperationalError as error:
+        if error.sqlite_errorcode != sqlite3.SQLITE_ERROR:
+            raise
+        rows = []
+    if len(rows) != 1 or not isinstance(rows[0][0], int):
+        raise errors.damaged(path, "it has no log index")
+    return rows[0][0]
+
+
+def _format(connection: sqlite3.Connection, path: Path) -> int:
+    version: int = connection.execute("PRAGMA user_version").fetchone()[0]
+    if version > FORMAT:
+        raise FailedPrecondition(
+            f"the table file {path} has format {version}; this version reads up to format {FORMAT}",
+            reason="CoordinatorTooOld",
+            remedy="start a newer version of the coordinator",
+        )
+    return version
+
+
+def _check_structure(connection: sqlite3.Connection, path: Path) -> None:
+    (verdict,) = connection.execute("PRAGMA quick_check(1)").fetchone()
+    if verdict != "ok":
+        raise errors.damaged(path, " ".join(verdict.split()))
+
+
+@contextmanager
+def _transaction(database: Database, *, durable: bool = False) -> Iterator[sqlite3.Connection]:
+    connection = database.connection
+    connection.execute("BEGIN")
+    try:
+        yield connection
+        database.commit(durable=durable)
+    finally:
+        if connection.in_transaction:
+            connection.execute("ROLLBACK")
+
+
+def _attempt(connection: sqlite3.Connection, changes: Sequence[RowChange]) -> statements.BadRow | None:
+    """Writes all changes or, if it returns why not, none."""
+    connection.execute("SAVEPOINT attempt")
+    refusal = None
+    try:
+        statements.write(connection, changes)
+    except statements.BadRow as error:
+        connection.execute("ROLLBACK TO attempt")
+        refusal = error
+    connection.execute("RELEASE attempt")
+    return refusal
+
+
+def _write_each(connection: sqlite3.Connection, changes: Sequence[RowChange]) -> None:
+    """Skips bad changes. To stop instead would stop every member, and again at each restart."""
+    for change in changes:
+        if (refusal := _attempt(connection, [change])) is not None:
+            SKIPPED.inc()
+            log.error("tables.change_skipped", cause=str(refusal))

@@ -1,0 +1,340 @@
+"""Feeds the table file from the event loop: a bounded queue of row changes, written in batches, and queries."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import sqlite3
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
+from contextlib import asynccontextmanager, closing
+from pathlib import Path
+from typing import Any, Final, TypeVar
+
+import structlog
+
+from cloudless.coordinator.core.disk_table import RowChange
+from cloudless.coordinator.tables import errors
+from cloudless.coordinator.tables.file import TEMPORARY, EntryRows, TableFile, index_of
+from cloudless.coordinator.tables.view import View
+from cloudless.errors import CloudlessError, DiskFull, Internal, ResourceExhausted, Unavailable
+from cloudless.observe.gauges import LoopGauge
+
+log = structlog.get_logger(__name__)
+
+T = TypeVar("T")
+Run = Callable[[Callable[[], Any]], Awaitable[Any]]
+
+QUEUED_BYTES = LoopGauge("cloudless_tables_queued_bytes", "Estimated size of the row changes that await the writer.")
+INDEX = LoopGauge("cloudless_tables_index", "Index of the last log entry whose changes are in the table file.")
+
+QUEUE_BYTES_MAX: Final = 8 * 2**20
+CHANGE_BYTES: Final = 256  # counted for each change, on top of its entry's size
+BATCH_DELAY_S: Final = 0.1  # to collect changes, unless a query waits for them or the queue fills up
+FULL_RETRY_S: Final = 1.0
+ADMIT_TIMEOUT_S: Final = 5.0
+QUERY_TIMEOUT_S: Final = 30.0
+_QUERY_STEPS: Final = 100_000  # of SQLite's machine, between two checks of whether a query must stop
+
+
+class Tables:
+    """One per store. `run_writer` and `run_reader` run blocking work outside the event loop. `on_failure` is called
+    once when the file can never be written again. Event loop only."""
+
+    def __init__(
+        self, file: TableFile, *, run_writer: Run, run_reader: Run, on_failure: Callable[[CloudlessError], None]
+    ) -> None:
+        self.file = file
+        self.congested = False  # the queue is full: apply no more entries before `drained`
+        self._run_writer = run_writer
+        self._run_reader = run_reader
+        self._on_failure = on_failure
+        self._loop = asyncio.get_running_loop()
+        self._queue: list[EntryRows] = []  # a batch stays here until it is committed
+        self._queued_bytes = 0
+        self._writing = asyncio.Lock()
+        self._timer: asyncio.TimerHandle | None = None
+        self._tasks: set[asyncio.Task[Any]] = set()
+        self._progress = asyncio.Event()  # replaced each time that it is set
+        self._readers = 0
+        self._replacing = False
+        self._started = False
+        self._closed = False
+        self._full: DiskFull | None = None  # why the last write failed
+        self._failure: CloudlessError | None = None
+        self._temporaries = itertools.count(1)
+
+    def start(self) -> None:
+        """Ends recovery, during which nothing is written in the background."""
+        self._started = True
+        INDEX.value = self.file.index
+        self._schedule(BATCH_DELAY_S)
+
+    # Writing
+
+    def add(self, index: int, rows: Sequence[RowChange], entry_bytes: int) -> None:
+        """Queues the changes of the next entry. This is all that a row costs the event loop."""
+        if index <= self.file.index:
+            return
+        self._queue.append((index, rows))
+        self._queued_bytes += entry_bytes + CHANGE_BYTES * len(rows)
+        if self._queued_bytes >= QUEUE_BYTES_MAX // 4:
+            self._hurry()
+        elif self._timer is None:
+            self._schedule(BATCH_DELAY_S)
+
+    def _hurry(self) -> None:
+        self.congested = self._started and self._queued_bytes >= QUEUE_BYTES_MAX
+        QUEUED_BYTES.value = self._queued_bytes
+        if self._started or self._full is not None:
+            self._schedule(0)
+            return
+        try:  # recovery replays the log without yielding to the event loop
+            self.file.write(self._queue)
+        except DiskFull as error:  # a full disk must not prevent a start
+            self._full = error
+        else:
+            self._queue, self._queued_bytes = [], 0
+
+    def _schedule(self, delay_s: float) -> None:
+        if not self._queue or not self._started or self._closed or self._failure is not None:
+            return
+        due_s = self._loop.time() + (delay_s if self._full is None else FULL_RETRY_S)
+        if self._timer is not None:
+            if self._timer.when() <= due_s:
+                return
+            self._timer.cancel()
+        self._timer = self._loop.call_at(due_s, self._due)
+
+    def _due(self) -> None:
+        self._timer = None
+        if not self._writing.locked():  # else its holder schedules the next write
+            self._spawn(self._exclusively(self._write))
+
+    def _spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+        """Work in a thread cannot be cancelled, so it belongs to a task that nobody cancels."""
+        task = self._loop.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._ended)
+        return task
+
+    def _ended(self, task: asyncio.Task[Any]) -> None:
+        self._tasks.discard(task)
+        if not task.cancelled():
+            task.exception()  # reported to whoever waits for it, and by `_write`
+
+    async def _exclusively(self, work: Callable[[], Awaitable[T]]) -> T:
+        try:
+            async with self._writing:
+                self._check_usable()
+                return await work()
+        finally:
+            self.congested = self._started and self._queued_bytes >= QUEUE_BYTES_MAX
+            QUEUED_BYTES.value, INDEX.value = self._queued_bytes, self.file.index
+            self._notify()
+            self._schedule(0 if self._queued_bytes >= QUEUE_BYTES_MAX // 4 else BATCH_DELAY_S)
+
+    async def _write(self, *, durable: bool = False) -> None:
+        """Writes all that is queued when it is called."""
+        batch, size = self._queue.copy(), self._queued_bytes
+        try:
+            await self._run_writer(lambda: self.file.write(batch, durable=durable))
+        except DiskFull as error:
+            if self._full is None:
+                log.error("tables.disk_full", cause=str(error))
+            self._full = error
+            raise
+        except Exception as error:
+            raise self._fail(error) from error
+        if self._full is not None:
+            log.info("tables.writing_again", index=self.file.index)
+            self._full = None
+        del self._queue[: len(batch)]
+        self._queued_bytes -= size
+
+    def _fail(self, cause: Exception) -> CloudlessError:
+        if isinstance(cause, CloudlessError):
+            self._failure = cause
+        else:
+            self._failure = Internal(f"writing the on-disk tables failed: {cause!r}", remedy="report this as a bug")
+        log.critical("tables.failed", cause=str(self._failure))
+        self._on_failure(self._failure)
+        return self._failure.copy()
+
+    def _notify(self) -> None:
+        self._progress.set()
+        self._progress = asyncio.Event()
+
+    def _check_usable(self) -> None:
+        if self._failure is not None:
+            raise self._failure.copy()
+        if self._closed:
+            raise Unavailable("the store is closed", reason="StoreClosed")
+
+    async def sync(self) -> None:
+        """Makes every change that was added durable, so that the log may be cut. Raises DiskFull, Unavailable,
+        Corrupt."""
+        if self._queue or self.file.index:
+            await asyncio.shield(self._spawn(self._exclusively(lambda: self._write(durable=True))))
+
+    # Back-pressure
+
+    async def drained(self) -> None:
+        """Returns once the queue has capacity, or the tables are closed."""
+        while self.congested and not self._closed:
+            await self._progress.wait()
+
+    async def admit(self) -> None:
+        """Holds a proposal back while the queue is full. Raises DiskFull, ResourceExhausted (TablesBusy)."""
+        try:
+            async with asyncio.timeout(ADMIT_TIMEOUT_S):
+                await self._until(lambda: not self.congested)
+        except TimeoutError:
+            raise ResourceExhausted(
+                "the coordinator's disk cannot keep up with the changes to its on-disk tables",
+                reason="TablesBusy",
+                remedy="retry shortly, with fewer concurrent writes",
+            ) from None
+
+    async def _until(self, condition: Callable[[], bool]) -> None:
+        while not condition():
+            self._check_usable()
+            if self._full is not None and self._queue:
+                raise self._full.copy()
+            self._schedule(0)
+            await self._progress.wait()
+
+    # Reading
+
+    async def read(self, query: Callable[[View], T], *, timeout_s: float = QUERY_TIMEOUT_S) -> T:
+        """Runs `query` in a thread, on a view with the changes of every entry that is applied here. It is linearizable
+        after `Store.read_barrier`, which a `READ` method has passed. Split long work into pages: a query is stopped
+        after `timeout_s`, and when its caller is cancelled.
+
+        Raises DeadlineExceeded, DiskFull (the file cannot catch up), Corrupt (TablesDamaged), Unavailable, and what
+        `query` raises.
+        """
+        needed = self._queue[-1][0] if self._queue else 0
+        await self._until(lambda: self.file.index >= needed and not self._replacing)
+        self._check_usable()
+        stopped = False
+
+        def stop() -> None:
+            nonlocal stopped
+            stopped = True
+
+        def run() -> T:
+            connection = self.file.reader()
+            if connection is None:
+                return query(View(None, 0))
+            with errors.translated(self.file.path), closing(connection):
+                connection.set_progress_handler(lambda: stopped or self._closed, _QUERY_STEPS)
+                return query(View(connection, index_of(connection, self.file.path)))
+
+        timer = self._loop.call_later(timeout_s, stop)
+        try:
+            result: T = await asyncio.shield(self._reading(run))
+            return result
+        finally:
+            timer.cancel()
+            stop()
+
+    def _reading(self, work: Callable[[], Any]) -> asyncio.Task[Any]:
+        """The file is neither replaced nor closed before the work has ended."""
+
+        async def run() -> Any:
+            try:
+                return await self._run_reader(work)
+            finally:
+                self._readers -= 1
+                self._notify()
+
+        self._readers += 1
+        return self._spawn(run())
+
+    # Copies
+
+    def temporary(self) -> Path:
+        """An unused name beside the file. What a crash leaves under it is removed at the next start."""
+        return self.file.path.with_name(f"copy-{next(self._temporaries)}{TEMPORARY}")
+
+    @asynccontextmanager
+    async def copied(self, capture: Callable[[], T]) -> AsyncIterator[tuple[T, Path | None, int]]:
+        """Copies the tables to a temporary file, which is removed on exit. Yields what `capture` returned at the moment
+        for which the copy was made, the file (None: there are no tables) and its index. Writing continues meanwhile.
+        Raises DiskFull, Corrupt, Unavailable."""
+        target = self.temporary()
+
+        async def begin() -> tuple[T, asyncio.Task[Any] | None, int]:
+            captured = capture()
+            await self._write()
+            reader: sqlite3.Connection | None = await self._run_writer(self.file.reader)
+            if reader is None:
+                return captured, None, 0
+            return captured, self._reading(lambda: self.file.copy(reader, target)), self.file.index
+
+        async def copy() -> tuple[T, Path | None, int]:
+            captured, copying, index = await self._exclusively(begin)
+            if copying is None:
+                return captured, None, 0
+            await copying
+            return captured, target, index
+
+        async def remove() -> None:
+            await asyncio.wait([task])
+            await self._run_reader(lambda: self.file.remove(target))
+
+        task = self._spawn(copy())
+        try:
+            yield await asyncio.shield(task)
+        finally:
+            if not self._closed:
+                self._spawn(remove())
+
+    async def install(self, copy: Path, *, needed: int) -> None:
+        """Replaces the file with another member's, a synced `temporary` file that must reach the entry `needed`. Keeps
+        its own if that is further. The copy is gone afterwards. Raises Corrupt, DiskFull, Unavailable."""
+
+        async def replace(index: int) -> None:
+            if index <= self.file.index:
+                await self._write(durable=True)
+                return
+            self._replacing = True
+            try:
+                while self._readers:
+                    await self._progress.wait()
+                await self._run_writer(lambda: self.file.replace(copy))
+            except DiskFull:
+                raise
+            except Exception as error:
+                raise self._fail(error) from error
+            finally:
+                self._replacing = False
+            log.info("tables.installed", index=index)
+
+        async def install() -> None:
+            try:
+                index = await self._run_reader(lambda: self.file.examine(copy))
+                if index < needed:
+                    raise errors.behind(copy, index=index, needed=needed)
+                await self._exclusively(lambda: replace(index))
+            finally:
+                await self._run_reader(lambda: self.file.remove(copy))
+
+        self._check_usable()
+        await asyncio.shield(self._spawn(install()))
+
+    async def close(self) -> None:
+        """Writes what is queued, if it can: the log has it in any case. Stops the queries."""
+        self._closed = True
+        if self._timer is not None:
+            self._timer.cancel()
+        self._notify()
+        while self._tasks:
+            await asyncio.wait(self._tasks)
+        try:
+            if self._queue and self._failure is None:
+                await self._write()
+        except CloudlessError as error:
+            log.warning("tables.not_written", cause=str(error))
+        finally:
+            self.file.close()

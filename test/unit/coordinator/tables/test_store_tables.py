@@ -1,0 +1,82 @@
+"""The on-disk tables of a store with the single engine."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+from pathlib import Path
+
+import pytest
+
+from cloudless.clock import SystemClock
+from cloudless.config import StoreConfig
+from cloudless.coordinator.store.store import Store
+from cloudless.coordinator.tables import tables
+from cloudless.errors import Corrupt, DeadlineExceeded
+from cloudless.testing.fakes.disk import SimDisk
+from cloudless.testing.fakes.journal import Journal, JournalMachine, Write, verified_count
+
+CONFIG = StoreConfig(snapshot_entries=10, segment_bytes=512)
+
+
+async def opened(directory: Path, disk: SimDisk | None = None) -> Store[Journal]:
+    return await Store.open(
+        directory,
+        machine=JournalMachine(),
+        clock=SystemClock(),
+        config=CONFIG,
+        filesystem=disk,
+        run_blocking=None if disk is None else disk.run_blocking,
+    )
+
+
+async def write(store: Store[Journal], entries: int) -> None:
+    for number in range(entries):
+        await store.propose(Write(f"line {number}"), actor="test")
+        if (snapshotting := store._snapshot_writer.task) is not None:
+            await snapshotting
+
+
+async def test_a_query_sees_every_acknowledged_write(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(tables, "BATCH_DELAY_S", 3600)
+    store = await opened(tmp_path)
+    assert await store.tables.read(verified_count) == 0
+    assert not (tmp_path / "tables").exists()
+
+    async def client() -> None:
+        for _ in range(10):
+            result = await store.propose(Write("a"), actor="test")
+            assert await store.tables.read(verified_count) >= result.revision
+
+    await asyncio.gather(*(client() for _ in range(4)))
+    await store.close()
+    store = await opened(tmp_path)
+    assert await store.tables.read(verified_count) == 40
+    await store.close()
+
+
+async def test_a_missing_file_is_rebuilt_while_the_log_is_complete(tmp_path: Path) -> None:
+    store = await opened(tmp_path)
+    await write(store, 15)
+    await store.close()
+    shutil.rmtree(tmp_path / "tables")
+    store = await opened(tmp_path)
+    assert await store.tables.read(verified_count) == 15
+    await write(store, 50)
+    await store.close()
+    (tmp_path / "tables").rename(tmp_path / "kept")
+    with pytest.raises(Corrupt, match=r"tables\.db is missing or empty.*restore a backup"):
+        await opened(tmp_path)
+    (tmp_path / "kept").rename(tmp_path / "tables")
+    store = await opened(tmp_path)
+    assert await store.tables.read(verified_count) == 65
+    await store.close()
+
+
+async def test_a_query_without_end_is_stopped(tmp_path: Path) -> None:
+    store = await opened(tmp_path)
+    await write(store, 1)
+    endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT max(i) FROM n"
+    with pytest.raises(DeadlineExceeded):
+        await store.tables.read(lambda view: view.query(endless), timeout_s=0.01)
+    await store.close()
