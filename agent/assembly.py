@@ -30,6 +30,7 @@ from cloudless.agent.logs.watcher import LogWatcher
 from cloudless.agent.node_network import NodeNetwork
 from cloudless.agent.owner.enforcer import OwnerRules
 from cloudless.agent.owner.watcher import OwnerWatch
+from cloudless.agent.runtime import service_accounts
 from cloudless.agent.runtime.parent_cgroup import ParentCgroup
 from cloudless.agent.runtime_discovery import Runtimes
 from cloudless.agent.session.client import Session
@@ -113,6 +114,7 @@ class Agent:
                 metrics = serving.address if serving else ""
                 await self._serve(credentials, learnt, runtimes, neighbours, network, metrics=metrics)
             finally:
+                runtimes.accounts.close()
                 await runtimes.router.close()
                 await network.close()
         finally:
@@ -281,6 +283,17 @@ class Agent:
         )
         session = self._session = Session(connect, link_services, addresses=addresses, jitter=jitter)
         network.membership.tell_with(session.endpoints_changed)
+
+        def connected_first() -> tuple[str, ...]:
+            with contextlib.suppress(Unavailable):
+                return tuple(dict.fromkeys([_connection(session).address, *addresses()]))
+            return addresses()
+
+        runtimes.accounts.fabric = service_accounts.Fabric(
+            issue=lambda replica_id: _connection(session).replica_token(replica_id),
+            credentials=lambda: holder.credentials,
+            coordinators=connected_first,
+        )
 
         def fetch_blob() -> BlobStream:
             return _connection(session).fetch_blob()

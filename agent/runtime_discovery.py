@@ -20,6 +20,7 @@ from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.owner.terms_file import pause_file, terms_file
 from cloudless.agent.runtime.host_access import HostAccess
 from cloudless.agent.runtime.router import RouterRuntime
+from cloudless.agent.runtime.service_accounts import ServiceAccounts
 from cloudless.agent.runtime_api import Runtime
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.clock import Clock
@@ -60,6 +61,7 @@ class Runtimes:
     ) -> None:
         """`resolver` gives the DNS server that a replica with an address of its own asks; None or empty: the host's."""
         self.router = RouterRuntime(())
+        self.accounts = ServiceAccounts()
         self.volume_store = VolumeStore(config.data_dir, floor_bytes=2 * config.pressure.disk_bytes)
         self.host_access = HostAccess(
             [config.data_dir, terms_file(config), pause_file(config), Path(config.runtime.containerd_address)]
@@ -150,6 +152,7 @@ class Runtimes:
                 isolation=self._isolation,
                 volume_store=self.volume_store,
                 host_access=self.host_access,
+                accounts=self.accounts,
                 node=self._node,
             )
         if name == "wasm":
@@ -171,6 +174,7 @@ class Runtimes:
             cgroup_prefix=config.runtime.cgroup_prefix,
             address=config.runtime.process_address,
             proxy=self._proxy.environment if self._proxy is not None else lambda _: {},
+            accounts=self.accounts,
             node=self._node,
         )
 

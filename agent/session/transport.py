@@ -78,6 +78,14 @@ class Connection:
         answer = await self._ask(self._stub.GetSecretData, pb.GetSecretDataRequest(namespace=namespace, name=name))
         return dict(answer.data)
 
+    async def replica_token(self, replica_id: str) -> tuple[str, int]:
+        """A service account token and its lifetime in ms. Raises NotFound (ServiceAccountMissing), PermissionDenied."""
+        from cloudless.api.v1 import auth_pb2, auth_pb2_grpc  # most nodes never need them
+
+        stub = auth_pb2_grpc.ReplicaTokenServiceStub(self._channel)  # type: ignore[no-untyped-call]
+        answer = await self._ask(stub.IssueReplicaToken, auth_pb2.IssueReplicaTokenRequest(replica_id=replica_id))
+        return answer.bearer_token, answer.ttl_ms
+
     async def _ask(self, method: Any, request: Any, *, timeout_s: float = _SECRETS_TIMEOUT_S) -> Any:
         try:
             return await method(request, timeout=timeout_s)

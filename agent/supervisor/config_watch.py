@@ -1,4 +1,4 @@
-"""Keeps the mounted files of running replicas up to date with their config maps and labels."""
+"""Keeps the mounted files of running replicas up to date with their config maps, labels and service accounts."""
 
 from __future__ import annotations
 
@@ -26,7 +26,8 @@ async def follow_config(running: Callable[[], Mapping[str, Assignment]], runtime
         before, failing = failing, {}
         for replica_id, assignment in sorted(running().items()):
             volumes = () if assignment.stopping else assignment.spec.volumes
-            if not any(config_map_sources(volume) or shows_labels(volume) for volume in volumes):
+            follows = any(config_map_sources(volume) or shows_labels(volume) for volume in volumes)
+            if not (follows or (assignment.spec.service_account and not assignment.stopping)):
                 continue
             try:
                 await runtime.update_files(sandbox_of(assignment))

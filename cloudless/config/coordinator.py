@@ -53,6 +53,9 @@ class IdentityConfig:
     )
     user_certificate_ttl_ms: int = setting(30 * 24 * 3_600_000, "Lifetime of a user's certificate.")
     token_ttl_ms: int = setting(24 * 3_600_000, "Default lifetime of a join token.")
+    service_account_token_ttl_ms: int = setting(
+        3_600_000, "Lifetime of a replica's service account token; the agent renews it after half of that."
+    )
 
 
 @dataclasses.dataclass(frozen=True)

@@ -22,6 +22,7 @@ from cloudless.observe import redaction
 _LEVELS = {"debug": logging.DEBUG, "info": logging.INFO, "warning": logging.WARNING, "error": logging.ERROR}
 _SECRET_KEY = re.compile(r"(token|jwt|password|secret|private_key|key_pem|authorization)$", re.IGNORECASE)
 _JWT = re.compile(r"eyJ[\w-]{8,}\.[\w-]{8,}\.[\w-]{8,}")
+_BEARER = re.compile(r"cl[ts]_[\w.-]{16,}")  # API and service account tokens, also truncated ones
 _REDACTED = redaction.REDACTED
 # Fields that hold the program's own words and the names of resources. A secret such as `postgres` must not erase them.
 _IDENTIFIERS = frozenset(
@@ -45,7 +46,7 @@ def add_call(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> Mut
 
 
 def redact(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
-    """Takes out values under secret-looking keys, JWTs inside any text, private keys, and the secret values that this
+    """Takes out values under secret-looking keys, tokens inside any text, private keys, and the secret values that this
     process holds (`redaction`), at any depth."""
     secrets = redaction.known(replica=event.get("replica") or None)
     for key, value in event.items():
@@ -57,6 +58,8 @@ def _cleaned(value: Any, secrets: list[redaction.SecretValues], depth: int = 0) 
     if isinstance(value, str):
         if "PRIVATE KEY" in value:
             return _REDACTED
+        if "clt_" in value or "cls_" in value:
+            value = _BEARER.sub(_REDACTED, value)
         return redaction.redact(_JWT.sub(_REDACTED, value) if "eyJ" in value else value, secrets)
     if depth < _DEPTH_MAX:
         if isinstance(value, Mapping):

@@ -59,6 +59,7 @@ KINDS: Final[tuple[Kind, ...]] = (
     Kind("Volume", "volumes", 34, ("vol", "pvc"), command_help="Manage persistent volumes."),
     Kind("NetworkPolicy", "networkpolicies", 36, ("netpol",)),
     Kind("DisruptionBudget", "disruptionbudgets", 38, ("pdb",)),
+    Kind("ServiceAccount", "serviceaccounts", 31, ("sa",)),
     Kind("Autoscaler", "autoscalers", 110, ("hpa",)),
 )
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from cloudless.core.model import Role, RoleBinding, User
@@ -32,6 +32,17 @@ def highest(bindings: Iterable[RoleBinding], namespace: str) -> Role | None:
         if (role := binding.role) is not None and binding.namespace in (namespace, EVERYWHERE):
             best = role if best is None or _RANK[role] > _RANK[best] else best
     return best
+
+
+def limited(bindings: Iterable[RoleBinding], limit: Sequence[RoleBinding]) -> tuple[RoleBinding, ...]:
+    """Bindings that grant exactly what both `bindings` and `limit` grant."""
+    common: dict[RoleBinding, None] = {}
+    for one in bindings:
+        for other in limit:
+            namespace = other.namespace if one.namespace == EVERYWHERE else one.namespace
+            if one.role is not None and other.role is not None and other.namespace in (namespace, EVERYWHERE):
+                common[RoleBinding(min(one.role, other.role, key=_RANK.__getitem__), namespace)] = None
+    return tuple(common)
 
 
 def is_cluster_admin(user: User) -> bool:

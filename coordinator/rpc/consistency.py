@@ -27,7 +27,15 @@ from cloudless.observe.counters import LoopCounter
 _UNKNOWN: Final = frozenset({"UserUnknown", "TokenUnknown"})
 # What a coordinator that lags behind may say, and a current one may not.
 _LACKING: Final = frozenset(
-    {*_UNKNOWN, "NodeRemoved", "CertificateSuperseded", "RoleRequired", "PolicyDenied", "SecretNotAssigned"}
+    {
+        *_UNKNOWN,
+        "NodeRemoved",
+        "CertificateSuperseded",
+        "RoleRequired",
+        "PolicyDenied",
+        "SecretNotAssigned",
+        "ReplicaNotAssigned",
+    }
 )
 
 _STOPPING: Final = frozenset({"StoreClosed", "ShuttingDown"})

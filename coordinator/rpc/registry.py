@@ -12,6 +12,7 @@ from grpc_reflection.v1alpha import reflection, reflection_pb2
 from cloudless.coordinator.rpc import access
 from cloudless.coordinator.rpc.method import LOCAL, Method, Servicer
 from cloudless.coordinator.rpc.services import (
+    can_i,
     cluster,
     enrollment,
     events,
@@ -40,10 +41,11 @@ _REFLECTION: Final[Servicer] = Servicer(
     (Method("ServerReflectionInfo", access.ANY_USER, LOCAL, None),),
 )
 
-# On the API listener, which requires a client certificate.
+# On the API listener, which requires a client certificate or a bearer token, except for `access.LOGIN`.
 SERVICERS: Final[tuple[Servicer, ...]] = (
     *(module.SERVICER for module in _BUILT_IN),
     *(servicer for module in _OF_KINDS for servicer in module.SERVICERS),
+    can_i.servicer(lambda: METHODS),
     HEALTH,
     _REFLECTION,
 )

@@ -38,7 +38,7 @@ def token_violations(token: JoinToken, *, ttl_ms: int) -> Iterator[Violation]:
         if not is_label_value(value):
             yield Violation(name, f"{value[:80]!r} is not a label value")
     yield from validate_labels(token.labels, "labels")
-    yield from _ttl(ttl_ms, "a token")
+    yield from ttl_violations(ttl_ms, "a token")
     if not 0 <= token.max_uses <= USES_MAX:
         yield Violation("max_uses", f"{token.max_uses} is out of range", f"use 1 to {USES_MAX}")
 
@@ -51,7 +51,7 @@ def coordinator_violations(coordinator_id: str, *, ttl_ms: int) -> Iterator[Viol
             f"{coordinator_id[:80]!r} is not a valid coordinator id",
             "use at most 63 letters, digits, dots, dashes and underscores, the first a letter or digit",
         )
-    yield from _ttl(ttl_ms, "a token")
+    yield from ttl_violations(ttl_ms, "a token")
 
 
 def user_violations(user: User, *, ttl_ms: int) -> Iterator[Violation]:
@@ -68,7 +68,7 @@ def user_violations(user: User, *, ttl_ms: int) -> Iterator[Violation]:
                 f"{binding.namespace[:80]!r} is not a valid namespace",
                 "use a name, or *",
             )
-    yield from _ttl(ttl_ms, "a certificate")
+    yield from ttl_violations(ttl_ms, "a certificate")
 
 
 def node_violations(update: UpdateNode) -> Iterator[Violation]:
@@ -78,6 +78,6 @@ def node_violations(update: UpdateNode) -> Iterator[Violation]:
         yield from taint_violations(taint, f"set_taints[{number}]")
 
 
-def _ttl(ttl_ms: int, what: str) -> Iterator[Violation]:
+def ttl_violations(ttl_ms: int, what: str) -> Iterator[Violation]:
     if ttl_ms and not TTL_MS_MIN <= ttl_ms <= TTL_MS_MAX:
         yield Violation("ttl", f"the lifetime of {what} is out of range", "use 1s to 366 days")

@@ -54,6 +54,7 @@ TOP: Final[Mapping[str, tuple[str, str]]] = {
     "dev": ("dev:dev", "Run a local fabric for development."),
     "join": ("join:join", "Print a command that joins a machine as a node."),
     "token": ("token:token", "Create, list and revoke join tokens."),
+    "auth": ("auth:auth", "Check your access, and manage API tokens."),
     "user": ("user:user", "Manage users and role bindings."),
     "cluster": ("cluster:cluster", "Manage coordinators: membership, backup and restore."),
     "config": ("config:config", "Manage contexts: fabric addresses and credentials."),

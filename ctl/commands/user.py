@@ -41,6 +41,18 @@ def _binding(text: str) -> Any:
     return types_pb2.RoleBinding(role=_ROLES[role], namespace=namespace or "*")
 
 
+def role_bindings(app: App, texts: Sequence[str]) -> list[Any]:
+    """The bindings that `--role` flags name."""
+    bindings = [_binding(text) for text in texts]
+    namespace = app.explicit_namespace
+    if namespace and any(binding.namespace == "*" for binding in bindings):
+        raise usage(
+            f"-n {namespace} does not limit a role: a role without a namespace applies to all namespaces",
+            f"write --role ROLE@{namespace}, or omit -n",
+        )
+    return bindings
+
+
 @command("put")
 def put(
     app: App,
@@ -81,14 +93,8 @@ def put(
     cloudlessctl user put prometheus --role viewer --pem prometheus/
     """
     request = control_pb2.PutUserRequest(
-        name=name, bindings=[_binding(text) for text in bindings], ttl_ms=duration_ms(ttl, "--ttl") if ttl else 0
+        name=name, bindings=role_bindings(app, bindings), ttl_ms=duration_ms(ttl, "--ttl") if ttl else 0
     )
-    namespace = app.explicit_namespace
-    if namespace and any(binding.namespace == "*" for binding in request.bindings):
-        raise usage(
-            f"-n {namespace} does not limit a role: a role without a namespace applies to all namespaces",
-            f"write --role ROLE@{namespace}, or omit -n",
-        )
     if out and pem:
         raise usage("--out and --pem are mutually exclusive", "omit one of them")
     if not (out or pem):
@@ -185,6 +191,7 @@ def whoami(app: App, *, format: options.DataOutput = "table") -> None:
     """Show your user name and roles.
 
     \b
+    cloudlessctl auth whoami
     cloudlessctl user whoami
     """
     answer = app.client.call("User", "WhoAmI", control_pb2.WhoAmIRequest())
@@ -194,8 +201,11 @@ def whoami(app: App, *, format: options.DataOutput = "table") -> None:
         return
     if format != "table":
         raise usage(f"-o: unknown format {format!r}", "use table, json or yaml")
-    app.print(f"{answer.id}\nroles: {roles(answer.bindings) or 'none'}")
-    app.print(f"certificate until {instant(answer.certificate_expires_at_ms)}")
+    app.print(f"{answer.id or answer.actor}\nroles: {roles(answer.bindings) or 'none'}")
+    if answer.token_id:
+        app.print(f"token {answer.token_id} until {instant(answer.token_expires_at_ms)}")
+    else:
+        app.print(f"certificate until {instant(answer.certificate_expires_at_ms)}")
 
 
 for _command in (put, list_, revoke, whoami):

@@ -48,6 +48,8 @@ class Room:
     image_volumes: Mapping[str, Path] = field(default_factory=dict)  # by path in the container, parents first
     seeds: tuple[Seed, ...] = ()  # of all volumes that start with files of the image
     mounts: Mapping[str, Path] = field(default_factory=dict)  # the source of each volume mount, by `mount_target`
+    account: Mapping[str, Path] = field(default_factory=dict)  # the service account's directory, by mount path
+    account_variables: Mapping[str, str] = field(default_factory=dict)
 
 
 def make_plan(
@@ -90,8 +92,8 @@ def make_plan(
         surroundings=spec.Surroundings(
             network_namespace=network_namespace,
             hostname=hostname(sandbox),
-            files=folders.mounted_files(sandbox.replica_id),
-            environment=environment,
+            files={**folders.mounted_files(sandbox.replica_id), **room.account},
+            environment={**environment, **room.account_variables},
             seccomp_profile=_local_profile(context, seccomp_dir),
             volumes=room.volumes,
             mounts=room.mounts,

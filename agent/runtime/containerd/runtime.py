@@ -53,6 +53,7 @@ from cloudless.agent.runtime.containerd.sub_paths import SubPaths
 from cloudless.agent.runtime.containerd.tasks import Plan, Tasks
 from cloudless.agent.runtime.host_access import HostAccess
 from cloudless.agent.runtime.parent_cgroup import ParentCgroup
+from cloudless.agent.runtime.service_accounts import CONTAINER_PATH, ServiceAccounts
 from cloudless.agent.runtime_api import (
     ContainerState,
     ContainerStats,
@@ -120,6 +121,7 @@ class ContainerdRuntime:
         volume_store: VolumeStore | None = None,
         host_access: HostAccess | None = None,
         node: Callable[[], NodeFacts] = NodeFacts,
+        accounts: ServiceAccounts | None = None,
     ) -> None:
         """Connects to nothing yet. `data_dir` is the agent's; `node_name` is told to the replicas; `ask_secrets` gives
         what workloads' `imagePullSecrets` hold, `read_secret` what their volumes do, `neighbours` what registries do
@@ -135,6 +137,7 @@ class ContainerdRuntime:
         self._folders = Folders(data_dir)
         self._storage = Storage(self._folders.volumes)
         self._node = node
+        self._accounts = accounts or ServiceAccounts()
         self._sub_paths = SubPaths(self._folders.sub_paths)
         self._rooms = Rooms(self._storage, self._sub_paths)
         self._secrets = ReplicaSecrets(self._storage, read_secret)
@@ -284,6 +287,7 @@ class ContainerdRuntime:
                 self._processes.pop(record.id, None)
                 self._starter.forget(record.id)
             await self._images.store.let_go(record.image for record in mine)
+            self._accounts.release(replica_id)
             await self._rooms.forget(replica_id)
             await self._persistent.release(keep=lambda other: other != replica_id)
             await self._sandboxes.remove(self._tasks, replica_id)
@@ -310,12 +314,15 @@ class ContainerdRuntime:
                         await self._rooms.started(replica, container)
 
     async def update_files(self, sandbox: Sandbox) -> None:
-        if sandbox.replica_id in self._sandboxes and self._rooms.outdated(sandbox):
+        if sandbox.replica_id in self._sandboxes and (
+            self._rooms.outdated(sandbox) or self._accounts.outdated(sandbox)
+        ):
             lock = self._lock(sandbox.replica_id)
             if not lock.locked():  # a slow start must not delay the files of other replicas; the call is repeated
                 async with lock:
                     if (known := self._sandboxes.get(sandbox.replica_id)) is not None:
                         await self._rooms.update_files(sandbox, self._facts(sandbox), owner=known.first_user)
+                        await self._prepare_account(sandbox)
 
     async def stop_container(self, replica_id: str, container: str, *, grace_ms: int) -> None:
         record = await self._containers.record(replica_id, container)
@@ -389,6 +396,19 @@ class ContainerdRuntime:
             async with self._lock(sandbox.replica_id):
                 if sandbox.replica_id in self._sandboxes:
                     await self._secrets.keep(sandbox.replica_id, fetched)
+        if self._accounts.outdated(sandbox):
+            async with self._lock(sandbox.replica_id):
+                if sandbox.replica_id in self._sandboxes:
+                    await self._prepare_account(sandbox)
+
+    async def _prepare_account(self, sandbox: Sandbox) -> dict[str, Path]:
+        """What to mount, by mount path. Needs the replica's lock."""
+        if not sandbox.spec.service_account:
+            return {}
+        replica = sandbox.replica_id
+        directory = await asyncio.to_thread(self._storage.account, replica)
+        await self._accounts.prepare(replica, directory, network_namespace=self._sandboxes.network_namespace(replica))
+        return {CONTAINER_PATH: directory}
 
     async def pull_image(self, reference: str, *, tell: Callable[[str, str], None]) -> Image:
         return await self._images.keeper.pull(reference, tell=tell, every_s=_PULL_WORDS_S)
@@ -479,9 +499,11 @@ class ContainerdRuntime:
         images = self._images.store
         owner = self._sandboxes[sandbox.replica_id].first_user
         facts = self._facts(sandbox)
+        account = await self._prepare_account(sandbox)
         resolved = await self._resolve(sandbox, container, facts)
         container = resolved.container
         room = replace(await self._rooms.make(sandbox, container, facts, owner=owner), secrets=resolved.secrets)
+        room = replace(room, account=account, account_variables=self._accounts.variables(sandbox, CONTAINER_PATH))
         shared = await self._sandboxes.share(sandbox)
         async with self._creating:
             image = await images.resolve(container.image)
@@ -517,7 +539,7 @@ class ContainerdRuntime:
                 shown = [path for name, path in room.volumes.items() if name not in of_host]  # those keep their labels
                 shown += self._folders.mounted_files(sandbox.replica_id).values()
                 shown += [each for each in room.mounts.values() if each.is_relative_to(self._folders.volumes)]
-                shown += [*room.image_volumes.values(), *([shared.shm] if shared else [])]
+                shown += [*room.image_volumes.values(), *account.values(), *([shared.shm] if shared else [])]
                 await asyncio.to_thread(host.set_selinux_label, shown, label)
             process = Process(plan.spec["process"])
             if plan.secrets:
@@ -545,6 +567,7 @@ class ContainerdRuntime:
     async def _resolve(self, sandbox: Sandbox, container: Container, facts: ReplicaFacts) -> environment.Resolved:
         address = self._config.process_address if self._sandboxes[sandbox.replica_id].host_network else ""
         known = fabric_variables(sandbox, node_name=self._node_name, address=address)
+        known |= self._accounts.variables(sandbox, CONTAINER_PATH)
         secrets = await self._secrets.variables(sandbox.replica_id, container)
         return environment.resolve(sandbox, container, facts=facts, known=known, secrets=secrets)
 

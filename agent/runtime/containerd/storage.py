@@ -52,6 +52,7 @@ def why_no_limits() -> str:
 # Folders of what is held in memory: secrets that are volumes, and those in the environment of a container.
 VOLUMES: Final = "secrets"
 VARIABLES: Final = "variables"
+_ACCOUNT: Final = "account"
 
 
 class Storage:
@@ -139,6 +140,13 @@ class Storage:
         _fill(folder, files)
         self._redact_secrets(replica_id)
 
+    def account(self, replica_id: str) -> Path:
+        """The directory in memory for the files of the service account. Repeatable. Raises as `volume` does."""
+        self.keep_secret(replica_id, _ACCOUNT, {}, kind=_ACCOUNT)
+        directory = self.secret(replica_id, _ACCOUNT, kind=_ACCOUNT)
+        assert directory is not None
+        return directory
+
     def adopt_secrets(self) -> None:
         """Redacts from messages the secrets that an earlier agent stored for its replicas."""
         for replica_id in self.known():
@@ -189,7 +197,7 @@ class Storage:
     def remove(self, replica_id: str) -> None:
         """Wipes what a replica wrote. Repeatable."""
         own = self._root / replica_id
-        for kind in ("layers", "volumes", "configs", VOLUMES, VARIABLES):
+        for kind in ("layers", "volumes", "configs", VOLUMES, VARIABLES, _ACCOUNT):
             if (own / kind).is_dir():
                 for name in {entry.removesuffix(_SUFFIX) for entry in os.listdir(own / kind)}:
                     _remove(own / kind / name)

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from cloudless.agent.runtime import ids, variables
 from cloudless.agent.runtime.parent_cgroup import OOM_SCORE_ADJ_MAX, PIDS_WITHOUT_PARENT
-from cloudless.agent.runtime.process import landlock, seccomp
+from cloudless.agent.runtime.process import landlock, memory, seccomp
 from cloudless.agent.runtime.process.cgroups import Cgroups
 from cloudless.agent.runtime.process.findings import Finding
 from cloudless.agent.runtime.process.processes import tasks_of_user
@@ -247,6 +247,9 @@ def record(
         fields["nice"] = 10
     if abilities.private_tmp:
         fields["private_tmp"] = str(folder.work)
+    in_memory = memory.find(folder.path)
+    if in_memory is not None and abilities.private_tmp:
+        fields["memory"], fields["memory_at"] = str(in_memory), memory.MOUNTED_AT
     if abilities.private_terminals:
         fields["private_terminals"] = 1
     if abi := abilities.landlock_abi:
@@ -258,7 +261,8 @@ def record(
         fields["landlock"] = ":".join(map(str, (files, *others)))
         own = (home, "/dev/shm") if abilities.private_tmp else (home,)  # noqa: S108
         terminals = landlock.to_use(*landlock.TERMINALS) if abilities.private_terminals else []
-        fields["landlock_rule"] = [*landlock.rules(abi, own=own), *terminals, *loader_rules(abilities)]
+        given = landlock.to_read(abi, [str(in_memory)]) if in_memory and not abilities.private_tmp else []
+        fields["landlock_rule"] = [*landlock.rules(abi, own=own), *terminals, *given, *loader_rules(abilities)]
     if abilities.root:
         fields["uid"], fields["gid"] = uid, gid
         fields["capability"] = [str(number) for name, number in _CAPABILITIES.items() if name in _added(context)]

@@ -27,6 +27,7 @@ from records import Record, decode, number, one
 _libc = ctypes.CDLL(None, use_errno=True)
 
 _CLONE_NEWNS = 0x0002_0000
+_MS_RDONLY = 1
 _MS_NOSUID, _MS_NODEV, _MS_NOEXEC, _MS_REMOUNT, _MS_BIND, _MS_REC, _MS_PRIVATE = 2, 4, 8, 32, 0x1000, 0x4000, 1 << 18
 _PR_SET_PDEATHSIG, _PR_SET_KEEPCAPS, _PR_SET_SECCOMP, _PR_CAPBSET_DROP = 1, 8, 22, 24
 _PR_SET_NO_NEW_PRIVS, _PR_CAP_AMBIENT, _PR_CAP_AMBIENT_RAISE = 38, 47, 2
@@ -96,7 +97,14 @@ def _private_mounts(record: Record) -> None:
     _mount(one(record, "private_tmp"), "/tmp", None, _MS_BIND)  # noqa: S108 (the mount point)
     _mount("none", "/tmp", None, _MS_BIND | _MS_REMOUNT | _MS_NOSUID | _MS_NODEV)  # noqa: S108
     if os.path.isdir("/dev/shm"):  # noqa: S108
+        memory = os.open(one(record, "memory"), os.O_PATH | os.O_CLOEXEC) if "memory" in record else None
         _mount("tmpfs", "/dev/shm", "tmpfs", _MS_NOSUID | _MS_NODEV, "mode=1777,size=64m")  # noqa: S108
+        if memory is not None:
+            target = one(record, "memory_at")
+            os.mkdir(target)
+            _mount(f"/proc/self/fd/{memory}", target, None, _MS_BIND)
+            _mount("none", target, None, _MS_BIND | _MS_REMOUNT | _MS_RDONLY | _MS_NOSUID | _MS_NODEV | _MS_NOEXEC)
+            os.close(memory)
     if "private_terminals" in record:
         _mount("devpts", "/dev/pts", "devpts", _MS_NOSUID | _MS_NOEXEC, "newinstance,ptmxmode=0666,mode=0600")
 

@@ -20,10 +20,11 @@ from opentelemetry import trace
 
 from cloudless import __version__
 from cloudless.agent.runtime import environment, ids, sources
-from cloudless.agent.runtime.process import confine, exec, findings, processes, records, state, users
+from cloudless.agent.runtime.process import confine, exec, findings, memory, processes, records, state, users
 from cloudless.agent.runtime.process.cgroups import Cgroups
 from cloudless.agent.runtime.process.events import EventHub
 from cloudless.agent.runtime.process.failures import refused
+from cloudless.agent.runtime.service_accounts import ServiceAccounts
 from cloudless.agent.runtime_api import (
     BLOB_NOT_FOUND,
     ContainerStats,
@@ -47,6 +48,7 @@ log = structlog.get_logger(__name__)
 tracer = trace.get_tracer("cloudless.agent")
 
 SHIM = Path(__file__).with_name("shim.py")
+_ACCOUNT = "serviceaccount"  # in a replica's `memory`
 _GUARD_INTERVAL_S = 0.5
 _KILL_TIMEOUT_S = 15.0
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "armv6l": "arm", "armv8l": "arm"}
@@ -78,6 +80,7 @@ class ProcessRuntime:
         root: Path = Path("/"),
         proxy: Callable[[str], Mapping[str, str]] = lambda _: {},
         node: Callable[[], NodeFacts] = NodeFacts,
+        accounts: ServiceAccounts | None = None,
     ) -> None:
         """`address` is what replicas are told to listen on (`CLOUDLESS_ADDRESS`) and what is reported for them. `proxy`
         gives the variables by which a replica finds services."""
@@ -88,6 +91,7 @@ class ProcessRuntime:
         self._root = root
         self._proxy = proxy
         self._node = node
+        self._accounts = accounts or ServiceAccounts()
         self._abilities: confine.Abilities | None = None
         self._users = ids.IdBook(self.user_ids)
         self._hub = EventHub()
@@ -249,6 +253,8 @@ class ProcessRuntime:
                 await self._close_sessions((replica_id, container))
                 await asyncio.to_thread(abilities.cgroups.remove, _group(replica_id, container))
                 self._unwritten.pop((replica_id, container), None)
+            self._accounts.release(replica_id)
+            await asyncio.to_thread(memory.remove, folder.path)
             await asyncio.to_thread(folder.remove)
             self._users.release(replica_id)
 
@@ -286,7 +292,8 @@ class ProcessRuntime:
             await self._departed(earlier)
         if abilities.root and folder.user is None:
             await self._hand_over(folder)
-        facts, proxy = sources.facts_of(sandbox, self._node(), address=folder.address), self._proxy(replica_id)
+        await self._prepare_account(sandbox, folder)
+        facts, proxy = sources.facts_of(sandbox, self._node(), address=folder.address), self._variables(sandbox, folder)
         container = environment.resolve(sandbox, container, facts=facts, known=proxy, secrets={}).container
         container = await asyncio.to_thread(self._program, container, folder)
         fields = self._record(sandbox, container, folder, group)
@@ -312,6 +319,19 @@ class ProcessRuntime:
         await asyncio.to_thread(abilities.cgroups.remove, group)
         raise refused(answer or b"setup 0 the supervisor ended without a word")
 
+    async def _prepare_account(self, sandbox: Sandbox, folder: state.ReplicaFolder) -> None:
+        if sandbox.spec.service_account:
+            abilities = self._ready()
+            directory = memory.ensure(folder.path, other_user=abilities.root and not abilities.private_tmp) / _ACCOUNT
+            directory.mkdir(exist_ok=True)
+            directory.chmod(0o755)
+            await self._accounts.prepare(sandbox.replica_id, directory)
+
+    def _variables(self, sandbox: Sandbox, folder: state.ReplicaFolder) -> Mapping[str, str]:
+        """Those by which a replica finds services and the API."""
+        seen_at = memory.MOUNTED_AT if self._ready().private_tmp else memory.find(folder.path)
+        return {**self._proxy(sandbox.replica_id), **self._accounts.variables(sandbox, f"{seen_at}/{_ACCOUNT}")}
+
     async def _hand_over(self, folder: state.ReplicaFolder) -> None:
         """To a user of its own, unless another container still runs as the shared one: it would lose its files."""
         attempts = [self._settled(folder, container) for container in folder.containers()]
@@ -329,7 +349,7 @@ class ProcessRuntime:
         self, sandbox: Sandbox, container: Container, folder: state.ReplicaFolder, group: str
     ) -> dict[str, Any]:
         """What `launch.py` carries out. Raises InvalidArgument or FailedPrecondition."""
-        proxy = self._proxy(sandbox.replica_id)
+        proxy = self._variables(sandbox, folder)
         return confine.record(sandbox, container, folder=folder, group=group, abilities=self._ready(), proxy=proxy)
 
     async def stop_container(self, replica_id: str, container: str, *, grace_ms: int) -> None:
@@ -436,7 +456,11 @@ class ProcessRuntime:
         )
 
     async def update_files(self, sandbox: Sandbox) -> None:
-        return  # a process has no volumes
+        lock = self._lock(sandbox.replica_id)
+        if self._accounts.outdated(sandbox) and not lock.locked():  # the call is repeated
+            async with lock:
+                if (folder := state.ReplicaFolder(self._directory, sandbox.replica_id)).exists():
+                    await self._prepare_account(sandbox, folder)
 
     async def over_limit(self, sandbox: Sandbox) -> str:
         return ""  # a process has no limit of storage
@@ -460,6 +484,9 @@ class ProcessRuntime:
     # --- images ---
 
     async def prepare_image(self, sandbox: Sandbox, container: Container, *, tell: Callable[[str, str], None]) -> str:
+        if sandbox.spec.service_account:
+            async with self._lock(sandbox.replica_id):
+                await self._prepare_account(sandbox, self._folder(sandbox.replica_id))
         return ""
 
     async def pull_image(self, reference: str, *, tell: Callable[[str, str], None]) -> Image:

@@ -68,7 +68,10 @@ class Users:
         return control_pb2.WhoAmIResponse(
             id=caller.spiffe_id,
             bindings=[to_proto(binding, types_pb2.RoleBinding) for binding in caller.bindings],
-            certificate_expires_at_ms=caller.certificate_expires_at_ms,
+            certificate_expires_at_ms=0 if caller.token_id else caller.certificate_expires_at_ms,
+            actor=caller.actor,
+            token_id=caller.token_id,
+            token_expires_at_ms=caller.certificate_expires_at_ms if caller.token_id else 0,
         )
 
     async def RenewUserCertificate(self, request: Any, context: Any) -> Any:

@@ -33,6 +33,7 @@ def test_tags_are_permanent():
         "delete_disruption_budget": 47, "put_autoscaler": 48, "delete_autoscaler": 49,
         "report_volumes": 50, "report_autoscaler": 51,
         "create_access_token": 80, "use_access_token": 81, "revoke_access_tokens": 82,
+        "create_api_token": 95, "revoke_api_token": 96, "put_service_account": 97, "delete_service_account": 98,
     }  # fmt: skip
 
 

@@ -1,0 +1,56 @@
+"""A replica's directory for files that must not reach the disk.
+
+It is on /dev/shm, which also an agent without root can write to. A link in the replica's folder records its random
+name. Where replicas have their own mounts, `launch.py` shows it read-only at `MOUNTED_AT`.
+"""
+
+from __future__ import annotations
+
+import os
+import secrets
+import shutil
+import stat
+from pathlib import Path
+from typing import Final
+
+from cloudless.errors import FailedPrecondition
+
+MOUNTED_AT: Final = "/dev/shm/cloudless"  # noqa: S108 (in the replica's own /dev/shm)
+_PARENT: Final = Path("/dev/shm")  # noqa: S108 (the name is random, and the owner is checked)
+_LINK: Final = "memory"
+
+
+def find(folder: Path) -> Path | None:
+    """The directory of the replica with this folder; None if it has none, as after a reboot."""
+    try:
+        directory = (folder / _LINK).readlink()
+        found = directory.parent.lstat()
+    except FileNotFoundError:
+        return None
+    return directory if stat.S_ISDIR(found.st_mode) and found.st_uid == os.geteuid() and directory.is_dir() else None
+
+
+def ensure(folder: Path, *, other_user: bool) -> Path:
+    """Repeatable. `other_user`: the replica reaches it by its real path as another user than the agent's, so only the
+    random name protects it. Raises FailedPrecondition (FeatureMissing)."""
+    if (directory := find(folder)) is not None:
+        return directory
+    directory = _PARENT / f"cloudless-{secrets.token_hex(8)}" / secrets.token_hex(16)
+    try:
+        (folder / _LINK).unlink(missing_ok=True)
+        (folder / _LINK).symlink_to(directory)
+        for path, mode in ((directory.parent, 0o711 if other_user else 0o700), (directory, 0o755)):
+            path.mkdir(mode=0o700)
+            path.chmod(mode)
+    except OSError as error:
+        raise FailedPrecondition(
+            f"cannot keep files in memory for this replica: {_PARENT}: {error.strerror}",
+            reason="FeatureMissing",
+            remedy=f"run it on a node with a writable {_PARENT}",
+        ) from None
+    return directory
+
+
+def remove(folder: Path) -> None:
+    if (directory := find(folder)) is not None:
+        shutil.rmtree(directory.parent, ignore_errors=True)

@@ -1,0 +1,161 @@
+"""Gives replicas with a service account their token, the trust bundle and a route to the API, and keeps these current.
+
+The runtime provides a directory in memory. Its files `token`, `ca.crt` and `address` are replaced atomically, and are
+all that a restarted agent needs to carry on.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+import structlog
+
+from cloudless.agent.runtime.api_relay import HOST, ApiRelay
+from cloudless.agent.runtime_api import Sandbox
+from cloudless.errors import CloudlessError, DeadlineExceeded, FailedPrecondition, Unavailable
+from cloudless.identity.credentials import Credentials
+from cloudless.observe.redaction import SecretValues
+
+CONTAINER_PATH: Final = "/var/run/secrets/cloudless/serviceaccount"
+_RETRY_S: Final = 1.0
+_RETRY_S_MAX: Final = 10.0
+_UNAVAILABLE: Final = "ServiceAccountUnavailable"
+
+log = structlog.get_logger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class Fabric:
+    """`issue` returns a replica's new token and its lifetime in ms, or raises a CloudlessError."""
+
+    issue: Callable[[str], Awaitable[tuple[str, int]]]
+    credentials: Callable[[], Credentials]
+    coordinators: Callable[[], Sequence[str]]
+
+
+@dataclass(slots=True)
+class _Account:
+    directory: Path
+    relay: ApiRelay
+    network: int  # the inode of its network namespace; 0: the host's
+    address: str
+    bundle: bytes = b""
+    renewal: asyncio.Task[None] | None = None
+    redacted: tuple[SecretValues, ...] = ()  # the two newest tokens
+
+
+class ServiceAccounts:
+    """Set `fabric` before a replica starts. Calls for one replica must not overlap."""
+
+    def __init__(self) -> None:
+        self.fabric: Fabric | None = None
+        self._accounts: dict[str, _Account] = {}  # by replica
+
+    def outdated(self, sandbox: Sandbox) -> bool:
+        """Whether `prepare` has work to do, as after a restart of the agent or a change of the trust bundle."""
+        if not sandbox.spec.service_account or self.fabric is None:
+            return False
+        account = self._accounts.get(sandbox.replica_id)
+        return account is None or account.renewal is None or account.bundle != self.fabric.credentials().bundle_pem
+
+    async def prepare(self, replica_id: str, directory: Path, *, network_namespace: Path | None = None) -> None:
+        """Repeatable. Needs a coordinator only if the directory has no token yet. Raises FailedPrecondition
+        (ServiceAccountUnavailable), NotFound (ServiceAccountMissing), PermissionDenied."""
+        fabric = self._fabric()
+        try:
+            network = _inode(network_namespace)
+            account = self._accounts.get(replica_id)
+            if account is None or (account.network, account.directory) != (network, directory):
+                self.release(replica_id)
+                relay = ApiRelay(fabric.coordinators)
+                port = await relay.listen(network_namespace, _earlier_port(directory))
+                account = self._accounts[replica_id] = _Account(directory, relay, network, f"{HOST}:{port}")
+            if (bundle := fabric.credentials().bundle_pem) != account.bundle:
+                _replace(directory / "address", account.address.encode())
+                _replace(directory / "ca.crt", bundle)
+                account.bundle = bundle
+            if account.renewal is None:
+                delay_s = 0.0 if (directory / "token").exists() else await self._renew(replica_id, account)
+                account.renewal = asyncio.create_task(self._keep(replica_id, account, delay_s), name="token-renewal")
+        except OSError as error:
+            raise FailedPrecondition(f"cannot set up the service account: {error}", reason=_UNAVAILABLE) from None
+
+    def variables(self, sandbox: Sandbox, path: str) -> dict[str, str]:
+        """What `contexts.select` reads; empty unless the replica was prepared. It sees its directory at `path`."""
+        account = self._accounts.get(sandbox.replica_id)
+        if account is None:
+            return {}
+        return {
+            "CLOUDLESS_API": account.address,
+            "CLOUDLESS_TOKEN_FILE": f"{path}/token",
+            "CLOUDLESS_CA_FILE": f"{path}/ca.crt",
+            "CLOUDLESS_TRUST_DOMAIN": self._fabric().credentials().trust_domain,
+            "CLOUDLESS_NAMESPACE": sandbox.namespace,
+        }
+
+    def release(self, replica_id: str) -> None:
+        """Ends the relay and the renewal. The runtime removes the directory."""
+        if (account := self._accounts.pop(replica_id, None)) is not None:
+            account.relay.close()
+            if account.renewal is not None:
+                account.renewal.cancel()
+
+    def close(self) -> None:
+        for replica_id in tuple(self._accounts):
+            self.release(replica_id)
+
+    def _fabric(self) -> Fabric:
+        if self.fabric is None:
+            raise FailedPrecondition("this runtime has no source of service account tokens", reason=_UNAVAILABLE)
+        return self.fabric
+
+    async def _renew(self, replica_id: str, account: _Account) -> float:
+        """Returns the seconds until the next renewal."""
+        try:
+            token, ttl_ms = await self._fabric().issue(replica_id)
+        except (Unavailable, DeadlineExceeded) as error:
+            raise FailedPrecondition(
+                f"cannot fetch the service account token from a coordinator: {error.message}",
+                reason=_UNAVAILABLE,
+                remedy="wait until a coordinator is reachable",
+            ) from None
+        secret = SecretValues([token.rpartition("_")[2].encode()], replica=replica_id)
+        account.redacted = (*account.redacted[-1:], secret)
+        _replace(account.directory / "token", token.encode())
+        return max(ttl_ms / 2000, _RETRY_S)
+
+    async def _keep(self, replica_id: str, account: _Account, delay_s: float) -> None:
+        retry_s = _RETRY_S
+        while True:
+            await asyncio.sleep(delay_s)
+            try:
+                delay_s, retry_s = await self._renew(replica_id, account), _RETRY_S
+            except (CloudlessError, OSError) as error:
+                if retry_s == _RETRY_S:
+                    log.warning("replica.token_not_renewed", replica=replica_id, cause=str(error))
+                delay_s, retry_s = retry_s, min(2 * retry_s, _RETRY_S_MAX)
+
+
+def _inode(network_namespace: Path | None) -> int:
+    return 0 if network_namespace is None else network_namespace.stat().st_ino
+
+
+def _earlier_port(directory: Path) -> int:
+    """The port that running programs were told; 0 if there is none."""
+    with contextlib.suppress(FileNotFoundError, ValueError):
+        return int((directory / "address").read_text().rpartition(":")[2])
+    return 0
+
+
+def _replace(path: Path, data: bytes) -> None:
+    """Does not block, because the directory is in memory."""
+    partial = path.with_name(f".{path.name}")
+    partial.unlink(missing_ok=True)
+    partial.write_bytes(data)
+    partial.chmod(0o444)
+    partial.replace(path)

@@ -1,0 +1,103 @@
+"""Issues and verifies the tokens of replicas with a service account: `cls_REPLICA_EXPIRY_MAC`.
+
+Nothing is stored, so renewals cost no log entries. A token names only its replica; whether that is still assigned, and
+the role of its account, are read from the state at each use.
+"""
+
+# ruff: noqa: N802 (gRPC names the handlers)
+
+from __future__ import annotations
+
+import hmac
+from typing import Any, Final
+
+from cloudless.api.v1 import auth_pb2
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.rpc.access import AGENT
+from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.rpc.bearer import Verifier
+from cloudless.coordinator.rpc.call import Principal, current
+from cloudless.coordinator.rpc.method import LOCAL, Method, Servicer
+from cloudless.core.model import Replica, ReplicaPhase, RoleBinding
+from cloudless.errors import NotFound, PermissionDenied, Unauthenticated
+from cloudless.identity.spiffe import USER
+from cloudless.resources.serviceaccount.model import ROLES, ServiceAccount
+
+PREFIX: Final = "cls_"
+_OVER: Final = (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED, ReplicaPhase.LOST)
+
+
+class ReplicaTokens:
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+        self._key = backend.signer.derive("service account tokens")
+
+    async def IssueReplicaToken(self, request: Any, context: Any) -> Any:
+        backend, node = self._backend, current().caller.name
+        state = backend.state
+        replica = state.replicas.get(request.replica_id)
+        if replica is None or replica.node_id != node or not (name := _account_name(state, replica)):
+            raise PermissionDenied(
+                f"no such replica with a service account is assigned to node {node}", reason="ReplicaNotAssigned"
+            )
+        if (replica.namespace, name) not in state.table(ServiceAccount):
+            raise NotFound(
+                f"service account {replica.namespace}/{name} does not exist",
+                reason="ServiceAccountMissing",
+                remedy="apply a ServiceAccount manifest with this name",
+            )
+        ttl_ms = backend.config.identity.service_account_token_ttl_ms
+        claims = f"{PREFIX}{replica.id}_{backend.clock.now_ms() + ttl_ms}"
+        return auth_pb2.IssueReplicaTokenResponse(bearer_token=f"{claims}_{self._mac(claims, replica)}", ttl_ms=ttl_ms)
+
+    def verify(self, text: str) -> Principal:
+        """Raises Unauthenticated: TokenUnknown, TokenExpired."""
+        state = self._backend.state
+        claims, _, mac = text.rpartition("_")
+        replica_id, _, expiry = claims.removeprefix(PREFIX).rpartition("_")
+        replica = state.replicas.get(replica_id)
+        account = None
+        if replica is not None and hmac.compare_digest(mac, self._mac(claims, replica)):
+            account = state.table(ServiceAccount).get((replica.namespace, _account_name(state, replica)))
+        if account is None:
+            raise Unauthenticated(
+                "the service account token is invalid, its replica has ended, or its account was deleted",
+                reason="TokenUnknown",
+            )
+        if int(expiry) <= self._backend.clock.now_ms():
+            raise Unauthenticated(
+                "the service account token has expired",
+                reason="TokenExpired",
+                remedy="read the token file again before each call; the agent renews it",
+            )
+        namespace, name, role = account.metadata.namespace, account.metadata.name, ROLES.get(account.spec.role)
+        return Principal(
+            USER,
+            name,
+            "",
+            int(expiry),
+            bindings=() if role is None else (RoleBinding(role, namespace),),
+            token_id=f"replica/{replica_id}",
+            actor=f"serviceaccount/{namespace}/{name}",
+        )
+
+    def _mac(self, claims: str, replica: Replica) -> str:
+        """Also covers the assignment, in case an id is used again."""
+        message = f"{claims}\0{replica.node_id}\0{replica.created_at_ms}"
+        return hmac.digest(self._key, message.encode(), "sha256").hex()
+
+
+def _account_name(state: State, replica: Replica) -> str:
+    """Empty if the replica has none, or no longer runs. One that is stopping keeps it, for its shutdown."""
+    spec = state.spec_of(replica)
+    if spec is None or replica.node_id not in state.nodes or replica.status.phase in _OVER:
+        return ""
+    return spec.service_account
+
+
+SERVICER: Final = Servicer(
+    auth_pb2.DESCRIPTOR.services_by_name["ReplicaTokenService"],
+    ReplicaTokens,
+    (Method("IssueReplicaToken", AGENT, LOCAL, None),),
+    verifier=lambda backend: Verifier(PREFIX, ReplicaTokens(backend).verify),
+)

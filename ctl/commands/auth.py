@@ -1,0 +1,185 @@
+"""`auth`: shows who you are and what you may do, and manages API tokens."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Annotated, Any, Final
+
+import typer
+
+from cloudless.api.v1 import auth_pb2
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import duration_ms, usage
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command, group
+from cloudless.ctl.commands.user import role_bindings, whoami
+from cloudless.ctl.output import formats, table
+from cloudless.ctl.output.times import instant
+from cloudless.ctl.resources.user.resource import roles
+from cloudless.resources import KINDS, NODE, WORKLOAD, Kind
+
+auth = group("auth", "Check your access, and manage API tokens.")
+token = group("token", "Create, list and revoke API tokens.")
+
+_TYPES: Final = (*KINDS, NODE, WORKLOAD, Kind("Replica", "replicas"), Kind("Event", "events"), Kind("User", "users"))
+_WRITES: Final = ("apply", "create", "put", "update", "edit")
+# Commands whose RPC does not follow from their name.
+_METHODS: Final = {
+    "cp": "Copy", "port-forward": "PortForward", "attach": "Exec", "exec": "Exec", "logs": "Logs", "top": "GetUsage",
+    "scale": "ScaleWorkload", "rollout": "ControlRollout", "cordon": "UpdateNode", "drain": "UpdateNode",
+    "PutWorkload": "ApplyWorkloads", "PutNode": "UpdateNode", "DeleteNode": "RemoveNode", "DeleteUser": "RevokeUser",
+    "GetUser": "ListUsers", "GetEvent": "ListEvents",
+}  # fmt: skip
+
+
+def _method(verb: str, type_name: str) -> str:
+    if not type_name or verb in _METHODS:
+        return _METHODS.get(verb, verb)
+    kind = next((kind for kind in _TYPES if type_name.lower() in kind.names), None)
+    if kind is None:
+        raise usage(f"unknown type {type_name!r}", f"use one of {', '.join(kind.plural for kind in _TYPES)}")
+    method = ("Put" if verb in _WRITES else verb.capitalize()) + (
+        kind.plural_name if verb in ("list", "watch") else kind.name
+    )
+    return _METHODS.get(method, method)
+
+
+def _check_format(format: str) -> None:
+    if format not in ("table", "json", "yaml"):
+        raise usage(f"-o: unknown format {format!r}", "use table, json or yaml")
+
+
+def _print_data(app: App, value: Any, format: str) -> None:
+    app.print(formats.to_json(value) if format == "json" else formats.to_yaml(value).rstrip("\n"))
+
+
+def _plain(api_token: Any) -> dict[str, Any]:
+    return {key: value for key, value in formats.plain(api_token).items() if not key.startswith("secret")}
+
+
+@command("can-i")
+def can_i(
+    app: App,
+    *,
+    verb: Annotated[str, typer.Argument(metavar="VERB|RPC")],
+    type_name: Annotated[str, typer.Argument(metavar="[TYPE]", show_default=False)] = "",
+    all_namespaces: Annotated[bool, typer.Option("-A", "--all-namespaces", help="In every namespace.")] = False,
+    format: options.DataOutput = "table",
+) -> int:
+    """Check whether your credential and roles permit an action.
+
+    Prints yes and exits with 0, or prints no and exits with 1. VERB is get, list, watch, apply or delete with a TYPE,
+    or a command such as logs, exec or scale. Policies and quotas can still refuse a permitted request.
+
+    \b
+    cloudlessctl auth can-i delete workloads -n shop
+    cloudlessctl auth can-i exec
+    cloudlessctl auth can-i RotateMasterKey
+    """
+    _check_format(format)
+    request = auth_pb2.CanIRequest(method=_method(verb, type_name), namespace="*" if all_namespaces else app.namespace)
+    answer = app.client.call("Access", "CanI", request)
+    if format != "table":
+        _print_data(app, formats.plain(answer) | {"allowed": answer.allowed}, format)
+    else:
+        app.print("yes" if answer.allowed else "no")
+        if not answer.allowed:
+            app.note(f"# {answer.method}: {answer.explanation}")
+    return 0 if answer.allowed else 1
+
+
+@command("bundle")
+def bundle(app: App) -> None:
+    """Print the fabric's trust bundle, with which other clients verify the coordinators.
+
+    \b
+    cloudlessctl auth bundle > ca.pem
+    """
+    app.print(app.context.bundle.rstrip("\n"))
+
+
+@command("create")
+def create(
+    app: App,
+    *,
+    bindings: Annotated[
+        tuple[str, ...],
+        typer.Option(
+            "--role",
+            metavar="ROLE[@NAMESPACE]",
+            help="viewer, operator or admin; repeatable. Without a namespace, it applies to all.",
+        ),
+    ],
+    ttl: Annotated[
+        str, typer.Option("--ttl", metavar="DURATION", help="Token lifetime, at most 366d.  [default: 30d]")
+    ] = "",
+    description: Annotated[str, typer.Option("--description", metavar="TEXT", help="What the token is for.")] = "",
+    format: options.DataOutput = "table",
+) -> None:
+    """Create an API token with some of your roles.
+
+    The token is printed once, to stdout; the fabric stores only its hash. Use it with --token-file, CLOUDLESS_TOKEN or
+    the header `Authorization: Bearer TOKEN`. It loses any role that you lose.
+
+    \b
+    cloudlessctl auth token create --role operator@shop --ttl 90d --description ci > ci.token
+    """
+    _check_format(format)
+    request = auth_pb2.CreateApiTokenRequest(
+        bindings=role_bindings(app, bindings), ttl_ms=duration_ms(ttl, "--ttl") if ttl else 0, description=description
+    )
+    answer = app.client.call("ApiToken", "CreateApiToken", request, write=True)
+    if format != "table":
+        _print_data(app, {"bearerToken": answer.bearer_token, "token": _plain(answer.token)}, format)
+        return
+    made = answer.token
+    app.note(f"# API token {made.id}: {roles(made.bindings)}, until {instant(made.expires_at_ms)}")
+    app.print(answer.bearer_token)
+
+
+def _tokens(app: App) -> Iterator[Any]:
+    request = auth_pb2.ListApiTokensRequest()
+    while True:
+        answer = app.client.call("ApiToken", "ListApiTokens", request)
+        yield from answer.tokens
+        if not answer.next_page_token:
+            return
+        request.page_token = answer.next_page_token
+
+
+@command("list")
+def list_(app: App, *, format: options.DataOutput = "table", no_headers: options.NoHeaders = False) -> None:
+    """List your API tokens, without their secret values. A cluster admin sees everyone's.
+
+    \b
+    cloudlessctl auth token list
+    """
+    _check_format(format)
+    tokens = sorted(_tokens(app), key=lambda each: each.created_at_ms)
+    if format != "table":
+        _print_data(app, {"items": [_plain(each) for each in tokens]}, format)
+    elif not tokens:
+        app.note("No API tokens found.")
+    else:
+        rows = [(t.id, t.owner, roles(t.bindings), instant(t.expires_at_ms), t.description) for t in tokens]
+        table.show(app, ("ID", "OWNER", "ROLES", "EXPIRES", "DESCRIPTION"), rows, show_header=not no_headers)
+
+
+@command("revoke")
+def revoke(app: App, *, ids: Annotated[tuple[str, ...], typer.Argument(metavar="ID...")]) -> None:
+    """Revoke API tokens. Their open streams end within seconds.
+
+    A token's id is the part between its two underscores.
+
+    \b
+    cloudlessctl auth token revoke 3f9a1c07b2e4
+    """
+    for token_id in ids:
+        app.client.call("ApiToken", "RevokeApiToken", auth_pb2.RevokeApiTokenRequest(id=token_id), write=True)
+        app.print(f"API token {token_id} revoked")
+
+
+for _command in (create, list_, revoke):
+    token.add_command(_command)
+for _command in (whoami, can_i, bundle, token):
+    auth.add_command(_command)

@@ -1,0 +1,1 @@
+"""The ServiceAccount kind in `cloudlessctl`."""
