@@ -26,6 +26,9 @@ def rollout_violations(spec: WorkloadSpec) -> Iterator[Violation]:
         what = "Recreate stops all replicas first, so none stays available"
         yield Violation(f"{path}.minAvailable", what, "remove it or use RollingUpdate")
     yield from _canary(rollout, path)
+    if rollout.restart_on_secret_change and spec.type in (WorkloadType.JOB, WorkloadType.CRON):
+        what = "each run already starts with the current version of its secrets"
+        yield Violation(f"{path}.restartOnSecretChange", what, "remove it")
 
 
 def too_few(spec: WorkloadSpec, replicas: int) -> str | None:

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from cloudless.core import registry_credentials as registries
+from cloudless.core.labels import is_dns_label
 from cloudless.core.secret import OPAQUE, REGISTRY, TLS
 from cloudless.core.spec import Metadata
 from cloudless.core.validation import validate_metadata
 from cloudless.core.violations import Violation
 from cloudless.core.volume_rules import is_file_name
 
-DATA_BYTES_MAX: Final = 64 * 2**10
+DATA_BYTES_MAX: Final = 2**20  # of all values, as in Kubernetes
+AUDIENCES_MAX: Final = 32
+EXPIRY_MS_MAX: Final = 253_402_300_799_999  # the end of the year 9999
 ENTRIES_MAX: Final = 256
 _KUBECTL_COPY: Final = "kubectl.kubernetes.io/last-applied-configuration"
 # What secrets of a type have at least, beside those for registries.
@@ -38,6 +41,16 @@ def validate_secret(
     return (*validate_metadata(metadata, dotted=True), *_copies(metadata), *content)
 
 
+def audience_violations(audiences: Sequence[str], path: str = "audiences") -> Iterator[Violation]:
+    if len(audiences) > AUDIENCES_MAX:
+        yield Violation(path, f"{len(audiences)} audiences are too many", f"use at most {AUDIENCES_MAX}")
+        return
+    for audience in audiences:
+        if not is_dns_label(audience):
+            remedy = "write it like a workload's name: at most 63 of a-z, 0-9 and -, without wildcards"
+            yield Violation(path, f"{audience[:80]!r} is not a valid audience", remedy)
+
+
 def _copies(metadata: Metadata) -> Iterator[Violation]:
     if _KUBECTL_COPY in metadata.annotations:
         what = "this kubectl annotation contains the values in plaintext"
@@ -49,7 +62,7 @@ def _content(type: str, data: Mapping[str, bytes]) -> Iterator[Violation]:
         what = f"the type {type[:80]!r} is not supported by this version" if type else "the type is missing"
         yield Violation("type", what, f"write one of {', '.join((*_KEYS_OF, REGISTRY))}")
         return
-    size_bytes = sum(len(key) + len(value) for key, value in data.items())
+    size_bytes = sum(map(len, data.values()))
     if size_bytes > DATA_BYTES_MAX or len(data) > ENTRIES_MAX:
         what = f"the data has {size_bytes} bytes in {len(data)} entries"
         yield Violation("data", what, f"use at most {DATA_BYTES_MAX} bytes, and {ENTRIES_MAX} entries")

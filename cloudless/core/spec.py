@@ -574,6 +574,7 @@ class Rollout:
     progress_deadline_ms: int = quantity("duration", key="progressDeadline")
     auto_rollback: bool = False
     canary: Canary | None = None
+    restart_on_secret_change: bool = False
 
 
 AUTO: int = -1  # the `offline_grace_ms` that follows the record of the node

@@ -7,6 +7,7 @@ from operator import attrgetter
 from typing import Any, Final
 
 from cloudless.core import spec as s
+from cloudless.core.references import environment_secrets
 from cloudless.core.volume_rules import mount_path_problem, volume_mount_problem
 
 SPEC_SCHEMA: Final = 15  # the newest that this software understands
@@ -36,6 +37,7 @@ FIELDS_OF_14: Final[Mapping[type, tuple[str, ...]]] = {
 }  # fmt: skip
 FIELDS_OF_15: Final[Mapping[type, tuple[str, ...]]] = {
     s.WorkloadSpec: ("service_account",),
+    s.Rollout: ("restart_on_secret_change",),
 }
 _UNSET_14, _UNSET_15 = (
     {cls: (attrgetter(*names), attrgetter(*names)(cls())) for cls, names in fields.items()}
@@ -45,9 +47,15 @@ _UNSET_14, _UNSET_15 = (
 
 def spec_schema_of(spec: s.WorkloadSpec) -> int:
     """The schema that coordinators and the agent must support; 0 if the spec has no field of schema 14 or later."""
-    if _sets_any(_UNSET_15, spec):
+    if _sets_any(_UNSET_15, spec) or _has_secrets_without_image(spec):
         return 15
     return 14 if needs_schema_14(spec) else 0
+
+
+def _has_secrets_without_image(spec: s.WorkloadSpec) -> bool:
+    """Older agents would start such a process or module without its secrets."""
+    programs = (each for each in s.all_containers(spec) if each.process or each.module)
+    return any(each.volume_mounts or any(environment_secrets(each)) for each in programs)
 
 
 def _sets_any(fields: Mapping[type, tuple[Any, Any]], spec: s.WorkloadSpec) -> bool:
@@ -64,7 +72,7 @@ def needs_schema_14(spec: s.WorkloadSpec) -> bool:
 
 def _parts(spec: s.WorkloadSpec) -> Iterator[Any]:
     yield from (spec, spec.security_context, spec.placement, *spec.placement.affinity, *spec.placement.anti_affinity)
-    yield spec.restart_policy
+    yield from (spec.restart_policy, spec.rollout)
     for volume in spec.volumes:
         yield from (volume, volume.ephemeral, volume.config, volume.secret)
     for container in s.all_containers(spec):

@@ -242,6 +242,8 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
             "A rollout fails if no further replica becomes available within this time; pauses do not count."
         ),
         "auto_rollback": "Whether a failed rollout reverts to the last fully rolled out version.",
+        "restart_on_secret_change": "Whether each new version of a secret in its volumes or variables starts a "
+        "rollout.",
         "canary": "Steps of the strategy Canary; after the last one all replicas are replaced.",
     },
     spec.Canary: {"steps": "The steps, each with a share of new replicas and a pause."},

@@ -77,20 +77,23 @@ def may_have_secrets(state: State, node_id: str, *, namespace: str, names: Itera
     return _secrets(state, node_id, namespace, _pull_secrets).issuperset(names)
 
 
-def may_have_data(state: State, node_id: str, *, namespace: str, name: str) -> bool:
-    """Whether something that the node shall run has this secret as a volume, or a value of it in its environment."""
-    return name in _secrets(state, node_id, namespace, secret_names)
+def may_have_data(state: State, node_id: str, *, namespace: str, name: str, replica_id: str = "") -> bool:
+    """Whether a replica that the node shall run, this one if it is named, has the secret in a volume or a variable."""
+    return name in _secrets(state, node_id, namespace, secret_names, replica_id)
 
 
 def _pull_secrets(spec: WorkloadSpec) -> Iterator[str]:
     return (reference.name for reference in spec.image_pull_secrets)
 
 
-def _secrets(state: State, node_id: str, namespace: str, named: Callable[[WorkloadSpec], Iterable[str]]) -> set[str]:
+def _secrets(
+    state: State, node_id: str, namespace: str, named: Callable[[WorkloadSpec], Iterable[str]], replica_id: str = ""
+) -> set[str]:
     return {
         name
         for replica in state.replicas_on(node_id)
         if replica.namespace == namespace and not replica.stopping and not is_result(replica)
+        if replica_id in ("", replica.id)
         for name in named(state.spec_of(replica) or WorkloadSpec())
     }
 

@@ -21,7 +21,7 @@ from cloudless.coordinator.etcd.appender import Appender, no_longer_leads, store
 from cloudless.coordinator.etcd.client import EtcdClient
 from cloudless.coordinator.etcd.compaction import Compactor
 from cloudless.coordinator.etcd.consistency_check import Fabric, Note, settle
-from cloudless.coordinator.etcd.layout import APPEND_BYTES_MAX, Head, Keys
+from cloudless.coordinator.etcd.layout import ENTRY_BYTES_MAX, Head, Keys
 from cloudless.coordinator.etcd.leadership import Leadership
 from cloudless.coordinator.etcd.replica import Replica
 from cloudless.coordinator.etcd.snapshots import store_snapshot
@@ -163,9 +163,9 @@ class EtcdEngine:
             raise self._failure.copy()
         if self._closed:
             raise store_closed()
-        if len(data) > APPEND_BYTES_MAX:
+        if len(data) > ENTRY_BYTES_MAX:
             raise InvalidArgument(
-                f"an entry has {len(data)} bytes; the limit with etcd is {APPEND_BYTES_MAX}", reason="TooLarge"
+                f"an entry has {len(data)} bytes; the limit with etcd is {ENTRY_BYTES_MAX}", reason="TooLarge"
             )
         if term is not None and (not self.leading or self._leadership.term != term):
             raise no_longer_leads(term)

@@ -21,7 +21,8 @@ from cloudless.coordinator.wal.record import LogEntry
 from cloudless.errors import Corrupt, InvalidArgument
 
 # etcd refuses requests of more than 1.5 MiB unless told otherwise (--max-request-bytes).
-APPEND_BYTES_MAX: Final = 1024 * 1024
+APPEND_BYTES_MAX: Final = 1024 * 1024  # of a group of entries
+ENTRY_BYTES_MAX: Final = (1536 - 32) * 1024  # of one entry: a value of 1 MiB with its keys and metadata
 PART_BYTES: Final = 1024 * 1024
 _HEAD: Final = struct.Struct("<QII")  # term, number of entries, CRC-32 of all behind it
 

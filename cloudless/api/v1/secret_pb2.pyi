@@ -62,7 +62,7 @@ class AccessToken(_message.Message):
     def __init__(self, id: _Optional[str] = ..., audience: _Optional[str] = ..., expires_at_ms: _Optional[int] = ..., max_uses: _Optional[int] = ..., uses: _Optional[int] = ..., revoked: bool = ..., created_by: _Optional[str] = ..., created_at_ms: _Optional[int] = ...) -> None: ...
 
 class PutSecretRequest(_message.Message):
-    __slots__ = ("metadata", "type", "data", "dry_run")
+    __slots__ = ("metadata", "type", "data", "dry_run", "audiences", "immutable", "expires_at_ms")
     class DataEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -74,19 +74,229 @@ class PutSecretRequest(_message.Message):
     TYPE_FIELD_NUMBER: _ClassVar[int]
     DATA_FIELD_NUMBER: _ClassVar[int]
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
+    AUDIENCES_FIELD_NUMBER: _ClassVar[int]
+    IMMUTABLE_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     type: str
     data: _containers.ScalarMap[str, bytes]
     dry_run: bool
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., type: _Optional[str] = ..., data: _Optional[_Mapping[str, bytes]] = ..., dry_run: bool = ...) -> None: ...
+    audiences: _containers.RepeatedScalarFieldContainer[str]
+    immutable: bool
+    expires_at_ms: int
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., type: _Optional[str] = ..., data: _Optional[_Mapping[str, bytes]] = ..., dry_run: bool = ..., audiences: _Optional[_Iterable[str]] = ..., immutable: bool = ..., expires_at_ms: _Optional[int] = ...) -> None: ...
 
 class PutSecretResponse(_message.Message):
+    __slots__ = ("secret", "changed", "removed_audiences")
+    SECRET_FIELD_NUMBER: _ClassVar[int]
+    CHANGED_FIELD_NUMBER: _ClassVar[int]
+    REMOVED_AUDIENCES_FIELD_NUMBER: _ClassVar[int]
+    secret: Secret
+    changed: str
+    removed_audiences: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, secret: _Optional[_Union[Secret, _Mapping]] = ..., changed: _Optional[str] = ..., removed_audiences: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class CreateSecretRequest(_message.Message):
+    __slots__ = ("metadata", "type", "data", "audiences", "immutable", "expires_at_ms")
+    class DataEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: bytes
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[bytes] = ...) -> None: ...
+    METADATA_FIELD_NUMBER: _ClassVar[int]
+    TYPE_FIELD_NUMBER: _ClassVar[int]
+    DATA_FIELD_NUMBER: _ClassVar[int]
+    AUDIENCES_FIELD_NUMBER: _ClassVar[int]
+    IMMUTABLE_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    metadata: _spec_pb2.Metadata
+    type: str
+    data: _containers.ScalarMap[str, bytes]
+    audiences: _containers.RepeatedScalarFieldContainer[str]
+    immutable: bool
+    expires_at_ms: int
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., type: _Optional[str] = ..., data: _Optional[_Mapping[str, bytes]] = ..., audiences: _Optional[_Iterable[str]] = ..., immutable: bool = ..., expires_at_ms: _Optional[int] = ...) -> None: ...
+
+class CreateSecretResponse(_message.Message):
+    __slots__ = ("secret",)
+    SECRET_FIELD_NUMBER: _ClassVar[int]
+    secret: Secret
+    def __init__(self, secret: _Optional[_Union[Secret, _Mapping]] = ...) -> None: ...
+
+class UpdateSecretRequest(_message.Message):
+    __slots__ = ("namespace", "name", "data", "set_labels", "remove_labels", "add_audiences", "remove_audiences", "immutable", "expires_at_ms", "expected_revision")
+    class DataEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: bytes
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[bytes] = ...) -> None: ...
+    class SetLabelsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    DATA_FIELD_NUMBER: _ClassVar[int]
+    SET_LABELS_FIELD_NUMBER: _ClassVar[int]
+    REMOVE_LABELS_FIELD_NUMBER: _ClassVar[int]
+    ADD_AUDIENCES_FIELD_NUMBER: _ClassVar[int]
+    REMOVE_AUDIENCES_FIELD_NUMBER: _ClassVar[int]
+    IMMUTABLE_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_REVISION_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    data: _containers.ScalarMap[str, bytes]
+    set_labels: _containers.ScalarMap[str, str]
+    remove_labels: _containers.RepeatedScalarFieldContainer[str]
+    add_audiences: _containers.RepeatedScalarFieldContainer[str]
+    remove_audiences: _containers.RepeatedScalarFieldContainer[str]
+    immutable: bool
+    expires_at_ms: int
+    expected_revision: int
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., data: _Optional[_Mapping[str, bytes]] = ..., set_labels: _Optional[_Mapping[str, str]] = ..., remove_labels: _Optional[_Iterable[str]] = ..., add_audiences: _Optional[_Iterable[str]] = ..., remove_audiences: _Optional[_Iterable[str]] = ..., immutable: bool = ..., expires_at_ms: _Optional[int] = ..., expected_revision: _Optional[int] = ...) -> None: ...
+
+class UpdateSecretResponse(_message.Message):
     __slots__ = ("secret", "changed")
     SECRET_FIELD_NUMBER: _ClassVar[int]
     CHANGED_FIELD_NUMBER: _ClassVar[int]
     secret: Secret
     changed: str
     def __init__(self, secret: _Optional[_Union[Secret, _Mapping]] = ..., changed: _Optional[str] = ...) -> None: ...
+
+class ListSecretVersionsRequest(_message.Message):
+    __slots__ = ("namespace", "name")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
+
+class ListSecretVersionsResponse(_message.Message):
+    __slots__ = ("versions",)
+    VERSIONS_FIELD_NUMBER: _ClassVar[int]
+    versions: _containers.RepeatedCompositeFieldContainer[Secret]
+    def __init__(self, versions: _Optional[_Iterable[_Union[Secret, _Mapping]]] = ...) -> None: ...
+
+class RollbackSecretRequest(_message.Message):
+    __slots__ = ("namespace", "name", "version")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    version: int
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., version: _Optional[int] = ...) -> None: ...
+
+class RollbackSecretResponse(_message.Message):
+    __slots__ = ("secret",)
+    SECRET_FIELD_NUMBER: _ClassVar[int]
+    secret: Secret
+    def __init__(self, secret: _Optional[_Union[Secret, _Mapping]] = ...) -> None: ...
+
+class GenerateAccessTokenRequest(_message.Message):
+    __slots__ = ("namespace", "name", "audience", "ttl_ms", "max_uses")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    AUDIENCE_FIELD_NUMBER: _ClassVar[int]
+    TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    MAX_USES_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    audience: str
+    ttl_ms: int
+    max_uses: int
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., audience: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., max_uses: _Optional[int] = ...) -> None: ...
+
+class GenerateAccessTokenResponse(_message.Message):
+    __slots__ = ("token", "record")
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
+    RECORD_FIELD_NUMBER: _ClassVar[int]
+    token: str
+    record: AccessToken
+    def __init__(self, token: _Optional[str] = ..., record: _Optional[_Union[AccessToken, _Mapping]] = ...) -> None: ...
+
+class ListAccessTokensRequest(_message.Message):
+    __slots__ = ("namespace", "name")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
+
+class ListAccessTokensResponse(_message.Message):
+    __slots__ = ("tokens",)
+    TOKENS_FIELD_NUMBER: _ClassVar[int]
+    tokens: _containers.RepeatedCompositeFieldContainer[AccessToken]
+    def __init__(self, tokens: _Optional[_Iterable[_Union[AccessToken, _Mapping]]] = ...) -> None: ...
+
+class RevokeAccessTokenRequest(_message.Message):
+    __slots__ = ("namespace", "name", "token_id", "all")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_ID_FIELD_NUMBER: _ClassVar[int]
+    ALL_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    token_id: str
+    all: bool
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., token_id: _Optional[str] = ..., all: bool = ...) -> None: ...
+
+class RevokeAccessTokenResponse(_message.Message):
+    __slots__ = ("changed",)
+    CHANGED_FIELD_NUMBER: _ClassVar[int]
+    changed: str
+    def __init__(self, changed: _Optional[str] = ...) -> None: ...
+
+class ValidateAccessTokenRequest(_message.Message):
+    __slots__ = ("namespace", "name", "audience")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    AUDIENCE_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    audience: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., audience: _Optional[str] = ...) -> None: ...
+
+class ValidateAccessTokenResponse(_message.Message):
+    __slots__ = ("record",)
+    RECORD_FIELD_NUMBER: _ClassVar[int]
+    record: AccessToken
+    def __init__(self, record: _Optional[_Union[AccessToken, _Mapping]] = ...) -> None: ...
+
+class GetSecretValueRequest(_message.Message):
+    __slots__ = ("namespace", "name", "audience", "key")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    AUDIENCE_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    audience: str
+    key: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., audience: _Optional[str] = ..., key: _Optional[str] = ...) -> None: ...
+
+class GetSecretValueResponse(_message.Message):
+    __slots__ = ("data", "version")
+    class DataEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: bytes
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[bytes] = ...) -> None: ...
+    DATA_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    data: _containers.ScalarMap[str, bytes]
+    version: int
+    def __init__(self, data: _Optional[_Mapping[str, bytes]] = ..., version: _Optional[int] = ...) -> None: ...
 
 class GetSecretRequest(_message.Message):
     __slots__ = ("namespace", "name")

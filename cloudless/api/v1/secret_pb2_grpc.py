@@ -39,6 +39,16 @@ class SecretServiceStub(object):
                 request_serializer=cloudless_dot_api_dot_v1_dot_secret__pb2.PutSecretRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_secret__pb2.PutSecretResponse.FromString,
                 _registered_method=True)
+        self.CreateSecret = channel.unary_unary(
+                '/cloudless.api.v1.SecretService/CreateSecret',
+                request_serializer=cloudless_dot_api_dot_v1_dot_secret__pb2.CreateSecretRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_secret__pb2.CreateSecretResponse.FromString,
+                _registered_method=True)
+        self.UpdateSecret = channel.unary_unary(
+                '/cloudless.api.v1.SecretService/UpdateSecret',
+                request_serializer=cloudless_dot_api_dot_v1_dot_secret__pb2.UpdateSecretRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_secret__pb2.UpdateSecretResponse.FromString,
+                _registered_method=True)
         self.GetSecret = channel.unary_unary(
                 '/cloudless.api.v1.SecretService/GetSecret',
                 request_serializer=cloudless_dot_api_dot_v1_dot_secret__pb2.GetSecretRequest.SerializeToString,
@@ -53,6 +63,41 @@ class SecretServiceStub(object):
                 '/cloudless.api.v1.SecretService/DeleteSecret',
                 request_serializer=cloudless_dot_api_dot_v1_dot_secret__pb2.DeleteSecretRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_secret__pb2.DeleteSecretResponse.FromString,
+                _registered_method=True)
+        self.ListSecretVersions = channel.unary_unary(
+                '/cloudless.api.v1.SecretService/ListSecretVersions',
+                request_serializer=cloudless_dot_api_dot_v1_dot_secret__pb2.ListSecretVersionsRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_secret__pb2.ListSecretVersionsResponse.FromString,
+                _registered_method=True)
+        self.RollbackSecret = channel.unary_unary(
+                '/cloudless.api.v1.SecretService/RollbackSecret',
+                request_serializer=cloudless_dot_api_dot_v1_dot_secret__pb2.RollbackSecretRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_secret__pb2.RollbackSecretResponse.FromString,
+                _registered_method=True)
+        self.GenerateAccessToken = channel.unary_unary(
+                '/cloudless.api.v1.SecretService/GenerateAccessToken',
+                request_serializer=cloudless_dot_api_dot_v1_dot_secret__pb2.GenerateAccessTokenRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_secret__pb2.GenerateAccessTokenResponse.FromString,
+                _registered_method=True)
+        self.ListAccessTokens = channel.unary_unary(
+                '/cloudless.api.v1.SecretService/ListAccessTokens',
+                request_serializer=cloudless_dot_api_dot_v1_dot_secret__pb2.ListAccessTokensRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_secret__pb2.ListAccessTokensResponse.FromString,
+                _registered_method=True)
+        self.RevokeAccessToken = channel.unary_unary(
+                '/cloudless.api.v1.SecretService/RevokeAccessToken',
+                request_serializer=cloudless_dot_api_dot_v1_dot_secret__pb2.RevokeAccessTokenRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_secret__pb2.RevokeAccessTokenResponse.FromString,
+                _registered_method=True)
+        self.ValidateAccessToken = channel.unary_unary(
+                '/cloudless.api.v1.SecretService/ValidateAccessToken',
+                request_serializer=cloudless_dot_api_dot_v1_dot_secret__pb2.ValidateAccessTokenRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_secret__pb2.ValidateAccessTokenResponse.FromString,
+                _registered_method=True)
+        self.GetSecretValue = channel.unary_unary(
+                '/cloudless.api.v1.SecretService/GetSecretValue',
+                request_serializer=cloudless_dot_api_dot_v1_dot_secret__pb2.GetSecretValueRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_secret__pb2.GetSecretValueResponse.FromString,
                 _registered_method=True)
         self.RotateMasterKey = channel.unary_unary(
                 '/cloudless.api.v1.SecretService/RotateMasterKey',
@@ -71,8 +116,23 @@ class SecretServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def CreateSecret(self, request, context):
+        """As PutSecret, but fails if the secret exists.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def UpdateSecret(self, request, context):
+        """Changes parts of an existing secret, and keeps the others.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def GetSecret(self, request, context):
-        """Missing associated documentation comment in .proto file."""
+        """Returns keys, sizes and settings, but no values.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
@@ -85,6 +145,52 @@ class SecretServiceServicer(object):
 
     def DeleteSecret(self, request, context):
         """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListSecretVersions(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RollbackSecret(self, request, context):
+        """Makes a new version with the values, audiences and expiry of an earlier one.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GenerateAccessToken(self, request, context):
+        """Issues a JWT that reads one secret for one of its audiences.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListAccessTokens(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RevokeAccessToken(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ValidateAccessToken(self, request, context):
+        """Checks the access token that is the call's bearer token, without counting a use.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetSecretValue(self, request, context):
+        """Returns the current values. The call's bearer token must be an access token for the secret; one use is counted.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
@@ -104,6 +210,16 @@ def add_SecretServiceServicer_to_server(servicer, server):
                     request_deserializer=cloudless_dot_api_dot_v1_dot_secret__pb2.PutSecretRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_secret__pb2.PutSecretResponse.SerializeToString,
             ),
+            'CreateSecret': grpc.unary_unary_rpc_method_handler(
+                    servicer.CreateSecret,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_secret__pb2.CreateSecretRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_secret__pb2.CreateSecretResponse.SerializeToString,
+            ),
+            'UpdateSecret': grpc.unary_unary_rpc_method_handler(
+                    servicer.UpdateSecret,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_secret__pb2.UpdateSecretRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_secret__pb2.UpdateSecretResponse.SerializeToString,
+            ),
             'GetSecret': grpc.unary_unary_rpc_method_handler(
                     servicer.GetSecret,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_secret__pb2.GetSecretRequest.FromString,
@@ -118,6 +234,41 @@ def add_SecretServiceServicer_to_server(servicer, server):
                     servicer.DeleteSecret,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_secret__pb2.DeleteSecretRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_secret__pb2.DeleteSecretResponse.SerializeToString,
+            ),
+            'ListSecretVersions': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListSecretVersions,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_secret__pb2.ListSecretVersionsRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_secret__pb2.ListSecretVersionsResponse.SerializeToString,
+            ),
+            'RollbackSecret': grpc.unary_unary_rpc_method_handler(
+                    servicer.RollbackSecret,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_secret__pb2.RollbackSecretRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_secret__pb2.RollbackSecretResponse.SerializeToString,
+            ),
+            'GenerateAccessToken': grpc.unary_unary_rpc_method_handler(
+                    servicer.GenerateAccessToken,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_secret__pb2.GenerateAccessTokenRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_secret__pb2.GenerateAccessTokenResponse.SerializeToString,
+            ),
+            'ListAccessTokens': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListAccessTokens,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_secret__pb2.ListAccessTokensRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_secret__pb2.ListAccessTokensResponse.SerializeToString,
+            ),
+            'RevokeAccessToken': grpc.unary_unary_rpc_method_handler(
+                    servicer.RevokeAccessToken,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_secret__pb2.RevokeAccessTokenRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_secret__pb2.RevokeAccessTokenResponse.SerializeToString,
+            ),
+            'ValidateAccessToken': grpc.unary_unary_rpc_method_handler(
+                    servicer.ValidateAccessToken,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_secret__pb2.ValidateAccessTokenRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_secret__pb2.ValidateAccessTokenResponse.SerializeToString,
+            ),
+            'GetSecretValue': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetSecretValue,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_secret__pb2.GetSecretValueRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_secret__pb2.GetSecretValueResponse.SerializeToString,
             ),
             'RotateMasterKey': grpc.unary_unary_rpc_method_handler(
                     servicer.RotateMasterKey,
@@ -152,6 +303,60 @@ class SecretService(object):
             '/cloudless.api.v1.SecretService/PutSecret',
             cloudless_dot_api_dot_v1_dot_secret__pb2.PutSecretRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_secret__pb2.PutSecretResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CreateSecret(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.SecretService/CreateSecret',
+            cloudless_dot_api_dot_v1_dot_secret__pb2.CreateSecretRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_secret__pb2.CreateSecretResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def UpdateSecret(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.SecretService/UpdateSecret',
+            cloudless_dot_api_dot_v1_dot_secret__pb2.UpdateSecretRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_secret__pb2.UpdateSecretResponse.FromString,
             options,
             channel_credentials,
             insecure,
@@ -233,6 +438,195 @@ class SecretService(object):
             '/cloudless.api.v1.SecretService/DeleteSecret',
             cloudless_dot_api_dot_v1_dot_secret__pb2.DeleteSecretRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_secret__pb2.DeleteSecretResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListSecretVersions(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.SecretService/ListSecretVersions',
+            cloudless_dot_api_dot_v1_dot_secret__pb2.ListSecretVersionsRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_secret__pb2.ListSecretVersionsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RollbackSecret(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.SecretService/RollbackSecret',
+            cloudless_dot_api_dot_v1_dot_secret__pb2.RollbackSecretRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_secret__pb2.RollbackSecretResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GenerateAccessToken(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.SecretService/GenerateAccessToken',
+            cloudless_dot_api_dot_v1_dot_secret__pb2.GenerateAccessTokenRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_secret__pb2.GenerateAccessTokenResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListAccessTokens(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.SecretService/ListAccessTokens',
+            cloudless_dot_api_dot_v1_dot_secret__pb2.ListAccessTokensRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_secret__pb2.ListAccessTokensResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RevokeAccessToken(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.SecretService/RevokeAccessToken',
+            cloudless_dot_api_dot_v1_dot_secret__pb2.RevokeAccessTokenRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_secret__pb2.RevokeAccessTokenResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ValidateAccessToken(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.SecretService/ValidateAccessToken',
+            cloudless_dot_api_dot_v1_dot_secret__pb2.ValidateAccessTokenRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_secret__pb2.ValidateAccessTokenResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetSecretValue(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.SecretService/GetSecretValue',
+            cloudless_dot_api_dot_v1_dot_secret__pb2.GetSecretValueRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_secret__pb2.GetSecretValueResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -818,12 +818,14 @@ class PullCredential(_message.Message):
     def __init__(self, registry: _Optional[str] = ..., username: _Optional[str] = ..., password: _Optional[str] = ..., identity_token: _Optional[str] = ...) -> None: ...
 
 class GetSecretDataRequest(_message.Message):
-    __slots__ = ("namespace", "name")
+    __slots__ = ("namespace", "name", "replica_id")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
+    REPLICA_ID_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
+    replica_id: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., replica_id: _Optional[str] = ...) -> None: ...
 
 class GetSecretDataResponse(_message.Message):
     __slots__ = ("data", "version")

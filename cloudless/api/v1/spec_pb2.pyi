@@ -810,7 +810,7 @@ class Canary(_message.Message):
     def __init__(self, steps: _Optional[_Iterable[_Union[CanaryStep, _Mapping]]] = ...) -> None: ...
 
 class Rollout(_message.Message):
-    __slots__ = ("strategy", "max_surge", "max_unavailable", "min_available", "min_ready_ms", "progress_deadline_ms", "auto_rollback", "canary")
+    __slots__ = ("strategy", "max_surge", "max_unavailable", "min_available", "min_ready_ms", "progress_deadline_ms", "auto_rollback", "canary", "restart_on_secret_change")
     STRATEGY_FIELD_NUMBER: _ClassVar[int]
     MAX_SURGE_FIELD_NUMBER: _ClassVar[int]
     MAX_UNAVAILABLE_FIELD_NUMBER: _ClassVar[int]
@@ -819,6 +819,7 @@ class Rollout(_message.Message):
     PROGRESS_DEADLINE_MS_FIELD_NUMBER: _ClassVar[int]
     AUTO_ROLLBACK_FIELD_NUMBER: _ClassVar[int]
     CANARY_FIELD_NUMBER: _ClassVar[int]
+    RESTART_ON_SECRET_CHANGE_FIELD_NUMBER: _ClassVar[int]
     strategy: RolloutStrategy
     max_surge: int
     max_unavailable: int
@@ -827,7 +828,8 @@ class Rollout(_message.Message):
     progress_deadline_ms: int
     auto_rollback: bool
     canary: Canary
-    def __init__(self, strategy: _Optional[_Union[RolloutStrategy, str]] = ..., max_surge: _Optional[int] = ..., max_unavailable: _Optional[int] = ..., min_available: _Optional[int] = ..., min_ready_ms: _Optional[int] = ..., progress_deadline_ms: _Optional[int] = ..., auto_rollback: bool = ..., canary: _Optional[_Union[Canary, _Mapping]] = ...) -> None: ...
+    restart_on_secret_change: bool
+    def __init__(self, strategy: _Optional[_Union[RolloutStrategy, str]] = ..., max_surge: _Optional[int] = ..., max_unavailable: _Optional[int] = ..., min_available: _Optional[int] = ..., min_ready_ms: _Optional[int] = ..., progress_deadline_ms: _Optional[int] = ..., auto_rollback: bool = ..., canary: _Optional[_Union[Canary, _Mapping]] = ..., restart_on_secret_change: bool = ...) -> None: ...
 
 class Disruption(_message.Message):
     __slots__ = ("offline_grace_ms", "on_reconnect", "lease_duration_ms")

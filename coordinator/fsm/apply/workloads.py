@@ -15,6 +15,7 @@ from cloudless.coordinator.core.commands import EXISTS, DeleteWorkload, PutWorkl
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.core.workloads import resources, rollouts, runs
+from cloudless.coordinator.core.workloads.generations import announce_rollout, next_generation
 from cloudless.coordinator.fsm.apply.admission import check_admission
 from cloudless.core.labels import is_dns_label
 from cloudless.core.model import ReplicaPhase, WorkloadRecord, WorkloadRevision
@@ -24,7 +25,6 @@ from cloudless.core.spec import Metadata, WorkloadSpec, WorkloadType, all_contai
 from cloudless.errors import Conflict, FailedPrecondition, InvalidArgument, NotFound
 
 REPLICAS_MAX: Final = 10_000
-HISTORY_KEPT: Final = 10
 
 
 def put_workload(t: Transition, command: PutWorkload) -> ApplyResult:
@@ -58,12 +58,12 @@ def put_workload(t: Transition, command: PutWorkload) -> ApplyResult:
     if same_spec:
         t.put_workload(record, metadata_only=True)
     else:
-        record = _next_generation(t, record, spec) if restarts else _same_generation(record, spec)
+        record = next_generation(t, record, spec) if restarts else _same_generation(record, spec)
         t.put_workload(runs.scheduled_from(before, record, t.now_ms))
     t.emit("workload.updated", resource, "its replicas are replaced" if restarts else "updated in place",
            namespace=metadata.namespace)  # fmt: skip
     if restarts:
-        _tell_rollout(t, metadata, before.generation + 1)
+        announce_rollout(t, metadata, before.generation + 1)
     return t.accepted("updated")
 
 
@@ -113,8 +113,8 @@ def restart_workload(t: Transition, command: RestartWorkload) -> ApplyResult:
     before = _workload(t, command.namespace, command.name)
     check_admission(t, command.admission, before, before.metadata)
     record = replace(before, updated_at_ms=t.now_ms)
-    t.put_workload(_next_generation(t, record, before.spec))
-    _tell_rollout(t, before.metadata, before.generation + 1)
+    t.put_workload(next_generation(t, record, before.spec))
+    announce_rollout(t, before.metadata, before.generation + 1)
     return t.accepted("updated")
 
 
@@ -188,29 +188,12 @@ def revert_workload(t: Transition, record: WorkloadRecord, to: WorkloadRevision,
     back must not restart what works.
     """
     spec = rollouts.spec_as_of(record, to)
-    after = _next_generation(t, replace(record, updated_at_ms=t.now_ms), spec, cause=cause)
+    after = next_generation(t, replace(record, updated_at_ms=t.now_ms), spec, cause=cause)
     t.put_workload(after)
     for replica in t.state.replicas_of(record.metadata.namespace, record.metadata.name):
         if replica.generation == to.generation and not replica.stopping:
             t.put_replica(replace(replica, generation=after.generation))
     return after
-
-
-def _next_generation(t: Transition, record: WorkloadRecord, spec: WorkloadSpec, *, cause: str = "") -> WorkloadRecord:
-    """The record with one more generation; of the old ones stay those that replicas run, the newest, and the one that
-    a rollout goes back to."""
-    generation = record.generation + 1
-    in_use = {replica.generation for replica in t.state.replicas_of(record.metadata.namespace, record.metadata.name)}
-    if record.rollout is not None:
-        in_use.add(record.rollout.stable_generation)
-    recent = {revision.generation for revision in record.history[-(HISTORY_KEPT - 1) :]}
-    kept = tuple(r for r in record.history if r.generation in in_use or r.generation in recent)
-    return replace(
-        record,
-        spec=spec,
-        generation=generation,
-        history=(*kept, WorkloadRevision(generation, spec, t.now_ms, cause)),
-    )
 
 
 def _workload(t: Transition, namespace: str, name: str) -> WorkloadRecord:
@@ -228,16 +211,6 @@ def _unknown(namespace: str, name: str) -> NotFound:
 
 def _resource(metadata: Metadata) -> str:
     return f"workload/{metadata.namespace}/{metadata.name}"
-
-
-def _tell_rollout(t: Transition, metadata: Metadata, generation: int) -> None:
-    t.emit(
-        "workload.rollout_started",
-        _resource(metadata),
-        f"replicas are replaced by generation {generation}",
-        namespace=metadata.namespace,
-        metadata={"generation": str(generation)},
-    )
 
 
 COMMANDS: Final = (

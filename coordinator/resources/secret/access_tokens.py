@@ -64,24 +64,26 @@ def find(state: State, key: Key, token_id: str) -> AccessToken | None:
     return tokens[at] if at < len(tokens) and tokens[at].id == token_id else None
 
 
-def check(
-    state: State, key: Key, token_id: str, *, now_ms: int, counted: bool = False
-) -> tuple[AccessToken, SecretRecord]:
-    """The token's record and its secret, if the token may read that now. `counted`: this use is in the state already.
-    Raises PermissionDenied, and FailedPrecondition (SecretExpired)."""
+def check(state: State, key: Key, token_id: str, *, now_ms: int) -> tuple[AccessToken, SecretRecord]:
+    """The token's record and its secret, if the token may read that now. Raises PermissionDenied, and
+    FailedPrecondition (SecretExpired)."""
     token, record = find(state, key, token_id), state.table(SecretRecord).get(key)
     if token is None or record is None:
-        raise _refused("is no longer valid: its secret was deleted, or it was used up or revoked", "TokenUnknown")
+        raise unknown()
     if token.revoked:
         raise _refused("was revoked", "TokenRevoked")
     if now_ms >= token.expires_at_ms:
         raise _refused("has expired", "TokenExpired")
-    if _used_up(token) and not counted:
+    if _used_up(token):
         raise _refused("is used up", "TokenUsedUp")
     if token.audience not in record.secret.audiences:
         raise _refused(f"is for audience {token.audience}, which the secret does not have", "TokenWrongAudience")
     refuse_expired(record.secret, now_ms=now_ms)
     return token, record
+
+
+def unknown() -> PermissionDenied:
+    return _refused("is no longer valid: its secret was deleted, or it was used up or revoked", "TokenUnknown")
 
 
 def refuse_expired(secret: Secret, *, now_ms: int) -> None:

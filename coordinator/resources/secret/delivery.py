@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any, Final
 
 import structlog
@@ -11,13 +12,16 @@ from prometheus_client import Counter
 
 from cloudless.api.v1 import session_pb2
 from cloudless.coordinator.core.assignments import may_have_data, may_have_secrets
+from cloudless.coordinator.resources.secret import consumers
+from cloudless.coordinator.resources.secret.access_tokens import refuse_expired
 from cloudless.coordinator.resources.secret.encryption import Envelope
 from cloudless.coordinator.rpc.access import AGENT
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import LOCAL, Method, Servicer
 from cloudless.core import registry_credentials
-from cloudless.core.secret import REGISTRY, SecretRecord
+from cloudless.core.references import secret_names
+from cloudless.core.secret import REGISTRY, Secret, SecretRecord
 from cloudless.errors import FailedPrecondition, NotFound, PermissionDenied
 
 GIVEN = Counter("cloudless_secrets_given_total", "Requests of nodes for secrets of their workloads.", ["result"])
@@ -32,7 +36,8 @@ class Delivery:
 
     async def GetPullCredentials(self, request: Any, context: Any) -> Any:
         """Serves only secrets that a replica assigned to the calling node lists in `imagePullSecrets`. Raises
-        PermissionDenied (SecretNotAssigned), NotFound (SecretMissing), Corrupt (SecretUnreadable)."""
+        PermissionDenied (SecretNotAssigned, SecretWrongAudience), NotFound (SecretMissing), FailedPrecondition
+        (SecretExpired), Corrupt (SecretUnreadable)."""
         backend, node = self._backend, current().caller.name
         state, namespace, names = backend.state, request.namespace, tuple(request.secrets)
         if not may_have_secrets(state, node, namespace=namespace, names=names):
@@ -57,6 +62,8 @@ class Delivery:
                     reason="BadCredentials",
                     remedy=f"cloudlessctl secret create registry {name} -n {namespace}",
                 )
+            # A node shares pulls and credentials between its replicas.
+            self._check(record.secret, consumers.outsiders(state, node, record.secret, consumers.pull_secret_names))
             for registry, found in (registry_credentials.of_secret(self._envelope.open(record)) or {}).items():
                 answer.credentials.add(
                     registry=registry,
@@ -73,7 +80,7 @@ class Delivery:
         Raises as `GetPullCredentials` does."""
         backend, node = self._backend, current().caller.name
         state, namespace, name = backend.state, request.namespace, request.name
-        if not may_have_data(state, node, namespace=namespace, name=name):
+        if not may_have_data(state, node, namespace=namespace, name=name, replica_id=request.replica_id):
             GIVEN.labels("denied").inc()
             raise PermissionDenied(f"no replica assigned to node {node} uses this secret", reason="SecretNotAssigned")
         record = state.table(SecretRecord).get((namespace, name))
@@ -84,10 +91,31 @@ class Delivery:
                 reason="SecretMissing",
                 remedy=f"cloudlessctl secret create generic {name} -n {namespace}",
             )
+        if not request.replica_id:  # an older agent, which may ask for any of its replicas
+            self._check(record.secret, consumers.outsiders(state, node, record.secret, secret_names))
+        else:
+            workload = state.replicas[request.replica_id].workload
+            self._check(record.secret, [] if consumers.admits(record.secret, workload) else [workload])
         answer = session_pb2.GetSecretDataResponse(data=self._envelope.open(record), version=record.secret.version)
         GIVEN.labels("given").inc()
         log.info("security.secrets_given", node=node, namespace=namespace, secrets=(name,))
         return answer
+
+    def _check(self, secret: Secret, outsiders: Sequence[str]) -> None:
+        """`outsiders`: the workloads that would get the values, and are not among the audiences."""
+        if outsiders:
+            GIVEN.labels("denied").inc()
+            raise PermissionDenied(
+                f"workload {outsiders[0]} is not an audience of secret {secret.metadata.namespace}/"
+                f"{secret.metadata.name}",
+                reason="SecretWrongAudience",
+                remedy=f"write the secret again, with --audience {outsiders[0]} too",
+            )
+        try:
+            refuse_expired(secret, now_ms=self._backend.clock.now_ms())
+        except FailedPrecondition:
+            GIVEN.labels("denied").inc()
+            raise
 
 
 SERVICER: Final = Servicer(

@@ -12,7 +12,7 @@ from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
-from cloudless.coordinator.resources.secret import access_tokens, history, rotation
+from cloudless.coordinator.resources.secret import access_tokens, consumers, history, rotation
 from cloudless.coordinator.resources.secret.table import TABLE, has_fields_of_15, master_key_of, sealed_before
 from cloudless.core.labels import is_dns_label, is_dns_name
 from cloudless.core.model import Severity
@@ -78,6 +78,7 @@ def put_secret(t: Transition, command: PutSecret) -> ApplyResult:
     t.put(TABLE, history.succeed(t.state, before, SecretRecord(made, sealed), history_max=command.history_max))
     word = "created" if before is None else "updated"
     _tell(t, metadata, word, f"has version {secret.version} now")
+    consumers.restart(t, made)
     return t.accepted(word)
 
 

@@ -1,0 +1,39 @@
+"""Starts a workload's next generation, for the apply functions that replace its replicas."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.coordinator.core.transition import Transition
+from cloudless.core.model import WorkloadRecord, WorkloadRevision
+from cloudless.core.quick import replace
+from cloudless.core.spec import Metadata, WorkloadSpec
+
+HISTORY_KEPT: Final = 10
+
+
+def next_generation(t: Transition, record: WorkloadRecord, spec: WorkloadSpec, *, cause: str = "") -> WorkloadRecord:
+    """The record with one more generation; of the old ones stay those that replicas run, the newest, and the one that
+    a rollout goes back to."""
+    generation = record.generation + 1
+    in_use = {replica.generation for replica in t.state.replicas_of(record.metadata.namespace, record.metadata.name)}
+    if record.rollout is not None:
+        in_use.add(record.rollout.stable_generation)
+    recent = {revision.generation for revision in record.history[-(HISTORY_KEPT - 1) :]}
+    kept = tuple(r for r in record.history if r.generation in in_use or r.generation in recent)
+    return replace(
+        record,
+        spec=spec,
+        generation=generation,
+        history=(*kept, WorkloadRevision(generation, spec, t.now_ms, cause)),
+    )
+
+
+def announce_rollout(t: Transition, metadata: Metadata, generation: int) -> None:
+    t.emit(
+        "workload.rollout_started",
+        f"workload/{metadata.namespace}/{metadata.name}",
+        f"replicas are replaced by generation {generation}",
+        namespace=metadata.namespace,
+        metadata={"generation": str(generation)},
+    )
