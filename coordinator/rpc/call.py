@@ -74,6 +74,9 @@ class Call(msgspec.Struct, weakref=True):  # made in half of a dataclass's time
     code: str = "OK"
     reason: str = ""  # of the refusal, where there was one
     exemplar: dict[str, str] | None = None  # its trace, where it is in one
+    request: Any = None  # the message, or the first one of a stream, once it was read
+    audit: Any = None  # the audit interceptor's own
+    audit_notes: dict[str, str] | None = None  # see `note_for_audit`
 
     @property
     def streaming(self) -> bool:
@@ -92,13 +95,13 @@ class Unread:
 
     def __init__(self, read: Callable[[], Awaitable[Any]]) -> None:
         self._read = read
-        self._message: Any = None
+        self.message: Any = None  # None until it was read
 
     async def read(self) -> Any:
         """The message, the same one each time. Raises what is wrong with it."""
-        if self._message is None:
-            self._message = await self._read()
-        return self._message
+        if self.message is None:
+            self.message = await self._read()
+        return self.message
 
 
 # The call that this task serves. A gRPC call runs in a task of its own, so that nothing has to be undone.
@@ -110,3 +113,11 @@ def current_or_none() -> Call | None:
     """As `current`; None where no call is served."""
     call: Call | None = SERVED.get(None)
     return call
+
+
+def note_for_audit(*, actor: str = "", token_id: str = "", resource: str = "", detail: str = "") -> None:
+    """Adds what the request does not show to the current call's audit records; call it before a write. Pass only
+    verified identities, and never a secret. `resource` has the form `kind/name`. Does nothing outside a call."""
+    if (call := current_or_none()) is not None:
+        given = {"actor": actor, "token_id": token_id, "resource": resource, "detail": detail}
+        call.audit_notes = (call.audit_notes or {}) | {name: text for name, text in given.items() if text}

@@ -32,6 +32,14 @@ WRITE: Final = Mode.WRITE
 LOCAL: Final = Mode.LOCAL
 
 
+class Audit(enum.Enum):
+    """Which calls the audit log records. The `audit` interceptor acts on it."""
+
+    DENIALS = "denials"  # only those that fail authentication or authorization
+    CALLS = "calls"  # every call
+    SECRET = "secret"  # noqa: S105  every call; only nodes get a response while the audit log cannot be written
+
+
 @dataclass(frozen=True, slots=True)
 class Method:
     """One RPC: who may call it, its consistency, and its HTTP route. None of these has a default."""
@@ -41,6 +49,7 @@ class Method:
     consistency: Mode
     http: str | None  # "GET /v1/nodes/{id}", with request fields in braces; None: gRPC only
     _: KW_ONLY
+    audit: Audit | None = None  # by default CALLS for a WRITE, and DENIALS for other methods
     # If set, HTTP sends the `data` of each streamed message with this content type, instead of JSON.
     http_content_type: str = ""
     # Query parameters that HTTP assumes where the request has none.
@@ -48,6 +57,10 @@ class Method:
     # Replace the protobuf messages' own parser and serializer, for a handler on a hot path.
     decode: Callable[[bytes], Any] | None = None
     encode: Callable[[Any], bytes] | None = None
+
+    @property
+    def audited(self) -> Audit:
+        return self.audit or (Audit.CALLS if self.consistency is WRITE else Audit.DENIALS)
 
 
 @dataclass(frozen=True, slots=True)

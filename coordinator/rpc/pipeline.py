@@ -124,7 +124,7 @@ def _exchange(handler: Any) -> Proceed:
         if received is grpc.aio.EOF:
             raise InvalidArgument("the call ended before its request", reason="RequestMissing")
         try:
-            request = handler.request_deserializer(received)
+            call.request = request = handler.request_deserializer(received)
         except DecodeError:
             raise InvalidArgument(
                 "the request cannot be parsed as this call's request message", reason="BadRequest"
