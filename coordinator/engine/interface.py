@@ -14,6 +14,7 @@ from typing import Any, Protocol, runtime_checkable
 
 from cloudless.clock import Clock
 from cloudless.config import StoreConfig
+from cloudless.coordinator.tables.tables import Tables
 from cloudless.coordinator.wal.files import Filesystem
 from cloudless.coordinator.wal.record import LogEntry
 from cloudless.coordinator.wal.snapshots import StoredSnapshot
@@ -94,7 +95,10 @@ class StateHost(Protocol):
 class EngineParts:
     """What an engine is made of. `directory` is the store's own and locked; `seconds` is a monotonic timer;
     `on_failure` has to be called once when the engine can never commit again. `real_io`: neither `filesystem` nor
-    `run_blocking` stands in for the system's, so that an engine may go past them (`wal.syncer`)."""
+    `run_blocking` stands in for the system's, so that an engine may go past them (`wal.syncer`).
+
+    `tables` are the host's. An engine sends a copy with each snapshot, installs the copy before the snapshot, and
+    applies no entries of other members while they are congested. None: the host has no tables."""
 
     directory: Path
     member: str
@@ -106,6 +110,7 @@ class EngineParts:
     random_bits: Callable[[int], int]
     on_failure: Callable[[CloudlessError], None]
     real_io: bool = False
+    tables: Tables | None = None
 
 
 class Engine(Protocol):

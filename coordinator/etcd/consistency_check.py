@@ -11,7 +11,7 @@ from __future__ import annotations
 import functools
 import json
 import zlib
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -22,8 +22,11 @@ from cloudless.coordinator.etcd.client import EtcdClient, get, if_created_at, pu
 from cloudless.coordinator.etcd.layout import Head, Keys
 from cloudless.coordinator.etcd.replica import Replica
 from cloudless.coordinator.etcd.snapshots import begin_with
+from cloudless.coordinator.etcd.table_parts import TableParts
+from cloudless.coordinator.tables.tables import Tables
+from cloudless.coordinator.tables.view import View
 from cloudless.coordinator.wal.files import Filesystem
-from cloudless.coordinator.wal.machine import Machine
+from cloudless.coordinator.wal.machine import Machine, TableMachine
 from cloudless.coordinator.wal.record import LogEntry, is_internal
 from cloudless.coordinator.wal.snapshots import Snapshots, StoredSnapshot
 from cloudless.errors import Corrupt, InvalidArgument, Unavailable
@@ -86,6 +89,8 @@ async def settle(client: EtcdClient, keys: Keys, parts: EngineParts, fabric: Fab
     PrefixNotEmpty (a backup was to be restored); Corrupt (LogMissing); DiskFull, Unavailable.
     """
     restored = None if fabric.begun or note.index else await parts.run_blocking(lambda: _restored(parts))
+    # The note is written only now and then; the table file may have rows of later entries.
+    seen = max(note.index, parts.tables.file.index if parts.tables and restored is None else 0)
     for _ in range(_ATTEMPTS):
         answer = await client.txn([], [get(keys.fabric), get(keys.head)])
         owners, heads = (response.response_range.kvs for response in answer.responses)
@@ -97,7 +102,7 @@ async def settle(client: EtcdClient, keys: Keys, parts: EngineParts, fabric: Fab
                 remedy="give each fabric its own store.etcd.prefix; a coordinator that lost its data directory "
                 "rejoins with a token from `cloudlessctl cluster add`",
             )
-        if not heads and (note.index or (fabric.begun and not owners)):
+        if not heads and (seen or (fabric.begun and not owners)):
             raise _missing(keys, parts)
         if restored is not None and heads:
             raise InvalidArgument(
@@ -112,9 +117,9 @@ async def settle(client: EtcdClient, keys: Keys, parts: EngineParts, fabric: Fab
             if await _begin(client, keys, parts, restored, head):
                 await parts.run_blocking(functools.partial(note.write, restored.index))
                 restored = None
-        elif head.index < note.index:
-            log.warning("etcd.put_back", index=head.index, seen=note.index, continues_at=note.index + REVISION_GAP)
-            await _begin(client, keys, parts, await _renumbered(client, keys, parts, fabric, note.index), head)
+        elif head.index < seen:
+            log.warning("etcd.put_back", index=head.index, seen=seen, continues_at=seen + REVISION_GAP)
+            await _renumber(client, keys, parts, fabric, head, seen + REVISION_GAP)
         else:
             return
     raise Unavailable(
@@ -152,42 +157,82 @@ async def _begin(client: EtcdClient, keys: Keys, parts: EngineParts, snapshot: S
     """False: another coordinator was faster."""
     checksum = await parts.run_blocking(lambda: zlib.crc32(snapshot.body))
     nonce = f"{parts.random_bits(32):08x}"
-    if not await begin_with(client, keys, snapshot, head=head, crc32=checksum, nonce=nonce):
+    tables = TableParts.of(parts)
+    if not await begin_with(client, keys, snapshot, head=head, crc32=checksum, nonce=nonce, tables=tables):
         return False
     log.info("etcd.log_begun", index=snapshot.index, bytes=len(snapshot.body))
     return True
 
 
-async def _renumbered(
-    client: EtcdClient, keys: Keys, parts: EngineParts, fabric: Fabric, seen_index: int
-) -> StoredSnapshot:
-    """The state that etcd holds, at an index that nobody has seen."""
-    host = _Reader(fabric.machine)
-    replica = Replica(
-        client, keys, host, on_leader=lambda *_: None, on_leader_gone=lambda _: None, on_applied=lambda: None
+async def _renumber(client: EtcdClient, keys: Keys, parts: EngineParts, fabric: Fabric, head: Head, index: int) -> None:
+    """Begins the log again with the state that etcd holds, at an index that nobody has seen.
+
+    The members' table files hold rows of the lost entries. The tables are therefore rebuilt from etcd, and marked with
+    that index, so that every member replaces its file.
+    """
+    own = parts.tables
+    rebuilt = own and Tables(
+        own.file.scratch(), run_writer=parts.run_blocking, run_reader=parts.run_blocking, on_failure=parts.on_failure
     )
-    await replica.load()
-    index, state, term = seen_index + REVISION_GAP, host.state, host.applied_term
-    body = await parts.run_blocking(lambda: fabric.machine.encode(state, index=index, term=term))
-    return StoredSnapshot(index, term, body)
+    parts = replace(parts, tables=rebuilt)
+    try:
+        host = _Reader(fabric.machine, rebuilt)
+        await Replica(
+            client,
+            keys,
+            host,
+            on_leader=lambda *_: None,
+            on_leader_gone=lambda _: None,
+            on_applied=lambda: None,
+            tables=TableParts.of(parts),
+        ).load()
+        if own is not None and rebuilt is not None and (own.file.index or host.rows_index):
+            rebuilt.add(index, (), 0)
+            await rebuilt.sync()
+            if await rebuilt.read(View.used_bytes) > parts.config.etcd.tables_bytes:
+                raise _tables_lost()
+        body = await parts.run_blocking(lambda: fabric.machine.encode(host.state, index=index, term=host.applied_term))
+        await _begin(client, keys, parts, StoredSnapshot(index, host.applied_term, body), head)
+    finally:
+        if rebuilt is not None:
+            await rebuilt.close()
+            rebuilt.file.remove(rebuilt.file.path)
+
+
+def _tables_lost() -> Corrupt:
+    return Corrupt(
+        "etcd was rolled back, and the on-disk tables of its state are larger than store.etcd.tables_bytes",
+        reason="TablesBehind",
+        remedy="start a new cluster from a backup made by `cloudlessctl cluster backup`",
+    )
 
 
 class _Reader:
-    """A `StateHost` that has a state, and nothing else."""
+    """A `StateHost` that has a state and tables, and nothing else."""
 
-    def __init__(self, machine: Machine[Any]) -> None:
+    def __init__(self, machine: Machine[Any], tables: Tables | None) -> None:
+        self._tables = tables
         self._machine = machine
         self.state = machine.empty()
         self.applied_index = 0
         self.applied_term = 0
 
+    @property
+    def rows_index(self) -> int:
+        return self._machine.rows_index(self.state) if isinstance(self._machine, TableMachine) else 0
+
     def apply(self, entry: LogEntry) -> None:
         if not is_internal(entry.data):
-            self.state = self._machine.apply(self.state, entry.data, index=entry.index, term=entry.term).state
+            applied = self._machine.apply(self.state, entry.data, index=entry.index, term=entry.term)
+            self.state = applied.state
+            if self._tables is not None and (rows := getattr(applied, "rows", ())):
+                self._tables.add(entry.index, rows, len(entry.data))
         self.applied_index, self.applied_term = entry.index, entry.term
 
     def load(self, body: bytes) -> tuple[int, int]:
         self.state, self.applied_index, self.applied_term = self._machine.decode(body)
+        if self._tables is not None and self._tables.file.index < self.rows_index:
+            raise _tables_lost()
         return self.applied_index, self.applied_term
 
     async def install(self, body: bytes) -> tuple[int, int]:

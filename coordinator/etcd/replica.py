@@ -15,6 +15,7 @@ from cloudless.coordinator.engine.single import COMMIT_INDEX
 from cloudless.coordinator.etcd.client import EtcdClient, after_prefix, get
 from cloudless.coordinator.etcd.layout import Head, Keys, SnapshotPointer, decode_entries
 from cloudless.coordinator.etcd.log_throttle import Seldom
+from cloudless.coordinator.etcd.table_parts import TableParts
 from cloudless.coordinator.wal.record import LogEntry
 from cloudless.errors import (
     CloudlessError,
@@ -48,7 +49,9 @@ class Replica:
         on_leader: Callable[[str, int], None],
         on_leader_gone: Callable[[int], None],
         on_applied: Callable[[], None],
+        tables: TableParts | None = None,
     ) -> None:
+        self._tables = tables
         self._client = client
         self._keys = keys
         self._host = host
@@ -95,6 +98,7 @@ class Replica:
                     if answer.events:  # the header's revision is etcd's newest: events before it may still come
                         self._revision = answer.events[-1].kv.mod_revision
                     self._raise_failure()
+                    await self._drained()
             except (Compacted, ResourceExhausted) as error:
                 self._seldom.info("etcd.reading_anew", error)
                 anew = True
@@ -103,6 +107,11 @@ class Replica:
                 if self._silent_since_s is None:
                     self._silent_since_s = self._loop.time()
             await asyncio.sleep(_RETRY_S)
+
+    async def _drained(self) -> None:
+        """Leaves further entries in etcd while the tables' writer is behind."""
+        if self._tables is not None:
+            await self._tables.tables.drained()
 
     async def _check_head(self) -> None:
         """An etcd that was put back to an older state would have this member wait for ever, with a state that is no
@@ -144,6 +153,8 @@ class Replica:
             pointer = SnapshotPointer.decode(pointers[0].value)
             self.first_index = max(self.first_index, pointer.index + 1)
             if pointer.index > host.applied_index:
+                if self._tables is not None:
+                    await self._tables.fetch(self._client, keys, pointer, revision=revision)
                 await install(await self._read_snapshot(pointer, revision))
                 self._end_covered()
         await self._read_log(revision, head)
@@ -195,6 +206,7 @@ class Replica:
                 reached = max(reached, first + len(entries) - 1)
                 self.accept(entries)
             await asyncio.sleep(0)
+            await self._drained()
             if not answer.more or not answer.kvs:
                 break
             start = answer.kvs[-1].key + b"\0"

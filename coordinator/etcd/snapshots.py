@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import nullcontext
+from dataclasses import replace
 from typing import Any
 
 import structlog
 
 from cloudless.coordinator.etcd.client import EtcdClient, after_prefix, delete, if_created_at, if_modified_at, put
 from cloudless.coordinator.etcd.layout import PART_BYTES, Head, Keys, SnapshotPointer
+from cloudless.coordinator.etcd.table_parts import TableParts
 from cloudless.coordinator.wal.snapshots import StoredSnapshot
 from cloudless.errors import Unavailable
 
@@ -16,7 +19,15 @@ log = structlog.get_logger(__name__)
 
 
 async def store_snapshot(
-    client: EtcdClient, keys: Keys, snapshot: StoredSnapshot, *, term: int, crc32: int, nonce: str, trailing: int
+    client: EtcdClient,
+    keys: Keys,
+    snapshot: StoredSnapshot,
+    *,
+    term: int,
+    crc32: int,
+    nonce: str,
+    trailing: int,
+    tables: TableParts | None = None,
 ) -> tuple[int, int, int]:
     """For the leader of `term`. `trailing` entries stay in the log behind the snapshot's. Returns how many bytes it
     stored, how many keys of the log it removed, and etcd's revision after that; three zeros where etcd has one that is
@@ -32,7 +43,7 @@ async def store_snapshot(
         if_created_at(keys.leader, term),
         if_modified_at(keys.snapshot, stored[0].mod_revision if stored else 0),
     ]
-    pointer = await _store_parts(client, keys, snapshot, unchanged, crc32=crc32, nonce=nonce)
+    pointer = await _store_parts(client, keys, snapshot, unchanged, tables, crc32=crc32, nonce=nonce)
     if pointer is None:
         raise _superseded()
     keep_from = max(1, snapshot.index - trailing)
@@ -49,12 +60,19 @@ async def store_snapshot(
 
 
 async def begin_with(
-    client: EtcdClient, keys: Keys, snapshot: StoredSnapshot, *, head: Head, crc32: int, nonce: str
+    client: EtcdClient,
+    keys: Keys,
+    snapshot: StoredSnapshot,
+    *,
+    head: Head,
+    crc32: int,
+    nonce: str,
+    tables: TableParts | None = None,
 ) -> bool:
     """Makes a snapshot the whole log: the next entry comes right behind it, whatever was there before. False, and
     nothing is changed, where `head` is no longer the newest entry. Raises DiskFull, Unavailable."""
     unchanged = [if_modified_at(keys.head, head.revision)]
-    pointer = await _store_parts(client, keys, snapshot, unchanged, crc32=crc32, nonce=nonce)
+    pointer = await _store_parts(client, keys, snapshot, unchanged, tables, crc32=crc32, nonce=nonce)
     if pointer is None:
         return False
     operations = [
@@ -69,7 +87,14 @@ async def begin_with(
 
 
 async def _store_parts(
-    client: EtcdClient, keys: Keys, snapshot: StoredSnapshot, unchanged: Sequence[Any], *, crc32: int, nonce: str
+    client: EtcdClient,
+    keys: Keys,
+    snapshot: StoredSnapshot,
+    unchanged: Sequence[Any],
+    tables: TableParts | None,
+    *,
+    crc32: int,
+    nonce: str,
 ) -> SnapshotPointer | None:
     """None: what has to be unchanged is not."""
     parts = [snapshot.body[at : at + PART_BYTES] for at in range(0, len(snapshot.body), PART_BYTES)]
@@ -77,7 +102,15 @@ async def _store_parts(
     for number, part in enumerate(parts):
         if not (await client.txn(unchanged, [put(keys.part(pointer, number), part)])).succeeded:
             return None
-    return pointer
+    async with nullcontext() if tables is None else tables.copied() as copy:
+        if tables is None or copy is None:
+            return pointer
+        number = 0
+        async for part in tables.parts(copy):
+            if not (await client.txn(unchanged, [put(keys.table_part(pointer, number), part)])).succeeded:
+                return None
+            number += 1
+        return replace(pointer, tables_index=copy.index, tables_length=copy.size_bytes, tables_crc32=copy.crc32)
 
 
 def _superseded() -> Unavailable:

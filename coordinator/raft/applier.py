@@ -15,6 +15,7 @@ from cloudless.coordinator.raft.core.messages import SnapshotChunk
 from cloudless.coordinator.raft.core.model import CONFIGURATION
 from cloudless.coordinator.raft.proposals import Proposals
 from cloudless.coordinator.raft.reads import Reads
+from cloudless.coordinator.tables.tables import Tables
 from cloudless.coordinator.wal.log import Log
 from cloudless.coordinator.wal.record import LogEntry
 from cloudless.coordinator.wal.snapshots import StoredSnapshot
@@ -44,8 +45,10 @@ class Applying:
         on_applied: Callable[[int], None],
         on_configuration: Callable[[], None],
         on_installed: Callable[[SnapshotInstalled], None],
+        tables: Tables | None = None,
     ) -> None:
         self._host = host
+        self._tables = tables
         self._wal = wal
         self._cache = cache
         self._proposals = proposals
@@ -92,6 +95,10 @@ class Applying:
         began = self._seconds()
         apply, settle = self._host.apply, self._proposals.applied
         while self.index < self._commit_index:
+            if self._tables is not None and self._tables.congested:
+                self._scheduled = True
+                self._tables.when_drained(self._run)
+                break
             entries = self._next()
             if not entries:
                 self._hold_up()

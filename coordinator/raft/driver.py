@@ -133,6 +133,7 @@ class Driver:
             on_applied=self._on_applied,
             on_configuration=self._on_configuration_applied,
             on_installed=self._on_installed,
+            tables=parts.tables,
         )
         self.serving = Serving(
             storage,
@@ -142,9 +143,15 @@ class Driver:
             spawn=self.spawn,
             feed=self.feed,
             term=self._leads_in,
+            tables=parts.tables,
         )
         self.receiving = Receiving(
-            storage, run_blocking=parts.run_blocking, spawn=self.spawn, feed=self.feed, install=self.applying.install
+            storage,
+            run_blocking=parts.run_blocking,
+            spawn=self.spawn,
+            feed=self.feed,
+            install=self.applying.install,
+            tables=parts.tables,
         )
         self.duties = Duties(self, address=address)
         self.intake = Intake(
@@ -188,6 +195,7 @@ class Driver:
         self.writer.stop()
         self.applying.stop()
         self.duties.stop()
+        self.serving.stop()
 
     async def join(self) -> None:
         """Behind `stop`: waits for what still runs outside the event loop."""

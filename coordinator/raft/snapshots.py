@@ -1,7 +1,7 @@
 """Transfers snapshots between members: the leader sends chunks, and the follower assembles and installs them.
 
 Each chunk is acknowledged before the next is sent. All file I/O runs outside the event loop, so neither writes nor
-heartbeats wait for a snapshot.
+heartbeats wait for a snapshot. A copy of the on-disk tables travels with it (`bundle`).
 """
 
 from __future__ import annotations
@@ -9,19 +9,22 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final, Protocol
 
 import structlog
 
 from cloudless.coordinator.engine.interface import RunBlocking
 from cloudless.coordinator.engine.storage import Storage
+from cloudless.coordinator.raft import bundle
 from cloudless.coordinator.raft.chunk_size import Pieces
 from cloudless.coordinator.raft.core.effects import SendSnapshot, StoreSnapshot
 from cloudless.coordinator.raft.core.events import Event, SnapshotStored, Unreachable
 from cloudless.coordinator.raft.core.messages import SnapshotChunk
 from cloudless.coordinator.raft.link import Transport
 from cloudless.coordinator.raft.metrics import SNAPSHOT_SENT_BYTES, SNAPSHOTS_INSTALLED
+from cloudless.coordinator.tables.copies import TableCopy
+from cloudless.coordinator.tables.tables import Tables
 from cloudless.coordinator.wal.incoming import Incoming
 from cloudless.coordinator.wal.snapshots import StoredSnapshot
 from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition
@@ -29,6 +32,7 @@ from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition
 log = structlog.get_logger(__name__)
 
 HELD_S: Final = 60.0  # a snapshot that is being sent is kept so long after its last piece
+COPY_RETRY_S: Final = 5.0  # after the tables could not be copied
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +57,9 @@ class Serving:
         spawn: Callable[[Coroutine[Any, Any, None]], None],
         feed: Callable[[Event], None],
         term: Callable[[], int],
+        tables: Tables | None = None,
     ) -> None:
+        self._tables = tables
         self._storage = storage
         self._transport = transport
         self._run_blocking = run_blocking
@@ -64,6 +70,10 @@ class Serving:
         self._known: dict[int, Newest] = {}
         self._held: dict[str, tuple[int, float]] = {}  # receiver -> (index, until)
         self._pieces: dict[str, Pieces] = {}  # by receiver, of those that are held
+        self._copies: dict[int, TableCopy | None] = {}  # by snapshot, of those that are held
+        self._copying = ""  # the receiver for which the tables are being copied; one copy is made at a time
+        self._copy_after_s = seconds()
+        self._stopped = False
 
     @property
     def newest(self) -> Newest | None:
@@ -78,23 +88,47 @@ class Serving:
                 del self._known[index]
 
     def send(self, effect: SendSnapshot) -> None:
+        if effect.to == self._copying:
+            return  # a newer snapshot would need a newer copy, and a busy leader would never finish one
         found = self._known.get(effect.index) if effect.index else self.newest
         if found is None:
             log.info("snapshot.not_there", to=effect.to, index=effect.index)
             self._feed(Unreachable(effect.to))
             return
         self._hold(effect.to, found.index)
+        if self._tables is not None and self._tables.file.index and found.index not in self._copies:
+            if not self._copying and self._seconds() >= self._copy_after_s:  # else the core asks again
+                self._copying = effect.to
+                self._spawn(self._copy(self._tables, replace(effect, index=found.index)))
+            return
         size = self._pieces[effect.to].next_size(effect.offset, self._seconds())
         self._spawn(self._send(effect, found, self._term(), size))
 
-    async def _send(self, effect: SendSnapshot, found: Newest, term: int, size: int) -> None:
-        snapshots = self._storage.snapshots
+    async def _copy(self, tables: Tables, effect: SendSnapshot) -> None:
+        term = self._term()
         try:
-            total = snapshots.file_size(found.index)
-            data = await self._run_blocking(lambda: snapshots.read_part(found.index, effect.offset, size))
+            _, self._copies[effect.index] = await tables.copy(lambda: None)
+        except CloudlessError as error:
+            log.error("snapshot.tables_not_copied", to=effect.to, index=effect.index, cause=str(error))
+            self._copy_after_s = self._seconds() + COPY_RETRY_S
+            return
+        finally:
+            self._copying = ""
+        if not self._stopped and term and self._term() == term:
+            self.send(effect)
+        self._discard_copies()
+
+    async def _send(self, effect: SendSnapshot, found: Newest, term: int, size: int) -> None:
+        outgoing = bundle.Outgoing(self._storage.snapshots, found.index, self._copies.get(found.index))
+        try:
+            total = outgoing.total_bytes()
+            data = await self._run_blocking(lambda: outgoing.read(effect.offset, size))
         except (KeyError, OSError) as error:
             log.warning("snapshot.not_read", to=effect.to, index=found.index, cause=repr(error))
-            self._known.pop(found.index, None)
+            if outgoing.tables is None or isinstance(error, KeyError) or error.filename != str(outgoing.tables.path):
+                self._known.pop(found.index, None)
+            elif self._copies.get(found.index) is outgoing.tables:
+                del self._copies[found.index]
             self._feed(Unreachable(effect.to))
             return
         if term == 0 or self._term() != term:
@@ -112,8 +146,20 @@ class Serving:
         """Lets go of what nobody asked for lately; to be called now and then."""
         now_s = self._seconds()
         for receiver in [r for r, (_, until_s) in self._held.items() if until_s <= now_s or not self._term()]:
-            self._storage.snapshots.release(self._held.pop(receiver)[0])
-            del self._pieces[receiver]
+            if receiver != self._copying:
+                self._storage.snapshots.release(self._held.pop(receiver)[0])
+                del self._pieces[receiver]
+        self._discard_copies()
+
+    def stop(self) -> None:
+        self._stopped = True
+        self._discard_copies()
+
+    def _discard_copies(self) -> None:
+        held = set() if self._stopped else {index for index, _ in self._held.values()}
+        for index in sorted(self._copies.keys() - held):
+            assert self._tables is not None
+            self._tables.discard(self._copies.pop(index))
 
     def _hold(self, receiver: str, index: int) -> None:
         before = self._held.get(receiver)
@@ -144,7 +190,10 @@ class Receiving:
         spawn: Callable[[Coroutine[Any, Any, None]], None],
         feed: Callable[[Event], None],
         install: Callable[[StoredSnapshot, SnapshotChunk, str], Awaitable[None]],
+        tables: Tables | None = None,
     ) -> None:
+        self._tables = tables
+        self._table_part: bundle.TablePart | None = None  # None: the snapshot file comes alone
         self._storage = storage
         self._run_blocking = run_blocking
         self._spawn = spawn
@@ -169,9 +218,7 @@ class Receiving:
         """Finishes the piece under way; what arrived of a snapshot is thrown away."""
         self._stopped = True
         await self._idle.wait()
-        if self._incoming is not None:
-            incoming, self._incoming = self._incoming, None
-            await self._run_blocking(incoming.discard)
+        await self._discard()
 
     async def _work(self) -> None:
         try:
@@ -200,17 +247,28 @@ class Receiving:
                 return 0
             await self._discard()
             self._of = of
-            self._incoming = await self._run_blocking(lambda: self._storage.incoming(chunk.index, chunk.total))
+            await self._begin(chunk)
             log.info("snapshot.receiving", leader=effect.leader, index=chunk.index, bytes=chunk.total)
-        incoming = self._incoming
+        incoming, table_part = self._incoming, self._table_part
         assert incoming is not None
-        if chunk.offset != incoming.offset:
-            return incoming.offset  # a repeated one
+        offset = incoming.offset + (table_part.offset if table_part else 0)
+        if chunk.offset != offset:
+            return offset  # a repeated one
         if not chunk.data:
             raise Corrupt(f"received an empty chunk of snapshot {chunk.index}")
-        await self._run_blocking(lambda: incoming.append(chunk.data))
+
+        def append() -> None:
+            if rest := table_part.append(chunk.data) if table_part else chunk.data:
+                incoming.append(rest)
+
+        await self._run_blocking(append)
         if incoming.offset < incoming.total_bytes:
-            return incoming.offset
+            return offset + len(chunk.data)
+        if table_part is not None:
+            # First the tables: after a crash they may be ahead of the snapshot, but never behind it.
+            assert self._tables is not None
+            await self._tables.install(await self._run_blocking(table_part.copy.finish))
+            self._table_part = None
         self._incoming = None
         try:
             snapshot = await self._run_blocking(incoming.finish)
@@ -223,7 +281,19 @@ class Receiving:
         SNAPSHOTS_INSTALLED.inc()
         return None
 
+    async def _begin(self, chunk: SnapshotChunk) -> None:
+        size, tables = chunk.total, self._tables
+        if tables is not None and chunk.data.startswith(bundle.MAGIC):
+            part = self._table_part = await self._run_blocking(
+                lambda: bundle.TablePart(chunk.data, chunk.total, tables)
+            )
+            size -= part.end
+        self._incoming = await self._run_blocking(lambda: self._storage.incoming(chunk.index, size))
+
     async def _discard(self) -> None:
+        if self._table_part is not None:
+            part, self._table_part = self._table_part, None
+            await self._run_blocking(part.copy.discard)
         if self._incoming is not None:
             incoming, self._incoming = self._incoming, None
             await self._run_blocking(incoming.discard)

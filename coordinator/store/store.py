@@ -199,6 +199,7 @@ class Store(Generic[S]):
                 random_bits=random_bits,
                 on_failure=self._on_failure,
                 real_io=real_io,
+                tables=self.tables,
             )
             began = seconds()
             with gc_tuning.paused():
@@ -427,12 +428,8 @@ class Store(Generic[S]):
             log.info("store.installed", index=index, term=term, bytes=len(body))
         return index, term
 
-    def rows_index(self, state: S) -> int:
-        """The entry that the table file must have reached to fit this state."""
-        return 0 if self._table_machine is None else self._table_machine.rows_index(state)
-
     def _check_tables(self, state: S) -> None:
-        file, needed = self.tables.file, self.rows_index(state)
+        file, needed = self.tables.file, 0 if self._table_machine is None else self._table_machine.rows_index(state)
         if file.index < needed:
             behind = table_errors.behind(file.path, index=file.index, needed=needed)
             self._tables_behind = self._tables_behind or behind

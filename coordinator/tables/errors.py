@@ -35,6 +35,13 @@ def behind(path: Path, *, index: int, needed: int) -> Corrupt:
     )
 
 
+def no_room(directory: Path, *, needed_bytes: int, free_bytes: int) -> DiskFull:
+    return DiskFull(
+        f"a copy of the table file needs {needed_bytes >> 20} MiB in {directory}, but {free_bytes >> 20} MiB are free",
+        remedy="free space on the coordinator's disk",
+    )
+
+
 def journal_left(path: Path) -> DiskFull:
     return DiskFull(
         f"the table file {path} cannot be replaced: its journal could not be merged into it",

@@ -25,6 +25,7 @@ FORMAT: Final = 1  # SQLite's `user_version`
 DIRECTORY: Final = "tables"
 NAME: Final = "tables.db"
 TEMPORARY: Final = ".tmp"
+RESERVE_BYTES: Final = 64 * 2**20  # that a copy leaves free, for the log
 
 EntryRows: TypeAlias = tuple[int, Sequence[RowChange]]  # the index of an entry, and its changes
 
@@ -34,19 +35,38 @@ class TableFile:
     at a time, except for `reader`, `copy`, `examine` and `remove`."""
 
     def __init__(
-        self, directory: Path, tables: Sequence[DiskTable], *, filesystem: Filesystem, open_database: OpenDatabase
+        self,
+        directory: Path,
+        tables: Sequence[DiskTable],
+        *,
+        filesystem: Filesystem,
+        open_database: OpenDatabase,
+        name: str = NAME,
     ) -> None:
         """`directory` is the store's."""
-        self.path = directory / DIRECTORY / NAME
+        self.path = directory / DIRECTORY / name
         self.filesystem = filesystem
         self.index = 0  # of the last entry whose changes are committed here
         self._tables = tables
         self._open_database = open_database
         self._database: Database | None = None  # None: there is no file, or it is closed
 
+    @property
+    def is_open(self) -> bool:
+        return self._database is not None
+
+    def scratch(self) -> TableFile:
+        """A temporary file beside this one, which does not exist yet. `close` and `remove` it when done."""
+        directory, name = self.path.parent.parent, f"scratch{TEMPORARY}"
+        other = TableFile(
+            directory, self._tables, filesystem=self.filesystem, open_database=self._open_database, name=name
+        )
+        self.remove(other.path)
+        return other
+
     def open(self) -> None:
         """Opens and migrates the file, if there is one. Raises FailedPrecondition (CoordinatorTooOld), too."""
-        if NAME in self._names():
+        if self.path.name in self._names():
             self._open()
 
     def _open(self) -> Database:
@@ -85,6 +105,12 @@ class TableFile:
                 connection.execute("UPDATE _log SET applied_index = ?", (last,))
         self.index = max(last, found)
 
+    def merge_journal(self) -> None:
+        """Makes the file complete without its journal. Closing does so too, but is silent about a full disk."""
+        if self._database is not None:
+            with errors.translated(self.path):
+                self._database.connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
+
     def reader(self) -> sqlite3.Connection | None:
         """See `Database.reader`; None while there is no file."""
         with errors.translated(self.path):
@@ -96,9 +122,16 @@ class TableFile:
         assert self._database is not None
         with closing(reader):
             with errors.translated(self.path):
+                self.check_room(_pragma(reader, "page_count") * _pragma(reader, "page_size"))
                 _check_structure(reader, self.path)
             with errors.translated(target):
                 self._database.copy(reader, target)
+
+    def check_room(self, copy_bytes: int) -> None:
+        """Raises DiskFull if a copy of this size would take the last free space from the log."""
+        free_bytes = self.filesystem.free_bytes(self.path.parent)
+        if free_bytes < copy_bytes + RESERVE_BYTES:
+            raise errors.no_room(self.path.parent, needed_bytes=copy_bytes + RESERVE_BYTES, free_bytes=free_bytes)
 
     def examine(self, copy: Path) -> int:
         """Checks a copy that came from elsewhere, and returns its index."""
@@ -112,7 +145,7 @@ class TableFile:
         self.close()
         try:
             with errors.translated(self.path):
-                if any(NAME + suffix in self._names() for suffix in JOURNAL_SUFFIXES):
+                if any(self.path.name + suffix in self._names() for suffix in JOURNAL_SUFFIXES):
                     # SQLite would apply the old journal to the new file, and the old file is incomplete without it.
                     raise errors.journal_left(self.path)
                 self.filesystem.fsync_dir(self.path.parent)
@@ -161,8 +194,12 @@ def index_of(connection: sqlite3.Connection, path: Path) -> int:
     return rows[0][0]
 
 
+def _pragma(connection: sqlite3.Connection, name: str) -> int:
+    return int(connection.execute(f"PRAGMA {name}").fetchone()[0])
+
+
 def _format(connection: sqlite3.Connection, path: Path) -> int:
-    version: int = connection.execute("PRAGMA user_version").fetchone()[0]
+    version = _pragma(connection, "user_version")
     if version > FORMAT:
         raise FailedPrecondition(
             f"the table file {path} has format {version}; this version reads up to format {FORMAT}",

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import itertools
 import sqlite3
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
-from contextlib import asynccontextmanager, closing
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from contextlib import closing
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
@@ -14,6 +14,7 @@ import structlog
 
 from cloudless.coordinator.core.disk_table import RowChange
 from cloudless.coordinator.tables import errors
+from cloudless.coordinator.tables.copies import TableCopy
 from cloudless.coordinator.tables.file import TEMPORARY, EntryRows, TableFile, index_of
 from cloudless.coordinator.tables.view import View
 from cloudless.errors import CloudlessError, DiskFull, Internal, ResourceExhausted, Unavailable
@@ -44,7 +45,8 @@ class Tables:
         self, file: TableFile, *, run_writer: Run, run_reader: Run, on_failure: Callable[[CloudlessError], None]
     ) -> None:
         self.file = file
-        self.congested = False  # the queue is full: apply no more entries before `drained`
+        self.queue_bytes_max = QUEUE_BYTES_MAX
+        self.congested = False  # the queue is full: apply no more entries
         self._run_writer = run_writer
         self._run_reader = run_reader
         self._on_failure = on_failure
@@ -55,6 +57,7 @@ class Tables:
         self._timer: asyncio.TimerHandle | None = None
         self._tasks: set[asyncio.Task[Any]] = set()
         self._progress = asyncio.Event()  # replaced each time that it is set
+        self._drain_callbacks: list[Callable[[], None]] = []
         self._readers = 0
         self._replacing = False
         self._started = False
@@ -77,13 +80,13 @@ class Tables:
             return
         self._queue.append((index, rows))
         self._queued_bytes += entry_bytes + CHANGE_BYTES * len(rows)
-        if self._queued_bytes >= QUEUE_BYTES_MAX // 4:
+        if self._queued_bytes >= self.queue_bytes_max // 4:
             self._hurry()
         elif self._timer is None:
             self._schedule(BATCH_DELAY_S)
 
     def _hurry(self) -> None:
-        self.congested = self._started and self._queued_bytes >= QUEUE_BYTES_MAX
+        self.congested = self._started and self._queued_bytes >= self.queue_bytes_max
         QUEUED_BYTES.value = self._queued_bytes
         if self._started or self._full is not None:
             self._schedule(0)
@@ -128,10 +131,12 @@ class Tables:
                 self._check_usable()
                 return await work()
         finally:
-            self.congested = self._started and self._queued_bytes >= QUEUE_BYTES_MAX
+            self.congested = self._started and self._queued_bytes >= self.queue_bytes_max
             QUEUED_BYTES.value, INDEX.value = self._queued_bytes, self.file.index
             self._notify()
-            self._schedule(0 if self._queued_bytes >= QUEUE_BYTES_MAX // 4 else BATCH_DELAY_S)
+            while self._drain_callbacks and not self.congested:
+                self._loop.call_soon(self._drain_callbacks.pop())
+            self._schedule(0 if self._queued_bytes >= self.queue_bytes_max // 4 else BATCH_DELAY_S)
 
     async def _write(self, *, durable: bool = False) -> None:
         """Writes all that is queued when it is called."""
@@ -178,8 +183,12 @@ class Tables:
 
     # Back-pressure
 
+    def when_drained(self, callback: Callable[[], None]) -> None:
+        """Calls back once, when the queue is no longer `congested`."""
+        self._drain_callbacks.append(callback)
+
     async def drained(self) -> None:
-        """Returns once the queue has capacity, or the tables are closed."""
+        """Returns once the queue is not `congested`, or the tables are closed."""
         while self.congested and not self._closed:
             await self._progress.wait()
 
@@ -255,44 +264,54 @@ class Tables:
 
     def temporary(self) -> Path:
         """An unused name beside the file. What a crash leaves under it is removed at the next start."""
-        return self.file.path.with_name(f"copy-{next(self._temporaries)}{TEMPORARY}")
+        return self.file.path.with_name(f"{self.file.path.stem}-{next(self._temporaries)}{TEMPORARY}")
 
-    @asynccontextmanager
-    async def copied(self, capture: Callable[[], T]) -> AsyncIterator[tuple[T, Path | None, int]]:
-        """Copies the tables to a temporary file, which is removed on exit. Yields what `capture` returned at the moment
-        for which the copy was made, the file (None: there are no tables) and its index. Writing continues meanwhile.
-        Raises DiskFull, Corrupt, Unavailable."""
+    async def copy(self, capture: Callable[[], T]) -> tuple[T, TableCopy | None]:
+        """Copies the tables to a temporary file, while writing continues. Returns what `capture` returned at the moment
+        for which the copy was made, and the copy, which the caller must `discard`; None if there are no tables. Raises
+        DiskFull, Corrupt, Unavailable."""
         target = self.temporary()
 
-        async def begin() -> tuple[T, asyncio.Task[Any] | None, int]:
+        def write_copy(reader: sqlite3.Connection, index: int) -> TableCopy:
+            try:
+                self.file.copy(reader, target)
+                return TableCopy.of(self.file.filesystem, target, index=index)
+            except Exception:
+                self.file.remove(target)
+                raise
+
+        async def begin() -> tuple[T, asyncio.Task[TableCopy] | None]:
             captured = capture()
             await self._write()
-            reader: sqlite3.Connection | None = await self._run_writer(self.file.reader)
-            if reader is None:
-                return captured, None, 0
-            return captured, self._reading(lambda: self.file.copy(reader, target)), self.file.index
+            index = self.file.index
+            reader = await self._run_writer(self.file.reader) if index else None
+            return captured, None if reader is None else self._reading(lambda: write_copy(reader, index))
 
-        async def copy() -> tuple[T, Path | None, int]:
-            captured, copying, index = await self._exclusively(begin)
-            if copying is None:
-                return captured, None, 0
-            await copying
-            return captured, target, index
+        async def make() -> tuple[T, TableCopy | None]:
+            captured, copying = await self._exclusively(begin)
+            return captured, None if copying is None else await copying
 
-        async def remove() -> None:
-            await asyncio.wait([task])
-            await self._run_reader(lambda: self.file.remove(target))
-
-        task = self._spawn(copy())
+        task = self._spawn(make())
         try:
-            yield await asyncio.shield(task)
-        finally:
-            if not self._closed:
-                self._spawn(remove())
+            return await asyncio.shield(task)
+        except asyncio.CancelledError:
+            task.add_done_callback(lambda _: self._discard(target))
+            raise
 
-    async def install(self, copy: Path, *, needed: int) -> None:
-        """Replaces the file with another member's, a synced `temporary` file that must reach the entry `needed`. Keeps
-        its own if that is further. The copy is gone afterwards. Raises Corrupt, DiskFull, Unavailable."""
+    def discard(self, copy: TableCopy | None) -> None:
+        """Removes a copy in the background."""
+        if copy is not None:
+            self._discard(copy.path)
+
+    def _discard(self, path: Path) -> None:
+        if self._closed:  # the threads may be gone
+            self.file.remove(path)
+        else:
+            self._reading(lambda: self.file.remove(path))
+
+    async def install(self, copy: Path) -> None:
+        """Replaces the file with another member's, a synced `temporary` file, unless its own is further. The
+        file is durable afterwards, and the copy is gone. Raises Corrupt, DiskFull, Unavailable."""
 
         async def replace(index: int) -> None:
             if index <= self.file.index:
@@ -303,8 +322,10 @@ class Tables:
                 while self._readers:
                     await self._progress.wait()
                 await self._run_writer(lambda: self.file.replace(copy))
-            except DiskFull:
-                raise
+            except DiskFull as error:
+                if self.file.is_open or not self.file.index:
+                    raise
+                raise self._fail(error) from error
             except Exception as error:
                 raise self._fail(error) from error
             finally:
@@ -314,8 +335,6 @@ class Tables:
         async def install() -> None:
             try:
                 index = await self._run_reader(lambda: self.file.examine(copy))
-                if index < needed:
-                    raise errors.behind(copy, index=index, needed=needed)
                 await self._exclusively(lambda: replace(index))
             finally:
                 await self._run_reader(lambda: self.file.remove(copy))

@@ -64,6 +64,14 @@ class View:
             yield from page.rows
             after = page.next
 
+    def used_bytes(self) -> int:
+        """The size of the file without its free pages."""
+        rows = self.query(
+            "SELECT (page_count - freelist_count) * page_size "
+            "FROM pragma_page_count, pragma_freelist_count, pragma_page_size"
+        )
+        return rows[0][0] if rows else 0
+
     def query(self, statement: str, parameters: Sequence[Any] = ()) -> list[Row]:
         """Any SELECT with a bounded result, such as an aggregate. Before the first row was written to any table, the
         result is empty, even that of an aggregate."""

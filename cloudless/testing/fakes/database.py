@@ -27,6 +27,11 @@ class SimDatabase:
             image = b""
         self.connection = _load(image)
 
+    def __del__(self) -> None:
+        """A simulated crash closes nothing."""
+        if hasattr(self, "connection"):
+            self.connection.close()
+
     def commit(self, *, durable: bool) -> None:
         self.connection.execute("COMMIT")
         self._unsaved = True

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from cloudless.errors import CloudlessError, Corrupt, DiskFull, Internal, ResourceExhausted
 from cloudless.testing.checkers.linearizability import UNKNOWN, Operation
+from cloudless.testing.sim_raft import tables
 from cloudless.testing.sim_raft.registers import Put
 from cloudless.testing.sim_raft.world import SimMember, World
 
@@ -152,6 +153,8 @@ class Client:
 
         async def work() -> Any:
             await store.read_barrier()
+            if self._world.profile.tables:
+                return await store.tables.read(lambda view: tables.value_of(view, key))
             return store.snapshot.state.values.get(key)
 
         return await self._ask(member, work)

@@ -41,7 +41,7 @@ class Profile:
     lets pass between two operations, `bursts` how often it makes several at once. `grow`: begins with one member, to
     which the others are added. Rates of the network are chances for each message, all the time; the fault "lossy" makes
     them worse for a while. `cut_in_write`: the power of the first member goes in this operation of its disk, and soon
-    after it came back once more."""
+    after it came back once more. `tables`: writes also change on-disk tables, and reads query them."""
 
     members: int = 3
     grow: bool = False
@@ -65,6 +65,7 @@ class Profile:
     skewed: bool = False
     through_wire: bool = False
     cut_in_write: int = 0
+    tables: bool = False
 
 
 # To sweep `cut_in_write` over: everything that a disk is asked to do happens within a second.

@@ -11,6 +11,7 @@ import zlib
 from dataclasses import dataclass
 from typing import Any, TypeAlias
 
+from cloudless.coordinator.core.disk_table import RowChange
 from cloudless.coordinator.core.outcome import ApplyResult, Change
 from cloudless.coordinator.core.persistent import Map
 from cloudless.core.model import Event
@@ -41,6 +42,7 @@ class Applied:
     changes: tuple[Change, ...] = ()
     events: tuple[Event, ...] = ()
     traceparent: str = ""
+    rows: tuple[RowChange, ...] = ()
 
 
 DONE = ApplyResult(accepted=True, changed="updated")

@@ -7,6 +7,7 @@ applied, and the history of every register must be linearizable.
 from __future__ import annotations
 
 import asyncio
+import functools
 import gc
 import logging
 import random
@@ -15,7 +16,7 @@ import zlib
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 import structlog
@@ -23,6 +24,7 @@ import structlog
 from cloudless.coordinator.raft.core.step import step
 from cloudless.coordinator.wal import gc_tuning
 from cloudless.testing.checkers.linearizability import Journal, Register, Undecided, check, narrowed
+from cloudless.testing.sim_raft import tables
 from cloudless.testing.sim_raft.clients import Client, History
 from cloudless.testing.sim_raft.faults import Nemesis
 from cloudless.testing.sim_raft.oracle import Oracle, Violation
@@ -53,10 +55,12 @@ class Outcome:
     property: str = ""
 
 
-def run_seed(seed: int, *, profile: Profile | None = None, trace: Callable[[str], None] | None = None) -> Outcome:
+def run_seed(
+    seed: int, *, profile: Profile | None = None, trace: Callable[[str], None] | None = None, with_tables: bool = False
+) -> Outcome:
     """Never raises for what the simulated members do wrong."""
     rng = random.Random(seed)
-    drawn = draw(rng)
+    drawn = replace(draw(rng), tables=with_tables)
     loop = ProcessLoop(limit_s=600.0)
     oracle = Oracle(loop.time, lambda state, index, term: MACHINE.encode(state, index=index, term=term), trace)
     with _quiet(), _watched(oracle):
@@ -81,10 +85,10 @@ def run_seed(seed: int, *, profile: Profile | None = None, trace: Callable[[str]
     )
 
 
-def run_clean(seed: int) -> Outcome:
+def run_clean(seed: int, *, with_tables: bool = False) -> Outcome:
     """As `run_seed`, for many in one process: garbage is collected in between, never within."""
     gc.disable()  # for good: switched on at its end, it would first look through all that the run still holds
-    outcome = run_seed(seed)
+    outcome = run_seed(seed, with_tables=with_tables)
     gc.collect()
     return outcome
 
@@ -121,6 +125,20 @@ async def _run(loop: ProcessLoop, rng: random.Random, profile: Profile, oracle: 
     _look(world, tasks)
     _complete(world, history, leader.store.snapshot.state)
     _linearizable(world, history)
+    if profile.tables:
+        await _tables_agree(world, leader.store.snapshot.state)
+
+
+async def _tables_agree(world: World, state: Registers) -> None:
+    """Every member's tables are those that the leader's state leads to."""
+    query = functools.partial(tables.difference, state=state)
+    for member in world.live():
+        assert member.process is not None
+        assert member.store is not None
+        read = functools.partial(member.store.tables.read, query)
+        if difference := await world.loop.ask(member.process, read, timeout_s=LIVENESS_S, cancel=False):
+            world.oracle.fail("tables follow from the log", f"{member.name}: {difference}")
+        world.oracle.counts["tables compared"] += 1
 
 
 def _look(world: World, tasks: list[asyncio.Task[None]]) -> None:

@@ -25,6 +25,7 @@ from cloudless.coordinator.wal.record import HardState, LogEntry
 from cloudless.errors import CloudlessError, Corrupt, Internal
 from cloudless.testing.fakes.disk import PowerCut, SimDisk
 from cloudless.testing.fakes.member_network import MemberLinkQuality, MemberNetwork
+from cloudless.testing.sim_raft import tables
 from cloudless.testing.sim_raft.oracle import Oracle
 from cloudless.testing.sim_raft.process_transport import ProcessTransport
 from cloudless.testing.sim_raft.processes import DriftingClock, Process, ProcessLoop, outside
@@ -203,7 +204,7 @@ class SimMember:
         try:
             store = await Store.open(
                 DATA,
-                machine=MACHINE,
+                machine=tables.TabledMachine() if world.profile.tables else MACHINE,
                 clock=self.clock,
                 config=world.config,
                 member=self.name,
@@ -217,6 +218,7 @@ class SimMember:
         except CloudlessError as error:
             self._ended(process, error)
             return
+        store.tables.queue_bytes_max = tables.QUEUE_BYTES
         self.store, self.engine = store, opened[0]
         self._ended(process, await store.wait_failed())
 

@@ -1,0 +1,147 @@
+"""Works on the table file of a coordinator that does not run: for a restore, for quorum recovery, and as a last resort.
+
+    python -m cloudless.coordinator.tables.offline DATA_DIR/log [--force]
+
+gives up a damaged file, so that the coordinator starts again, with its state but without the rows. Everything blocks.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import Any, Final
+
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.fsm import machine, registry
+from cloudless.coordinator.tables import errors
+from cloudless.coordinator.tables.database import OsDatabase
+from cloudless.coordinator.tables.file import DIRECTORY, EntryRows, TableFile
+from cloudless.coordinator.wal.files import OsFilesystem
+from cloudless.coordinator.wal.inspect import Inspector
+from cloudless.coordinator.wal.machine import FabricMachine
+from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
+
+_BATCH_ENTRIES: Final = 256
+
+
+def table_file(directory: Path) -> TableFile:
+    """Of a coordinator's store. It is not opened."""
+    return TableFile(directory, registry.DISK_TABLES, filesystem=OsFilesystem(), open_database=OsDatabase)
+
+
+def create_empty(directory: Path, *, index: int) -> None:
+    """Creates a file without rows that counts as having reached this entry."""
+    with closing(table_file(directory)) as file:
+        file.write([(index, ())], durable=True)
+
+
+class _Replaying(FabricMachine):
+    """Writes the row changes of the entries that it applies to `file`, if there is one."""
+
+    def __init__(self, trust_domain: str, file: TableFile | None) -> None:
+        super().__init__(trust_domain)
+        self.snapshot_rows_index = 0
+        self._file = file
+        self._batch: list[EntryRows] = []
+
+    def decode(self, data: bytes) -> tuple[State, int, int]:
+        decoded = super().decode(data)
+        self.snapshot_rows_index = decoded[0].rows_index
+        return decoded
+
+    def apply(self, state: State, data: bytes, *, index: int, term: int) -> machine.Applied:
+        applied = super().apply(state, data, index=index, term=term)
+        if applied.rows:
+            self._batch.append((index, applied.rows))
+            if len(self._batch) >= _BATCH_ENTRIES:
+                self.flush()
+        return applied
+
+    def flush(self) -> None:
+        if self._file is not None:
+            self._file.write(self._batch)
+        self._batch = []
+
+
+@contextmanager
+def replayed(directory: Path, *, trust_domain: str) -> Iterator[tuple[State, int, int, Path | None]]:
+    """As `Inspector.newest`, and a temporary table file to which all entries lead; None if there are no rows. The
+    coordinator's own file gets no entry, because the last ones may not be committed. Raises Corrupt, DiskFull."""
+    own = table_file(directory)
+    scratch = own.scratch()
+    try:
+        with closing(own):
+            own.open()
+            if (reader := own.reader()) is not None:
+                own.copy(reader, scratch.path)
+        with closing(scratch):
+            scratch.open()
+            replaying = _Replaying(trust_domain, scratch)
+            state, index, term = Inspector(directory, replaying).newest()
+            if own.index < replaying.snapshot_rows_index:
+                raise errors.behind(own.path, index=own.index, needed=replaying.snapshot_rows_index)
+            replaying.flush()
+            scratch.merge_journal()
+        yield state, index, term, scratch.path if scratch.index else None
+    finally:
+        own.remove(scratch.path)
+
+
+def reset(directory: Path, *, force: bool = False) -> Path:
+    """Moves the tables aside, returns where to, and leaves empty ones that fit the newest snapshot. Raises Corrupt,
+    NotFound, FailedPrecondition (DataDirectoryInUse, OtherCoordinators), OSError."""
+    if not (directory / "wal").is_dir():
+        raise NotFound(
+            f"{directory} contains no log",
+            reason="NoSuchFile",
+            remedy="name the `log` directory inside the data directory; with etcd, delete its `tables` directory",
+        )
+    lock = OsFilesystem().lock(directory / "lock")
+    try:
+        replaying = _Replaying("", None)
+        state, _, _ = Inspector(directory, replaying).newest()
+        if sum(not each.removed for each in state.coordinators.values()) > 1 and not force:
+            raise FailedPrecondition(
+                "the fabric has other coordinators, whose tables would differ from this one's",
+                reason="OtherCoordinators",
+                remedy="copy the `tables` directory of one of them; if they are lost permanently, use --force",
+            )
+        tables, aside = directory / DIRECTORY, directory / f"{DIRECTORY}-damaged-{int(time.time())}"
+        if tables.exists():
+            tables.rename(aside)
+        create_empty(directory, index=replaying.snapshot_rows_index)
+        if os.geteuid() == 0:  # the service runs as the directory's owner
+            owner = directory.stat()
+            for path in (tables, *tables.iterdir()) if tables.exists() else ():
+                os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
+        return aside
+    finally:
+        lock.release()
+
+
+def main(arguments: list[str] | None = None) -> int:
+    parser = argparse.ArgumentParser(
+        "python -m cloudless.coordinator.tables.offline",
+        description="Replace a stopped coordinator's damaged on-disk tables with empty ones. Their rows, such as the "
+        "audit log, are lost up to the newest snapshot. Prefer a copy from another coordinator, or a backup.",
+    )
+    parser.add_argument("directory", type=Path, help="the `log` directory inside the data directory")
+    parser.add_argument("--force", action="store_true", help="also if the fabric has other coordinators")
+    options: Any = parser.parse_args(arguments)
+    try:
+        aside = reset(options.directory, force=options.force)
+    except (CloudlessError, OSError) as error:
+        sys.stderr.write(f"error: {error}\n")
+        return 1
+    kept = f"; the previous ones are in {aside}" if aside.exists() else ""
+    sys.stdout.write(f"the tables are empty now{kept}\n")
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
