@@ -4,12 +4,14 @@ SHELL := /bin/bash
 PY := .venv/bin/python
 SEEDS ?= 20
 RAFT_SEEDS ?= 1000
+TABLE_SEEDS ?= 200
 SEED ?=
 ONLY ?=
 ALL ?=
 FUZZ_SECONDS ?= 60
 SOAK_FUZZ_SECONDS ?= 600
 SOAK_RAFT_SEEDS ?= 20000
+SOAK_TABLE_SEEDS ?= 5000
 SOAK_SEEDS ?= 5200
 SOAK_VOLUME_SEEDS ?= 1000
 SOAK_ROUNDS ?= 5
@@ -46,6 +48,7 @@ lint: setup-dev ## ruff, mypy, import contracts, buf, generated code, documentat
 
 sim: setup-dev ## Deterministic simulation: the replicated log, then the fabric [RAFT_SEEDS=n] [SEEDS=n] [SEED=x]
 	@$(PY) -m cloudless.testing.sim_raft --jobs 2 --seeds $(RAFT_SEEDS) $(if $(SEED),--seed $(SEED))
+	@$(PY) -m cloudless.testing.sim_raft --tables --jobs 2 --seeds $(TABLE_SEEDS) $(if $(SEED),--seed $(SEED))
 	@$(PY) -m cloudless.testing.sim --jobs 2 --seeds $(SEEDS) $(if $(SEED),--seed $(SEED))
 	@$(PY) -m cloudless.testing.sim --volumes --jobs 2 --seeds $(SEEDS) $(if $(SEED),--seed $(SEED))
 
@@ -58,6 +61,7 @@ soak: setup-dev ## The long runs, for hours: all examples and seeds of the tests
 	@$(MAKE) --no-print-directory fuzz FUZZ_SECONDS=$(SOAK_FUZZ_SECONDS)
 	@SOAK=1 FUZZ_SECONDS=$(FUZZ_SECONDS) $(PY) -m pytest -q $$(find test/unit -name 'test*_memory.py') -k test_no_access_goes_astray
 	@$(PY) -m cloudless.testing.sim_raft --jobs 2 --seeds $(SOAK_RAFT_SEEDS)
+	@$(PY) -m cloudless.testing.sim_raft --tables --jobs 2 --seeds $(SOAK_TABLE_SEEDS)
 	@$(PY) -m cloudless.testing.sim --jobs 2 --seeds $(SOAK_SEEDS) --keep-going
 	@$(PY) -m cloudless.testing.sim --volumes --jobs 2 --seeds $(SOAK_VOLUME_SEEDS) --keep-going
 	@CHAOS_ROUNDS=$(SOAK_ROUNDS) $(PY) -m pytest -q test/chaos --ignore test/chaos/test_store_kill.py --timeout 1200

@@ -5,14 +5,16 @@
          8         4  format
         12         4  length of the header
         16            header: JSON, see `BackupInfo`
-                      sections: the state, then the identity files sorted by path; each is
+                      sections: the state; in format 2 the on-disk tables; then the identity files sorted by path
                    2      length of the name
-                          name: `state`, or a path in a coordinator's data directory (ca/root.pem, tokens.key)
+                          name: `state`, `tables`, or a path in a coordinator's data directory (ca/root.pem)
                    8      length of the data
                           data
                   32      SHA-256 of the data
                    2  zero: no more sections
                   32  SHA-256 of everything before it
+
+Format 1 is written if there are no tables. The section `tables` is a SQLite file (`coordinator.tables`).
 
 The SHA-256 of the state section is the fabric's state hash (`cloudlessctl cluster status`), so a reader can identify
 the state without decoding it. Files are read and written in chunks. Any deviation from the format raises `Corrupt`, and
@@ -41,8 +43,9 @@ from cloudless.errors import Corrupt, DiskFull, FailedPrecondition, NotFound
 from cloudless.identity.files import PRIVATE_DIRECTORY, PRIVATE_FILE, make_private_directory, sync_directory
 
 MAGIC: Final = b"CLBACKUP"
-FORMAT: Final = 1
+FORMAT: Final = 2
 STATE: Final = "state"
+TABLES: Final = "tables"
 REQUEST_FILE: Final = "restore.backup"  # in an otherwise empty data folder: the coordinator's first start restores it
 LOCK_FILE: Final = "lock"  # what a start leaves behind that had nothing to begin with
 FORCE_FILE: Final = "restore.force"  # made by a person: begin although old coordinators run
@@ -87,9 +90,12 @@ class Sink(Protocol):
 # Writing
 
 
-def pieces(info: BackupInfo, state: bytes, identity: Mapping[str, bytes]) -> Iterator[bytes]:
+def pieces(
+    info: BackupInfo, state: bytes, identity: Mapping[str, bytes], tables: Path | None = None
+) -> Iterator[bytes]:
     """The file, in order, in pieces of at most `PIECE_BYTES`. `state` has `info.state_hash` (ValueError otherwise);
-    `identity` maps paths below the data folder to contents. Blocks while it hashes."""
+    `identity` maps paths below the data folder to contents; `tables` is a file that does not change
+    meanwhile. Blocks while it reads and hashes."""
     whole = hashlib.sha256()
 
     def hashed(piece: bytes) -> bytes:
@@ -97,7 +103,7 @@ def pieces(info: BackupInfo, state: bytes, identity: Mapping[str, bytes]) -> Ite
         return piece
 
     header = encode_header(info)
-    yield hashed(_START.pack(MAGIC, FORMAT, len(header)) + header)
+    yield hashed(_START.pack(MAGIC, 1 if tables is None else FORMAT, len(header)) + header)
     for name, data in _sections(state, identity):
         digest = hashlib.sha256(data).digest()
         if name == STATE and digest.hex() != info.state_hash:
@@ -107,13 +113,27 @@ def pieces(info: BackupInfo, state: bytes, identity: Mapping[str, bytes]) -> Ite
         for start in range(0, len(data), PIECE_BYTES):
             yield hashed(bytes(view[start : start + PIECE_BYTES]))
         yield hashed(digest)
+        if name == STATE and tables is not None:
+            yield from map(hashed, _file_section(TABLES, tables))
     yield hashed(_NAME.pack(0))
     yield whole.digest()
 
 
-def size_bytes(info: BackupInfo, state: bytes, identity: Mapping[str, bytes]) -> int:
+def _file_section(name: str, path: Path) -> Iterator[bytes]:
+    digest = hashlib.sha256()
+    with path.open("rb") as file:
+        yield _section_head(name, os.fstat(file.fileno()).st_size)
+        while piece := file.read(PIECE_BYTES):
+            digest.update(piece)
+            yield piece
+    yield digest.digest()
+
+
+def size_bytes(info: BackupInfo, state: bytes, identity: Mapping[str, bytes], tables: Path | None = None) -> int:
     """How many bytes `pieces` makes of this."""
     sections = sum(len(_section_head(name, 0)) + len(data) + _DIGEST_BYTES for name, data in _sections(state, identity))
+    if tables is not None:
+        sections += len(_section_head(TABLES, 0)) + tables.stat().st_size + _DIGEST_BYTES
     return _START.size + len(encode_header(info)) + sections + _NAME.size + _DIGEST_BYTES
 
 
@@ -126,7 +146,7 @@ def _sections(state: bytes, identity: Mapping[str, bytes]) -> Iterator[tuple[str
         raise ValueError(f"too many identity files for a backup: {len(identity)}")
     yield STATE, state
     for name in sorted(identity):
-        if not _PATH.fullmatch(name) or name == STATE or len(identity[name]) > IDENTITY_FILE_BYTES_MAX:
+        if not _PATH.fullmatch(name) or name in (STATE, TABLES) or len(identity[name]) > IDENTITY_FILE_BYTES_MAX:
             raise ValueError(f"{name!r} is not an identity file")
         yield name, identity[name]
 
@@ -213,28 +233,30 @@ def read_backup(
     magic, version, length = _START.unpack(reader.take(_START.size, "its start"))
     if magic != MAGIC:
         raise reader.corrupt("it is not a Cloudless backup")
-    if version != FORMAT:
-        raise reader.corrupt(f"it has format {version}, this version reads format {FORMAT}")
+    if not 1 <= version <= FORMAT:
+        raise reader.corrupt(f"it has format {version}, this version reads up to format {FORMAT}")
     if length > HEADER_BYTES_MAX:
         raise reader.corrupt(f"a header of {length} bytes is too long")
     info = _decode_header(reader.take(length, "the header"), reader)
     names: list[str] = []
-    for number in range(SECTIONS_MAX + 1):
+    leading = (STATE,) if version == 1 else (STATE, TABLES)
+    sections_max = SECTIONS_MAX + len(leading) - 1
+    for number in range(sections_max + 1):
         (name_length,) = _NAME.unpack(reader.take(_NAME.size, "a section header"))
         if name_length == 0:
             break
-        if number == SECTIONS_MAX:
+        if number == sections_max:
             raise reader.corrupt("it has too many sections")
         name = reader.take(name_length, "the name of a section").decode("utf-8", "replace")
-        _check_name(name, names, reader)
+        _check_name(name, names, leading, reader)
         names.append(name)
         digest = _read_section(name, reader, open_section)
         if name == STATE and digest.hex() != info.state_hash:
             raise reader.corrupt("its state does not match the hash in its header")
     else:
         raise reader.corrupt("its end marker is missing")
-    if not names:
-        raise reader.corrupt("it contains no state")
+    if len(names) < len(leading):
+        raise reader.corrupt(f"it contains no {leading[len(names)]}")
     whole = reader.digest()
     if reader.take(_DIGEST_BYTES, "the final checksum") != whole:
         raise reader.corrupt("its final checksum does not match")
@@ -367,14 +389,14 @@ def _decode_header(data: bytes, reader: _Reader) -> BackupInfo:
         raise reader.corrupt(f"its header cannot be read: {error}") from None
 
 
-def _check_name(name: str, before: list[str], reader: _Reader) -> None:
-    if not before:
-        if name != STATE:
-            raise reader.corrupt("its first section is not the state")
+def _check_name(name: str, before: list[str], leading: tuple[str, ...], reader: _Reader) -> None:
+    if len(before) < len(leading):
+        if name != leading[len(before)]:
+            raise reader.corrupt(f"its {'second' if before else 'first'} section is not the {leading[len(before)]}")
         return
-    if not _PATH.fullmatch(name):
+    if not _PATH.fullmatch(name) or name == TABLES:
         raise reader.corrupt(f"{name[:80]!r} is not an identity file")
-    if len(before) > 1 and name <= before[-1]:
+    if len(before) > len(leading) and name <= before[-1]:
         raise reader.corrupt("its sections are not in order")
     taken = [other for other in before if other == name or name.startswith(f"{other}/")]
     if taken:
@@ -386,7 +408,7 @@ def _read_section(name: str, reader: _Reader, open_section: Callable[[str, int],
     (length,) = _LENGTH.unpack(reader.take(_LENGTH.size, f"the header of {what}"))
     if length > reader.left:
         raise reader.corrupt(f"{what} declares {length} bytes, but only {reader.left} remain")
-    if name != STATE and length > IDENTITY_FILE_BYTES_MAX:
+    if name not in (STATE, TABLES) and length > IDENTITY_FILE_BYTES_MAX:
         raise reader.corrupt(f"{what} is too long: {length} bytes")
     sink = open_section(name, length) if open_section is not None else None
     hashed = hashlib.sha256()

@@ -1,6 +1,8 @@
-"""Creates a backup of the running fabric: one state snapshot and the identity, in the `cloudless.backup` format.
+"""Creates a backup of the running fabric: state, on-disk tables and identity, in the `cloudless.backup` format.
 
-The coordinator keeps serving: the state is immutable, and is encoded, hashed and chunked in threads.
+The coordinator keeps serving: the state is immutable, and is encoded, hashed and chunked in threads. The tables are
+copied to a temporary file at the state's entry, and streamed from there. While a coordinator catches up after a restart
+or a snapshot, they may contain later committed entries as well.
 """
 
 from __future__ import annotations
@@ -10,6 +12,7 @@ import hashlib
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final
 
 import structlog
@@ -40,16 +43,24 @@ tracer = trace.get_tracer("cloudless.backup")
 
 @dataclass(frozen=True, slots=True)
 class Contents:
-    """What a backup is made of: `state` has the hash that `info` says; `identity` maps paths to contents."""
+    """What a backup is made of: `state` has the hash that `info` says; `identity` maps paths to contents.
+    `tables` is a temporary file; None: the backup has no tables."""
 
     info: BackupInfo
     state: bytes
     identity: Mapping[str, bytes]
+    tables: Path | None = None
+
+    def pieces(self) -> Iterator[bytes]:
+        return backup.pieces(self.info, self.state, self.identity, self.tables)
+
+    def size_bytes(self) -> int:
+        return backup.size_bytes(self.info, self.state, self.identity, self.tables)
 
 
 @dataclass(frozen=True, slots=True)
 class Backup:
-    """A backup in memory, to be read once: `pieces` in order are the file, `total_bytes` long."""
+    """A backup to be read once: `pieces` in order are the file, `total_bytes` long."""
 
     info: BackupInfo
     total_bytes: int
@@ -66,7 +77,7 @@ class Backups:
         self._taking = False
 
     @asynccontextmanager
-    async def take(self) -> AsyncIterator[Backup]:
+    async def take(self, *, with_tables: bool = True) -> AsyncIterator[Backup]:
         """A backup of the newest state here, while the block runs. Raises ResourceExhausted (BackupUnderWay)."""
         if self._taking:
             raise ResourceExhausted(
@@ -76,9 +87,10 @@ class Backups:
             )
         self._taking = True
         try:
-            made = await make_backup(self._store, self._read_identity, self._clock)
-            log.info("backup.begun", index=made.info.index, term=made.info.term, bytes=made.total_bytes)
-            yield made
+            async with read_contents(self._store, self._read_identity, self._clock, with_tables=with_tables) as found:
+                made = Backup(found.info, found.size_bytes(), _in_threads(found.pieces()))
+                log.info("backup.begun", index=made.info.index, term=made.info.term, bytes=made.total_bytes)
+                yield made
         except BaseException:
             BACKUPS.labels("failed").inc()
             raise
@@ -89,17 +101,22 @@ class Backups:
         log.info("backup.taken", index=made.info.index, bytes=made.total_bytes, state_hash=made.info.state_hash)
 
 
-async def make_backup(store: Store[State], read_identity: ReadIdentity, clock: Clock) -> Backup:
-    """A backup that is ready to be sent. Raises as `read_contents` does."""
-    made = await read_contents(store, read_identity, clock)
-    pieces = backup.pieces(made.info, made.state, made.identity)
-    return Backup(made.info, backup.size_bytes(made.info, made.state, made.identity), _in_threads(pieces))
+@asynccontextmanager
+async def read_contents(
+    store: Store[State], read_identity: ReadIdentity, clock: Clock, *, with_tables: bool = True
+) -> AsyncIterator[Contents]:
+    """The newest state that is applied here, while the block runs; what was acknowledged anywhere before is in it only
+    after `store.read_barrier`. Raises OSError where the identity cannot be read, and what `Tables.copy` raises."""
+    taken, copy = await store.tables.copy(lambda: store.snapshot) if with_tables else (store.snapshot, None)
+    try:
+        yield await _contents(taken, None if copy is None else copy.path, store.status().engine, read_identity, clock)
+    finally:
+        store.tables.discard(copy)
 
 
-async def read_contents(store: Store[State], read_identity: ReadIdentity, clock: Clock) -> Contents:
-    """The newest state that is applied here; what was acknowledged anywhere before is in it only after
-    `store.read_barrier`. Raises OSError where the identity cannot be read."""
-    taken, engine = store.snapshot, store.status().engine
+async def _contents(
+    taken: Snapshot[State], tables: Path | None, engine: str, read_identity: ReadIdentity, clock: Clock
+) -> Contents:
     with tracing.span(tracer, "backup.encode") as span, BACKUP_SECONDS.time():
         state, digest, identity = await asyncio.to_thread(_encode, taken, read_identity)
         span.set_attributes({"index": taken.index, "bytes": len(state)})
@@ -113,7 +130,7 @@ async def read_contents(store: Store[State], read_identity: ReadIdentity, clock:
         schema=versions.schema_of_all(taken.state),
         engine=engine,
     )
-    return Contents(info, state, identity)
+    return Contents(info, state, identity, tables)
 
 
 def _encode(taken: Snapshot[State], read_identity: ReadIdentity) -> tuple[bytes, str, Mapping[str, bytes]]:

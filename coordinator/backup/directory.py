@@ -110,11 +110,11 @@ class BackupFolder:
 
 def holds(path: Path, made: Contents, *, or_newer: bool) -> bool:
     """Whether this file is whole and has exactly this state and identity; with `or_newer`, also whether it has later
-    entries of the same fabric. Blocks."""
+    entries of the same fabric. The state stands for the tables: it names the last entry that changed them. Blocks."""
     found: dict[str, io.BytesIO] = {}
 
     def open_section(name: str, length: int) -> backup.Sink:
-        return _Nowhere() if name == backup.STATE else found.setdefault(name, io.BytesIO())
+        return _Nowhere() if name in (backup.STATE, backup.TABLES) else found.setdefault(name, io.BytesIO())
 
     try:
         with path.open("rb") as file:

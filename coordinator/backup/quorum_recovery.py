@@ -16,6 +16,7 @@ If a start is interrupted at any point, the next one completes the recovery.
 from __future__ import annotations
 
 import hashlib
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Final
 
@@ -28,8 +29,8 @@ from cloudless.coordinator.backup import schedule
 from cloudless.coordinator.cluster import join, stale_members
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.fsm import snapshot as states
+from cloudless.coordinator.tables import offline
 from cloudless.coordinator.wal import gc_tuning
-from cloudless.coordinator.wal.inspect import fabric_inspector
 from cloudless.errors import Corrupt, FailedPrecondition
 from cloudless.identity.certificates import load_certificate, trust_domain_of
 from cloudless.identity.files import make_private_directory, sync_directory
@@ -66,6 +67,11 @@ def begin_if_asked(config: CoordinatorConfig) -> None:
 
 
 def _save(config: CoordinatorConfig, path: Path) -> BackupInfo:
+    with ExitStack() as temporaries:
+        return _write_backup(config, path, temporaries)
+
+
+def _write_backup(config: CoordinatorConfig, path: Path, temporaries: ExitStack) -> BackupInfo:
     data_dir = config.data_dir
     as_before = f"to cancel the recovery, remove {data_dir / recovery.REQUEST_FILE}"
     identity = join.read_identity(data_dir)
@@ -78,7 +84,8 @@ def _save(config: CoordinatorConfig, path: Path) -> BackupInfo:
     root = data_dir / join.AUTHORITY / "root.pem"
     trust_domain = trust_domain_of(load_certificate(root))
     with gc_tuning.paused():
-        state, index, term = fabric_inspector(data_dir / _FOLDER, trust_domain=trust_domain).newest()
+        replayed = offline.replayed(data_dir / _FOLDER, trust_domain=trust_domain)
+        state, index, term, tables = temporaries.enter_context(replayed)
         encoded = states.encode(state, index=0, term=0)
     if not state.users:
         raise FailedPrecondition(
@@ -106,7 +113,7 @@ def _save(config: CoordinatorConfig, path: Path) -> BackupInfo:
         engine=config.store.engine,
     )
     with BackupWriter(path) as writer:
-        for piece in backup.pieces(info, encoded, identity):
+        for piece in backup.pieces(info, encoded, identity, tables):
             writer.write(piece)
         return writer.finish()
 

@@ -5,7 +5,7 @@ coordinator's first start finds it. The files appear in this order:
 
     DATA_DIR/
       restore.backup       the request
-      .restoring/          the identity files and a store with only a snapshot; discarded if incomplete
+      .restoring/          the identity files and a store with only a snapshot and tables; discarded if incomplete
       .restored/           the same, complete; a start that finds it resumes from here
       ca/ tokens.key log/  moved up from .restored/
       restored.json        exists until the old coordinators' records are removed (`after_restore`)
@@ -33,7 +33,7 @@ from typing import Final
 import structlog
 
 from cloudless import backup
-from cloudless.backup import FORCE_FILE, LOCK_FILE, REQUEST_FILE, STATE, BackupInfo
+from cloudless.backup import FORCE_FILE, LOCK_FILE, REQUEST_FILE, STATE, TABLES, BackupInfo
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.backup import quorum_recovery
 from cloudless.coordinator.cluster import stale_members
@@ -43,6 +43,7 @@ from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import snapshot as states
 from cloudless.coordinator.store.store import Store
+from cloudless.coordinator.tables import offline
 from cloudless.coordinator.wal import gc_tuning
 from cloudless.coordinator.wal.files import OsFilesystem
 from cloudless.coordinator.wal.snapshots import Snapshots, StoredSnapshot
@@ -122,7 +123,7 @@ def _extract(path: Path, draft: Path, coordinator_id: str) -> BackupInfo:
             reason="BackupTooNew",
             remedy=f"restore it with version {info.version} or later",
         )
-    found = {str(file.relative_to(draft)) for file in draft.rglob("*") if file.is_file()} - {STATE}
+    found = {str(file.relative_to(draft)) for file in draft.rglob("*") if file.is_file()} - {STATE, TABLES}
     strange = found - set(IDENTITY_FILES) or set(IDENTITY_FILES) - IDENTITY_OPTIONAL - found
     if strange:
         raise _unusable(path, f"its identity files are not those of a coordinator: {', '.join(sorted(strange))}")
@@ -144,8 +145,28 @@ def _extract(path: Path, draft: Path, coordinator_id: str) -> BackupInfo:
         body = states.encode(state, index=index, term=info.term)
     stale_members.refuse_running(state, draft.parent, root=draft / AUTHORITY / "root.pem")
     Snapshots(OsFilesystem(), draft / LOG / "snapshots").save(StoredSnapshot(index, info.term, body))
+    _place_tables(path, draft, rows_index=state.rows_index, index=index)
     (draft / STATE).unlink()
     return info
+
+
+def _place_tables(path: Path, draft: Path, *, rows_index: int, index: int) -> None:
+    """`index` is the entry at which the restored fabric continues."""
+    if not (draft / TABLES).exists():
+        if rows_index:
+            log.warning("restore.no_tables", source=str(path), cause="the client that took it asked for format 1")
+            offline.create_empty(draft / LOG, index=rows_index)
+        return
+    with closing(offline.table_file(draft / LOG)) as file:
+        try:
+            found = file.examine(draft / TABLES)
+        except Corrupt as error:
+            raise _unusable(path, "its tables are damaged") from error
+        if not rows_index <= found <= index:
+            raise _unusable(path, f"its tables are of entry {found}, which does not fit its state")
+        file.filesystem.make_dir(file.path.parent)
+        file.replace(draft / TABLES)
+    sync_directory(draft)
 
 
 def _publish(data_dir: Path) -> None:

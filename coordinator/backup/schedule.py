@@ -15,7 +15,6 @@ from typing import Final
 import structlog
 from prometheus_client import Counter, Gauge
 
-from cloudless import backup
 from cloudless.clock import Clock
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.backup.create import Contents, ReadIdentity, read_contents
@@ -108,16 +107,16 @@ class ScheduledBackups:
     async def _make(self) -> None:
         """Raises CloudlessError, OSError."""
         now_ms = self._clock.now_ms()
-        made = await read_contents(self._store, self._read_identity, self._clock)
-        newest = await asyncio.to_thread(self._folder.newest, now_ms=now_ms)
-        # Started anew without a leader, a coordinator does not know yet which of its last entries are committed.
-        uncertain = not self._store.leader_id
-        if newest is not None and await asyncio.to_thread(holds, newest.path, made, or_newer=uncertain):
-            SCHEDULED.labels("unchanged").inc()
-            log.debug("backup.unchanged", path=str(newest.path))
-        else:
-            await self._write(made, now_ms)
-            SCHEDULED.labels("written").inc()
+        async with read_contents(self._store, self._read_identity, self._clock) as made:
+            newest = await asyncio.to_thread(self._folder.newest, now_ms=now_ms)
+            # Started anew without a leader, a coordinator does not know yet which last entries are committed.
+            uncertain = not self._store.leader_id
+            if newest is not None and await asyncio.to_thread(holds, newest.path, made, or_newer=uncertain):
+                SCHEDULED.labels("unchanged").inc()
+                log.debug("backup.unchanged", path=str(newest.path))
+            else:
+                await self._write(made, now_ms)
+                SCHEDULED.labels("written").inc()
         self._current(now_ms)
 
     async def _write(self, made: Contents, now_ms: int) -> None:
@@ -125,8 +124,8 @@ class ScheduledBackups:
         try:
             path = await asyncio.to_thread(
                 self._folder.write,
-                backup.pieces(made.info, made.state, made.identity),
-                size_bytes=backup.size_bytes(made.info, made.state, made.identity),
+                made.pieces(),
+                size_bytes=made.size_bytes(),
                 now_ms=now_ms,
                 stopped=stopping.is_set,
             )

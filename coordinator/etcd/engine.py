@@ -2,7 +2,8 @@
 
 Any member can append, with a compare-and-swap transaction on the log head; entries proposed meanwhile are batched into
 the next one. Every member follows the log with a watch and applies it. The local disk holds only the applied index
-(`consistency_check`). The log depends on etcd's quorum, not on the number of coordinators.
+(`consistency_check`) and the on-disk tables (`table_parts`). The log depends on etcd's quorum, not on the number of
+coordinators.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ from cloudless.coordinator.etcd.layout import ENTRY_BYTES_MAX, Head, Keys
 from cloudless.coordinator.etcd.leadership import Leadership
 from cloudless.coordinator.etcd.replica import Replica
 from cloudless.coordinator.etcd.snapshots import store_snapshot
+from cloudless.coordinator.etcd.table_parts import TableParts
 from cloudless.coordinator.wal.snapshots import StoredSnapshot
 from cloudless.errors import CloudlessError, Internal, InvalidArgument
 from cloudless.waiting import outcome
@@ -87,6 +89,7 @@ class EtcdEngine:
             on_leader=self._leadership.seen,
             on_leader_gone=self._leadership.gone,
             on_applied=lambda: None,
+            tables=TableParts.of(parts),
         )
         self._appender = Appender(client, keys, self._replica, self._leadership)
         self._reading: asyncio.Future[int] | None = None  # that who asks now may share
@@ -271,6 +274,7 @@ class EtcdEngine:
             crc32=checksum,
             nonce=f"{self._parts.random_bits(32):08x}",
             trailing=TRAILING_ENTRIES,
+            tables=TableParts.of(self._parts),
         )
         if revision and self._parts.config.etcd.compact:
             self._compactor.replaced(revision)

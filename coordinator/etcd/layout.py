@@ -6,6 +6,7 @@ PREFIX leader                        the leader's id, under its lease; the key's
 PREFIX log/INDEX                     a batch of entries that starts at INDEX
 PREFIX snapshot                      JSON: points to the newest snapshot
 PREFIX snapshots/INDEX-NONCE/PART    the snapshot's body, in parts
+PREFIX snapshots/INDEX-NONCE/tPART   the on-disk tables that go with it, in compressed parts
 """
 
 from __future__ import annotations
@@ -49,15 +50,21 @@ class Head:
 
 @dataclass(frozen=True, slots=True)
 class SnapshotPointer:
+    """`tables_*` describe the table file; 0, and absent for the sake of earlier releases, if none is stored."""
+
     index: int
     term: int
     parts: int
     length: int
     crc32: int
     nonce: str
+    tables_index: int = 0
+    tables_length: int = 0
+    tables_crc32: int = 0
 
     def encode(self) -> bytes:
-        return json.dumps(asdict(self), sort_keys=True).encode()
+        fields = {name: value for name, value in asdict(self).items() if value or not name.startswith("tables_")}
+        return json.dumps(fields, sort_keys=True).encode()
 
     @classmethod
     def decode(cls, value: bytes) -> SnapshotPointer:
@@ -98,6 +105,9 @@ class Keys:
 
     def part(self, pointer: SnapshotPointer, number: int) -> bytes:
         return self.parts(pointer) + b"%08d" % number
+
+    def table_part(self, pointer: SnapshotPointer, number: int) -> bytes:
+        return self.parts(pointer) + b"t%08d" % number
 
 
 def encode_entries(term: int, datas: Sequence[bytes]) -> bytes:

@@ -32,7 +32,7 @@ def backup(
     force: Annotated[bool, typer.Option("--force", help="Overwrite the file.")] = False,
     format: options.DataOutput = "table",
 ) -> None:
-    """Back up the fabric's state and keys to one file.
+    """Back up the fabric's state, audit log and keys to one file.
 
     The backup is checksummed, consistent as of one log entry, and written atomically. Writes continue meanwhile. Anyone
     who has the file can impersonate the fabric: store it like a private key.
@@ -51,7 +51,8 @@ def backup(
     if not path.parent.is_dir():
         raise NotFound(f"directory {path.parent} does not exist", reason="NoSuchFile")
     client = _newest(app) if app.stale else app.client
-    answers, cancel = client.stream("Cluster", "Backup", control_pb2.BackupRequest(), timeout_ms=_BACKUP_TIMEOUT_MS)
+    request = control_pb2.BackupRequest(format_max=file.FORMAT)
+    answers, cancel = client.stream("Cluster", "Backup", request, timeout_ms=_BACKUP_TIMEOUT_MS)
     try:
         with file.BackupWriter(path) as writer, Progress(app) as progress:
             received = 0

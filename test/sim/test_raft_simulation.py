@@ -5,10 +5,12 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+from collections import Counter
 from dataclasses import replace
 
 import pytest
 
+from cloudless.testing.sim_raft.mutants import TABLES
 from cloudless.testing.sim_raft.profile import EVERY_WRITE
 from cloudless.testing.sim_raft.scenario import run_seed
 
@@ -42,6 +44,15 @@ def test_the_power_may_go_in_every_write(first: int) -> None:
         assert not outcome.violation, f"cut in write {number}: {outcome.violation}"
         cuts += outcome.counts["power cut in a write"]
     assert cuts >= 60
+
+
+def test_on_disk_tables_follow_the_log_under_any_fault() -> None:
+    counts: Counter[str] = Counter()
+    for seed in range(8):
+        outcome = run_seed(seed, profile=TABLES if seed < 3 else None, with_tables=True)
+        assert not outcome.violation, f"seed {seed}: {outcome.violation}"
+        counts += outcome.counts
+    assert all(counts[name] for name in ("installs", "restarts", "reads", "tables compared")), counts
 
 
 def test_seeds_that_found_something_once() -> None:

@@ -1085,8 +1085,10 @@ class TransferLeadershipResponse(_message.Message):
     def __init__(self, leader_id: _Optional[str] = ...) -> None: ...
 
 class BackupRequest(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
+    __slots__ = ("format_max",)
+    FORMAT_MAX_FIELD_NUMBER: _ClassVar[int]
+    format_max: int
+    def __init__(self, format_max: _Optional[int] = ...) -> None: ...
 
 class BackupResponse(_message.Message):
     __slots__ = ("data", "total_bytes")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import functools
 import gc
 import multiprocessing
 import os
@@ -40,24 +41,27 @@ def main() -> int:
     parser.add_argument("--seeds", type=int, default=100, help="how many seeds, from --from on")
     parser.add_argument("--from", type=int, default=0, dest="first")
     parser.add_argument("--seed", type=int, help="this one seed, twice: both histories must be equal")
+    parser.add_argument("--tables", action="store_true", help="write to on-disk tables, and read from them")
     parser.add_argument("--jobs", type=int, default=1)
     parser.add_argument("--keep-going", action="store_true", help="do not end at the first seed that fails")
     parser.add_argument("--all", action="store_true", help="print every count")
     parser.add_argument("-v", "--verbose", action="store_true", help="with --seed: print what happens")
     options = parser.parse_args()
     if options.seed is not None:
-        return _one(options.seed, verbose=options.verbose)
+        return _one(options.seed, verbose=options.verbose, tables=options.tables)
     began = time.monotonic()
     counts: Counter[str] = Counter()
     done, virtual_s, failed = 0, 0.0, 0
-    with _outcomes(range(options.first, options.first + options.seeds), options.jobs) as outcomes:
+    with _outcomes(
+        range(options.first, options.first + options.seeds), options.jobs, tables=options.tables
+    ) as outcomes:
         for outcome in outcomes:
             done += 1
             virtual_s += outcome.virtual_s
             counts.update(outcome.counts)
             if outcome.violation:
                 failed += 1
-                _report(outcome)
+                _report(outcome, tables=options.tables)
                 if not options.keep_going:
                     break
             if done % 1000 == 0:
@@ -72,13 +76,16 @@ def main() -> int:
     return 1 if failed else 0
 
 
-def _one(seed: int, *, verbose: bool) -> int:
-    outcomes = [run_seed(seed, trace=print if verbose else None), run_seed(seed)]
+def _one(seed: int, *, verbose: bool, tables: bool) -> int:
+    outcomes = [
+        run_seed(seed, trace=print if verbose else None, with_tables=tables),
+        run_seed(seed, with_tables=tables),
+    ]
     for name, count in sorted(outcomes[0].counts.items()):
         print(f"{count:>10,} {name}")
     print(f"seed {seed}: digest {outcomes[0].digest:08x}, {outcomes[0].virtual_s:.1f} simulated s")
     if outcomes[0].violation:
-        _report(outcomes[0])
+        _report(outcomes[0], tables=tables)
         return 1
     if outcomes[0] != outcomes[1]:
         print("FAILED: the same seed gave two histories", file=sys.stderr)
@@ -86,21 +93,23 @@ def _one(seed: int, *, verbose: bool) -> int:
     return 0
 
 
-def _report(outcome: Outcome) -> None:
+def _report(outcome: Outcome, *, tables: bool) -> None:
+    options = f"--seed {outcome.seed} -v" + (" --tables" if tables else "")
     print(f"FAILED seed {outcome.seed}: {outcome.violation}", file=sys.stderr)
-    print(f"  again: python -m cloudless.testing.sim_raft --seed {outcome.seed} -v", file=sys.stderr, flush=True)
+    print(f"  again: python -m cloudless.testing.sim_raft {options}", file=sys.stderr, flush=True)
 
 
 @contextmanager
-def _outcomes(seeds: range, jobs: int) -> Iterator[Iterator[Outcome]]:
+def _outcomes(seeds: range, jobs: int, *, tables: bool) -> Iterator[Iterator[Outcome]]:
     """In the order of the seeds."""
     jobs = min(jobs, os.cpu_count() or 1)
+    run = functools.partial(run_clean, with_tables=tables)
     gc.freeze()
     if jobs <= 1:
-        yield (run_clean(seed) for seed in seeds)
+        yield (run(seed) for seed in seeds)
         return
     with multiprocessing.get_context("spawn").Pool(jobs, initializer=gc.freeze) as pool:
-        yield pool.imap(run_clean, seeds, chunksize=5)
+        yield pool.imap(run, seeds, chunksize=5)
 
 
 if __name__ == "__main__":

@@ -101,6 +101,7 @@ QUARREL = Profile(
 )
 # Members that come back so late that the log which they need is gone, with a tail that nobody else has.
 LATECOMERS = replace(QUARREL, members=3, safety_s=8.0, snapshot_entries=5, segment_bytes=400)
+TABLES = replace(LATECOMERS, tables=True, safety_s=4.0)
 DISORDER = Profile(
     safety_s=5.0,
     faults=(("lossy", 3.0), ("slow_link", 1.0)),
@@ -323,6 +324,35 @@ MUTANTS = (
         "a repeated request is applied again",
         "testing.sim_raft.registers:RegisterMachine.apply",
         (("if answer is not None:", "if False:"),),
+    ),
+    Mutant(
+        "the log is cut before the tables are synced",
+        "coordinator.tables.tables:Tables.sync",
+        (("durable=True", "durable=False"),),
+        TABLES,
+    ),
+    Mutant(
+        "the index in the table file lags behind its rows",
+        "coordinator.tables.file:TableFile.write",
+        (("(last,))", "(found + 1,))"),),
+        TABLES,
+    ),
+    Mutant(
+        "a query does not wait for the table file",
+        "coordinator.tables.tables:Tables.read",
+        (("self.file.index >= needed and ", ""),),
+        TABLES,
+    ),
+    Mutant(
+        "a snapshot is installed without its tables",
+        "coordinator.raft.snapshots:Receiving._store",
+        (
+            (
+                "await self._tables.install(await self._run_blocking(table_part.copy.finish))",
+                "table_part.copy.discard()",
+            ),
+        ),
+        TABLES,
     ),
 )
 

@@ -37,6 +37,8 @@ class HttpContext:
     """One call. `certificate` is the caller's (PEM), which TLS has verified; `begin` and `write` send a stream's head
     and its messages."""
 
+    over_http = True  # gRPC's contexts lack it
+
     def __init__(
         self,
         *,

@@ -224,7 +224,10 @@ class Cluster:
                     metadata={"peer": context.peer()[:200]},
                 )
             )
-        async with self._backups.take() as made:
+        with_tables = request.format_max > 1 or (not request.format_max and hasattr(context, "over_http"))
+        if not with_tables and self._backend.store.snapshot.state.rows_index:
+            log.warning("backup.without_tables", by=call.caller.actor, remedy="upgrade the client that takes backups")
+        async with self._backups.take(with_tables=with_tables) as made:
             async for piece in made.pieces:
                 yield control_pb2.BackupResponse(data=piece, total_bytes=made.total_bytes)
 

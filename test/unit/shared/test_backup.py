@@ -96,7 +96,7 @@ HEADER = backup.encode_header(info_of())
         (b"", "truncated in its start: 0 of 16 bytes"),
         (b"CLBACK", "truncated in its start"),
         (file_of(GOOD, magic=b"CLSNAP\r\n"), "not a Cloudless backup"),
-        (file_of(GOOD, version=2), "format 2"),
+        (file_of(GOOD, version=3), "format 3"),
         (file_of(GOOD) + b"\0", "1 bytes follow"),
         (file_of(), "no state"),
         (file_of(section(b"tokens.key", b"")), "first section is not the state"),

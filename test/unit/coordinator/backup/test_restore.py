@@ -80,11 +80,11 @@ async def announce(store: Store[State], *names: str) -> None:
 
 
 async def save(store: Store[State], data_dir: Path, path: Path) -> BackupInfo:
-    made = await backups.make_backup(store, lambda: read_identity(data_dir), SystemClock())
-    with BackupWriter(path) as writer:
-        async for piece in made.pieces:
-            writer.write(piece)
-        info = writer.finish()
+    async with backups.Backups(store, lambda: read_identity(data_dir), SystemClock()).take() as made:
+        with BackupWriter(path) as writer:
+            async for piece in made.pieces:
+                writer.write(piece)
+            info = writer.finish()
     assert info == made.info
     assert path.stat().st_size == made.total_bytes
     return info
