@@ -14,6 +14,7 @@ from cloudless.core.violations import Violation, bounded
 VOLUME_BYTES_MIN: Final = 16 * 2**20  # a file system with a journal needs some of it
 VOLUME_BYTES_MAX: Final = 64 * 2**40
 START_MAX: Final = 1_000_000
+ORDINALS_MAX: Final = 1_000  # each placement is checked against all replicas of its workload
 
 
 def volume_size_violations(size_bytes: int, path: str) -> Iterator[Violation]:
@@ -22,6 +23,11 @@ def volume_size_violations(size_bytes: int, path: str) -> Iterator[Violation]:
         yield Violation(path, f"a size of {size_bytes} bytes is too small", remedy)
     elif size_bytes > VOLUME_BYTES_MAX:
         yield Violation(path, "the size is too large", f"use at most {format_bytes(VOLUME_BYTES_MAX)}")
+
+
+def ordinal_count_violations(spec: WorkloadSpec, replicas: int, path: str) -> Iterator[Violation]:
+    if spec.ordinals is not None and replicas > ORDINALS_MAX:
+        yield Violation(path, f"{replicas} replicas with ordinals are too many", f"use at most {ORDINALS_MAX}")
 
 
 def stateful_violations(spec: WorkloadSpec) -> Iterator[Violation]:
@@ -36,6 +42,7 @@ def stateful_violations(spec: WorkloadSpec) -> Iterator[Violation]:
     if spec.ordinals is not None:
         if spec.type not in (WorkloadType.SERVICE, None):
             yield Violation("spec.ordinals", f"the type {spec.type} has no ordinals", "use the type service")
+        yield from ordinal_count_violations(spec, spec.replicas, "spec.replicas")
         yield from bounded(spec.ordinals.start, "spec.ordinals.start", lowest=0, highest=START_MAX)
         yield from bounded(spec.ordinals.partition, "spec.ordinals.partition", lowest=0, highest=REPLICAS_MAX)
     elif persistent and spec.rollout.min_available and spec.rollout.strategy is not RolloutStrategy.RECREATE:

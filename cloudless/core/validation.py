@@ -43,7 +43,7 @@ from cloudless.core.spec import (
     all_containers,
     containers_by_path,
 )
-from cloudless.core.stateful_rules import ordinal_name_violations, stateful_violations
+from cloudless.core.stateful_rules import ordinal_count_violations, ordinal_name_violations, stateful_violations
 from cloudless.core.termination_rules import termination_violations
 from cloudless.core.violations import Violation, bounded, duration
 from cloudless.core.volume_rules import volumes_violations
@@ -121,7 +121,7 @@ def validate_replicas(replicas: int, path: str = "spec.replicas") -> tuple[Viola
 def validate_scale(spec: WorkloadSpec, replicas: int) -> tuple[Violation, ...]:
     """Violations of a scale request for a workload with this spec, which must be as good a spec afterwards."""
     if (what := too_few(spec, replicas)) is None:
-        return ()
+        return tuple(ordinal_count_violations(spec, replicas, "replicas"))
     least = spec.rollout.min_available
     return (
         Violation("replicas", what, f"use 0, or {least} or more, or lower the workload's rollout.minAvailable first"),

@@ -13,11 +13,12 @@ from cloudless.coordinator.core.reconcile.rollout import Course, follow
 from cloudless.coordinator.core.reconcile.scale_down import why
 from cloudless.coordinator.core.scheduler.plan import Board
 from cloudless.coordinator.core.volumes import fencing
+from cloudless.coordinator.core.volumes.demand import VolumeDemand, volume_demand
 from cloudless.coordinator.core.volumes.inventory import has_volumes
 from cloudless.coordinator.core.workloads import rollouts
 from cloudless.core.model import NodeState, Replica, ReplicaPhase, RolloutPhase, WorkloadRevision
 from cloudless.core.replacing import replace
-from cloudless.core.spec import Ordinals, RolloutStrategy
+from cloudless.core.spec import Ordinals, RolloutStrategy, WorkloadSpec
 
 
 def plan_ordinals(draft: Draft, deadlines: Deadlines, ordinals: Ordinals) -> None:
@@ -42,6 +43,7 @@ class _Ordinals:
         }
         self._failed = {replica.id for replica in census.failed}
         self._stopped: set[str] = set()
+        self._newest_board: tuple[tuple[WorkloadRevision | None, VolumeDemand], Board] | None = None
 
     def plan(self, deadlines: Deadlines) -> None:
         course = self._course(deadlines)
@@ -111,10 +113,10 @@ class _Ordinals:
                 self._stop(replica, "Replaced")
             return all(self._is_current(replica) or not self._is_reachable(replica) for replica in self._going)
         idle = [r for r in outdated if r.id not in census.ready and r.id not in census.unsettled]
+        unproven = any(self._is_current(r) and r.id not in self._available for r in live.values())
         for replica in idle:
             # One of the stable version may recover, so it does not give way to a version that is still unproven.
             stable = replica.generation == course.progress.stable_generation and replica.node_id
-            unproven = any(self._is_current(r) and r.id not in self._available for r in live.values())
             if not stable or not (unproven or self._going):
                 self._stop(replica, "Replaced")
         serving = sum(r.id in (self._available if self._is_current(r) else census.ready) for r in live.values())
@@ -138,7 +140,6 @@ class _Ordinals:
 
     def _start(self, course: Course) -> None:
         draft = self._draft
-        boards: dict[int, Board] = {}  # by generation, for replicas without volumes
         going = {replica.ordinal: replica for replica in self._going}
         for ordinal in self._wanted:
             replica = self._live.get(ordinal)
@@ -148,18 +149,24 @@ class _Ordinals:
                 replica.id not in self._stopped and (not replica.node_id or replica.id in self._failed)
             ):
                 before = going.get(ordinal) or (going.get(None) if has_volumes(self._record.spec) else None)
-                if not self._place(ordinal, replica, before, self._revision(course, ordinal), boards):
+                if not self._place(ordinal, replica, before, self._revision(course, ordinal)):
                     return
             if not self._parallel or draft.room <= 0:
                 return
 
+    def _board(self, revision: WorkloadRevision | None, spec: WorkloadSpec, ordinal: int) -> Board:
+        """Consecutive replicas with the same needs share a board."""
+        draft, metadata = self._draft, self._record.metadata
+        demand = volume_demand(
+            draft.state, namespace=metadata.namespace, workload=metadata.name, spec=spec, ordinal=ordinal
+        )
+        if self._newest_board is None or self._newest_board[0] != (revision, demand):
+            board = draft.board_of(revision, (*self._census.failed, *self._going), ordinal=ordinal)
+            self._newest_board = (revision, demand), board
+        return self._newest_board[1]
+
     def _place(
-        self,
-        ordinal: int,
-        replica: Replica | None,
-        before: Replica | None,
-        revision: WorkloadRevision | None,
-        boards: dict[int, Board],
+        self, ordinal: int, replica: Replica | None, before: Replica | None, revision: WorkloadRevision | None
     ) -> bool:
         """Places the pending `replica`, or a new one for a failed or missing one. `before` may still run with its
         number. Returns whether this plan may place another."""
@@ -173,9 +180,7 @@ class _Ordinals:
         if replica is not None and fencing.may_run(replica):
             before = replica
         if before is None:
-            if generation not in boards or has_volumes(spec):
-                boards[generation] = draft.board_of(revision, (*self._census.failed, *self._going), ordinal=ordinal)
-            decision = boards[generation].place()
+            decision = self._board(revision, spec, ordinal).place()
         elif replica is None and self._is_reachable(before):
             return True  # an ordinary stop needs no pending replica to explain it
         else:

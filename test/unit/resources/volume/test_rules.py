@@ -5,7 +5,7 @@ import pytest
 from cloudless.core import defaults
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata, Rollout, RolloutStrategy, WorkloadType
-from cloudless.core.validation import validate
+from cloudless.core.validation import validate, validate_scale
 from cloudless.resources.volume.model import VolumeSpec, validate_volume
 from cloudless.testing.fakes.volume_fabric import numbered, using
 
@@ -30,6 +30,7 @@ def test_volumes(name, spec, paths):
     [
         ("d" * 58, numbered(2, size_bytes=0), []),
         ("d" * 59, numbered(2), ["metadata.name"]),
+        ("db", numbered(1001), ["spec.replicas"]),
         ("db", numbered(2, start=-1), ["spec.ordinals.start"]),
         ("db", numbered(2, partition=-1), ["spec.ordinals.partition"]),
         ("db", numbered(2, size_bytes=2**20), ["spec.volumes[0].persistent.perReplica.size"]),
@@ -42,3 +43,7 @@ def test_volumes(name, spec, paths):
 )
 def test_workloads(name, spec, paths):
     assert [each.path for each in validate(*defaults.apply(Metadata(name), spec))] == paths
+
+
+def test_scaling_keeps_the_limit_of_ordinals():
+    assert [len(validate_scale(numbered(2), replicas)) for replicas in (1000, 1001)] == [0, 1]
