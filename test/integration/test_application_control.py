@@ -170,7 +170,6 @@ def test_an_autoscaler_follows_real_load_and_survives_an_apply(fabric: LocalFabr
     )
     apply(fabric, web)
     (first,) = fabric.get("replicas")
-    apply(fabric, scaler)
 
     def toggle_load() -> None:
         script = "until [ -p /data/go ]; do sleep 0.1; done; echo > /data/go"
@@ -179,8 +178,14 @@ def test_an_autoscaler_follows_real_load_and_survives_an_apply(fabric: LocalFabr
     def count() -> int:
         return int(fabric.get("workload", "web")[0]["spec"]["replicas"])
 
+    apply(
+        fabric, document("Policy", "one", rules=[{"name": "one", "effect": "deny", "cel": "spec.replicas > 1"}]), scaler
+    )
     toggle_load()
-    until(fabric, "the limit", lambda: "limited by maxReplicas" in fabric.ctl("get", "hpa").stdout)
+    until(fabric, "the denial", lambda: "cannot scale to 2" in fabric.ctl("get", "hpa").stdout)
+    assert count() == 1
+    fabric.ctl("delete", "policy", "one")
+    until(fabric, "the limit", lambda: count() == 2 and "limited by maxReplicas" in fabric.ctl("get", "hpa").stdout)
     assert "workload/web unchanged" in apply(fabric, web).stdout
     assert count() == 2
     toggle_load()

@@ -250,6 +250,7 @@ MUTANTS: Final = (
         "coordinator.core.reconcile.dependencies:_newest",
         (("r.generation == record.generation and ", ""),),
         profile=_CHAIN,
+        first=3,
     ),
     Mutant(
         "a replica that has finished with a failure is replaced",
