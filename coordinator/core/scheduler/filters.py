@@ -30,6 +30,7 @@ from cloudless.core.security_rules import (
 from cloudless.core.sources import Source, sources_for
 from cloudless.core.spec import ResourceAmounts, TaintEffect, Toleration, WorkloadSpec, all_containers, secrets_of
 from cloudless.core.spec_schema import SPEC_SCHEMA, needs_schema_14
+from cloudless.resources.networkpolicy.model import FEATURE as NETWORK_POLICY_FEATURE
 
 _RUNTIMES_FOR: Final = {
     Source.IMAGE: ("containerd", "fake"),
@@ -68,7 +69,7 @@ def static_filters(spec: WorkloadSpec, namespace: str, *, features: Sequence[str
 
 def imposed_features(state: State, record: WorkloadRecord) -> tuple[str, ...]:
     """The features that other resources require of the workload's nodes."""
-    return (policies.FEATURE,) if policies.is_restricted(state, record.metadata, record.spec) else ()
+    return (NETWORK_POLICY_FEATURE,) if policies.is_restricted(state, record.metadata, record.spec) else ()
 
 
 def condition_filters(namespace: str | None) -> tuple[Filter, ...]:
