@@ -9,7 +9,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from cloudless.agent.core import dns
-from cloudless.agent.core.service_dns import Names
+from cloudless.agent.core.service_dns import Client, Names
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort
 from cloudless.core.spec import Protocol
 from cloudless.testing.dns import ask, read_answer
@@ -20,13 +20,18 @@ NAMES = Names(
     {
         ("a", "v"): CatalogueService("a", "v", "10.192.0.1", (PORT,), endpoints=ENDPOINTS),
         ("a", "h"): CatalogueService("a", "h", "", (PORT,), endpoints=ENDPOINTS),
+        ("a", "x"): CatalogueService("a", "x", external_name="h.a.svc", aliases=("v", "r1.v", "_http._tcp.v")),
     }
 )
 NAMES.renew(IPv4Network("10.192.0.0/16"))
 LABELS = st.sampled_from(
-    ["a", "v", "h", "r1", "_http", "_tcp", "_udp", "svc", "cloudless", "in-addr", "arpa", "1", "é"]
+    ["a", "v", "h", "x", "r1", "_http", "_tcp", "_udp", "svc", "cloudless", "in-addr", "arpa", "1", "é"]
 )
-NAMED = st.lists(LABELS, max_size=7).map(lambda labels: ".".join([*labels, "svc", "cloudless"]))
+NAMED = st.builds(
+    lambda labels, zone: ".".join([*labels, zone]),
+    st.lists(LABELS, max_size=7),
+    st.sampled_from(["svc.cloudless", "svc.cluster.local", "svc", "a"]),
+)
 QUESTIONS = st.builds(ask, NAMED, st.sampled_from([1, 12, 28, 33, 255, 6]), udp_bytes=st.sampled_from([0, 600, 65_535]))
 
 
@@ -37,7 +42,7 @@ def test_a_question_is_answered_or_refused(message: bytes) -> None:
         query = dns.read_query(message)
     except ValueError:
         return
-    answer = NAMES.answer(query, bytes_max=query.udp_bytes)
+    answer = NAMES.answer(query, bytes_max=query.udp_bytes, client=Client("a"))
     if answer is not None:
         assert len(answer) <= query.udp_bytes
         assert read_answer(answer).number == query.id

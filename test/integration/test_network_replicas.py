@@ -28,14 +28,16 @@ from cloudless.agent.network.isolation import Elsewhere, Isolation
 from cloudless.agent.network.netlink import Netlink
 from cloudless.agent.network.nft import run as run_nft
 from cloudless.agent.network.outlier_detection import Silent
+from cloudless.agent.network.policies import Policies
 from cloudless.agent.network.ports import table_name
 from cloudless.agent.network.subnets import Subnets
 from cloudless.core.model import PortBinding
 from cloudless.core.overlay.embedded import Embedding
-from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort
-from cloudless.core.spec import Egress, EgressRule, Protocol
+from cloudless.core.service import CatalogueReplica, CatalogueService, ServiceEndpoint, ServicePort
+from cloudless.core.spec import ContainerPort, Egress, EgressRule, LabelRequirement, LabelSelector, Metadata, Protocol
 from cloudless.dev import mounts
 from cloudless.errors import FailedPrecondition
+from cloudless.resources.networkpolicy import model as netpol
 from cloudless.testing.fabric import require_containerd
 from cloudless.testing.fixtures.containerd import spare_subnet
 from cloudless.testing.missing import missing
@@ -847,3 +849,78 @@ async def test_a_new_subnet_cuts_nobody_and_the_old_one_goes_with_its_last_repli
             await asyncio.sleep(0.01)
     await restarted.remove("two")
     await restarted.close()
+
+
+def policy(selector=None, *, namespace="x", ingress=None, egress=None):
+    """`ingress` and `egress`: lists of (peers, ports)."""
+
+    def rules(listed):
+        allow = tuple(netpol.NetworkPolicyRule(tuple(peers), tuple(ports)) for peers, ports in listed or ())
+        return None if listed is None else netpol.NetworkPolicyRules(allow)
+
+    spec = netpol.NetworkPolicySpec(LabelSelector(selector or {}), rules(ingress), rules(egress))
+    return netpol.NetworkPolicy(Metadata(uuid.uuid4().hex, namespace), spec)
+
+
+async def test_network_policies_have_the_semantics_of_kubernetes(clean, tmp_path):
+    """The replicas xa, xb and xc are in the namespace x, and ya is in y. Each case lists who reaches xa."""
+    if cause := why_no_ipv6():
+        missing(cause)
+    known = Policies()
+    subnets = Subnets(spare_subnet(), ipv6=Embedding("test"))
+    isolation = Isolation(clean("a"), subnets.ipv6, restrictions=lambda: known)
+    network = ReplicaNetworks(
+        bridge=isolation.bridge, subnets=subnets, directory=tmp_path / "netns", isolation=isolation
+    )
+    peer, port, a = netpol.NetworkPolicyPeer, netpol.NetworkPolicyPort, {"pod": "a"}
+    b, in_y = LabelSelector({"pod": "b"}), LabelSelector({netpol.NAMESPACE_LABEL: "y"})
+    not_b = LabelSelector(match_expressions=(LabelRequirement("pod", "NotIn", ("b",)),))
+
+    def reaching(address):
+        found = set()
+        for client in ("xb", "xc", "ya"):
+            with contextlib.suppress(ConnectionRefusedError):
+                found.add(client if ask_from(network, client, address, 80, timeout=20) else "")
+        return found
+
+    await network.start({})
+    try:
+        at = {name: str(await network.ensure(name, [], owner=f"{name[0]}/w")) for name in ("xa", "xb", "xc", "ya")}
+        ports = (ContainerPort("http", 80),)
+        members = [CatalogueReplica(name, name[0], "", {"pod": name[1]}, ports) for name in at]
+        isolation.learn(Elsewhere(opened={("x", "y"): frozenset({f"{at['xa']} . tcp . 80"})}))
+        everyone = {"xb", "xc", "ya"}
+        cases = [
+            ([policy(ingress=[])], set()),
+            ([], everyone),
+            ([policy(namespace="y", ingress=[])], everyone),
+            ([policy(ingress=[]), policy(a, ingress=[([], [])])], everyone),
+            ([policy(a, ingress=[([peer(LabelSelector())], [])])], {"xb", "xc"}),
+            ([policy(a, ingress=[([peer(not_b)], [])])], {"xc"}),
+            ([policy(a, ingress=[([peer(not_b, LabelSelector())], [])])], {"xc", "ya"}),
+            ([policy(a, ingress=[([peer(b), peer(None, in_y)], [])])], {"xb", "ya"}),
+            ([policy(a, ingress=[([peer(b, in_y)], [])])], set()),
+            ([policy(a, ingress=[([], [port(Protocol.UDP, "80"), port(None, "81")])])], set()),
+            ([policy(a, ingress=[([], [port(None, "70", 85), port(None, "80", 90), port(Protocol.TCP)])])], everyone),
+            ([policy(a, ingress=[([], [port(Protocol.UDP, "http"), port(None, "other")])])], set()),
+            ([policy(a, egress=[])], everyone),  # replies pass
+            ([policy(egress=[])], {"ya"}),
+            ([policy({"pod": "b"}, egress=[([], [port(None, "http")])]), policy(egress=[])], {"xb", "ya"}),
+            ([policy(egress=[([peer(LabelSelector(a))], [])]), policy(a, ingress=[([peer(b)], [])])], {"xb"}),
+        ]
+        with serving(network, "xa", 80, family=socket.AF_INET6):
+            for policies, wanted in cases:
+                known = Policies(policies, members)
+                await isolation.write()
+                assert reaching(at["xa"]) == reaching(subnets.ipv6.of(at["xa"])) == wanted, policies
+            block = peer(cidr=str(network.network), except_cidrs=(at["xb"], f"{at['xb']}/32"))
+            known = Policies([policy(a, ingress=[([block, peer(cidr="2001:db8::/32")], [])])], members)
+            await isolation.write()
+            assert reaching(at["xa"]) == {"xc", "ya"}
+            known = Policies([policy({"pod": "c"}, ingress=[])], members[1:])
+            await isolation.write()
+            assert reaching(at["xa"]) == set(), "a replica whose labels are unknown is closed"
+            assert ask(at["xa"], 80, timeout=20), "but not to its node"
+    finally:
+        await network.remove_all()
+        await network.close()

@@ -25,11 +25,12 @@ def of_service(service: Service, port: int = 0) -> Destination:
     name = f"service {service.metadata.namespace}/{service.metadata.name}"
     if not service.virtual_ip:
         raise FailedPrecondition(
-            f"{name} is headless: it has no address of its own",
+            f"{name} is {'a DNS alias' if service.spec.external_name else 'headless'}: it has no address of its own",
             reason="NoAddress",
             remedy="specify one of its replicas",
         )
-    ports = [each.port for each in service.spec.ports if (each.protocol or Protocol.TCP) is Protocol.TCP]
+    served = (each for each in service.spec.ports if not each.node_only or service.spec.all_ports)
+    ports = [each.port for each in served if (each.protocol or Protocol.TCP) is Protocol.TCP]
     return Destination(name, service.virtual_ip, _chosen(name, ports, port))
 
 

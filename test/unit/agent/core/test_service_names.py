@@ -25,7 +25,15 @@ SERVICES = {
     each.key: each
     for each in (
         CatalogueService("shop", "db", "", SQL, endpoints=MEMBERS),
-        CatalogueService("shop", "web", "10.192.0.1", endpoints=ONE, aliases=("my_web", "both", "www.example.com"), all_ports=True, allow_from=("*",)),
+        CatalogueService(
+            "shop",
+            "web",
+            "10.192.0.1",
+            endpoints=ONE,
+            aliases=("my_web", "both", "www.example.com"),
+            all_ports=True,
+            allow_from=("*",),
+        ),
         CatalogueService("shop", "admin", "10.192.0.2", aliases=("both",)),
         CatalogueService("shop", "api", external_name="api.example.com"),
         CatalogueService("shop", "site", external_name="web.shop.svc.cluster.local"),
@@ -33,7 +41,7 @@ SERVICES = {
         CatalogueService("shop", "loop", external_name="loop.shop.svc"),
         CatalogueService("com", "example", "10.192.0.3", aliases=("api.example",)),
     )
-}  # fmt: skip
+}
 WORLD = {"api.example.com": "192.0.2.1", "www.example.com": "192.0.2.2", "example.com": "192.0.2.3"}
 CLIENTS = {"shop": "10.160.0.2", "games": "10.160.0.3"}
 

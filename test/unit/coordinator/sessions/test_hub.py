@@ -16,6 +16,7 @@ from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.etcd.layout import APPEND_BYTES_MAX
 from cloudless.coordinator.fsm import log_entry
+from cloudless.coordinator.resources.networkpolicy.state import PutNetworkPolicy
 from cloudless.coordinator.resources.policy.state import DeletePolicy, PutPolicy
 from cloudless.coordinator.resources.service.state import PutService
 from cloudless.coordinator.sessions.egress_events import EVERY_MS
@@ -47,6 +48,7 @@ from cloudless.errors import (
     PermissionDenied,
     Unavailable,
 )
+from cloudless.resources.networkpolicy.model import NetworkPolicyRules, NetworkPolicySpec
 from cloudless.testing.fakes.disk import SimDisk
 from cloudless.testing.fakes.streams import pair
 from cloudless.testing.simloop import SimClock, run
@@ -79,8 +81,9 @@ class Agent:
                 self.received.append(message)
                 self.arrived.set()
 
-    async def hello(self, *, device=DEVICE, skew_ms=0):
+    async def hello(self, *, device=DEVICE, skew_ms=0, catalogue=False):
         hello = pb.Hello(boot_id=self.boot, instance_id=self.instance, wall_clock_ms=self.rig.clock.now_ms() + skew_ms)
+        hello.catalogue = catalogue
         if device is not None:
             hello.device.CopyFrom(to_proto(device, DeviceMessage))
         await self.near.send(pb.ConnectRequest(hello=hello))
@@ -900,3 +903,18 @@ async def test_other_labels_of_a_workload_are_looked_at_where_services_or_polici
     assert await relabelled("3") == []
     await rig.propose(PutService(Metadata("web", "default"), ServiceSpec(selector={"round": "4"}, headless=True)))
     assert await relabelled("4") == ["web"]
+
+
+@scenario
+async def test_a_node_has_a_new_policy_and_a_replica_s_labels_before_its_assignment(rig):
+    agent = await Agent(rig, "n1").hello(catalogue=True)
+    await rig.until_node(NodeState.READY)
+    await rig.propose(c.ReportNetwork("n1", "10.160.0.0/16"))
+    await agent.until("catalogue")
+    await rig.propose(PutNetworkPolicy(Metadata("closed", "default"), NetworkPolicySpec(ingress=NetworkPolicyRules())))
+    await rig.deploy("web-1")
+    await agent.until("assignments", lambda message: message.assignments)
+    assigned = next(at for at, message in enumerate(agent.received) if message.assignments.assignments)
+    before = [message.catalogue for message in agent.received[:assigned]]
+    assert [policy.name for each in before for policy in each.policies] == ["closed"]
+    assert [member.id for each in before for node in each.nodes for member in node.members] == ["web-1"]
