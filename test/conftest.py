@@ -20,6 +20,7 @@ SLOW = {
     "chaos/*.py",
     "integration/test_agent_adoption.py",
     "integration/test_application_control.py",
+    "integration/test_application_network.py",
     "integration/test_bounded_input.py",
     "integration/test_compose.py",
     "integration/test_configuration.py",
