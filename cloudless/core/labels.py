@@ -11,6 +11,11 @@ RESTRICTED: Final = ("restricted/", "cloudless.dev/")  # how labels of nodes beg
 # Of what was a service of a Compose file: Docker's own labels.
 COMPOSE_PROJECT: Final = "com.docker.compose.project"
 COMPOSE_SERVICE: Final = "com.docker.compose.service"
+COMPOSE_UNNAMED: Final = "compose.cloudless.dev/unnamed"  # annotation: the project has its directory's name
+COMPOSE_UPLOAD: Final = "compose.cloudless.dev/upload"  # label: config maps that are versions of one directory
+# How the names begin that a workload gives to the Volume of a local directory or file.
+BIND_DIRECTORY: Final = "bind-directory-"
+BIND_FILE: Final = "bind-file-"
 
 _DNS_LABEL: Final = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?")
 _DNS_NAME: Final = re.compile(rf"{_DNS_LABEL.pattern}(?:\.{_DNS_LABEL.pattern})*")

@@ -87,6 +87,8 @@ SYSCTLS: Final = {
     "net.ipv4.tcp_wmem": "network",
     "net.ipv6.conf.all.disable_ipv6": "network",
     "net.ipv6.conf.all.forwarding": "network",
+    "net.ipv6.conf.default.disable_ipv6": "network",
+    "net.ipv6.conf.default.forwarding": "network",
 }
 
 

@@ -4,9 +4,10 @@ manifest after an upgrade changes nothing."""
 from __future__ import annotations
 
 from cloudless.core import defaults
+from cloudless.core.compose_upgrade import as_first_translated
 from cloudless.core.labels import COMPOSE_SERVICE
 from cloudless.core.replacing import replace
-from cloudless.core.spec import Metadata, Volume, WorkloadSpec
+from cloudless.core.spec import Metadata, WorkloadSpec
 
 
 def kept(metadata: Metadata, filled: WorkloadSpec, *, asked: WorkloadSpec, stored: WorkloadSpec) -> WorkloadSpec:
@@ -14,19 +15,9 @@ def kept(metadata: Metadata, filled: WorkloadSpec, *, asked: WorkloadSpec, store
     had_fixed_grace = stored.disruption.offline_grace_ms == defaults.DISRUPTION.offline_grace_ms
     if had_fixed_grace and not asked.disruption.offline_grace_ms:
         filled = with_fixed_grace(filled)
-    # The anonymous volumes of a Compose file used to start empty. New replicas for that alone would lose their data.
-    if COMPOSE_SERVICE in metadata.labels and filled.volumes != stored.volumes:
-        earlier = replace(filled, volumes=tuple(map(_starting_empty, filled.volumes)))
-        in_place = replace(stored, replicas=filled.replicas, rollout=filled.rollout, disruption=filled.disruption)
-        if earlier == in_place:
-            return earlier
-    return filled
+    return (COMPOSE_SERVICE in metadata.labels and as_first_translated(filled, stored)) or filled
 
 
 def with_fixed_grace(spec: WorkloadSpec) -> WorkloadSpec:
     """The spec with the `offlineGrace` that services had by default before `auto`."""
     return replace(spec, disruption=replace(spec.disruption, offline_grace_ms=defaults.DISRUPTION.offline_grace_ms))
-
-
-def _starting_empty(volume: Volume) -> Volume:
-    return replace(volume, ephemeral=replace(volume.ephemeral, from_image=False)) if volume.ephemeral else volume

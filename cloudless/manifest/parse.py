@@ -9,11 +9,13 @@ from typing import Any, Final
 from cloudless.core import defaults, quantity, validation
 from cloudless.core.spec import NO_RETRIES, WorkloadSpec
 from cloudless.manifest import schema
+from cloudless.manifest.compose_files import is_compose, load_compose
 from cloudless.manifest.decode import Decoder, describe, suggest
 from cloudless.manifest.documents import CLASSES, Manifest, NamespaceManifest, Parsed
 from cloudless.manifest.loader import Mapping, Node, Scalar, load
 from cloudless.manifest.problem import Problem
 from cloudless.manifest.reader import DocumentReader, read_document
+from cloudless.manifest.workstation import Workstation
 from cloudless.resources.document import Document
 
 _UNITS: Final[tuple[tuple[str, Callable[[Any], str]], ...]] = (  # how attributes end, and how they are written
@@ -44,36 +46,62 @@ class _BoundedDecoder(Decoder):
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """A file's name, for messages, and its content."""
+    """A file's name, for messages and relative paths, and its content. Compose files are merged into one project only
+    if they have the same `project`."""
 
     name: str
     data: bytes | str
+    project: str = ""
 
 
-def parse(sources: Iterable[Source], *, namespace: str = defaults.NAMESPACE) -> Parsed:
-    """Parses every document of every source. `namespace` is the default for documents that need one.
+def parse(
+    sources: Iterable[Source], *, namespace: str = defaults.NAMESPACE, workstation: Workstation | None = None
+) -> Parsed:
+    """Parses every document of every source. `namespace` is the default for documents that need one. Compose files
+    get their variables and further files from `workstation`; without one, neither is read.
 
     Never raises. Apply nothing if there are problems; they are sorted by file, then by position.
     """
+    sources = list(sources)
+    files = [(source.name, *_load(source)) for source in sources]
+    if not any(_is_foreign(document) for _, documents, _ in files for document in documents):
+        return _decoded(files, namespace)
+    from cloudless.manifest import foreign  # imported on demand: it adds milliseconds to a command's start
+
+    warnings: list[Problem] = []
+    work, projects = foreign.LocalWork(), [source.project for source in sources]
+    files = foreign.translated(files, namespace, warnings, workstation=workstation, projects=projects, work=work)
+    parsed = _decoded(files, namespace, foreign.file_of, foreign.as_written)
+    return replace(parsed, warnings=tuple(warnings), builds=tuple(work.builds), uploads=tuple(work.uploads))
+
+
+def _load(source: Source) -> tuple[list[Node], list[Problem]]:
+    documents, problems = load(source.data, source.name)
+    if problems and documents and all(map(is_compose, documents)):
+        return load_compose(source.data, source.name)
+    return documents, problems
+
+
+def _decoded(
+    files: list[tuple[str, list[Node], list[Problem]]],
+    namespace: str,
+    file_of: Callable[[Node], str] = lambda _: "",
+    as_written: Callable[[Node, list[Problem]], list[Problem]] = lambda _, problems: problems,
+) -> Parsed:
+    """The two functions lead from a translated document back to the user's file and fields."""
     parsed: list[Document] = []
     problems: list[Problem] = []
-    warnings: list[Problem] = []
     seen: dict[tuple[type, str, str], Document] = {}
-    files = [(source.name, *load(source.data, source.name)) for source in sources]
-    if any(_is_foreign(document) for _, documents, _ in files for document in documents):
-        from cloudless.manifest import foreign  # imported on demand: it adds milliseconds to a command's start
-
-        files = foreign.translated(files, namespace, warnings)
     for file, documents, found in files:
         for document in documents:
-            decoder = _BoundedDecoder(file, _PROBLEMS_MAX - len(found))
+            decoder = _BoundedDecoder(file_of(document) or file, _PROBLEMS_MAX - len(found))
             try:
                 manifest = _document(decoder, document, namespace)
             except _TooManyProblems:
                 what = f"the file has more than {_PROBLEMS_MAX} problems, and the rest of it was not read"
-                found += [*decoder.problems, Problem(file, 0, 0, "", what, "correct these first")]
+                found += [*as_written(document, decoder.problems), Problem(file, 0, 0, "", what, "correct these first")]
                 break
-            found += decoder.problems
+            found += as_written(document, decoder.problems)
             if manifest is None:
                 continue
             parsed.append(manifest)
@@ -84,18 +112,17 @@ def parse(sources: Iterable[Source], *, namespace: str = defaults.NAMESPACE) -> 
                 what = (
                     f"{manifest.kind.singular}/{manifest.metadata.name} is already defined in {first.file}:{first.line}"
                 )
-                remedy = "rename one of the two"
-                found.append(Problem(file, manifest.line, 1, "metadata.name", what, remedy))
-        problems += sorted(found)
-    return replace(Parsed.from_documents(parsed, problems), warnings=tuple(warnings))
+                twice = Problem(file, manifest.line, 1, "metadata.name", what, "rename one of the two")
+                found += as_written(document, [twice])
+        problems += sorted(set(found))
+    return Parsed.from_documents(parsed, problems)
 
 
 def _is_foreign(root: Node) -> bool:
     """Whether this is a manifest of Kubernetes, or a Compose file."""
     if not isinstance(root, Mapping):
         return False
-    is_compose = "services" in root.items and "kind" not in root.items
-    return is_compose or schema.is_kubernetes(_word(root, "apiVersion"), _word(root, "kind"))
+    return is_compose(root) or schema.is_kubernetes(_word(root, "apiVersion"), _word(root, "kind"))
 
 
 def _document(decoder: Decoder, root: Node, namespace: str) -> Document | None:
@@ -150,7 +177,7 @@ def _workload(decoder: Decoder, root: Mapping, namespace: str) -> Manifest:
             _zero(decoder, path, str(attributes[-1]), value)
     for violation in violations:
         decoder.report(violation.path, violation.message, violation.remedy)
-    return Manifest(decoder.file, root.line, metadata, spec)
+    return Manifest(decoder.file, int(root.line), metadata, spec)
 
 
 def _at(value: Any, attributes: tuple[str | int, ...]) -> Any:

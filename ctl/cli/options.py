@@ -48,6 +48,27 @@ Manifests = Annotated[
     ),
 ]
 Recursive = Annotated[bool, typer.Option("-R", "--recursive", help="Read subdirectories too.")]
+Profiles = Annotated[
+    tuple[str, ...], typer.Option("--profile", metavar="NAME", help="Compose profile to enable, or '*'; repeatable.")
+]
+EnvFiles = Annotated[
+    tuple[str, ...],
+    typer.Option(
+        "--env-file", metavar="FILE", click_type=PathType(), help="Compose variables, instead of .env; repeatable."
+    ),
+]
+ProjectName = Annotated[
+    str, typer.Option("--project-name", metavar="NAME", help="Name of the Compose project, and prefix of its volumes.")
+]
+ProjectDirectory = Annotated[
+    str,
+    typer.Option(
+        "--project-directory",
+        metavar="DIR",
+        click_type=PathType(file_okay=False),
+        help="Base of a Compose file's relative paths; its directory by default.",
+    ),
+]
 
 
 def _app(ctx: Context) -> App:

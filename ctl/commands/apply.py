@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 import typer
 
 from cloudless.api.v1 import control_pb2
+from cloudless.compose_settings import ComposeSettings
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
@@ -21,7 +22,7 @@ from cloudless.ctl.resources.namespace import manifests as namespaces
 from cloudless.ctl.resources.node import manifests as nodes
 from cloudless.ctl.resources.schema_check import check_coordinators
 from cloudless.ctl.resources.stub import fill_spec
-from cloudless.ctl.resources.workload import compose_projects
+from cloudless.ctl.resources.workload import compose_projects, compose_updates
 from cloudless.ctl.resources.workload import status as verdicts
 from cloudless.ctl.resources.workload import wait as waiting
 from cloudless.errors import BY_CODE, CloudlessError, Internal
@@ -45,6 +46,10 @@ def apply(
     *,
     files: options.Manifests = (),
     recursive: options.Recursive = False,
+    profiles: options.Profiles = (),
+    env_files: options.EnvFiles = (),
+    project_name: options.ProjectName = "",
+    project_directory: options.ProjectDirectory = "",
     dry_run: Annotated[
         Literal["none", "client", "server"],
         typer.Option(
@@ -80,7 +85,8 @@ def apply(
     if format not in ("table", "name", "json", "yaml"):
         raise usage(f"-o: unknown format {format!r}", "use table, name, json or yaml")
     timeout_ms = duration_ms(timeout, "--timeout")
-    read = manifests.read_all(app, files, recursive=recursive, consequence=_NOTHING)
+    compose = ComposeSettings(profiles, env_files, project_name, project_directory)
+    read = manifests.read_all(app, files, recursive=recursive, compose=compose, consequence=_NOTHING)
     namespaces.told(app, read.namespaces)
     suffix = f" ({dry_run} dry run)" if dry_run != "none" else ""
     if dry_run == "client":
@@ -96,7 +102,8 @@ def apply(
     batches = list(_batches(read.manifests, dry_run=server))
     for batch in batches:  # before the first write
         check_request_size(batch)
-    still_open = compose_projects.left_open(app, read)
+    compose_updates.check(app, read, consequence=_NOTHING)
+    superseded = compose_updates.superseded(app, read)
     changes = nodes.changes(app, read.nodes, consequence=_NOTHING)
     if server and any(change.is_due for change in changes):
         nodes.check_role(app)
@@ -120,8 +127,8 @@ def apply(
     changed = [_Beside("Node", each.manifest.key, each.changed, each.revision, each.error) for each in changes]
     published = _published(app, before) if not server else []
     failure = _report(app, [*changed, *before, *outcomes, *after], format, suffix)
-    for line in still_open:
-        app.note(line)
+    if accepted and not server:
+        compose_updates.remove(app, superseded)
     if wait and not suffix:
         keys = [(outcome.namespace, outcome.name) for outcome in outcomes if not outcome.error_code]
         if keys:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
+from cloudless.compose_settings import ComposeSettings
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
@@ -22,7 +23,7 @@ from cloudless.ctl.resources.selection import selected
 from cloudless.ctl.resources.targets import targets
 from cloudless.ctl.resources.volume import deletion
 from cloudless.ctl.resources.volume import wait as volume_wait
-from cloudless.ctl.resources.workload import compose_projects
+from cloudless.ctl.resources.workload import compose_projects, compose_updates
 from cloudless.ctl.resources.workload import wait as waiting
 from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.errors import CloudlessError, NotFound
@@ -55,6 +56,10 @@ def delete(
         ),
     ] = (),
     recursive: options.Recursive = False,
+    profiles: options.Profiles = (),
+    env_files: options.EnvFiles = (),
+    project_name: options.ProjectName = "",
+    project_directory: options.ProjectDirectory = "",
     selector: options.Selector = "",
     every: Annotated[
         bool, typer.Option("--all", help="Every resource of the type in the namespace, or every node.")
@@ -95,6 +100,7 @@ def delete(
         what,
         files=files,
         recursive=recursive,
+        compose=ComposeSettings(profiles, env_files, project_name, project_directory),
         selector=selector,
         every=every,
         yes=yes,
@@ -112,6 +118,7 @@ def run(
     *,
     files: tuple[str, ...] = (),
     recursive: bool = False,
+    compose: ComposeSettings | None = None,
     selector: str = "",
     every: bool = False,
     yes: bool = False,
@@ -127,11 +134,11 @@ def run(
     if files and (what or many):
         raise usage(f"either {'-l or --all' if many else 'names'} or -f, not both")
     spaces: tuple[NamespaceManifest, ...] = ()
-    still_open: list[str] = []
+    superseded: list[tuple[str, str]] = []
     if files:
-        found = manifests.read_all(app, files, recursive=recursive, consequence=_NOTHING)
+        found = manifests.read_all(app, files, recursive=recursive, compose=compose, consequence=_NOTHING)
         compose_projects.check_projects(app, found.manifests, consequence=_NOTHING)
-        still_open = compose_projects.left_open(app, found)
+        superseded = compose_updates.superseded(app, found, keep_used=False)
         spaces = found.namespaces
         things = [(resources.load(each.kind), *each.key) for each in found.every if each.kind in kinds.APPLIED]
         for each in found.nodes:  # nobody takes a device out of the fabric by tidying up after a test
@@ -144,7 +151,8 @@ def run(
     code = remove(planned.others)
     if planned.volumes:
         code = remove(planned.volumes) or code
-    for line in (*still_open, *planned.kept_notes()):
+    compose_updates.remove(app, superseded)
+    for line in planned.kept_notes():
         app.note(line)
     kept = {(volume.metadata.namespace, f"volume/{volume.metadata.name}") for volume in planned.kept}
     left = namespaces.ended(app, spaces, kept=kept)

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+from cloudless.compose_settings import ComposeSettings
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
@@ -28,6 +29,10 @@ def diff(
     *,
     files: options.Manifests,
     recursive: options.Recursive = False,
+    profiles: options.Profiles = (),
+    env_files: options.EnvFiles = (),
+    project_name: options.ProjectName = "",
+    project_directory: options.ProjectDirectory = "",
 ) -> int:
     """Show how manifests differ from the stored resources.
 
@@ -40,7 +45,8 @@ def diff(
     from cloudless.ctl.commands.image import compose_builds
     from cloudless.manifest import encode
 
-    read = manifests.read_all(app, files, recursive=recursive)
+    compose = ComposeSettings(profiles, env_files, project_name, project_directory)
+    read = manifests.read_all(app, files, recursive=recursive, compose=compose)
     namespaces.told(app, read.namespaces)
     if read.builds:
         read = compose_builds.without_building(app, read)

@@ -11,6 +11,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from cloudless.api.v1 import control_pb2
+from cloudless.compose_settings import ComposeSettings
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
@@ -40,6 +41,10 @@ def plan(
     *,
     files: options.Manifests,
     recursive: options.Recursive = False,
+    profiles: options.Profiles = (),
+    env_files: options.EnvFiles = (),
+    project_name: options.ProjectName = "",
+    project_directory: options.ProjectDirectory = "",
     format: options.DataOutput = "table",
 ) -> None:
     """Show which replicas an apply would start, stop or move, and where.
@@ -56,7 +61,8 @@ def plan(
 
     _check(format)
     request = control_pb2.PlanWorkloadsRequest()
-    workloads, volumes = _read(app, files, recursive=recursive)
+    compose = ComposeSettings(profiles, env_files, project_name, project_directory)
+    workloads, volumes = _read(app, files, compose, recursive=recursive)
     if not workloads and not volumes:  # of anything else something was said
         _print(app, control_pb2.PlanWorkloadsResponse(), format)
         return
@@ -114,9 +120,11 @@ def simulate(
     _print(app, answer, format)
 
 
-def _read(app: App, files: Sequence[str], *, recursive: bool) -> tuple[Sequence[Any], Sequence[Any]]:
+def _read(
+    app: App, files: Sequence[str], compose: ComposeSettings, *, recursive: bool
+) -> tuple[Sequence[Any], Sequence[Any]]:
     """The workloads and volumes in the files. Raises InvalidArgument for another resource that affects placement."""
-    parsed = manifests.read_all(app, files, recursive=recursive)
+    parsed = manifests.read_all(app, files, recursive=recursive, compose=compose)
     namespaces.told(app, parsed.namespaces)
     if parsed.builds:
         from cloudless.ctl.commands.image import compose_builds

@@ -8,8 +8,10 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from cloudless.compose_settings import ComposeSettings
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
+from cloudless.ctl.resources import compose_directories
 from cloudless.errors import InvalidArgument, NotFound
 
 if TYPE_CHECKING:
@@ -20,16 +22,23 @@ KUSTOMIZATIONS: Final = ("kustomization.yaml", "kustomization.yml", "Kustomizati
 PROBLEMS_SHOWN: Final = 100
 
 
-def read_all(app: App, files: Sequence[str], *, recursive: bool, consequence: str = "") -> Parsed:
+def read_all(
+    app: App, files: Sequence[str], *, recursive: bool, consequence: str = "", compose: ComposeSettings | None = None
+) -> Parsed:
     """What all files hold. Prints every problem and raises InvalidArgument, which ends with the `consequence`, where
     there is one."""
     from cloudless.manifest import parse
+    from cloudless.manifest.workstation import Workstation
 
+    workstation = Workstation(_working_directory(), app.environment, compose or ComposeSettings())
+    files = files or compose_directories.listed_files(app.environment, Path())
     if not files:
         raise usage("no manifest was given", "give files or directories with -f, or - for stdin")
-    sources = list(_sources(files, recursive, app.command))
+    sources = list(_sources(app, files, recursive))
+    compose_directories.note_overrides(app, files)
     # Where every manifest says its namespace, no context is needed to read them.
-    parsed = parse(sources, namespace=app.settings.text("namespace", "CLOUDLESS_NAMESPACE") or _namespace(app))
+    namespace = app.settings.text("namespace", "CLOUDLESS_NAMESPACE") or _namespace(app)
+    parsed = parse(sources, namespace=namespace, workstation=workstation)
     problems = list(parsed.problems)
     wanted = app.explicit_namespace
     if wanted and not problems:
@@ -60,6 +69,13 @@ def read_all(app: App, files: Sequence[str], *, recursive: bool, consequence: st
     return parsed
 
 
+def _working_directory() -> Path:
+    try:
+        return Path.cwd()
+    except FileNotFoundError:  # it was deleted, which matters only to relative paths
+        return Path("/")
+
+
 def _namespace(app: App) -> str:
     try:
         return app.context.namespace
@@ -75,9 +91,10 @@ def _kustomized(command: str, folder: Path) -> InvalidArgument:
     )
 
 
-def _sources(files: Sequence[str], recursive: bool, command: str) -> Iterator[Source]:
+def _sources(app: App, files: Sequence[str], recursive: bool) -> Iterator[Source]:
     from cloudless.manifest import Source
 
+    command = app.command
     for name in files:
         if name == "-":
             yield Source("stdin", sys.stdin.buffer.read())
@@ -90,16 +107,19 @@ def _sources(files: Sequence[str], recursive: bool, command: str) -> Iterator[So
             raise _kustomized(command, path.parent)
         if path.is_dir():
             every = sorted(path.rglob("*") if recursive else path.glob("*"))
+            projects, every = compose_directories.divide(app, path, every)
+            for project, members in projects.items():
+                yield from (Source(str(p), _bytes(p), str(project)) for p in members)
             for made in every:
                 if made.name in KUSTOMIZATIONS:
                     raise _kustomized(command, made.parent)
             found = [p for p in every if p.suffix in SUFFIXES]
-            if not found:
+            if not found and not projects:
                 deeper = "" if recursive else ", or use -R to search its subdirectories"
                 raise InvalidArgument(
                     f"{name} holds no manifests", remedy=f"put files that end in {', '.join(SUFFIXES)} there{deeper}"
                 )
-            yield from (Source(str(p), _bytes(p)) for p in found if p.is_file())
+            yield from (Source(str(p), _bytes(p), str(p)) for p in found if p.is_file())
         else:
             yield Source(name, _bytes(path))
 

@@ -1,52 +1,115 @@
 """Converts Kubernetes manifests and Compose files into native manifests.
 
 Each document becomes trees of native kinds whose nodes keep their line numbers, so decoding, validation and error
-messages work as for native manifests. A field that cannot be converted is reported by name, never ignored.
+messages work as for native manifests. A table says of each field whether it is honoured, ignored with a warning, or
+refused.
 
-    reading       shared helpers that read a source mapping and build a native one
-    kubernetes    Kubernetes kinds and ConfigMap inlining; `workloads` has the workload kinds
-    pods          pod templates
-    containers    containers: environment, probes and security context
-    compose       Compose services; also `compose_networks`, `compose_ports`, `compose_volumes` and `deploying`
+    reading          reads a source mapping by its `field_table`, and builds a native one; `origins` leads back
+    kubernetes       Kubernetes kinds; `workloads` has the workload kinds, `pods` and `containers` their templates
+    compose_loading  merges the files of a Compose project into one tree, with its variables replaced
+    compose          converts that tree; `compose_fields` is its table, `deploying` and the other `compose_*` modules
+                     convert one topic each
 
 May import: `core` and `manifest`.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field, replace
+
 from cloudless.manifest.foreign import compose, kubernetes
-from cloudless.manifest.foreign.reading import ExpansionExceeded, Translation
+from cloudless.manifest.foreign.compose_loading import load_project
+from cloudless.manifest.foreign.compose_origins import located, scope_of
+from cloudless.manifest.foreign.origins import in_source_terms
+from cloudless.manifest.foreign.reading import ExpansionExceeded, Translation, word
 from cloudless.manifest.loader import Mapping, Node
+from cloudless.manifest.local_work import ImageBuild, VolumeUpload
 from cloudless.manifest.problem import Problem
+from cloudless.manifest.workstation import Workstation
 
 Files = list[tuple[str, list[Node], list[Problem]]]  # names, documents, and what is wrong with them
 
 
-def translated(files: Files, namespace: str, warnings: list[Problem] | None = None) -> Files:
-    """The same files as native manifests. `namespace` is that of documents which state none. Adds to `warnings`."""
+@dataclass(slots=True)
+class LocalWork:
+    builds: list[ImageBuild] = field(default_factory=list)
+    uploads: list[VolumeUpload] = field(default_factory=list)
+
+
+@dataclass(slots=True)
+class _Project:
+    """The Compose documents of one project, each with its file's name."""
+
+    documents: list[tuple[str, Mapping]] = field(default_factory=list)
+    name: str = ""
+    services: set[str] = field(default_factory=set)
+
+
+def translated(
+    files: Files,
+    namespace: str,
+    warnings: list[Problem] | None = None,
+    *,
+    workstation: Workstation | None = None,
+    projects: Sequence[str] = (),
+    work: LocalWork | None = None,
+) -> Files:
+    """The same files as native manifests. `namespace` is that of documents which state none, and `projects` has each
+    file's `Source.project`. A Compose project's documents are in its first file. Adds to `warnings` and `work`."""
     files = [(name, [*kubernetes.documents(roots)], problems) for name, roots, problems in files]
     configs = kubernetes.config_maps([(name, root) for name, roots, _ in files for root in roots], namespace)
+    starting = _projects(files, projects)
+    work = work or LocalWork()
     made: Files = []
-    for name, roots, problems in files:
+    for index, (name, roots, problems) in enumerate(files):
         translation, here = Translation(name), list[Node]()
         try:
             for root in roots:
-                if isinstance(root, Mapping) and compose.is_one(root):
-                    here += compose.translate(translation, root)
-                elif isinstance(root, Mapping) and kubernetes.is_one(root):
+                if isinstance(root, Mapping) and kubernetes.is_one(root):
                     here += kubernetes.translate(translation, root, configs, namespace)
-                else:
+                elif not compose.is_one(root):
                     here.append(root)
+            for each in starting.get(index, ()):
+                project, tree = load_project(translation, each.documents, workstation)
+                here += compose.documents_of(project, tree)
+                work.builds += project.builds
+                work.uploads += [replace(upload, namespace=namespace) for upload in project.uploads]
         except ExpansionExceeded as exceeded:
-            return [(name, [], [*problems, exceeded.problem])]
+            return [(name, [], [*problems, replace(located(exceeded.problem), path="")])]
         if warnings is not None:
-            warnings += sorted(translation.warnings)
-        made.append((name, here, problems + translation.problems))
-    for key in sorted(configs.data.keys() - configs.used):
-        file, line, column = configs.places[key]
-        problem = Problem(
-            file, line, column, "", f"no workload in these files uses the ConfigMap {key[1][:60]!r}",
-            "apply it together with the workloads that use it; it is inlined into them",
-        )  # fmt: skip
-        next(problems for name, _, problems in made if name == file).append(problem)
+            warnings += sorted(set(map(located, translation.warnings)))
+        made.append((name, here, problems + list(dict.fromkeys(map(located, translation.problems)))))
     return made
+
+
+def _projects(files: Files, keys: Sequence[str]) -> dict[int, list[_Project]]:
+    """The projects, by their first file. A Compose document overrides the previous one with the same key, unless the
+    two have different names and no service in common."""
+    latest: dict[str, _Project] = {}
+    found: dict[int, list[_Project]] = {}
+    for index, (file, roots, _) in enumerate(files):
+        key = keys[index] if keys else ""
+        for root in roots:
+            if not (isinstance(root, Mapping) and compose.is_one(root)):
+                continue
+            name, services = word(root, "name"), root.items.get("services")
+            names = set(services.items) if isinstance(services, Mapping) else set()
+            project = latest.get(key)
+            if project is None or (names and name and project.name not in ("", name) and not names & project.services):
+                project = latest[key] = _Project()
+                found.setdefault(index, []).append(project)
+            project.documents.append((file, root))
+            project.name = name or project.name
+            project.services |= names
+    return found
+
+
+def file_of(document: Node) -> str:
+    """The file in which a document of a Compose project was written; empty for other documents."""
+    return scope_of((document.line, document.column)).file
+
+
+def as_written(document: Node, problems: Iterable[Problem]) -> list[Problem]:
+    """The problems of a native document, in terms of what it was translated from."""
+    return [located(problem) for problem in in_source_terms(document, problems)]

@@ -1,266 +1,290 @@
-"""Converts Compose files: each service becomes a workload and, if it has ports, a service of the same name.
-
-Shell variables, references to other files and profiles are rejected, because only Docker can resolve them. The output
-of `docker compose config` has them resolved and is accepted.
-"""
+"""Converts Compose projects. Each service becomes a workload and a Service; see docs/compose-files.md."""
 
 from __future__ import annotations
 
 import re
-import shlex
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+from graphlib import TopologicalSorter
 from typing import Final
 
-from cloudless.core.labels import COMPOSE_PROJECT, COMPOSE_SERVICE
-from cloudless.manifest import schema
-from cloudless.manifest.foreign.compose_networks import Networks, connected, networks_of
-from cloudless.manifest.foreign.compose_ports import Ports, dependencies, ports_of, service_of
+from cloudless.core.labels import COMPOSE_SERVICE, COMPOSE_UNNAMED
+from cloudless.manifest.compose_files import is_compose
+from cloudless.manifest.foreign import compose_fields as fields
+from cloudless.manifest.foreign import compose_sharing as sharing
+from cloudless.manifest.foreign.compose_binds import local_path
+from cloudless.manifest.foreign.compose_build import built
+from cloudless.manifest.foreign.compose_configs import granted
+from cloudless.manifest.foreign.compose_container import from_files, init_containers, program
+from cloudless.manifest.foreign.compose_dependencies import Need, check_needs, cycle_in, dependencies
+from cloudless.manifest.foreign.compose_loading import load_project
+from cloudless.manifest.foreign.compose_mounts import Mount, Mounter, mounts_of
+from cloudless.manifest.foreign.compose_networks import Attachment, Member, connected, isolate, networks_of, resolver
+from cloudless.manifest.foreign.compose_origins import At
+from cloudless.manifest.foreign.compose_ports import Ports, ports_of, service_of
+from cloudless.manifest.foreign.compose_project import Project, dns_label, label_value
+from cloudless.manifest.foreign.compose_security import privileges
+from cloudless.manifest.foreign.compose_values import (
+    annotate,
+    append,
+    as_list,
+    as_mapping,
+    document,
+    native,
+    pairs,
+    put,
+    set_entry,
+    strings,
+    written,
+)
 from cloudless.manifest.foreign.compose_volumes import mounted
 from cloudless.manifest.foreign.deploying import deployed
-from cloudless.manifest.foreign.reading import ANYTHING, Reader, Translation, Writer, plain, texts
-from cloudless.manifest.loader import Mapping as MappingNode
-from cloudless.manifest.loader import Node, Scalar
-from cloudless.manifest.loader import Sequence as SequenceNode
+from cloudless.manifest.foreign.reading import Reader, Translation, Writer, word
+from cloudless.manifest.loader import Mapping, Node, Scalar
 
-_RESOLVE: Final = "resolve it with `docker compose config`"
-_VARIABLE: Final = re.compile(r"(?<!\$)(?:\$\$)*\$(?:\{[^}]*\}|[A-Za-z_][A-Za-z0-9_]*)")
-_CHECKED_EVERY: Final = "30s"  # what Docker takes for a check's interval, and for its timeout
-_HINTS: Final[Mapping[str, str]] = {
-    "build": "build the image, then push it or import it with `cloudlessctl image import`",
-    "configs": "use a cloudless.dev/v1 manifest with a volume config: {files: ...}",
-    "container_name": "the fabric names replicas; clients use the service name",
-    "env_file": _RESOLVE,
-    "extends": _RESOLVE,
-    "external_links": "create a Service with external backends",
-    "extra_hosts": "create a Service with external backends",
-    "logging": "leave it out; use `cloudlessctl logs`",
-    "profiles": _RESOLVE,
-    "secrets": "use `cloudlessctl secret create`, and a cloudless.dev/v1 manifest with a volume secret: {name: ...}",
-    "stdin_open": "use `cloudlessctl exec -i` or `attach`",
-    "stop_signal": "set STOPSIGNAL in the image",
-    "tty": "use `cloudlessctl exec -it`",
-}
+_SERVICE_NAME: Final = re.compile(r"[a-zA-Z0-9._-]+")
+_DNS_NAME: Final = re.compile(r"(?=.{1,253}$)[\w-]{1,63}(\.[\w-]{1,63})*", re.ASCII)
+_STRICTNESS: Final = ("Started", "Ready", "Completed")
+
+
+@dataclass(slots=True)
+class _Service:
+    """`label` is its name as a resource, and `aliases` are all its DNS names."""
+
+    name: str
+    label: str
+    source: Reader
+    workload: Writer
+    attachment: Attachment
+    ports: Ports
+    mounts: dict[str, Mount]
+    needs: dict[str, Need] = field(default_factory=dict)
+    aliases: dict[str, At] = field(default_factory=dict)
+    is_headless: bool = False
 
 
 def is_one(root: Node) -> bool:
-    return isinstance(root, MappingNode) and "services" in root.items and "kind" not in root.items
+    return is_compose(root)
 
 
-def translate(translation: Translation, root: MappingNode) -> list[MappingNode]:
-    """Our documents for a whole file."""
-    source = Reader(translation, _filled_in(translation, root, ""), "")
-    source.passes("version", ANYTHING)
-    project = (source.word("name"), source.place("name"))
-    _drop_extensions(source)
-    source.passes("volumes", ANYTHING)  # a service that mounts one is told
-    networks = networks_of(source.inner("networks"))
-    services = source.inner("services")
-    made: list[MappingNode] = []
-    ports: dict[str, Ports] = {}
-    needs: list[tuple[str, str, tuple[int, int]]] = []
-    for name in services.names():
-        service = services.inner(name)
-        ports[name] = ports_of(service)
-        needs += [(name, other, at) for other, at in dependencies(service)]
-        here = [_workload(service, name, services.place(name), networks, ports[name])]
-        here += service_of(service, name, ports[name], services.place(name))
-        service.close()
-        translation.count(project[1], project[0])
-        made += [_labelled(each, name, project) for each in here]
-    for name, other, at in needs:
-        if other in ports and not ports[other].places:
-            what = f"{name} depends on {other}, which declares no port"
-            translation.report(at, f"services.{other}", what, "write its port under expose: [...]")
-    services.close()
-    source.hints({"include": _RESOLVE, "configs": _HINTS["configs"], "secrets": _HINTS["secrets"]})
-    source.close()
-    return made
+def translate(translation: Translation, root: Mapping) -> list[Mapping]:
+    """The native documents of one Compose document, without access to files or variables."""
+    return documents_of(*load_project(translation, [(translation.file, root)], None))
 
 
-def _filled_in(translation: Translation, node: Node, path: str) -> Node:
-    """A copy in which `$$` is `$`. Variables of the shell are not known here."""
-    if isinstance(node, MappingNode):
-        items = {key: _filled_in(translation, each, f"{path}.{key}".lstrip(".")) for key, each in node.items.items()}
-        return MappingNode(node.line, node.column, items, node.keys)
-    if isinstance(node, SequenceNode):
-        rows = [_filled_in(translation, each, f"{path}[{number}]") for number, each in enumerate(node.items)]
-        return SequenceNode(node.line, node.column, rows)
-    if "$" not in node.text:
-        return node
-    if found := _VARIABLE.search(node.text):
-        what = f"{found[0].lstrip('$')[:60]!r} is a shell variable"
-        translation.report((node.line, node.column), path, what, _RESOLVE)
-    return Scalar(node.line, node.column, node.kind, node.text.replace("$$", "$"))
+def documents_of(project: Project, tree: Node) -> list[Mapping]:
+    """The native documents of a loaded project. Its builds and uploads are added to `project`."""
+    if not project.is_loaded:  # the rest would give misleading problems
+        return []
+    root = Reader(project.translation, tree, "", fields.PROJECT)
+    root.take("name")
+    project.sections = {key: root.take(key) for key in ("volumes", "configs", "secrets")}
+    defined = root.inner("services")
+    enabled = dict(_enabled(defined, project))
+    used = {"default", *(name for each in enabled.values() for name in _networks(each))}
+    external: dict[str, str] = {}
+    networks = networks_of(Reader(root.translation, root.take("networks"), "networks"), used, external)
+    root.close()
+    services: dict[str, _Service] = {}
+    for name, label in _labels(list(enabled)).items():
+        source, ports = enabled[name], ports_of(enabled[name])
+        workload = document("Workload", label, source.at)
+        attachment = connected(source, workload, networks, ports, external)
+        mounts = {target: replace(mount, owner=name) for target, mount in mounts_of(source).items()}
+        services[name] = _Service(name, label, source, workload, attachment, ports, mounts)
+    if not _relate(project, services, defined):
+        return []
+    for service in services.values():
+        _workload(project, service)
+    hosts = {service.label: service for service in services.values() if not service.attachment.guest_of}
+    for service in services.values():
+        if service.attachment.guest_of:
+            host = hosts[project.workloads[service.name]]
+            sharing.join(project.translation, service.workload, host.workload, service.attachment.at)
+    _order(project, services, hosts)
+    _check_addresses(project, services)
+    isolate(
+        project, [Member(each.name, each.workload, each.attachment, each.ports) for each in hosts.values()], external
+    )
+    made = [each.workload.node for each in hosts.values()] + [_service(project, each) for each in services.values()]
+    return made + [each.node for each in project.documents.values()]
 
 
-def _drop_extensions(source: Reader) -> None:
-    for key in source.names():
-        if key.startswith("x-"):
-            source.passes(key, ANYTHING)
+def _enabled(defined: Reader, project: Project) -> Iterator[tuple[str, Reader]]:
+    """The services of the enabled profiles. The others' mounts still decide which directories hold data."""
+    profiles: set[str] = set()
+    is_empty = bool(defined.names())
+    for name in defined.names():
+        source = defined.inner(name, fields.SERVICE)
+        for mount in mounts_of(Reader(Translation(""), source.node, "")).values():
+            if mount.kind == "bind" and (path := local_path(mount, project)) is not None:
+                project.written |= set() if mount.read_only else {path}
+                project.from_home |= {path} if mount.source.startswith("~") else set()
+        own = set(strings(source, "profiles"))
+        profiles |= own
+        if not _SERVICE_NAME.fullmatch(name):
+            defined.refuse(name, f"{name[:60]!r} is not a service name", "use letters, digits, ., _ and -")
+        elif not own or own & project.profiles or "*" in project.profiles:
+            is_empty = False
+            yield name, source
+    if is_empty and profiles:
+        remedy = f"enable one with --profile: {', '.join(sorted(profiles))[:200]}"
+        project.translation.warn(defined.at, "services", "every service is in a profile that is not enabled", remedy)
 
 
-def _labelled(document: MappingNode, service: str, project: tuple[str, tuple[int, int]]) -> MappingNode:
-    """The same document; its labels tell whose it is."""
-    here = (document.line, document.column)
-    labels = MappingNode(*here)
-    for key, (text, at) in {COMPOSE_PROJECT: project, COMPOSE_SERVICE: (service, here)}.items():
-        if text:
-            labels.items[key], labels.keys[key] = Scalar(*at, "str", text), at
-    target = Writer(here)
-    target.node = document
-    target.put("metadata.labels", labels)
-    return document
+def _networks(source: Reader) -> list[str]:
+    listed = as_mapping(source.node.items.get("networks")) if source.node is not None else None
+    return list(listed.items) if isinstance(listed, Mapping) else []
 
 
-def _workload(source: Reader, name: str, at: tuple[int, int], networks: Networks, ports: Ports) -> MappingNode:
-    """`source` is taken from and left open."""
-    target = Writer(at)
-    target.text("apiVersion", schema.API_VERSION, at)
-    target.text("kind", "Workload", at)
-    target.text("metadata.name", name, at)
+def _labels(names: list[str]) -> dict[str, str]:
+    """Resource names. A service whose name is valid keeps it."""
+    taken = {name for name in names if dns_label(name) == name}
+    labels = {}
+    for name in names:
+        label = dns_label(name)
+        labels[name] = dns_label(name, unique_by=name) if label != name and label in taken else label
+        taken.add(labels[name])
+    return labels
+
+
+def _relate(project: Project, services: dict[str, _Service], defined: Reader) -> bool:
+    """Resolves what services say of each other. Returns whether that was possible."""
+    lenders, before = {}, len(project.translation.problems)
+    containers = {
+        each.source.peek("container_name") or f"{project.name}-{name}-1": name for name, each in services.items()
+    }
+    for service in services.values():
+        for link, at in dependencies(service.source, service.needs):
+            name, _, alias = link.partition(":")
+            if alias and name in services:
+                services[name].aliases[alias] = at
+                if alias in services and alias != name:
+                    what = f"the alias would also hide the service {alias[:60]!r} from all others"
+                    project.translation.report(at, "", what, "choose another alias")
+        lenders[service.name] = sharing.lenders(service.source, service.needs, containers)
+        joined = service.attachment
+        joined.guest_of = sharing.service_named(joined.guest_of, containers, project.translation, joined.at)
+        if joined.guest_of:
+            service.needs[joined.guest_of] = replace(service.needs.get(joined.guest_of, Need(joined.at)), required=True)
+    graph = {name: service.needs for name, service in services.items()}
+    check_needs(project.translation, graph, defined.node.items if defined.node is not None else {})
+    if len(project.translation.problems) > before:
+        return False
+    for name in TopologicalSorter(graph).static_order():
+        service = services[name]
+        project.workloads[name] = project.workloads.get(service.attachment.guest_of, service.label)
+        for lender, read_only, at in lenders[name]:
+            if lender in services:
+                project.translation.count(at, values=len(services[lender].mounts))
+                service.mounts = sharing.borrowed(services[lender].mounts, read_only=read_only) | service.mounts
+    return True
+
+
+def _workload(project: Project, service: _Service) -> None:
+    source, target, at = service.source, service.workload, service.source.at
     container = Writer(at)
-    container.text("name", "main", at)
-    container.move(source, "image", workingDir="working_dir")
-    container.move(source, "init")
-    _command(source, container)
-    _environment(source, container)
-    _check(source.inner("healthcheck"), container)
-    mounted(source, target, container)
-    _rights(source, target)
-    connected(source, target, networks, ports)
-    _restart(source, target)
-    policies = {"always": "Always", "missing": "IfNotPresent", "if_not_present": "IfNotPresent", "never": "Never"}
-    if (policy := source.peek("pull_policy")) in policies:
-        container.text("imagePullPolicy", policies[policy], source.place("pull_policy"))
-        source.take("pull_policy")
-    target.put("spec.termination.gracePeriod", source.take("stop_grace_period"), source.place("stop_grace_period"))
-    notes = MappingNode(*source.place("labels"))
-    for key, text, place in _pairs(source, "labels"):
-        notes.items[key], notes.keys[key] = Scalar(*place, "str", text), place
-    target.put("metadata.annotations", notes if notes.items else None)
-    deployed(source, target, container)
-    target.list("spec.containers", [container.node], at)
-    source.passes("stop_signal", "SIGTERM")
-    _drop_extensions(source)
-    source.hints(_HINTS)
+    container.text("name", dns_label(f"with-{service.label}") if service.attachment.guest_of else "main", at)
+    built(source, service.name, container, project)
+    program(source, target, container, project)
+    privileges(source, target, container)
+    deploy = source.inner("deploy")
+    if deploy.peek("endpoint_mode") == "dnsrr":
+        service.is_headless = bool(deploy.word("endpoint_mode")) and not service.ports.published
+    labels = from_files(source, "label_file", project)
+    for reader, key in ((deploy, "labels"), (source, "labels"), (source, "annotations")):
+        labels |= {name: (value or "", place) for name, value, place in pairs(reader, key)}
+    _label(project, service, target)
+    annotate(target, labels)
+    if project.name and not project.is_named:
+        set_entry(target, "metadata.annotations", COMPOSE_UNNAMED, "true", at)
+    deployed(source, target, container, deploy)
+    _names(service)
+    resolver(source, target, service.attachment)
+    mounted(source, target, container, project, service.mounts.values())
+    granted(Mounter(source, target, container), project)
+    init_containers(source, target, container)
+    append(target, "spec.containers", container.node, at)
+    source.close()
+
+
+def _names(service: _Service) -> None:
+    """In Docker a container's own names give its own address, to which programs can bind."""
+    source = service.source
+    own = {service.name: source.at, **strings(source, "container_name"), **service.attachment.aliases}
+    own = {name: at for name, at in own.items() if name and (name != service.name or _DNS_NAME.fullmatch(name))}
+    if own and written(service.workload, "spec.securityContext.hostNetwork") is None:
+        row = {"ip": "self", "hostnames": [native(name, at) for name, at in own.items()]}
+        append(service.workload, "spec.hostAliases", row, source.at)
+    if _DNS_NAME.fullmatch(hostname := source.peek("hostname")) and hostname != "localhost":
+        own.setdefault(hostname, source.place("hostname"))
+    service.aliases = own | service.aliases
+
+
+def _label(project: Project, service: _Service, target: Writer) -> None:
+    project.label(target, service.source.at)
+    set_entry(target, "metadata.labels", COMPOSE_SERVICE, label_value(service.name), service.source.at)
+
+
+def _service(project: Project, service: _Service) -> Mapping:
+    at = service.source.at
+    target = Writer(at)
+    (target.node,) = service_of(service.source, service.label, service.ports, at, project.workloads[service.name])
+    _label(project, service, target)
+    aliases = {name.lower(): place for name, place in service.aliases.items() if name.lower() != service.label}
+    put(target, "spec.aliases", [native(name, place) for name, place in aliases.items()], at)
+    if service.is_headless:
+        target.switch("spec.allPorts", on=False, at=at)
+        target.switch("spec.headless", on=True, at=at)
     return target.node
 
 
-def _command(source: Reader, container: Writer) -> None:
-    """What is empty takes the image's own away, which only another command line can do here."""
-    at = {key: source.place(key) for key in ("entrypoint", "command")}
-    entrypoint, command = (_words(source, key) for key in at)
-    if entrypoint == []:
-        if not command:
-            what = "it clears the image's entrypoint, and there is no command to run"
-            source.refuse("entrypoint", what, "set a command, or leave it out")
-        container.list("command", command or [], at["command"])
+def _order(project: Project, services: dict[str, _Service], hosts: dict[str, _Service]) -> None:
+    """Writes `dependsOn`. The containers of one replica start together."""
+    graph: dict[str, dict[str, Need]] = {name: {} for name in hosts}
+    for service in sorted(services.values(), key=lambda each: bool(each.attachment.guest_of)):
+        own = project.workloads[service.name]
+        for name, need in service.needs.items():
+            other = project.workloads[name]
+            if word(written(hosts[other].workload, "spec") or hosts[other].workload.node, "replicas") == "0":
+                continue  # nothing would ever start
+            is_joined = service.attachment.guest_of or services[name].attachment.guest_of
+            project.translation.count(need.at, values=len(graph) if is_joined else 0)
+            if is_joined and cycle_in({**graph, own: {**graph[own], other: need}}):
+                if other != own or need.condition != "Started":
+                    what = "ignored: services that share a network start together, as one replica"
+                    project.translation.warn(need.at, "", what)
+                continue
+            both = (graph[own].get(other, need), need)
+            graph[own][other] = max(both, key=lambda each: _STRICTNESS.index(each.condition))
+    for name, needs in graph.items():
+        for other, need in needs.items():
+            row = {"workload": other, "condition": need.condition, "optional": not need.required or None}
+            append(hosts[name].workload, "spec.dependsOn", row, need.at)
+
+
+def _check_addresses(project: Project, services: dict[str, _Service]) -> None:
+    """A static address is harmless to ignore, unless the project relies on it."""
+    stated = {address: at for each in services.values() for address, at in each.attachment.addresses.items() if address}
+    if not stated:
         return
-    if command == [] and entrypoint is None:
-        what = "the image's command cannot be cleared without setting an entrypoint"
-        source.refuse("command", what, "set the entrypoint as well, or leave it out")
-    container.list("command", entrypoint or [], at["entrypoint"])
-    container.list("args", command or [], at["command"])
-
-
-def _words(source: Reader, key: str) -> list[Node] | None:
-    """A command line: a list, or one text that is split as a shell does it; None where there is none."""
-    at, node = source.place(key), source.take(key)
-    if node is None:
-        return None
-    if isinstance(node, SequenceNode):
-        return node.items
-    text = source.text_of(node, key)
-    try:
-        words = shlex.split(text)
-    except ValueError as error:
-        source.refuse(key, f"this cannot be split into words: {error}", "write a list")
-        return None
-    source.translation.count(at, values=len(words))
-    return texts(words, at)
-
-
-def _pairs(source: Reader, key: str) -> Iterator[tuple[str, str, tuple[int, int]]]:
-    """A mapping, or a list of NAME=VALUE."""
-    node = source.take(key)
-    if isinstance(node, SequenceNode):
-        for item in node.items:
-            name, separator, value = source.text_of(item, key).partition("=")
-            if not separator:
-                source.refuse(key, f"{name[:60]!r} is a shell variable", _RESOLVE)
-            yield name, value, (item.line, item.column)
-        return
-    inner = Reader(source.translation, node, source.below(key))
-    for name in inner.names():
-        if inner.is_null(name) and key == "environment":
-            inner.refuse(name, "this is a shell variable", _RESOLVE)
+    used = {
+        address
+        for target in (*(each.workload for each in services.values()), *project.documents.values())
+        for text in _texts(written(target, "spec"))
+        for address in (*re.findall(r"[0-9.]{7,}", text), *re.findall(r"[0-9a-fA-F:]{3,}", text))
+    }
+    for address, at in stated.items():
+        if address in used:
+            what = "the fabric assigns the addresses, and other settings of the project rely on this one"
+            project.translation.report(at, "", what, "use the service's name in them, and remove the address")
         else:
-            yield name, inner.word(name), inner.place(name)
+            project.translation.warn(at, "", "ignored: the fabric assigns the address", "use the service's name")
 
 
-def _environment(source: Reader, container: Writer) -> None:
-    rows = []
-    for name, value, at in _pairs(source, "environment"):
-        row = Writer(at)
-        row.text("name", name, at)
-        row.put("value", Scalar(*at, "str", value))
-        rows.append(row.node)
-    container.list("env", rows, source.place("environment"))
-
-
-def _check(source: Reader, container: Writer) -> None:
-    """Docker asks one question for both: is it alive, and may it be used."""
-    test = source.take("test")
-    words = [node.text for node in test.items if isinstance(node, Scalar)] if isinstance(test, SequenceNode) else []
-    if isinstance(test, Scalar):
-        words = ["CMD-SHELL", test.text]
-    off = source.word("disable") == "true" or words[:1] == ["NONE"]
-    if words and not off:
-        command = ["/bin/sh", "-c", *words[1:]] if words[0] == "CMD-SHELL" else words[1:]
-        probe = Writer(source.at)
-        probe.list("exec.command", texts(command, source.at), source.at)
-        for new, old in {"initialDelay": "start_period", "period": "interval", "timeout": "timeout"}.items():
-            place, node = source.place(old), source.take(old)
-            if node is None and old != "start_period":
-                node = Scalar(*place, "str", _CHECKED_EVERY)
-            probe.put(new, node, place)
-        probe.put("failureThreshold", source.take("retries"), source.place("retries"))
-        container.put("livenessProbe", probe.node)
-        container.put("readinessProbe", probe.node)
-    source.hints({"start_interval": "leave it out: `interval` applies from the start"})
-    source.close()
-
-
-def _rights(source: Reader, target: Writer) -> None:
-    at, (user, _, group) = source.place("user"), source.word("user").partition(":")
-    for key, text in (("runAsUser", user), ("runAsGroup", group)):
-        if text.isdecimal():
-            target.put(f"spec.securityContext.{key}", plain(text, at))
-        elif text:
-            source.refuse("user", f"{text[:60]!r} is a name that only the image can resolve", "use the numeric id")
-    moved = {"readOnlyRootFilesystem": "read_only", "privileged": "privileged"}
-    moved |= {"capabilities.add": "cap_add", "capabilities.drop": "cap_drop", "runtimeClassName": "runtime"}
-    for new, old in moved.items():
-        target.put(f"spec.securityContext.{new}", source.take(old), source.place(old))
-    settings = []
-    for name, value, place in _pairs(source, "sysctls"):
-        row = Writer(place)
-        row.text("name", name, place)
-        row.text("value", value, place)
-        settings.append(row.node)
-    target.list("spec.securityContext.sysctls", settings, source.place("sysctls"))
-    for index, node in enumerate(source.nodes("security_opt")):
-        if source.text_of(node, "security_opt") not in ("no-new-privileges:true", "no-new-privileges"):
-            path = f"{source.below('security_opt')}[{index}]"
-            remedy = "use the securityContext profiles of a cloudless.dev/v1 manifest"
-            source.translation.report((node.line, node.column), path, "this is not supported", remedy)
-
-
-def _restart(source: Reader, target: Writer) -> None:
-    at, (condition, _, attempts) = source.place("restart"), source.word("restart").partition(":")
-    words = {"always": "Always", "unless-stopped": "Always", "on-failure": "OnFailure", "no": "Never", "": ""}
-    if condition not in words:
-        source.refuse("restart", f"{condition[:60]!r} is not one of {', '.join(words)[:-2]}", "use always")
-    target.text("spec.restartPolicy.policy", words.get(condition, ""), at)
-    if attempts:
-        target.put("spec.restartPolicy.maxRetries", plain(attempts, at))
+def _texts(node: Node | None) -> Iterator[str]:
+    if isinstance(node, Scalar):
+        yield node.text
+        return
+    for each in node.items.values() if isinstance(node, Mapping) else as_list(node):
+        yield from _texts(each)

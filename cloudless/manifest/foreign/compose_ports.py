@@ -1,116 +1,128 @@
-"""Converts the ports of Compose services and the dependencies between them."""
+"""Converts the ports of a Compose service, and gives it a Service under its names."""
 
 from __future__ import annotations
 
 import re
 from dataclasses import dataclass, field
+from ipaddress import ip_address
 from typing import Final
 
-from cloudless.manifest import schema
-from cloudless.manifest.foreign.reading import ANYTHING, Reader, Writer, plain
+from cloudless.core.service_rules import PORTS_MAX
+from cloudless.manifest.foreign import compose_fields as fields
+from cloudless.manifest.foreign.compose_dependencies import dependencies as dependencies
+from cloudless.manifest.foreign.compose_origins import At
+from cloudless.manifest.foreign.compose_values import append, at_of, document, put, strings
+from cloudless.manifest.foreign.reading import Reader
 from cloudless.manifest.loader import Mapping as MappingNode
-from cloudless.manifest.loader import Sequence as SequenceNode
 
-_PORT: Final = re.compile(
-    r"(?:(?P<ip>[0-9]+(?:\.[0-9]+){3}|\[[0-9a-f:]+\]):)?(?:(?P<published>\d+):)?(?P<target>\d+)(?:/(?P<kind>tcp|udp))?"
-)
+_RANGE: Final = re.compile(r"([0-9]{1,5})(?:-([0-9]{1,5}))?")
+_EVERY_ADDRESS: Final = ("", "0.0.0.0", "::")  # noqa: S104 (as the file asks)
+
+
+@dataclass(frozen=True, slots=True)
+class Published:
+    """`node_port` is 0 for any. With `automatic`, another is taken if it is not free."""
+
+    target: int
+    protocol: str
+    node_port: int
+    automatic: bool
+    address: str
 
 
 @dataclass(slots=True)
 class Ports:
-    """A service's own, by number and protocol; `opened`: which ports of the nodes lead to each."""
+    """`places` has a service's listed ports by number and protocol, and `opened` the fixed node ports of each."""
 
-    places: dict[tuple[str, str], tuple[int, int]] = field(default_factory=dict)
+    places: dict[tuple[str, str], At] = field(default_factory=dict)
     opened: dict[tuple[str, str], list[str]] = field(default_factory=dict)
+    published: dict[Published, At] = field(default_factory=dict)
 
 
 def ports_of(source: Reader) -> Ports:
+    """Takes `ports` and `expose` from a service."""
     found = Ports()
-    for node in source.nodes("expose"):
-        number, _, kind = source.text_of(node, "expose").partition("/")
-        found.places.setdefault((number, kind.upper() or "TCP"), (node.line, node.column))
+    for text, at in strings(source, "expose").items():
+        number, _, protocol = text.partition("/")
+        if len(_numbers(number)) == 1 and protocol.upper() in ("", "TCP", "UDP"):  # the rest is open anyway
+            found.places.setdefault((str(_numbers(number)[0]), protocol.upper() or "TCP"), at)
     for index, node in enumerate(source.nodes("ports")):
-        at = (node.line, node.column)
         if isinstance(node, MappingNode):
-            port = Reader(source.translation, node, f"{source.below('ports')}[{index}]")
-            target, published, kind = port.word("target"), port.word("published"), port.word("protocol")
-            port.passes("mode", "ingress")
-            port.passes("name", ANYTHING)
-            port.passes("app_protocol", ANYTHING)
-            port.passes("host_ip", "0.0.0.0", "::")  # noqa: S104 (where it is reached anyway)
-            port.hints(
-                {
-                    "mode": "leave it out: every node routes to the service",
-                    "host_ip": ("a published port listens on all addresses"),
-                }
-            )
+            port = Reader(source.translation, node, f"{source.below('ports')}[{index}]", fields.PORT)
+            address, published, target, protocol = map(port.word, ("host_ip", "published", "target", "protocol"))
             port.close()
         else:
-            match = _PORT.fullmatch(source.text_of(node, "ports"))
-            if match is None or match["ip"] not in (None, "0.0.0.0", "[::]"):  # noqa: S104
-                what = "a published port listens on all addresses" if match else "this is not PORT or PUBLISHED:PORT"
-                source.translation.report(at, f"{source.below('ports')}[{index}]", what, 'write "8080:80"')
-                continue
-            target, published, kind = match["target"], match["published"] or "", match["kind"] or ""
-        key = (target, kind.upper() or "TCP")
-        found.places.setdefault(key, at)
-        if published and published not in found.opened.setdefault(key, []):
-            found.opened[key].append(published)
+            text, _, protocol = source.text_of(node, "ports").partition("/")
+            address, published, target = ["", "", *text.rsplit(":", 2)][-3:]
+        at, path = at_of(node), f"{source.below('ports')}[{index}]"
+        try:
+            entries = _published(address.strip("[]"), published, target, protocol.upper() or "TCP")
+        except ValueError as error:
+            source.translation.report(at, path, *error.args)
+            continue
+        if entries[0].address == "::1":
+            source.translation.warn(at, path, "ignored: ports cannot be published on ::1", "publish it on 127.0.0.1")
+            continue
+        if len(found.published) + len(entries) > PORTS_MAX:
+            remedy = "publish fewer, or use network_mode: host"
+            source.translation.report(at, path, f"the service publishes more than {PORTS_MAX} ports", remedy)
+            break
+        source.translation.count(at, values=5 * len(entries))
+        for entry in entries:
+            key = (str(entry.target), entry.protocol)
+            found.places.setdefault(key, at)
+            if entry not in found.published and entry.node_port:
+                found.opened.setdefault(key, []).append(str(entry.node_port))
+            found.published.setdefault(entry, at)
     return found
 
 
-def service_of(source: Reader, name: str, ports: Ports, at: tuple[int, int]) -> list[MappingNode]:
-    """A port of the nodes leads to one of the service: where there are several, each gets one of its own number."""
-    if not ports.places:
-        return []
-    target = Writer(at)
-    target.text("apiVersion", schema.API_VERSION, at)
-    target.text("kind", "Service", at)
-    target.text("metadata.name", name, at)
-    target.text("spec.workload", name, at)
-    rows = []
-    for (number, kind), place in ports.places.items():
-        opened = ports.opened.get((number, kind), [""])
-        first, *others = sorted(opened, key=lambda published: published != number)  # its own number is taken already
-        rows.append(_port(number, "", kind, first, place))
-        for published in others:
-            if (published, kind) in ports.places:
-                what = f"{published} is already a port of the service and cannot also forward to {number}"
-                source.refuse("ports", what, "publish another port")
-                continue
-            rows.append(_port(published, number, kind, published, place))
-    target.list("spec.ports", rows, at)
+def _numbers(text: str) -> range:
+    match = _RANGE.fullmatch(text)
+    numbers = range(int(match[1]), int(match[2] or match[1]) + 1) if match else range(0)
+    return numbers if numbers and numbers[0] > 0 and numbers[-1] < 2**16 else range(0)
+
+
+def _published(address: str, published: str, target: str, protocol: str) -> list[Published]:
+    """Raises ValueError with a message and a remedy."""
+    is_any = published in ("", "0")
+    inside, outside = _numbers(target), _numbers(published)
+    if not inside or not (outside or is_any):
+        raise ValueError("this is not [ADDRESS:][PUBLISHED:]PORT with ports from 1 to 65535", 'write it like "8080:80"')
+    if protocol not in ("TCP", "UDP"):
+        raise ValueError(f"the protocol {protocol[:20].lower()!r} is not supported", "use tcp or udp")
+    if outside and len(inside) not in (1, len(outside)):
+        raise ValueError("the two ranges differ in length", "give each published port one target")
+    try:
+        address = "" if address in _EVERY_ADDRESS else str(ip_address(address))
+    except ValueError:
+        raise ValueError(f"{address[:60]!r} is not an IP address", "write one such as 127.0.0.1") from None
+    automatic = len(outside) != len(inside)
+    return [
+        Published(port, protocol, outside[n] if outside else 0, automatic, address) for n, port in enumerate(inside)
+    ]
+
+
+def service_of(source: Reader, name: str, ports: Ports, at: At, workload: str = "") -> list[MappingNode]:
+    """A Service as Docker's network has it: every port answers, whether or not the container is healthy."""
+    target = document("Service", name, at)
+    target.text("spec.workload", workload or name, at)
+    put(target, "spec.allPorts", True, at)
+    put(target, "spec.publishNotReady", True, at)
+    first: dict[tuple[str, str], Published] = {}
+    for entry in ports.published:
+        first.setdefault((str(entry.target), entry.protocol), entry)
+    for key, place in ports.places.items():
+        row = {"name": f"{key[1].lower()}-{key[0]}", "port": int(key[0]), "protocol": key[1]}
+        append(target, "spec.ports", row | (_node_port(first[key]) if key in first else {}), place)
+    for entry, place in ports.published.items():
+        if entry is not first[str(entry.target), entry.protocol]:
+            row = {"port": entry.target, "protocol": entry.protocol, "nodeOnly": True}
+            append(target, "spec.ports", row | _node_port(entry), place)
+    source.translation.count(at, values=len(ports.places))
     return [target.node]
 
 
-def _port(number: str, target: str, kind: str, published: str, at: tuple[int, int]) -> MappingNode:
-    row = Writer(at)
-    row.text("name", f"{kind.lower()}-{number}", at)
-    row.put("port", plain(number, at))
-    row.text("protocol", kind, at)
-    for key, text in (("targetPort", target), ("nodePort", published)):
-        if text:
-            row.put(key, plain(text, at))
-    return row.node
-
-
-def dependencies(source: Reader) -> list[tuple[str, tuple[int, int]]]:
-    """The others that it connects to. In which order they start does not matter: who finds nobody is started again."""
-    found = []
-    for key in ("depends_on", "links"):
-        node = source.take(key)
-        if isinstance(node, SequenceNode):
-            found += [(source.text_of(item, key), (item.line, item.column)) for item in node.items]
-            continue
-        inner = Reader(source.translation, node, source.below(key))
-        for name in inner.names():
-            terms = inner.inner(name)
-            terms.passes("condition", "service_started")
-            terms.passes("required", ANYTHING)
-            terms.passes("restart", "false")
-            terms.hints(
-                {"condition": ("leave it out: a program that exits because a dependency is not ready is restarted")}
-            )
-            terms.close()
-            found.append((name, inner.place(name)))
-    return found
+def _node_port(entry: Published) -> dict[str, object]:
+    stated = {"nodePort": entry.node_port, "autoNodePort": entry.automatic, "nodeAddress": entry.address}
+    return {key: value for key, value in stated.items() if value}

@@ -1,6 +1,9 @@
-"""Compose files at the fabric: projects do not replace or delete each other's, and no port stays open unsaid."""
+"""Compose files at the fabric: which files make a project, and that projects do not replace each other's."""
 
 from __future__ import annotations
+
+import json
+from pathlib import Path
 
 import pytest
 
@@ -36,24 +39,73 @@ def test_the_workload_of_another_project_is_left_alone(control: FakeControl, ctl
 
 def test_a_project_is_updated_and_has_room_elsewhere(control: FakeControl, ctl: Ctl) -> None:
     assert ctl("apply", "-f", "-", stdin=SHOP).code == 0
-    assert ctl("apply", "-f", "-", stdin=SHOP.replace(b":16", b":17")).out == "workload/db configured\n"
+    assert ctl("apply", "-f", "-", stdin=SHOP.replace(b":16", b":17")).out.endswith("workload/db configured\n")
     assert ctl("-n", "wiki", "apply", "-f", "-", stdin=WIKI).code == 0
     assert images(control) == {"default/db": "postgres:17", "wiki/db": "mariadb:11"}
     assert ctl("delete", "-f", "-", stdin=SHOP).code == 0
     assert images(control) == {"wiki/db": "mariadb:11"}
 
 
-def test_a_service_that_has_lost_its_ports_is_named(control: FakeControl, ctl: Ctl) -> None:
-    web = b"services:\n  web: {image: 'web:1', ports: ['8080:80']}\n  api: {image: 'api:1', expose: [80]}\n"
-    outcome = ctl("apply", "-f", "-", stdin=web)
-    assert (outcome.code, outcome.err) == (0, "")
-    without = web.replace(b", ports: ['8080:80']", b"")
-    outcome = ctl("apply", "-f", "-", stdin=without)
+@pytest.fixture
+def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    files = {
+        "compose.yaml": "services: {web: {image: 'web:${TAG:-1}'}, tool: {image: t, profiles: [tools]}}",
+        "compose.override.yaml": "services: {web: {image: 'web:dev'}}",
+        "compose.prod.yaml": "services: {web: {image: 'web:prod'}}",
+        "prometheus.yml": "scrape_configs: []",
+        "extra.yaml": "{apiVersion: cloudless.dev/v1, kind: Secret, metadata: {name: s}, stringData: {a: b}}",
+        "other.env": "TAG=2",
+    }
+    (tmp_path / "shop").mkdir()
+    for name, text in files.items():
+        (tmp_path / "shop" / name).write_text(text)
+    monkeypatch.chdir(tmp_path / "shop")
+    return tmp_path / "shop"
+
+
+@pytest.mark.parametrize(
+    ("words", "variables", "wanted", "note"),
+    [
+        (["-f", "."], {}, ["Secret", "web:dev"], "-f names them: compose.prod.yaml"),
+        (["-f", "compose.yaml"], {"TAG": "3"}, ["web:3"], "does not read compose.override.yaml; to merge it, use -f ."),
+        (["-f", "compose.yaml", "-f", "compose.prod.yaml"], {}, ["web:prod"], ""),
+        ([], {"COMPOSE_FILE": "compose.yaml:compose.prod.yaml"}, ["web:prod"], ""),
+        (["-f", "compose.yaml", "--profile", "tools", "--env-file", "other.env"], {}, ["web:2", "t"], ""),
+    ],
+)
+@pytest.mark.usefixtures("project")
+def test_which_files_are_read(
+    ctl: Ctl, words: list[str], variables: dict[str, str], wanted: list[str], note: str
+) -> None:
+    ctl.environment |= variables
+    outcome = ctl("apply", "--dry-run=client", "-o", "json", *words)
+    items = [each for each in json.loads(outcome.out)["items"] if each["kind"] != "Service"]
+    assert [each["spec"]["containers"][0]["image"] if "spec" in each else each["kind"] for each in items] == wanted
+    assert note in outcome.err
+
+
+def test_a_project_without_a_name_or_data_may_be_applied_from_another_directory(ctl: Ctl, project: Path) -> None:
+    assert ctl("apply", "-f", "compose.yaml").code == 0
+    outcome = ctl("apply", "-f", "compose.yaml", "--project-directory", str(project.parent))
     assert outcome.code == 0
-    assert outcome.err == (
-        "warning: service/web stays, although its Compose file gives it no ports any more, and every node still "
-        "listens on 8080\nhint: cloudlessctl -n default delete service web\n"
-    )
-    assert ctl("delete", "-f", "-", stdin=without).err == outcome.err, "else nobody would know of it any more"
-    assert ctl("delete", "service", "web").code == 0
-    assert ctl("apply", "-f", "-", stdin=without).err == ""
+    assert "belongs to the Compose project 'shop'" in outcome.err
+
+
+def test_a_project_with_data_keeps_its_name(ctl: Ctl, project: Path) -> None:
+    text = b"services: {db: {image: 'db:1', volumes: [/data]}}"
+    assert ctl("apply", "-f", "-", stdin=text).code == 0
+    elsewhere = ("apply", "-f", "-", "--project-directory", str(project.parent))
+    assert "if it is the same project, add --project-name shop" in ctl(*elsewhere, stdin=text).err
+    assert ctl(*elsewhere, stdin=text).code == 1
+    assert ctl(*elsewhere, "--project-name", "shop", stdin=text).code == 0
+
+
+def test_the_user_is_told_that_an_earlier_releases_anonymous_volume_is_not_kept(ctl: Ctl) -> None:
+    released = b"""{apiVersion: cloudless.dev/v1, kind: Workload,
+      metadata: {name: db, labels: {com.docker.compose.service: db}},
+      spec: {volumes: [{name: volume-0, ephemeral: {fromImage: true}}],
+             containers: [{name: main, image: 'db:1', volumeMounts: [{name: volume-0, mountPath: /data}]}]}}"""
+    text = b"services: {db: {image: 'db:1', volumes: [/data]}}"
+    assert ctl("apply", "-f", "-", stdin=released).code == 0
+    assert "its next change erases /data once" in ctl("apply", "-f", "-", "--dry-run=server", stdin=text).err
+    assert "this update erases /data" in ctl("apply", "-f", "-", stdin=text.replace(b":1", b":2")).err

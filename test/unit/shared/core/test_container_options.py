@@ -31,7 +31,8 @@ def test_an_anonymous_volume_is_filled_from_the_image_and_a_tmpfs_is_not():
         {"type": "tmpfs", "target": "/memory"},
     ]
     spec = compose(volumes=volumes, tmpfs="/run").manifests[0].spec
-    assert [volume.ephemeral.from_image for volume in spec.volumes] == [True, True, False, False, False]
+    assert [volume.persistent.start_empty for volume in spec.volumes[:3]] == [False, False, True]
+    assert [volume.ephemeral.from_image for volume in spec.volumes[3:]] == [False, False]
 
 
 @pytest.mark.parametrize(

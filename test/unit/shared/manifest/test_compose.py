@@ -1,293 +1,354 @@
-"""Compose files mean the same here, and what cannot be meant is named."""
+"""Compose services mean the same here, and what cannot be honoured is named."""
 
 from __future__ import annotations
+
+import json
 
 import pytest
 import yaml
 
-from cloudless.core import defaults
+from cloudless.core.label_matching import selects
 from cloudless.core.service import ServicePort, ServiceSpec
 from cloudless.core.spec import (
     AntiAffinity,
+    Dependency,
+    DependencyCondition,
+    Device,
     Egress,
     EnvVar,
-    ExecProbe,
+    HealthCheck,
+    HostAlias,
     Protocol,
+    ResourceAmounts,
+    Resources,
     RestartPolicyKind,
     RolloutStrategy,
+    Substitution,
+    Ulimit,
     WorkloadType,
 )
 from cloudless.manifest import Source, parse
+from cloudless.manifest.foreign import compose, compose_networks, compose_ports, compose_volumes, deploying
+from cloudless.manifest.foreign.reading import Reader, Translation, Writer
+from cloudless.manifest.loader import load
 
 
 def read(document):
     return parse([Source("compose.yaml", yaml.safe_dump(document, sort_keys=False))])
 
 
+def accepted(document):
+    parsed = read(document)
+    assert [str(problem) for problem in parsed.problems] == []
+    return parsed
+
+
 def service(**fields):
     return {"services": {"web": {"image": "web:1", **fields}}}
 
 
+def several(top=None, **services):
+    return {"services": {name: {"image": "web:1", **fields} for name, fields in services.items()}, **(top or {})}
+
+
 def spec_of(**fields):
-    parsed = read(service(**fields))
-    assert [str(problem) for problem in parsed.problems] == []
-    return parsed.manifests[0].spec
+    return accepted(service(**fields)).manifests[0].spec
 
 
-def test_each_service_is_a_workload_that_others_find_by_its_name():
-    document = {
-        "version": "3.8",
-        "name": "shop",
-        "x-common": {"a": 1},
-        "services": {
-            "web": {
-                "image": "web:1",
-                "command": 'serve --title "a b"',
-                "entrypoint": ["/entry"],
-                "environment": ["DB=db", "PRICE=$$5"],
-                "ports": ["8080:80", {"target": 53, "published": "5353", "protocol": "udp", "mode": "ingress"}],
-                "depends_on": ["db"],
-                "labels": {"traefik.enable": "true"},
-            },
-            "db": {"image": "db:1", "expose": [5432], "volumes": ["/data"], "restart": "unless-stopped"},
-            "worker": {"image": "web:1", "depends_on": {"db": {"condition": "service_started"}}},
-        },
-        "volumes": {"unused": None},
+def named(documents):
+    return {each.metadata.name: each.spec for each in documents}
+
+
+def texts(problems):
+    return "\n".join(f"{each.path}: {each.message}; {each.remedy}" for each in problems)
+
+
+def test_each_service_is_a_workload_that_others_find_by_all_its_names():
+    parsed = accepted(
+        several(
+            web={"links": ["Shop_DB:store"], "ports": ["8080:80"], "environment": ["PRICE=$$5 $(date)"]},
+            Shop_DB={"container_name": "pg", "hostname": "db.shop", "networks": {"default": {"aliases": ["sql"]}}},
+        )
+    )
+    open_to_all = {"all_ports": True, "publish_not_ready": True}
+    assert named(parsed.services) == {
+        "web": ServiceSpec(workload="web", ports=(ServicePort("tcp-80", 80, "", Protocol.TCP, 8080),), **open_to_all),
+        "shop-db": ServiceSpec(workload="shop-db", aliases=("shop_db", "pg", "sql", "db.shop", "store"), **open_to_all),
     }
-    parsed = read(document)
-    assert [str(problem) for problem in parsed.problems] == []
-    assert [each.metadata.name for each in parsed.manifests] == ["web", "db", "worker"]
-    web, db = parsed.manifests[0], parsed.manifests[1]
-    (main,) = web.spec.containers
-    assert (main.command, main.args) == (("/entry",), ("serve", "--title", "a b"))
-    assert main.env == (EnvVar("DB", "db"), EnvVar("PRICE", "$5"))
-    assert web.metadata.annotations == {"traefik.enable": "true"}
-    assert db.spec.restart_policy.policy is RestartPolicyKind.ALWAYS
-    assert [mount.mount_path for mount in db.spec.containers[0].volume_mounts] == ["/data"]
-    assert {each.metadata.name: each.spec for each in parsed.services} == {
-        "web": ServiceSpec(
-            workload="web",
-            ports=(
-                ServicePort("tcp-80", 80, "", Protocol.TCP, 8080),
-                ServicePort("udp-53", 53, "", Protocol.UDP, 5353),
-            ),
-        ),
-        "db": ServiceSpec(workload="db", ports=(ServicePort("tcp-5432", 5432, "", Protocol.TCP),)),
-    }
+    web, db = (each.spec for each in parsed.manifests)
+    assert (db.hostname, db.host_aliases) == ("db.shop", (HostAlias("self", ("Shop_DB", "pg", "sql")),))
+    assert web.depends_on == (Dependency("shop-db", DependencyCondition.STARTED),)
+    assert (web.containers[0].env, web.containers[0].substitution) == (
+        (EnvVar("PRICE", "$5 $(date)"),),
+        Substitution.NONE,
+    )
 
 
-def test_what_is_said_under_deploy():
+def test_names_that_differ_only_in_punctuation_stay_apart():
+    names = [each.metadata.name for each in accepted(several(a_b={}, **{"a-b": {}, "_": {}, "x" * 70: {}})).manifests]
+    assert names[1] == "a-b"
+    assert len(set(names)) == 4
+
+
+def test_what_is_left_out_means_what_it_means_in_docker():
+    spec = spec_of()
+    (main,) = spec.containers
+    assert (spec.restart_policy.policy, spec.restart_policy.keep_finished) == (RestartPolicyKind.NEVER, True)
+    assert main.resources == Resources(ResourceAmounts(10, 32 * 2**20), unlimited=True)
+    assert (main.health_check, main.liveness_probe, main.readiness_probe) == (HealthCheck(), None, None)
+    assert spec.rollout.strategy is RolloutStrategy.RECREATE
+    assert spec.dns.nameservers == ("127.0.0.11",)
+    assert spec_of(scale=3).rollout.max_unavailable == 1
+
+
+def test_a_limit_reserves_nothing():
+    resources = spec_of(cpus=2, mem_limit="1.5gb", pids_limit=-1).containers[0].resources
+    assert resources == Resources(ResourceAmounts(10, 32 * 2**20), ResourceAmounts(2000, 3 * 2**29), unlimited=True)
+    assert spec_of(mem_limit="8m").containers[0].resources.requests.memory_bytes == 8 * 2**20
+    assert spec_of(cpu_quota=25_000, cpu_period=50_000).containers[0].resources.limits.cpu_millis == 500
+
+
+def test_deploy():
     deploy = {
-        "replicas": 4,
-        "resources": {"limits": {"cpus": "0.5", "memory": "64M", "pids": 50}, "reservations": {"memory": "32mb"}},
+        "replicas": "4",
+        "resources": {"limits": {"cpus": "0.5", "memory": "64M", "pids": 50}, "reservations": {"memory": "48mb"}},
         "placement": {
-            "constraints": ["node.labels.disk == ssd", "node.platform.arch==aarch64"],
+            "constraints": ["node.labels.disk == ssd", "node.platform.arch==aarch64", "node.hostname != pi"],
+            "preferences": [{"spread": "node.labels.rack"}],
             "max_replicas_per_node": 1,
         },
         "update_config": {"parallelism": 2, "order": "start-first", "failure_action": "rollback", "monitor": "5s"},
         "restart_policy": {"condition": "on-failure", "max_attempts": 3, "delay": "2s"},
     }
-    spec = spec_of(deploy=deploy)
-    amounts = spec.containers[0].resources
+    spec = spec_of(deploy=deploy, restart="always")
+    amounts, placement = spec.containers[0].resources, spec.placement
     assert (amounts.limits.cpu_millis, amounts.limits.memory_bytes, amounts.limits.pids) == (500, 64 * 2**20, 50)
-    assert amounts.requests.memory_bytes == 32 * 2**20
-    assert (spec.replicas, spec.placement.node_selector) == (4, {"disk": "ssd", "arch": "arm64"})
-    assert spec.placement.anti_affinity == (AntiAffinity("web", required=True),)
-    assert (spec.rollout.max_surge, spec.rollout.max_unavailable, spec.rollout.auto_rollback) == (2, 0, True)
+    assert amounts.requests.memory_bytes == 48 * 2**20
+    assert (spec.replicas, placement.node_selector) == (4, {"disk": "ssd", "arch": "arm64"})
+    assert (placement.anti_affinity, placement.spread[0].topology_key) == (
+        (AntiAffinity("web", required=True),),
+        "rack",
+    )
+    (excluded,) = placement.node_affinity[0].match_expressions
+    assert (excluded.key, excluded.operator, excluded.values) == ("node", "NotIn", ("pi",))
+    assert (spec.rollout.max_surge, spec.rollout.min_ready_ms, spec.rollout.auto_rollback) == (2, 5000, True)
     assert (spec.restart_policy.policy, spec.restart_policy.max_retries) == (RestartPolicyKind.ON_FAILURE, 3)
     assert spec_of(deploy={"mode": "global"}).type is WorkloadType.SYSTEM
-    assert spec_of(deploy={"update_config": {"parallelism": 0}}).rollout.strategy is RolloutStrategy.RECREATE
+    assert accepted(service(deploy={"endpoint_mode": "dnsrr"})).services[0].spec.headless
 
 
-def test_a_health_check_is_asked_for_life_and_for_readiness():
-    check = {"test": ["CMD-SHELL", "wget -q localhost"], "interval": "10s", "retries": 5, "start_period": "30s"}
-    (main,) = spec_of(healthcheck=check).containers
-    assert main.liveness_probe == main.readiness_probe
-    assert main.liveness_probe.exec == ExecProbe(("/bin/sh", "-c", "wget -q localhost"))
-    assert (main.liveness_probe.period_ms, main.liveness_probe.initial_delay_ms) == (10_000, 30_000)
-    assert spec_of(healthcheck={"test": ["CMD", "true"]}).containers[0].liveness_probe.exec == ExecProbe(("true",))
-    assert spec_of(healthcheck={"disable": True}).containers[0].liveness_probe is None
+def test_a_health_check():
+    check = {"test": "wget -q localhost", "interval": "1m30s", "retries": "5", "start_period": "0.5s", "timeout": "0s"}
+    wanted = HealthCheck(("/bin/sh", "-c", "wget -q localhost"), interval_ms=90_000, start_period_ms=500, retries=5)
+    assert spec_of(healthcheck=check).containers[0].health_check == wanted
+    assert spec_of(healthcheck={"disable": True}).containers[0].health_check is None
+    assert spec_of(healthcheck={"test": ["NONE"]}).containers[0].health_check is None
 
 
-def test_rights_and_the_network():
+def test_privileges_and_the_process():
     spec = spec_of(
-        user="1000:100", read_only=True, cap_drop=["ALL"], cap_add=["NET_BIND_SERVICE"],
-        sysctls=["net.core.somaxconn=9"],
-        security_opt=["no-new-privileges:true"], tmpfs="/run", platform="linux/arm64", init=True,
-        working_dir="/srv", stop_grace_period="30s", networks={"default": None},
+        user="www:100", read_only="yes", cap_drop=["all"], cap_add=["cap_net_raw"], group_add=["dialout", 44],
+        sysctls=["net.core.somaxconn=9"], security_opt=["no-new-privileges=true", "seccomp:unconfined"],
+        platform="linux/arm64/v8", stop_grace_period="30s", stop_signal="3", ulimits={"memlock": -1}, tty=True,
+        devices=["/dev/ttyUSB0:/dev/zigbee:rw", "vendor.com/fpga=0"], gpus=[{"count": 1}],
+        extra_hosts=["nas:192.0.2.1", "six=[2001:db8::1]", "up:host-gateway"], dns="192.0.2.53",
+        post_start=[{"command": "warm up", "environment": ["A=1"]}], pre_start=[{"command": ["migrate"], "user": "0"}],
     )  # fmt: skip
-    context = spec.security_context
-    assert (context.run_as_user, context.run_as_group, context.read_only_root_filesystem) == (1000, 100, True)
-    assert context.sysctls[0].value == "9"
-    assert spec_of(network_mode="host").security_context.host_network
-    assert context.capabilities.add == ("NET_BIND_SERVICE",)
+    context, (main,), (init,) = spec.security_context, spec.containers, spec.init_containers
+    assert (context.user, context.run_as_group, context.read_only_root_filesystem) == ("www", 100, True)
+    assert (context.capabilities.add, context.capabilities.drop) == (("NET_RAW",), ("ALL",))
+    assert (context.supplemental_groups, context.seccomp_profile.type) == (("dialout", "44"), "Unconfined")
     assert spec.placement.node_selector == {"os": "linux", "arch": "arm64"}
-    assert spec.termination.grace_period_ms == 30_000
+    assert (spec.termination.grace_period_ms, main.stop_signal, main.tty) == (30_000, "SIGQUIT", True)
+    assert main.ulimits == (Ulimit("memlock", -1, -1),)
+    serial = Device("/dev/ttyUSB0", "/dev/zigbee", "rw")
+    assert main.devices == (serial, Device(cdi="vendor.com/fpga=0"), Device(cdi="nvidia.com/gpu=0"))
+    assert [alias.ip for alias in spec.host_aliases] == ["self", "192.0.2.1", "2001:db8::1", "host-gateway"]
+    assert spec.dns.nameservers == ("127.0.0.11", "192.0.2.53")
+    assert main.post_start[0].exec.command == ("env", "A=1", "warm", "up")
+    assert (init.image, init.args, init.security_context.run_as_user) == ("web:1", ("migrate",), 0)
 
 
-@pytest.mark.parametrize(
-    ("fields", "wanted"),
-    [
-        ({"build": "."}, "services.web.build: this is not supported; build the image, then push it"),
-        ({"image": "web:${TAG:-1}"}, "'{TAG:-1}' is a shell variable; resolve it with `docker compose config`"),
-        ({"environment": ["HOME"]}, "'HOME' is a shell variable"),
-        ({"environment": {"HOME": None}}, "services.web.environment.HOME: this is a shell variable"),
-        ({"volumes": ["data:/var/lib"]}, "services.web.volumes[0]: 'data' is a named volume or a host path"),
-        ({"volumes": [{"type": "bind", "source": "./a", "target": "/a"}]}, "keep persistent data outside the fabric"),
-        ({"ports": ["127.0.0.1:8080:80"]}, "services.web.ports[0]: a published port listens on all addresses"),
-        ({"ports": ["3000-3005"]}, "this is not PORT or PUBLISHED:PORT"),
-        ({"user": "nobody"}, "'nobody' is a name that only the image can resolve; use the numeric id"),
-        ({"networks": ["front", "back"]}, "isolating services with several networks is not supported"),
-        ({"healthcheck": {"start_interval": "1s"}}, "services.web.healthcheck.start_interval"),
-        ({"deploy": {"mode": "replicated-job"}}, "services.web.deploy.mode"),
-        ({"deploy": {"placement": {"constraints": ["node.role == manager"]}}}, "manager' is not supported"),
-        ({"deploy": {"resources": {"limits": {"memory": "much"}}}}, "'much' is not a size"),
-        ({"depends_on": {"web": {"condition": "service_healthy"}}}, "a dependency is not ready"),
-        ({"depends_on": ["web"]}, "web depends on web, which declares no port; write its port"),
-        ({"command": "echo 'a"}, "this cannot be split into words"),
-        ({"restart": "sometimes"}, "'sometimes' is not one of always, unless-stopped, on-failure, no"),
-        ({"container_name": "web"}, "the fabric names replicas"),
-        ({"colour": "red"}, "services.web.colour: this is not supported; leave it out"),
-    ],
-)  # fmt: skip
-def test_what_cannot_be_carried_over_is_named(fields, wanted):
-    found = [f"{problem.path}: {problem.message}; {problem.remedy}" for problem in read(service(**fields)).problems]
-    assert any(wanted in problem for problem in found), found
+def test_any_label_is_kept():
+    (workload,) = accepted({"name": "Shop", **service(labels=["a.b=1", "routers[0].main=x"])}).manifests
+    assert workload.metadata.labels == {"com.docker.compose.project": "shop", "com.docker.compose.service": "web"}
+    assert workload.metadata.annotations["a.b"] == "1"
+    assert json.loads(workload.metadata.annotations["com.docker.compose.labels"]) == {"routers[0].main": "x"}
 
 
-def with_networks(described, **fields):
-    return {**service(**fields), "networks": described}
-
-
-def test_an_internal_network_leads_nowhere():
-    document = with_networks({"back": {"internal": True, "name": "shop_back"}}, networks=["back"], expose=[80])
-    parsed = read(document)
-    assert [str(problem) for problem in parsed.problems] == []
-    assert parsed.manifests[0].spec.egress == Egress()
-    assert read(with_networks({"default": {"internal": True}})).manifests[0].spec.egress == Egress()
-    open_one = {"driver": "bridge", "attachable": True, "ipam": {}, "labels": {"a": "b"}, "internal": False}
-    open_one["driver_opts"] = {"encrypted": "true"}
-    parsed = read(with_networks({"default": open_one}))
-    assert (parsed.problems, parsed.manifests[0].spec.egress) == ((), None)
-    parsed = read(with_networks({"default": {"internal": True}}, network_mode="host"))
-    assert (parsed.problems, parsed.manifests[0].spec.egress) == ((), None), "it is on the host's network, not on this"
-
-
-@pytest.mark.parametrize(
-    ("options", "wanted"),
-    [
-        ({"driver": "macvlan"}, "networks.default.driver: this is not supported"),
-        ({"driver_opts": {"parent": "eth0"}}, "networks.default.driver_opts.parent: this is not supported"),
-        ({"ipam": {"config": [{"subnet": "10.1.0.0/16"}]}}, "networks.default.ipam: this is not supported"),
-        (
-            {"external": True},
-            "networks.default.external: this is not supported; leave it out: workloads in one",
-        ),
-        ({"internal": True}, "services.web.ports: the network is internal, but a published port exposes it"),
-        ({"internal": "perhaps"}, "networks.default.internal: this is not supported"),
-    ],
-)
-def test_what_a_network_cannot_be_is_named(options, wanted):
-    parsed = read(with_networks({"default": options}, ports=["8080:80"]))
-    found = [f"{problem.path}: {problem.message}; {problem.remedy}" for problem in parsed.problems]
-    assert any(wanted in problem for problem in found), found
-
-
-def test_an_order_of_updates_holds_without_their_number():
-    rollout = spec_of(deploy={"update_config": {"order": "stop-first"}}).rollout
-    assert (rollout.max_surge, rollout.max_unavailable) == (0, 1), "never two at once"
-    rollout = spec_of(deploy={"update_config": {"order": "start-first"}}).rollout
-    assert (rollout.max_surge, rollout.max_unavailable) == (1, 0)
-
-
-def test_a_health_check_has_dockers_defaults():
-    probe = spec_of(healthcheck={"test": ["CMD", "true"]}).containers[0].liveness_probe
-    assert (probe.period_ms, probe.timeout_ms) == (30_000, 30_000)
-    assert defaults.PROBE.failure_threshold == 3, "which Docker calls retries"
-
-
-def test_each_published_port_of_one_target_is_open():
-    parsed = read(service(ports=["80:8080", "443:8080", {"target": 8080, "published": "80"}]))
-    assert parsed.problems == ()
-    assert parsed.services[0].spec.ports == (
-        ServicePort("tcp-8080", 8080, "", Protocol.TCP, 80),
-        ServicePort("tcp-443", 443, "8080", Protocol.TCP, 443),
+def test_conditions_of_the_start_order():
+    needs = {
+        "db": {"condition": "service_healthy"},
+        "init": {"condition": "service_completed_successfully", "required": False},
+        "off": {"condition": "service_started", "required": False},
+        "idle": {"condition": "service_started"},
+    }
+    parsed = accepted(several(web={"depends_on": needs}, db={}, init={}, off={"profiles": ["x"]}, idle={"scale": 0}))
+    assert parsed.manifests[0].spec.depends_on == (
+        Dependency("db", DependencyCondition.READY),
+        Dependency("init", DependencyCondition.COMPLETED, optional=True),
     )
-    parsed = read(service(ports=["8080:80", "80:80"]))
-    assert parsed.problems == ()
-    assert [(port.port, port.node_port) for port in parsed.services[0].spec.ports] == [(80, 80), (8080, 8080)]
-    parsed = read(service(ports=["80:8080", "443:8080"], expose=[443]))
-    (problem,) = parsed.problems
-    assert problem.path == "services.web.ports"
-    assert problem.message == "443 is already a port of the service and cannot also forward to 8080"
 
 
-def test_whose_a_workload_is_stands_in_its_labels():
-    parsed = read({"name": "shop", **service(ports=["80"])})
-    wanted = {"com.docker.compose.project": "shop", "com.docker.compose.service": "web"}
-    assert [parsed.manifests[0].metadata.labels, parsed.services[0].metadata.labels] == [wanted, wanted]
-    assert read(service()).manifests[0].metadata.labels == {"com.docker.compose.service": "web"}
-
-
-def test_an_empty_entrypoint_takes_the_images_away():
-    (main,) = spec_of(entrypoint=[], command=["serve", "-v"]).containers
-    assert (main.command, main.args) == (("serve", "-v"), ())
-    (main,) = spec_of(entrypoint="", command="serve").containers
-    assert (main.command, main.args) == (("serve",), ())
-    (main,) = spec_of(entrypoint=None, command=None).containers
-    assert (main.command, main.args) == ((), ())
-    (main,) = spec_of(entrypoint=["serve"], command=[]).containers
-    assert (main.command, main.args) == (("serve",), ())
-
-
-def test_a_folder_in_memory_keeps_its_limits():
-    long_one = {"type": "tmpfs", "target": "/cache", "tmpfs": {"size": 8 * 2**20, "mode": 0o1777}}
-    spec = spec_of(tmpfs=["/run:size=64m,nosuid,nodev,mode=1777", "/tmp:ro"], volumes=[long_one])
-    assert [volume.ephemeral.size_limit_bytes for volume in spec.volumes] == [8 * 2**20, 64 * 2**20, 0]
-    mounts = spec.containers[0].volume_mounts
-    assert [(mount.mount_path, mount.read_only) for mount in mounts] == [
-        ("/cache", False), ("/run", False), ("/tmp", True),
+def test_a_second_published_port_does_not_change_what_other_services_reach():
+    ports = accepted(service(ports=["80:8080", "443:8080", "80:8080", "9000"])).services[0].spec.ports
+    assert [(each.port, each.node_port, each.auto_node_port, each.node_only) for each in ports] == [
+        (8080, 80, False, False), (9000, 0, True, False), (8080, 443, False, True),
     ]  # fmt: skip
 
 
+def reaches(parsed, client, server):
+    labels = {each.metadata.name: each.spec.replica_labels or each.metadata.labels for each in parsed.manifests}
+    policies = [each.spec for each in parsed.others if each.kind.name == "NetworkPolicy"]
+    rules = [each.ingress.allow for each in policies if selects(each.selector, labels[server])]
+    peers = [peer.replicas for allowed in rules for rule in allowed for peer in rule.peers if peer.replicas]
+    return not rules or any(selects(peer, labels.get(client, {})) for peer in peers)
+
+
+def test_services_that_share_no_network_cannot_reach_each_other():
+    networks = {"name": "shop", "networks": {"front": {"external": True}, "back": {"internal": True}}}
+    members = {"proxy": {"networks": ["front"], "ports": ["80:80"]}, "app": {"networks": ["front", "back"]}}
+    parsed = accepted(
+        several(networks, **members, db={"networks": ["back"], "ports": [5432]}, off={"network_mode": "none"})
+    )
+    names = ("proxy", "app", "db", "off")
+    assert {server: [each for each in (*names, "other") if reaches(parsed, each, server)] for server in names} == {
+        "proxy": ["proxy", "app", "other"], "app": ["proxy", "app", "db", "other"], "db": ["app", "db"], "off": [],
+    }  # fmt: skip
+    assert [each.spec.egress for each in parsed.manifests] == [None, None, Egress(), Egress()]
+    assert not any(port.auto_node_port for port in named(parsed.services)["db"].ports)
+    assert "services.db.ports: ignored: as in Docker, a service with only internal" in texts(parsed.warnings)
+    assert not any(each.kind.name == "NetworkPolicy" for each in accepted(several(networks, **members)).others)
+
+
+@pytest.mark.parametrize("mode", ["service:vpn", "container:tunnel"])
+def test_a_service_on_anothers_network_joins_its_replica(mode):
+    vpn = {"container_name": "tunnel", "cap_add": ["NET_ADMIN"], "ports": ["8080:8080"]}
+    parsed = accepted(
+        several(app={"network_mode": mode, "user": "1000", "tmpfs": "/t"}, vpn=vpn, ui={"links": ["app"]})
+    )
+    workloads = named(parsed.manifests)
+    host, guest = workloads["vpn"].containers
+    assert (host.security_context.capabilities.add, host.security_context.run_as_user) == (("NET_ADMIN",), None)
+    assert (guest.security_context.capabilities, guest.security_context.run_as_user) == (None, 1000)
+    assert (named(parsed.services)["app"].workload, workloads["ui"].depends_on[0].workload) == ("vpn", "vpn")
+
+
+def test_named_volumes():
+    volumes = {
+        "db_data": None,
+        "big": {"x-cloudless": {"size": "10Gi"}},
+        "sized": {"name": "common", "driver_opts": {"o": "size=1g"}},
+        "there": {"external": True},
+        "unused": {"driver": "nfs"},
+    }
+    mounts = ["db_data:/a", "db_data:/b:ro", "big:/c", "sized:/d", "there:/e"]
+    parsed = accepted({"name": "shop", "volumes": volumes, **service(volumes=mounts)})
+    sizes = {each.metadata.name: each.spec.size_bytes for each in parsed.others if each.kind.name == "Volume"}
+    assert sizes == {"shop-db-data": 0, "shop-big": 10 * 2**30, "common": 2**30}
+    assert [each.persistent.name for each in parsed.manifests[0].spec.volumes] == [*sizes, "there"]
+
+
+def test_an_anonymous_volume_keeps_its_name_and_can_be_borrowed():
+    parsed = accepted(several(db={"volumes": ["/data"], "tmpfs": "/run"}, backup={"volumes_from": ["db:ro"]}))
+    db, backup = (each.spec for each in parsed.manifests)
+    assert db.ordinals.parallel
+    assert db.volumes[0].name == "data-570455", "existing volumes are found by this name"
+    assert [each.persistent.name for each in backup.volumes] == [f"{db.volumes[0].name}-db-0"]
+    assert backup.containers[0].volume_mounts[0].read_only
+
+
+def test_a_tmpfs_is_in_memory():
+    long_one = {"type": "tmpfs", "target": "/cache", "tmpfs": {"size": 8 * 2**20, "mode": 0o770}}
+    spec = spec_of(tmpfs=["/run:size=64m,nosuid,mode=755", "/dev/shm:size=1g"], volumes=[long_one])
+    found = [(each.ephemeral.memory, each.ephemeral.size_limit_bytes, each.ephemeral.mode) for each in spec.volumes]
+    assert (found, spec.shm_size_bytes) == ([(True, 8 * 2**20, 0o770), (True, 64 * 2**20, 0o755)], 2**30)
+
+
 @pytest.mark.parametrize(
     ("fields", "wanted"),
     [
-        ({"tmpfs": "/run:noexec"}, "services.web.tmpfs: 'noexec' is not supported; leave it out"),
-        ({"tmpfs": "/run:size=half"}, "services.web.tmpfs: 'half' is not a size; write a size such as 512M"),
-        (
-            {"entrypoint": []},
-            "services.web.entrypoint: it clears the image's entrypoint, and there is no command to run",
-        ),
-        (
-            {"command": []},
-            "services.web.command: the image's command cannot be cleared without setting an entrypoint; "
-            "set the entrypoint",
-        ),
-        (
-            {"deploy": {"placement": {"constraints": ["node.labels.a == 1", "node.labels.a == 2"]}}},
-            "services.web.deploy.placement.constraints[1]: a must be both 1 and 2, so no node matches; "
-            "remove one of the two",
-        ),
-        (
-            {"deploy": {"placement": {"constraints": ["node.platform.arch==x86_64"]}}, "platform": "linux/arm64"},
-            "services.web.platform: arch must be both amd64 and arm64",
-        ),
-        ({"volumes": [{"type": "tmpfs", "target": "/a", "tmpfs": {"size": "x"}}]}, "volumes[0].tmpfs.size: 'x' is not"),
+        ({"volumes": ["/srv/media:/media"]}, "services.web.volumes[0]: /srv/media is a path on the node"),
+        ({"logging": {"driver": "syslog"}}, "services.web.logging: ignored: the node keeps and rotates the logs"),
+        ({"command": "a && b"}, "services.web.command: no shell runs this, so as in Compose the command ends"),
+        ({"networks": {"default": {"ipv4_address": "10.5.0.2"}}}, "default.ipv4_address: ignored: the fabric assigns"),
+        ({"network_mode": "host", "ports": ["80:80"]}, "services.web.ports: ignored: on the host's network"),
+        ({"build": "."}, "services.web.build: ignored: nothing is built here"),
+        ({"deploy": {"placement": {"constraints": ["node.role == manager"]}}}, "[0]: ignored: nodes have no roles"),
     ],
 )
-def test_what_would_be_lost_is_named(fields, wanted):
-    found = [f"{problem.path}: {problem.message}; {problem.remedy}" for problem in read(service(**fields)).problems]
-    assert any(wanted in problem for problem in found), found
+def test_a_harmless_difference_is_a_warning(fields, wanted):
+    assert wanted in texts(accepted(service(**fields)).warnings)
 
 
 @pytest.mark.parametrize(
-    "document",
+    ("fields", "wanted"),
     [
-        {"services": {"": {"image": "a", "deploy": {"placement": {"max_replicas_per_node": 1}}}}},
-        service(tmpfs=f"/a:size={'9' * 400}"),
-        service(mem_limit="9" * 400),
+        ({"image": None}, "services.web: the service has no image and no build"),
+        ({"image": "web:${TAG}"}, "services.web.image: the variable TAG has no value: no environment is read here"),
+        ({"env_file": "/etc/passwd"}, "services.web.env_file: this needs a local file, and no files are read here"),
+        ({"volumes": ["./a:/a"]}, "services.web.volumes[0]: this needs a local file"),
+        ({"extends": {"file": "base.yaml", "service": "a"}}, "services.web.extends: this needs a local file"),
+        ({"volumes": ["data:/var/lib"]}, "services.web.volumes[0]: 'data' is not defined"),
+        ({"volumes": ["/var/run/docker.sock:/s"]}, "services.web.volumes[0]: nodes do not run Docker"),
+        ({"volumes": ["/a", "/b:relative"]}, "services.web.volumes[1]: 'relative' is not absolute"),
+        ({"ports": ["80", "70000:80"]}, "services.web.ports[1]: this is not [ADDRESS:][PUBLISHED:]PORT"),
+        ({"ports": ["1-65535"]}, "services.web.ports[0]: the service publishes more than"),
+        ({"ports": ["80:80", "80:81"]}, "services.web.ports[1]: "),
+        ({"networks": ["front"]}, "services.web.networks[0]: 'front' is not defined"),
+        ({"networks": {"default": {"ipv4_address": "10.5.0.2"}}, "command": "dig @10.5.0.2"}, "rely on this one"),
+        ({"deploy": {"resources": {"limits": {"memory": "much"}}}}, "limits.memory: 'much' is not a size"),
+        ({"mem_limit": "8m", "mem_reservation": "9m"}, "services.web.mem_reservation: the request 9Mi is above"),
+        ({"depends_on": ["web"]}, "services.web.depends_on[0]: the services wait for each other: web -> web"),
+        ({"depends_on": ["db"]}, "services.web.depends_on[0]: there is no service 'db'"),
+        ({"command": "echo 'a"}, "services.web.command: this cannot be split into words"),
+        ({"entrypoint": []}, "services.web.entrypoint: it clears the image's entrypoint"),
+        ({"restart": "sometimes"}, "'sometimes' is not one of always, unless-stopped, on-failure, no"),
+        ({"cap_add": ["CHOWN", "FLY"]}, "services.web.cap_add[1]: 'FLY' is not a capability"),
+        ({"working_dir": "srv"}, "services.web.working_dir: 'srv' is not absolute"),
+        ({"pid": "service:db"}, "services.web.pid: this value is not supported: only host"),
+        ({"post_start": [{"command": "id", "user": "root"}]}, "post_start[0].user: a hook runs with the service's"),
+        ({"enviroment": ["A=1"]}, "services.web.enviroment: unknown field 'enviroment'; did you mean 'environment'?"),
+        ({"mem_limit": "9" * 400}, "services.web.mem_limit: "),
+        (
+            {"deploy": {"placement": {"constraints": ["node.labels.a == 1", "node.labels.a == 2"]}}},
+            "services.web.deploy.placement.constraints[1]: a must be both 1 and 2, so no node matches",
+        ),
     ],
 )
-def test_what_makes_no_sense_is_a_problem_too(document):
-    assert read(document).problems
+def test_what_cannot_be_honoured_is_refused_in_the_users_terms(fields, wanted):
+    found = texts(read(service(**fields)).problems)
+    assert wanted in found
+    assert "spec." not in found
+
+
+@pytest.mark.parametrize(
+    ("top", "wanted"),
+    [
+        ({"networks": {"default": {"driver": "macvlan"}}}, "networks.default.driver: the driver 'macvlan' is not"),
+        ({"volumes": {"a_b": {"driver_opts": {"type": "nfs"}}, "a-b": {}}}, "volumes.a_b.driver_opts: not supported"),
+        ({"volumes": {"a_b": {}, "a-b": {}}}, "volumes.a-b: it would be the Volume a-b, as 'a_b' is"),
+    ],
+)
+def test_a_definition_that_would_change_the_data_or_the_network_is_refused(top, wanted):
+    assert wanted in texts(read({**service(volumes=["a_b:/a", "a-b:/b"]), **top}).problems)
+
+
+def test_the_released_functions_work_without_a_project():
+    text = "services: {web: {image: a, ports: ['81:80'], links: [db], volumes: [/data], scale: 2}, db: {image: b}}"
+    (root,), _ = load(text, "compose.yaml")
+    translation = Translation("compose.yaml")
+    assert len(compose.translate(translation, root)) == 4
+    source, target, container = (
+        Reader(translation, root, "").inner("services").inner("web"),
+        Writer((1, 1)),
+        Writer((1, 1)),
+    )
+    ports = compose_ports.ports_of(source)
+    assert ports.opened == {("80", "TCP"): ["81"]}
+    assert len(compose_ports.service_of(source, "web", ports, (1, 1))) == 1
+    assert [name for name, _ in compose_ports.dependencies(source)] == ["db"]
+    compose_networks.connected(source, target, compose_networks.networks_of(source.inner("none")), ports)
+    compose_volumes.mounted(source, target, container)
+    deploying.deployed(source, target, container)
+    assert (source.names(), translation.problems) == (["image"], [])

@@ -1,0 +1,93 @@
+"""Tracks where each value of a Compose project was written, through overrides, `extends` and `include`.
+
+A project is merged from several files, and positions pass through the reader, the decoder and validation as plain
+(line, column) pairs. The line is therefore an `int` that also knows its file, its field and the variables in it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Final, Self
+
+from cloudless.manifest.problem import Problem
+
+At = tuple[int, int]
+
+_QUOTED: Final = re.compile(r"""(?<!\w)(?:'((?:[^'\\]|\\.)+)'|"((?:[^"\\]|\\.)+)")""")
+_RECOGNISABLE: Final = 6  # characters; a shorter value is replaced only as a whole word of the message
+
+
+@dataclass(frozen=True, slots=True)
+class Scope:
+    """A file's name for messages, the directory to which its paths are relative, and its variables."""
+
+    file: str = ""
+    directory: Path = Path("/")
+    variables: Mapping[str, str] = field(default_factory=dict, repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class Substitution:
+    """A text before and after interpolation. `values` has None for a variable that is not set."""
+
+    written: str
+    result: str = field(repr=False)
+    values: Mapping[str, str | None] = field(repr=False)
+
+
+class Line(int):
+    """A line number. `step` leads to its field from that of `parent`, as `.ports` or `[0]` do."""
+
+    scope: Scope
+    parent: Line | None
+    step: str
+    substitution: Substitution | None = None
+
+    def __new__(cls, number: int, scope: Scope, parent: Line | None = None, step: str = "") -> Self:
+        line = super().__new__(cls, number)
+        line.scope, line.parent, line.step = scope, parent, step
+        return line
+
+    @property
+    def path(self) -> str:
+        return (self.parent.path + self.step if self.parent is not None else self.step).removeprefix(".")
+
+
+def scope_of(at: At) -> Scope:
+    return at[0].scope if isinstance(at[0], Line) else Scope()
+
+
+def located(problem: Problem) -> Problem:
+    """The problem with the file and field in which its value was written, and without the values of variables."""
+    line = problem.line
+    if not isinstance(line, Line):
+        return problem
+    message, remedy = problem.message, problem.remedy
+    if (substitution := line.substitution) is not None:
+        message, remedy = _hidden(message, substitution, 1), _hidden(remedy, substitution, _RECOGNISABLE)
+        unset = [name for name, value in substitution.values.items() if value is None and name not in message]
+        if unset and "-" not in substitution.written.partition(unset[0])[2][:2]:
+            message += f" ({unset[0][:80]} is not set)"
+    return replace(problem, file=line.scope.file, line=int(line), path=line.path, message=message, remedy=remedy)
+
+
+def _hidden(text: str, substitution: Substitution, length_min: int) -> str:
+    """A message may quote a value whole, in part or shortened."""
+    values = {name: value for name, value in substitution.values.items() if value}
+    if not values:
+        return text
+    whole = f"{substitution.result} {substitution.result!r}".lower()
+
+    def as_written(found: re.Match[str]) -> str:
+        is_part = (found[1] or found[2]).removesuffix("...").lower() in whole
+        return repr(substitution.written[:80]) if is_part else found[0]
+
+    text = _QUOTED.sub(as_written, text)
+    for name, value in values.items():
+        if len(value) >= length_min:
+            edge = (r"(?<![\w{])", r"(?!\w)") if len(value) < _RECOGNISABLE else ("", "")
+            text = re.sub(edge[0] + re.escape(value[:200]) + edge[1], f"${{{name}}}", text)
+    return text

@@ -1,0 +1,71 @@
+"""The user's machine, as a Compose project sees it: files, variables and command-line settings.
+
+The parser reaches files and variables only through a `Workstation` that its caller passes in. Only the CLI passes one.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import stat
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from cloudless.compose_settings import ComposeSettings
+from cloudless.manifest.loader import BYTES_MAX
+
+
+@dataclass(frozen=True, slots=True)
+class Workstation:
+    """`directory` is the working directory, to which the names of sources are relative."""
+
+    directory: Path
+    environment: Mapping[str, str] = field(default_factory=dict, repr=False)
+    settings: ComposeSettings = ComposeSettings()
+
+    def resolve(self, name: str, base: Path | None = None) -> Path:
+        """An absolute path without `..`, with `~` expanded. As in Compose, symbolic links are not resolved."""
+        if (name == "~" or name.startswith("~/")) and self.environment.get("HOME"):
+            name = self.environment["HOME"] + name[1:]
+        return Path(os.path.normpath((base or self.directory) / name))
+
+    def shown(self, path: Path) -> str:
+        """A path for messages."""
+        return str(path.relative_to(self.directory) if path.is_relative_to(self.directory) else path)
+
+    def status(self, path: Path) -> os.stat_result | None:
+        """None if nothing is there. Raises OSError."""
+        try:
+            return path.stat()
+        except (FileNotFoundError, NotADirectoryError, ValueError):
+            return None
+
+    def is_file(self, path: Path) -> bool:
+        return os.path.isfile(path)
+
+    def read(self, path: Path) -> bytes:
+        """Raises OSError, also for a file of more than BYTES_MAX."""
+        try:
+            with path.open("rb") as file:
+                data = file.read(BYTES_MAX + 1)
+        except ValueError:  # a NUL in the name
+            raise OSError(errno.ENOENT, os.strerror(errno.ENOENT)) from None
+        if len(data) > BYTES_MAX:
+            raise OSError(errno.EFBIG, f"it is larger than {BYTES_MAX // 2**20} MiB")
+        return data
+
+    def files_below(self, directory: Path) -> Iterator[tuple[Path, os.stat_result | None]]:
+        """All entries except directories, in a stable order. The status is None for what is not a regular file or a
+        link to one within `directory`. Raises OSError."""
+        root, waiting = Path(os.path.realpath(directory)), [directory]
+        while waiting:
+            for path in sorted(waiting.pop().iterdir()):
+                status = path.lstat()
+                if stat.S_ISDIR(status.st_mode):
+                    waiting.append(path)
+                elif stat.S_ISLNK(status.st_mode):
+                    is_within = Path(os.path.realpath(path)).is_relative_to(root) and self.is_file(path)
+                    yield path, path.stat() if is_within else None
+                else:
+                    yield path, status if stat.S_ISREG(status.st_mode) else None

@@ -1,0 +1,87 @@
+"""Finds the files of the Compose projects in a directory, as `docker compose` does when it runs there."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from cloudless.ctl.app import App
+
+_NATIVE: Final = re.compile(rb"""apiVersion["']?: *["']?cloudless\.dev/""")
+_APPLICABLE: Final = re.compile(rb"^(kind|services):", re.MULTILINE)
+_SNIFFED_BYTES: Final = 2**20
+_NAMED_MAX: Final = 5
+
+
+def listed_files(variables: Mapping[str, str], directory: Path) -> list[str]:
+    """The files that COMPOSE_FILE names."""
+    names = variables.get("COMPOSE_FILE", "").split(variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep)
+    return [str(directory / name) for name in names if name]
+
+
+def divide(app: App, directory: Path, entries: list[Path]) -> tuple[dict[Path, list[Path]], list[Path]]:
+    """The files of each project among a directory's sorted `entries`, and the entries that are to be read besides.
+
+    A project's other YAML files configure its programs, so only native manifests among them are read."""
+    from cloudless.manifest.compose_files import DEFAULT_NAMES
+
+    projects: dict[Path, list[Path]] = {}
+    homes = {entry.parent for entry in entries if entry.name in (*DEFAULT_NAMES, ".env")}
+    for home in sorted(homes):
+        if projects.keys().isdisjoint(home.parents):
+            files = _project_files(app.environment if home == directory else {}, home)
+            projects |= {home: files} if files else {}
+    used = {file for files in projects.values() for file in files}
+    others, skipped = [], []
+    for entry in entries:
+        if projects.keys().isdisjoint(entry.parents):
+            others.append(entry)
+        elif entry not in used and entry.suffix in (".yaml", ".yml", ".json"):
+            start = _start(entry)
+            others += [entry] if _NATIVE.search(start) else []
+            skipped += [str(entry)] if _APPLICABLE.search(start) and not _NATIVE.search(start) else []
+    if skipped:
+        names = ", ".join(skipped[:_NAMED_MAX]) + (" and more" if skipped[_NAMED_MAX:] else "")
+        app.note(
+            f"note: beside a Compose project, these files are read only if it includes them or -f names them: {names}"
+        )
+    return projects, others
+
+
+def note_overrides(app: App, files: Sequence[str]) -> None:
+    """Like Compose, -f FILE reads no override file. The user may expect that it does."""
+    from cloudless.manifest.compose_files import DEFAULT_NAMES, OVERRIDE_NAMES
+
+    path = Path(files[0])
+    if len(files) == 1 and path.name in DEFAULT_NAMES and (override := _first(path.parent, OVERRIDE_NAMES)):
+        app.note(f"note: as in Compose, -f FILE does not read {override[0]}; to merge it, use -f {path.parent}")
+
+
+def _project_files(environment: Mapping[str, str], home: Path) -> list[Path]:
+    from cloudless.manifest.compose_files import DEFAULT_NAMES, OVERRIDE_NAMES
+
+    main, dotenv = _first(home, DEFAULT_NAMES), _start(home / ".env")
+    variables = dict(environment) if main else {}
+    if b"COMPOSE_FILE" in dotenv:
+        from cloudless.manifest.foreign.compose_dotenv import DotenvError, parse_dotenv
+
+        with suppress(DotenvError):  # the parser reports it
+            variables = {name: value for name, (value, _) in parse_dotenv(dotenv, environment.get).items()} | variables
+    return [Path(name) for name in listed_files(variables, home)] or (main and main + _first(home, OVERRIDE_NAMES))
+
+
+def _first(directory: Path, names: Sequence[str]) -> list[Path]:
+    return [directory / name for name in names if os.path.isfile(directory / name)][:1]
+
+
+def _start(path: Path) -> bytes:
+    """Empty if it cannot be read."""
+    with suppress(OSError):
+        if path.is_file():
+            with path.open("rb") as file:
+                return file.read(_SNIFFED_BYTES)
+    return b""

@@ -1,0 +1,136 @@
+"""Compares a Compose project with its deployed version: protects its data, and removes its superseded uploads."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final
+
+from cloudless.core.labels import BIND_DIRECTORY, BIND_FILE, COMPOSE_PROJECT, COMPOSE_SERVICE, COMPOSE_UPLOAD
+from cloudless.ctl.app import App
+from cloudless.ctl.resources.configmap.resource import CONFIGMAP
+from cloudless.ctl.resources.volume.resource import VOLUME
+from cloudless.ctl.resources.workload.compose_projects import listed
+from cloudless.ctl.resources.workload.resource import WORKLOAD
+from cloudless.errors import Conflict, NotFound
+
+if TYPE_CHECKING:
+    from cloudless.core.spec import WorkloadSpec
+    from cloudless.manifest import Manifest, Parsed
+
+# By how a deployed volume's name begins: the volumes that the same line of a Compose file can turn into.
+_SAME_SOURCE: Final = {
+    BIND_DIRECTORY: (BIND_DIRECTORY, "directory-", "host-"),
+    BIND_FILE: (BIND_FILE, "file-", "host-"),
+}
+
+
+def check(app: App, read: Parsed, *, consequence: str) -> None:
+    """Raises Conflict, which ends with `consequence`, if a service would lose its data or get another project's.
+    Warns about workloads that an earlier release created."""
+    ours = {each.key: each for each in read.manifests if COMPOSE_SERVICE in each.metadata.labels}
+    if not ours:
+        return
+    from cloudless.api.v1.convert import from_proto
+    from cloudless.core.spec import WorkloadSpec
+
+    _check_volumes(app, read, consequence)
+    for there in listed(app, WORKLOAD, ours, COMPOSE_SERVICE):
+        if (mine := ours.get(_key(there))) is not None:
+            stored = from_proto(there.spec, WorkloadSpec)
+            _check_binds(mine, stored, consequence)
+            _note_upgrade(app, mine, stored)
+
+
+def _key(resource: Any) -> tuple[str, str]:
+    return resource.metadata.namespace, resource.metadata.name
+
+
+def _check_volumes(app: App, read: Parsed, consequence: str) -> None:
+    ours = {
+        each.key: each for each in read.others if each.kind is VOLUME.kind and COMPOSE_PROJECT in each.metadata.labels
+    }
+    for there in listed(app, VOLUME, ours, COMPOSE_PROJECT):
+        mine, theirs = ours.get(_key(there)), there.metadata.labels[COMPOSE_PROJECT]
+        if mine is not None and mine.metadata.labels[COMPOSE_PROJECT] != theirs:
+            raise Conflict(
+                f"{mine.file}:{mine.line}: volume/{mine.metadata.name} belongs to the Compose project {theirs!r}"
+                f"{consequence}",
+                reason="OtherProject",
+                remedy="rename the volume, or write external: true to share it",
+            )
+
+
+def _mounts(spec: WorkloadSpec) -> dict[tuple[str, str], tuple[str, str, str]]:
+    """By container and path: the workload's volume, its Volume if it has one, and the subPath."""
+    volumes = {each.name: each.persistent.name for each in spec.volumes if each.persistent is not None}
+    return {
+        (container.name, mount.mount_path): (mount.name, volumes.get(mount.name, ""), mount.sub_path)
+        for container in spec.containers
+        for mount in container.volume_mounts
+    }
+
+
+def _check_binds(mine: Manifest, stored: WorkloadSpec, consequence: str) -> None:
+    """The user never named the Volume of a local path, and would not notice that an edit elsewhere changes it."""
+    now = _mounts(mine.spec)
+    for place, (name, volume, sub_path) in _mounts(stored).items():
+        successors = next((each for prefix, each in _SAME_SOURCE.items() if name.startswith(prefix)), ())
+        after = now.get(place)
+        if after is not None and after[0].startswith(successors) and after[1:] != (volume, sub_path):
+            workload = mine.metadata.name
+            raise Conflict(
+                f"{mine.file}:{mine.line}: {place[1]} of workload/{workload} is in volume/{volume}, and this version "
+                f"would mount something else there{consequence}",
+                reason="DataDetached",
+                remedy=f"restore the mount; or, to go on without that data: cloudlessctl delete workload {workload}, "
+                "then apply again. The volume is kept",
+            )
+
+
+def _note_upgrade(app: App, mine: Manifest, stored: WorkloadSpec) -> None:
+    from cloudless.core import compose_upgrade, defaults
+
+    if not compose_upgrade.is_first_translation(stored) or compose_upgrade.is_first_translation(mine.spec):
+        return
+    name = f"workload/{mine.metadata.name}"
+    lasting = {each.name for each in mine.spec.volumes if each.persistent is not None}
+    ephemeral = {mount.mount_path for mount in stored.containers[0].volume_mounts}
+    paths = ", ".join(
+        path for (_, path), (own, _, _) in _mounts(mine.spec).items() if own in lasting and path in ephemeral
+    )
+    if compose_upgrade.as_first_translated(defaults.spec_of(mine.spec), stored):
+        app.note(f"note: {name} keeps the limits, restarts and health checks of an earlier release until it changes")
+        if paths:
+            app.note(f"warning: its next change erases {paths} once; save the data first with `cloudlessctl cp`")
+    elif paths:
+        app.note(f"warning: an earlier release created {name}, so this update erases {paths}; later ones keep it")
+
+
+def superseded(app: App, read: Parsed, *, keep_used: bool = True) -> list[tuple[str, str]]:
+    """The keys of the config maps with earlier versions of the uploaded directories. With `keep_used`, not those that
+    a deployed workload mounts: its replicas still run, and `rollout undo` returns to it."""
+    ours = {
+        each.key: each.metadata.labels[COMPOSE_UPLOAD] for each in read.others if COMPOSE_UPLOAD in each.metadata.labels
+    }
+    uploads = {(namespace, upload) for (namespace, _), upload in ours.items()}
+    earlier = [
+        _key(there)
+        for there in listed(app, CONFIGMAP, ours, COMPOSE_UPLOAD)
+        if _key(there) not in ours and (there.metadata.namespace, there.metadata.labels[COMPOSE_UPLOAD]) in uploads
+    ]
+    if not keep_used or not earlier:
+        return earlier
+    used = {
+        (there.metadata.namespace, source.name)
+        for there in listed(app, WORKLOAD, earlier, COMPOSE_SERVICE)
+        for volume in there.spec.volumes
+        for source in volume.projected.config_maps
+    }
+    return [] if used.isdisjoint(earlier) else [key for key in earlier if key not in used]
+
+
+def remove(app: App, config_maps: list[tuple[str, str]]) -> None:
+    assert CONFIGMAP.delete is not None
+    for namespace, name in config_maps:
+        with suppress(NotFound):
+            CONFIGMAP.delete(app, namespace, name, False)
