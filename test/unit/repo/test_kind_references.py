@@ -72,6 +72,7 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         ),
     },
     "Secret": {
+        "a section of Compose files": "cloudless/manifest/compose_files.py",
         PUBLIC: "cloudless/core/{secret,secret_rules}.py cloudless/manifest/{documents,secrets}.py",
         "workloads mount secrets as volumes": (
             "agent/runtime/containerd/storage.py cloudless/core/{policy_rules,volume_rules}.py "
@@ -100,7 +101,6 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         "a service is a target of `network ping`": (
             "coordinator/core/network/ping_targets.py coordinator/rpc/services/network.py ctl/commands/network/ping.py"
         ),
-        "Compose and Kubernetes manifests are translated to services": ("ctl/resources/workload/compose_projects.py"),
         HOMONYM: (  # a gRPC service, a workload type, a Compose service, a registry's token service
             "agent/images/login.py cloudless/core/spec.py cloudless/manifest/{docs,parse}.py "
             "ctl/{cli/suggestions,client/client,resources/stub}.py"
