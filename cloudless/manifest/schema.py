@@ -114,9 +114,7 @@ def is_kubernetes(version: str, kind: str) -> bool:
     """Whether a document of this header is one of Kubernetes, whose kinds are read as ours, or refused as its own."""
     if _KUBERNETES.fullmatch(version):
         return kind not in ("Workload", "Policy", "Node")
-    if version.partition("/")[0].endswith(".k8s.io"):
-        return kind not in ("", "Workload", "Policy", "Node")
-    return kind not in ("", *KINDS, *LATER_KINDS) and _OF_OTHERS.fullmatch(version) is not None
+    return kind not in ("", "Workload", "Policy", "Node") and _OF_OTHERS.fullmatch(version) is not None
 
 
 def camel(name: str) -> str:

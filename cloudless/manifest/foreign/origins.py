@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
-from typing import Self
+from dataclasses import dataclass
+from typing import Final, Self
 
 from cloudless.manifest.loader import Mapping, Node, Sequence
 from cloudless.manifest.problem import Problem
+
+_PATH: Final = re.compile(r"(?<= )spec(?:\.[A-Za-z]+|\[[0-9]+\])+")  # as in "is already used by spec.volumes[0]"
 
 
 class Place(tuple[int, int]):
@@ -73,7 +76,12 @@ def _relocated(problem: Problem, origins: dict[str, Place], items: set[str]) -> 
     # A field that is missing from a list item or from metadata, such as name or image, has the same name everywhere.
     is_named = (known in items or known == place.path) and missing.count(".") == 1 and "[" not in missing
     path = place.path + missing if is_named else place.path
-    return replace(problem, file=place.file or problem.file, line=place[0], column=place[1], path=path)
+
+    def renamed(text: str) -> str:
+        return _PATH.sub(lambda found: origins[found[0]].path if found[0] in origins else found[0], text)
+
+    message, remedy = renamed(problem.message), renamed(problem.remedy)
+    return Problem(place.file or problem.file, place[0], place[1], path, message, remedy)
 
 
 def _child(path: str, key: str) -> str:
