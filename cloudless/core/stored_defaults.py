@@ -3,18 +3,29 @@ manifest after an upgrade changes nothing."""
 
 from __future__ import annotations
 
-from cloudless.core import defaults
+from cloudless.core import defaults, kubernetes_upgrade
 from cloudless.core.compose_upgrade import as_first_translated
+from cloudless.core.config_digest import KUBERNETES_KIND
 from cloudless.core.labels import COMPOSE_SERVICE
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata, WorkloadSpec
 
 
-def kept(metadata: Metadata, filled: WorkloadSpec, *, asked: WorkloadSpec, stored: WorkloadSpec) -> WorkloadSpec:
+def kept(
+    metadata: Metadata,
+    filled: WorkloadSpec,
+    *,
+    asked: WorkloadSpec,
+    stored: WorkloadSpec,
+    stored_metadata: Metadata | None = None,
+) -> WorkloadSpec:
     """`filled`, which is `asked` with the present defaults, as it is to replace `stored`."""
     had_fixed_grace = stored.disruption.offline_grace_ms == defaults.DISRUPTION.offline_grace_ms
     if had_fixed_grace and not asked.disruption.offline_grace_ms:
         filled = with_fixed_grace(filled)
+    if KUBERNETES_KIND in filled.replica_annotations:
+        earlier = kubernetes_upgrade.as_first_translated(metadata, filled, stored, stored_metadata or metadata)
+        return earlier or kubernetes_upgrade.with_stored_digest(filled, stored)
     return (COMPOSE_SERVICE in metadata.labels and as_first_translated(filled, stored)) or filled
 
 

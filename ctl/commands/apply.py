@@ -22,7 +22,7 @@ from cloudless.ctl.resources.namespace import manifests as namespaces
 from cloudless.ctl.resources.node import manifests as nodes
 from cloudless.ctl.resources.schema_check import check_coordinators
 from cloudless.ctl.resources.stub import fill_spec
-from cloudless.ctl.resources.workload import compose_projects, compose_updates
+from cloudless.ctl.resources.workload import compose_projects, compose_updates, kubernetes_kinds
 from cloudless.ctl.resources.workload import status as verdicts
 from cloudless.ctl.resources.workload import wait as waiting
 from cloudless.errors import BY_CODE, CloudlessError, Internal
@@ -95,6 +95,7 @@ def apply(
     server = dry_run == "server"
     check_coordinators(app, read.documents, consequence=_NOTHING)
     compose_projects.check_projects(app, read.manifests, consequence=_NOTHING)
+    kubernetes_kinds.check_kinds(app, read.manifests, consequence=_NOTHING, applying=True)
     if read.builds:
         from cloudless.ctl.commands.image import compose_builds
 

@@ -23,7 +23,7 @@ from cloudless.ctl.resources.selection import selected
 from cloudless.ctl.resources.targets import targets
 from cloudless.ctl.resources.volume import deletion
 from cloudless.ctl.resources.volume import wait as volume_wait
-from cloudless.ctl.resources.workload import compose_projects, compose_updates
+from cloudless.ctl.resources.workload import compose_projects, compose_updates, kubernetes_kinds
 from cloudless.ctl.resources.workload import wait as waiting
 from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.errors import CloudlessError, NotFound
@@ -138,6 +138,7 @@ def run(
     if files:
         found = manifests.read_all(app, files, recursive=recursive, compose=compose, consequence=_NOTHING)
         compose_projects.check_projects(app, found.manifests, consequence=_NOTHING)
+        kubernetes_kinds.check_kinds(app, found.manifests, consequence=_NOTHING)
         superseded = compose_updates.superseded(app, found, keep_used=False)
         spaces = found.namespaces
         things = [(resources.load(each.kind), *each.key) for each in found.every if each.kind in kinds.APPLIED]

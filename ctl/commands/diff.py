@@ -94,9 +94,10 @@ def _workload(document: Manifest, stored: Any | None) -> Manifest:
     """The workload with its defaults. A stored workload keeps the defaults that it was created with."""
     from cloudless.api.v1.convert import from_proto
     from cloudless.core import defaults, stored_defaults
-    from cloudless.core.spec import WorkloadSpec
+    from cloudless.core.spec import Metadata, WorkloadSpec
 
     metadata, spec = defaults.apply(document.metadata, document.spec)
     if stored is not None:
-        spec = stored_defaults.kept(metadata, spec, asked=document.spec, stored=from_proto(stored.spec, WorkloadSpec))
+        before, its_metadata = from_proto(stored.spec, WorkloadSpec), from_proto(stored.metadata, Metadata)
+        spec = stored_defaults.kept(metadata, spec, asked=document.spec, stored=before, stored_metadata=its_metadata)
     return replace(document, metadata=metadata, spec=spec)

@@ -251,7 +251,9 @@ def _filled(
         spec = stored_defaults.with_fixed_grace(spec)
     stored = state.workloads.get((metadata.namespace, metadata.name))
     if stored is not None:
-        spec = stored_defaults.kept(metadata, spec, asked=asked.spec, stored=stored.spec)
+        spec = stored_defaults.kept(
+            metadata, spec, asked=asked.spec, stored=stored.spec, stored_metadata=stored.metadata
+        )
         spec = with_autoscaled_count(state, stored, spec)
     if updating and stored is not None and not metadata.annotations:
         violations = validation.validate_labels(metadata.labels, "metadata.labels") + spec_violations

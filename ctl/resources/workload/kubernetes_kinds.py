@@ -1,35 +1,47 @@
-"""Keeps a Pod and a Deployment of the same name apart. Kubernetes allows both; here they would be one workload."""
+"""Compares Kubernetes workloads with the stored ones. A Pod and a Deployment of one name would be one workload here."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from cloudless.core.config_digest import KUBERNETES_KIND
 from cloudless.ctl.app import App
-from cloudless.ctl.client.client import gather
-from cloudless.ctl.resources import Query
+from cloudless.ctl.resources.workload.compose_projects import listed
 from cloudless.ctl.resources.workload.resource import WORKLOAD
-from cloudless.errors import CloudlessError, Conflict
+from cloudless.errors import Conflict
 
 if TYPE_CHECKING:
     from cloudless.manifest import Manifest
 
 
-def check_kinds(app: App, workloads: Sequence[Manifest], *, consequence: str) -> None:
-    """Raises Conflict, which ends with `consequence`, if a workload is stored as another Kubernetes kind."""
+def check_kinds(app: App, workloads: Sequence[Manifest], *, consequence: str, applying: bool = False) -> None:
+    """Raises Conflict, which ends with `consequence`, if a workload is stored as another Kubernetes kind. When
+    `applying`, notes each workload that keeps the defaults of an earlier release."""
     ours = {each.key: each for each in workloads if KUBERNETES_KIND in each.spec.replica_annotations}
-    asked = [partial(WORKLOAD.items, app, Query(namespace)) for namespace in sorted({key[0] for key in ours})]
-    for answer in gather(asked) if asked else ():
-        if isinstance(answer, CloudlessError):
-            raise answer
-        for there in answer[0]:
-            namespace, name = there.metadata.namespace, there.metadata.name
-            mine, theirs = ours.get((namespace, name)), there.spec.replica_annotations.get(KUBERNETES_KIND)
-            if mine is not None and theirs and theirs != (kind := mine.spec.replica_annotations[KUBERNETES_KIND]):
-                raise Conflict(
-                    f"{mine.file}:{mine.line}: workload/{name} is a {theirs}, not a {kind}{consequence}",
-                    reason="OtherKind",
-                    remedy=f"rename the {kind}, or first run: cloudlessctl -n {namespace} delete workload {name}",
-                )
+    for there in listed(app, WORKLOAD, ours, ""):
+        namespace, name = there.metadata.namespace, there.metadata.name
+        if (mine := ours.get((namespace, name))) is None:
+            continue
+        kind, theirs = (
+            mine.spec.replica_annotations[KUBERNETES_KIND],
+            there.spec.replica_annotations.get(KUBERNETES_KIND),
+        )
+        if theirs and theirs != kind:
+            raise Conflict(
+                f"{mine.file}:{mine.line}: workload/{name} is a {theirs}, not a {kind}{consequence}",
+                reason="OtherKind",
+                remedy=f"rename the {kind}, or first run: cloudlessctl -n {namespace} delete workload {name}",
+            )
+        if applying and not theirs and _stays_as_released(mine, there):
+            app.note(f"note: workload/{name} keeps the default limits of an earlier release until its template changes")
+
+
+def _stays_as_released(mine: Manifest, there: Any) -> bool:
+    from cloudless.api.v1.convert import from_proto
+    from cloudless.core import defaults, kubernetes_upgrade
+    from cloudless.core.spec import Metadata, WorkloadSpec
+
+    stored, metadata = from_proto(there.spec, WorkloadSpec), from_proto(there.metadata, Metadata)
+    filled = defaults.spec_of(mine.spec)
+    return kubernetes_upgrade.as_first_translated(mine.metadata, filled, stored, metadata) is not None
