@@ -38,6 +38,7 @@ SLOW = {
     "integration/test_etcd_faults.py",
     "integration/test_fabric_coordinators.py",
     "integration/test_foreign_manifests.py",
+    "integration/test_kubernetes_manifests.py",
     "integration/test_host_firewalls.py",
     "integration/test_image_fabric.py",
     "integration/test_image_pulls.py",

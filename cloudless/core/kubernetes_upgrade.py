@@ -15,6 +15,7 @@ from cloudless.core.config_digest import CONFIG_DIGEST, FILE, KUBERNETES_KIND, V
 from cloudless.core.job_rules import RUN_TYPES
 from cloudless.core.replacing import replace
 from cloudless.core.spec import (
+    Completion,
     Container,
     EnvVar,
     EphemeralVolume,
@@ -72,6 +73,7 @@ def as_first_translated(
         ),
         volumes=tuple(_volume(*pair, consumed) for pair in zip(filled.volumes, stored.volumes, strict=True)),
         rollout=_rollout(filled, stored.rollout),
+        completion=_completion(filled.completion, stored.completion),
         replica_labels={},
         replica_annotations={},
     )
@@ -81,7 +83,7 @@ def as_first_translated(
         rollout=earlier.rollout,
         disruption=filled.disruption,
         schedule=filled.schedule,
-        completion=filled.completion,
+        completion=earlier.completion,
     )
     has_same_config = config_digest(consumed) == filled.replica_annotations.get(CONFIG_DIGEST, "")
     return kept if has_same_config and defaults.spec_of(earlier) == kept else None
@@ -97,6 +99,12 @@ def _rollout(filled: WorkloadSpec, stored: Rollout) -> Rollout:
     ):
         return replace(rollout, max_surge=1, max_unavailable=0)
     return rollout
+
+
+def _completion(filled: Completion | None, stored: Completion | None) -> Completion | None:
+    """A Job without completions used to need one, instead of one for each parallel Pod."""
+    is_work_queue = filled is not None and filled.completions == filled.parallelism
+    return stored if filled and is_work_queue and replace(filled, completions=1) == stored else filled
 
 
 def _volume(volume: Volume, stored: Volume, consumed: Consumed) -> Volume:

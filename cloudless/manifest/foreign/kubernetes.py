@@ -125,8 +125,6 @@ def _metadata(source: Reader, target: Writer, root: Node) -> None:
         name = native_name(name)
         source.warn("name", f"it is named {name}, because names here have no dots and at most 63 characters")
     target.text("metadata.name", name, source.place("name"))
-    if kind == "Namespace":
-        source.take("namespace")  # kustomize and charts set it, and Kubernetes drops it
     put_word(target, "metadata.namespace", source, "namespace")
     put_texts(target, "metadata.labels", text_map(source, "labels"), source.place("labels"))
     annotations = {key: text for key, text in text_map(source, "annotations").items() if not key.startswith(_NOTES)}

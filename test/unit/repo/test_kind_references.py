@@ -102,7 +102,7 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
             "coordinator/core/network/ping_targets.py coordinator/rpc/services/network.py ctl/commands/network/ping.py"
         ),
         HOMONYM: (  # a gRPC service, a workload type, a Compose service, a registry's token service
-            "agent/images/login.py cloudless/core/spec.py cloudless/manifest/{docs,parse}.py "
+            "agent/images/login.py cloudless/core/spec.py cloudless/manifest/docs.py "
             "ctl/{cli/suggestions,client/client,resources/stub}.py"
         ),
     },
