@@ -34,7 +34,7 @@ def attach(
 
     if interactive or tty:
         raise usage(
-            "containers have no stdin or terminal to attach to",
+            "attach cannot send input to a container",
             f"`cloudlessctl exec -it {what} -- sh` starts a shell; omit -i and -t to stream the output",
         )
     replica = lookup.one(app, what, verb="attach")

@@ -48,10 +48,18 @@ class _Device(FakeDevice):
 
     def enter(self, call: str, replica_id: str = "") -> None:
         super().enter(call, replica_id)
+        if call == "stop_container" and self._has_only_a_sidecar_left(replica_id):
+            return
         if call in ("stop_container", "remove_sandbox"):
             self._agent.world.ledger.stops(self._agent, replica_id, call)
         elif call == "start_container":
             self._agent.world.ledger.starts(self._agent, replica_id)
+
+    def _has_only_a_sidecar_left(self, replica_id: str) -> bool:
+        """Of a run that has ended."""
+        held = self.sandboxes[replica_id].containers if replica_id in self.sandboxes else {}
+        running = [name for name, each in held.items() if each.view.state is ContainerState.RUNNING]
+        return running == [workloads.SIDECAR] and "main" in held
 
 
 def _behave(_: Sandbox, container: Container, attempt: int) -> Behaviour:

@@ -16,6 +16,7 @@ from cloudless.core.model import NodeState, ReplicaPhase, WorkloadRecord
 from cloudless.core.spec import WorkloadType
 from cloudless.testing.sim import workloads
 from cloudless.testing.sim.networks import unreachable
+from cloudless.testing.sim.workloads import INIT
 
 if TYPE_CHECKING:
     from cloudless.testing.sim.agents import SimAgent
@@ -146,9 +147,13 @@ def _not_as_told(state: State, agent: SimAgent) -> str:
     if set(held) - results != set(placed) - results:
         return f"{agent.name} holds {sorted(set(held) ^ set(placed))} against its assignments"
     for replica_id in sorted(set(held) - results):
-        containers = held[replica_id].containers.values()
+        containers = [each for name, each in held[replica_id].containers.items() if name != INIT]
         if not containers or any(c.view.state is not ContainerState.RUNNING for c in containers):
             return f"{replica_id} does not run on {agent.name}"
+        if (first := held[replica_id].containers.get(INIT)) is not None:
+            assert (first.view.state, first.view.exit_code) == (ContainerState.EXITED, 0), (
+                f"{replica_id} skipped {INIT}"
+            )
     return ""
 
 

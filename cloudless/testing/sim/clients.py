@@ -37,6 +37,7 @@ class Work:
             lease_ms=profile.lease_ms,
             graces_ms=profile.offline_graces_ms,
             cpu_millis=profile.asked_millis,
+            init_containers=profile.init_containers,
         )
         self.wanted: dict[str, int] = {}
         self._specs: dict[str, WorkloadSpec] = {}

@@ -92,6 +92,7 @@ class Profile:
     deletions: float = 0.0  # the share of the users' writes that delete a replica
     volumes: bool = False  # devices lend disk space, and `volume_users` are at work
     start_order: bool = False  # the users of `start_order` are at work
+    init_containers: bool = False  # the workloads of `workloads.Author` have an init container and a sidecar
 
     @property
     def jumps_ms(self) -> int:
@@ -165,6 +166,7 @@ def with_volumes(seed: int, *, coordinators: int = 0) -> Profile:
         drawn,
         volumes=True,
         start_order=seed % 3 == 0,
+        init_containers=seed % 4 == 1,
         agents=min(drawn.agents, 5),
         safety_s=max(drawn.safety_s, 20.0),
         faults=(*drawn.faults, ("wipe_disk", 0.7), ("vanish", 3.0)),

@@ -60,6 +60,13 @@ PRIORITIES: Final = (10, 50, 50, 80)
 
 _READINESS: Final = Probe(exec=ExecProbe(("ready",)), period_ms=1_000, timeout_ms=1_000, failure_threshold=3)
 _BACKOFF: Final = Backoff(initial_ms=500, max_ms=2_000, reset_ms=60_000)
+INIT: Final = "prepare"  # the name of the init container that runs to completion
+SIDECAR: Final = "sidecar"
+_LEAST: Final = Resources(requests=ResourceAmounts(cpu_millis=1, memory_bytes=2**20))
+_INIT_CONTAINERS: Final = (
+    Container(INIT, "example.local/app:1", args=("0", "done", "150"), resources=_LEAST),
+    Container(SIDECAR, "example.local/app:1", args=("0", "ok", "0"), resources=_LEAST, sidecar=True),
+)
 
 
 def names(services: int) -> tuple[str, ...]:
@@ -105,13 +112,21 @@ class Author:
     """Writes specs and new versions of them; they validate, and their defaults are filled in."""
 
     def __init__(
-        self, rng: random.Random, *, agents: int, lease_ms: int, cpu_millis: tuple[int, ...], graces_ms: tuple[int, ...]
+        self,
+        rng: random.Random,
+        *,
+        agents: int,
+        lease_ms: int,
+        cpu_millis: tuple[int, ...],
+        graces_ms: tuple[int, ...],
+        init_containers: bool = False,
     ) -> None:
         self._rng = rng
         self._agents = agents
         self._lease_ms = lease_ms
         self._graces_ms = graces_ms
         self._cpu_millis = cpu_millis
+        self._init_containers = _INIT_CONTAINERS if init_containers else ()
         self._version = 0
 
     def first(self, name: str) -> tuple[Metadata, WorkloadSpec]:
@@ -141,6 +156,7 @@ class Author:
         return self._checked(name, self._with(spec, "ok", 0))
 
     def _checked(self, name: str, spec: WorkloadSpec) -> tuple[Metadata, WorkloadSpec]:
+        spec = replace(spec, init_containers=self._init_containers)
         metadata, filled = defaults.apply(Metadata(name=name, labels={"kind": str(spec.type)}), spec)
         violations = list(validate_spec(filled))
         assert not violations, f"{name} is no valid workload: {violations}"
