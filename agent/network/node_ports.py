@@ -14,6 +14,7 @@ from cloudless.agent.core.backends import Entrance
 from cloudless.agent.network import ports
 
 log = structlog.get_logger(__name__)
+_WARNINGS_MAX = 10  # at a time; a range may have hundreds of ports
 
 
 class Entrances:
@@ -28,13 +29,13 @@ class Entrances:
         each time, and told of once."""
         for gone in self._held.keys() - wanted:
             self._held.pop(gone).close()
-        refused = set()
+        refused, warned = set(), 0
         for entrance in sorted(wanted - self._held.keys()):
             try:
                 self._held[entrance] = ports.bind(*entrance)
             except OSError as error:
                 refused.add(entrance)
-                if entrance not in self._refused:
+                if entrance not in self._refused and (warned := warned + 1) <= _WARNINGS_MAX:
                     protocol, port = entrance[:2]
                     remedy = "stop the program that uses the port, or choose another nodePort"
                     log.warning(

@@ -91,7 +91,8 @@ def _forwards(node: Any) -> bool:
 
 def _places(nodes: Sequence[Any], bound: str) -> Iterator[tuple[str, str]]:
     for node in nodes:
-        addresses = sorted(node.device.addresses, key=lambda each: ":" in each)
+        # An address that ends with .1 usually belongs to a bridge, such as Docker's, that no other machine reaches.
+        addresses = sorted(node.device.addresses, key=lambda each: (":" in each, each.endswith(".1")))
         if bound in ("", "0.0.0.0"):  # noqa: S104 (a value of nodeAddress)
             yield node.id, next((each for each in addresses if not bound or ":" not in each), "127.0.0.1")
         elif bound == "::":

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from cloudless.resources.document import Document
 
 
-_PORTS_SHOWN: Final = 8
+_PORTS_SHOWN: Final = 4
 _STUB: Final = Stub(registered("Service"), "Discovery", discovery_pb2)
 
 
@@ -71,7 +71,7 @@ def _ports(service: Any) -> str:
 def selects(service: Any) -> str:
     """Whose replicas serve: `workload/web`, `app=web`, `workload/v1 (90), workload/v2 (10)`."""
     if service.spec.external_name:
-        return service.spec.external_name
+        return str(service.spec.external_name)
     if service.spec.backends:
         return ", ".join(f"{_selected(backend)} ({backend.weight})" for backend in service.spec.backends)
     return _selected(service.spec)
