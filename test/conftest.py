@@ -23,6 +23,7 @@ SLOW = {
     "integration/test_application_network.py",
     "integration/test_bounded_input.py",
     "integration/test_compose.py",
+    "integration/test_compose_project.py",
     "integration/test_configuration.py",
     "integration/test_container_environment.py",
     "integration/test_container_lifecycle.py",

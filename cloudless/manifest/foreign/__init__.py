@@ -61,6 +61,7 @@ def translated(
     configs = kubernetes.config_maps([(name, root) for name, roots, _ in files for root in roots], namespace)
     starting = _projects(files, projects)
     work = work or LocalWork()
+    services = {_name(root) for _, roots, _ in files for root in roots if word(root, "kind") == "Service"}
     made: Files = []
     for index, (name, roots, problems) in enumerate(files):
         translation, here = Translation(name), list[Node]()
@@ -72,7 +73,7 @@ def translated(
                     here.append(root)
             for each in starting.get(index, ()):
                 project, tree = load_project(translation, each.documents, workstation)
-                here += compose.documents_of(project, tree)
+                here += [each for each in compose.documents_of(project, tree) if not _gives_way(each, services)]
                 work.builds += project.builds
                 work.uploads += [replace(upload, namespace=namespace) for upload in project.uploads]
         except ExpansionExceeded as exceeded:
@@ -81,6 +82,17 @@ def translated(
             warnings += sorted(set(map(located, translation.warnings)))
         made.append((name, here, problems + list(dict.fromkeys(map(located, translation.problems)))))
     return made
+
+
+def _name(document: Node) -> str:
+    return word(document.items.get("metadata", document), "name") if isinstance(document, Mapping) else ""
+
+
+def _gives_way(document: Mapping, services: set[str]) -> bool:
+    """Whether this is the Service of a Compose service without ports, for which the user has written their own."""
+    spec = document.items.get("spec")
+    is_bare = word(document, "kind") == "Service" and isinstance(spec, Mapping) and "ports" not in spec.items
+    return is_bare and _name(document) in services
 
 
 def _projects(files: Files, keys: Sequence[str]) -> dict[int, list[_Project]]:

@@ -94,6 +94,7 @@ def documents_of(project: Project, tree: Node) -> list[Mapping]:
         services[name] = _Service(name, label, source, workload, attachment, ports, mounts)
     if not _relate(project, services, defined):
         return []
+    _check_aliases(project, services)
     for service in services.values():
         _workload(project, service)
     hosts = {service.label: service for service in services.values() if not service.attachment.guest_of}
@@ -159,9 +160,6 @@ def _relate(project: Project, services: dict[str, _Service], defined: Reader) ->
             name, _, alias = link.partition(":")
             if alias and name in services:
                 services[name].aliases[alias] = at
-                if alias in services and alias != name:
-                    what = f"the alias would also hide the service {alias[:60]!r} from all others"
-                    project.translation.report(at, "", what, "choose another alias")
         lenders[service.name] = sharing.lenders(service.source, service.needs, containers)
         joined = service.attachment
         joined.guest_of = sharing.service_named(joined.guest_of, containers, project.translation, joined.at)
@@ -179,6 +177,20 @@ def _relate(project: Project, services: dict[str, _Service], defined: Reader) ->
                 project.translation.count(at, values=len(services[lender].mounts))
                 service.mounts = sharing.borrowed(services[lender].mounts, read_only=read_only) | service.mounts
     return True
+
+
+def _check_aliases(project: Project, services: dict[str, _Service]) -> None:
+    """A name resolves to all its services in the whole namespace. In Docker a link's alias holds for one service, and
+    a network's for one network."""
+    owners = {name.lower(): service for name, service in services.items()}
+    for is_link in (False, True):
+        for service in services.values():
+            for alias, at in (service.aliases if is_link else service.attachment.aliases).items():
+                first = owners.setdefault(alias.lower(), service)
+                is_apart = is_link or first.attachment.networks.keys().isdisjoint(service.attachment.networks)
+                if first is not service and is_apart:
+                    what = f"{alias[:60]!r} is also a name of {first.name[:60]}, and names hold for all services here"
+                    project.translation.report(at, "", what, "choose another alias")
 
 
 def _workload(project: Project, service: _Service) -> None:

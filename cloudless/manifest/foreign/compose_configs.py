@@ -48,7 +48,7 @@ def _mount(mounter: Mounter, mount: Mount, definition: Reader, project: Project)
     key = re.sub(r"[^-\w.]|^\.+", "_", external or mount.source, flags=re.ASCII)[:100]
     unique = f"{project.name} {mount.kind} {mount.source}"
     name = dns_label(external) if external else dns_label(project.scoped(mount.source), unique_by=unique)
-    kind, command = ("secret", "secret create") if is_secret else ("configMap", "configmap create")
+    kind, command = ("secret", "secret create generic") if is_secret else ("configMap", "configmap create")
     files = None if external else _files(definition, project, key, is_secret=is_secret)
     volume: dict[str, Any]
     if files:

@@ -7,6 +7,7 @@ import hashlib
 import re
 import stat
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import Any, Final
 
 from cloudless.core import secret_rules
@@ -108,5 +109,10 @@ def _fingerprint(name: str, files: list[File]) -> str:
     """Everyone who may read workloads sees it. That of a secret is slow to compute and too short to confirm a guess."""
     whole = " ".join(f"{digest(each.path, 16)} {hashlib.sha256(each.data).hexdigest()}" for each in files)
     if files[0].is_secret:
-        return hashlib.pbkdf2_hmac("sha256", whole.encode(), name.encode(), _FINGERPRINT_ROUNDS).hex()[:4]
+        return _slow_digest(whole, salt=name)
     return digest(whole, 10)
+
+
+@lru_cache(maxsize=256)
+def _slow_digest(text: str, *, salt: str) -> str:
+    return hashlib.pbkdf2_hmac("sha256", text.encode(), salt.encode(), _FINGERPRINT_ROUNDS).hex()[:4]

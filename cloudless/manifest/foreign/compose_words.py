@@ -14,7 +14,7 @@ def split_words(text: str) -> tuple[list[str], str]:
     closing = operator = ""  # `closing` ends the open quote or command substitution
     characters = iter(text)
     for character in characters:
-        if character == "\\" and closing != "'":
+        if character == "\\" and closing in ("", '"'):
             escaped = next(characters, None)
             if escaped is None:
                 raise ValueError("it ends with a backslash")
@@ -30,7 +30,7 @@ def split_words(text: str) -> tuple[list[str], str]:
             raise ValueError("a parenthesis is not in quotes")
         elif character in ";&|<>":
             operator = character
-            if character == ">" and word and word[0].isdigit():
+            if character == ">" and "".join(word or ()).isdigit():
                 word = None  # a file descriptor
             break
         elif character in " \t\r\n":

@@ -90,6 +90,20 @@ def test_names_that_differ_only_in_punctuation_stay_apart():
     assert len(set(names)) == 4
 
 
+def test_an_alias_that_would_lead_to_the_wrong_service_is_refused():
+    links = several(one={}, two={}, a={"links": ["one:db"]}, b={"links": ["two:db"]})
+    assert "services.b.links[0]: 'db' is also a name of one" in texts(read(links).problems)
+    for networks, count in ((("x", "y"), 1), (("x", "x"), 0)):
+        both = {f"s{n}": {"networks": {each: {"aliases": ["db"]}}} for n, each in enumerate(networks)}
+        assert len(read(several({"networks": {"x": {}, "y": {}}}, **both)).problems) == count
+
+
+def test_the_users_own_service_replaces_one_without_ports():
+    own = "{apiVersion: cloudless.dev/v1, kind: Service, metadata: {name: web}, spec: {workload: web, headless: true}}"
+    parsed = parse([Source("compose.yaml", yaml.safe_dump(service())), Source("service.yaml", own)])
+    assert (parsed.problems, [each.spec.headless for each in parsed.services]) == ((), [True])
+
+
 def test_what_is_left_out_means_what_it_means_in_docker():
     spec = spec_of()
     (main,) = spec.containers
