@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import difflib
 import json
+import unicodedata
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
@@ -89,8 +90,8 @@ def translate(translation: Translation, root: MappingNode, configs: ConfigMaps, 
         may_be_typo = kind not in KINDS and group in _GROUPS and len(translation.problems) < _SUGGESTIONS_MAX
         if not kind:
             source.refuse("kind", "the kind is missing", "write one, such as kind: Deployment")
-        elif may_be_typo and (close := difflib.get_close_matches(kind[:60], KINDS, n=1, cutoff=0.75)):
-            source.refuse("kind", f"unknown kind {kind[:60]!r}", f"did you mean {close[0]!r}?")
+        elif may_be_typo and (close := _similar(kind)):
+            source.refuse("kind", f"unknown kind {kind[:60]!r}", f"did you mean {close!r}?")
         else:
             source.refuse("kind", f"the kind {kind[:60]} is not supported: {field.text}", field.remedy)
         return []
@@ -104,6 +105,12 @@ def translate(translation: Translation, root: MappingNode, configs: ConfigMaps, 
     made = _KINDS[kind](source, written, configs, namespace)
     source.close()
     return [written.node] if made else []
+
+
+def _similar(kind: str) -> str:
+    by_lower = {name.lower(): name for name in KINDS}
+    close = difflib.get_close_matches(unicodedata.normalize("NFKC", kind[:60]).lower(), by_lower, n=1, cutoff=0.75)
+    return by_lower[close[0]] if close else ""
 
 
 def _controller(metadata: Reader, configs: ConfigMaps, namespace: str) -> str:

@@ -20,6 +20,7 @@ from cloudless.manifest.loader import Sequence as SequenceNode
 
 _TRUE: Final = ("true", "yes", "on", "y")
 _FALSE: Final = ("false", "no", "off", "n")
+_DECIMAL: Final = re.compile(r"0|[1-9][0-9]{0,17}")
 _OTHER_BASE: Final = re.compile(r"0o?[0-7]{1,18}|0x[0-9a-fA-F]{1,14}|0b[01]{1,32}|[1-9][0-9]{0,5}(_[0-9]{1,6}){1,2}")
 _QUANTITY: Final = re.compile(
     r"\+?([0-9]{1,24}\.?[0-9]{0,24}|\.[0-9]{1,24})(?:[eE]([-+]?[0-9]{1,2})|([KMGTPE]i|[numkKMGTPE]))?"
@@ -78,6 +79,9 @@ def integer(source: Reader, key: str) -> int | None:
     """In YAML 1.1, a leading zero means octal."""
     text = source.peek(key)
     if not _OTHER_BASE.fullmatch(text):
+        node = below(source.node, key)
+        if isinstance(node, Scalar) and node.kind == "str" and _DECIMAL.fullmatch(text):
+            source.refuse(key, f"expected a whole number, got {describe(node)}", f"remove the quotes: {text}")
         return source.number(key)
     source.take(key)
     return int(text, 8 if text[0] == "0" and text[1].isdigit() else 0)

@@ -210,6 +210,9 @@ MAIN = f"{POD}.containers[0]"
         (deployment(container={"livenessProbe": {"httpGet": {"port": "a"}}}), f"{MAIN}.livenessProbe.httpGet.port: "),
         (deployment(container={"args": ["a", 7]}), f"{MAIN}.args[1]: expected text"),
         (deployment(pod={"nodeSelector": {"a b": "c"}}), f"{POD}.nodeSelector.a b: "),
+        (deployment(replicas="2"), "spec.replicas: expected a whole number, got the text '2'; remove the quotes"),
+        (deployment("DEPLOYMENT"), "did you mean 'Deployment'?"),
+        (deployment(pod={"volumes": [{"name": "a"}, {"name": "a"}]}), f"already used by {POD}.volumes[0]"),
         (deployment(replicas=-1), "spec.replicas: "),
     ],
 )  # fmt: skip
