@@ -11,6 +11,7 @@ from cloudless.manifest.loader import Mapping as MappingNode
 from cloudless.manifest.loader import Node, Scalar
 
 _WORKLOADS = ("Pod", "Deployment", "ReplicaSet", "ReplicationController", "StatefulSet", "DaemonSet", "Job", "CronJob")
+NAMESPACE_NAME_LABEL = "kubernetes.io/metadata.name"
 SERVICE_NAME_LABEL = "kubernetes.io/service-name"
 
 
@@ -38,7 +39,7 @@ class ConfigMaps:
         elif kind in ("Endpoints", "EndpointSlice"):
             self.endpoints.setdefault((namespace, service_of(root)), []).append(root)
         elif kind == "Namespace":
-            self.namespace_labels[name] = texts_below(root, "metadata", "labels")
+            self.namespace_labels[name] = texts_below(root, "metadata", "labels") | {NAMESPACE_NAME_LABEL: name}
         elif kind in _WORKLOADS:
             self.workload_namespaces.add(namespace)
 

@@ -6,7 +6,7 @@ from typing import Final
 
 from cloudless.core import quantity
 from cloudless.core.label_matching import selects
-from cloudless.manifest.foreign.kubernetes_objects import ConfigMaps
+from cloudless.manifest.foreign.kubernetes_objects import NAMESPACE_NAME_LABEL, ConfigMaps
 from cloudless.manifest.foreign.kubernetes_services import ALLOW_FROM
 from cloudless.manifest.foreign.kubernetes_values import (
     amount,
@@ -24,7 +24,6 @@ from cloudless.manifest.foreign.kubernetes_values import (
 from cloudless.manifest.foreign.reading import Reader, Writer, texts
 from cloudless.manifest.loader import Node
 
-_NAME_LABEL: Final = "kubernetes.io/metadata.name"
 _SCALABLE: Final = ("Deployment", "StatefulSet", "ReplicaSet", "ReplicationController")
 
 
@@ -85,17 +84,15 @@ def _namespaces(source: Reader, configs: ConfigMaps) -> Node:
     written = label_selector(source)
     selector = as_selector(written.node)
     keys = {*selector.match_labels, *(each.key for each in selector.match_expressions)}
-    if keys <= {_NAME_LABEL}:
+    if keys <= {NAMESPACE_NAME_LABEL}:
         return written.node
     source.translation.count(source.at, values=len(configs.namespace_labels) * (source.node.size if source.node else 1))
-    names = [
-        name for name, labels in configs.namespace_labels.items() if selects(selector, {**labels, _NAME_LABEL: name})
-    ]
+    names = [name for name, labels in configs.namespace_labels.items() if selects(selector, labels)]
     matched = ", ".join(names)[:200] or "none"
     message = f"labels of namespaces are known only from the Namespaces in these files, of which it matches {matched}"
-    source.translation.warn(source.at, source.path, message, f"select by the label {_NAME_LABEL}")
+    source.translation.warn(source.at, source.path, message, f"select by the label {NAMESPACE_NAME_LABEL}")
     row, by_name = Writer(source.at), Writer(source.at)
-    row.text("key", _NAME_LABEL, source.at)
+    row.text("key", NAMESPACE_NAME_LABEL, source.at)
     row.text("operator", "In" if names else "DoesNotExist", source.at)
     row.list("values", texts(names, source.at), source.at)
     by_name.list("matchExpressions", [row.node], source.at)

@@ -16,10 +16,10 @@ from cloudless.manifest.foreign.kubernetes_values import (
     switch,
     text_below,
     text_map,
-    texts_below,
     words,
 )
 from cloudless.manifest.foreign.reading import Reader, Writer, texts
+from cloudless.manifest.loader import Mapping as MappingNode
 from cloudless.manifest.loader import Node
 
 ALLOW_FROM: Final = "cloudless.dev/allow-from"
@@ -159,7 +159,7 @@ def endpoints(source: Reader, _target: Writer, configs: ConfigMaps, namespace: s
     owner = configs.objects.get(("Service", namespace, name))
     if owner is None:
         source.refuse("metadata", f"there is no Service {name[:60]!r} in these files", "apply the two together")
-    elif texts_below(owner, "spec", "selector"):
+    elif isinstance(selector := below(owner, "spec", "selector"), MappingNode) and selector.items:
         source.warn("metadata", "ignored: the Service has a selector, which decides its endpoints")
     for subset in source.items("subsets"):
         for address in subset.items("addresses"):
