@@ -78,13 +78,13 @@ def switch(source: Reader, key: str) -> bool | None:
 def integer(source: Reader, key: str) -> int | None:
     """In YAML 1.1, a leading zero means octal."""
     text = source.peek(key)
-    if not _OTHER_BASE.fullmatch(text):
-        node = below(source.node, key)
-        if isinstance(node, Scalar) and node.kind == "str" and _DECIMAL.fullmatch(text):
-            source.refuse(key, f"expected a whole number, got {describe(node)}", f"remove the quotes: {text}")
+    if not (_OTHER_BASE.fullmatch(text) or _DECIMAL.fullmatch(text)):
         return source.number(key)
-    source.take(key)
-    return int(text, 8 if text[0] == "0" and text[1].isdigit() else 0)
+    node = source.take(key)
+    if isinstance(node, Scalar) and node.kind == "str" and _DECIMAL.fullmatch(text):
+        source.refuse(key, f"expected a whole number, got {describe(node)}", f"remove the quotes: {text}")
+        return None
+    return int(text, 8 if text[0] == "0" and text[1:2].isdigit() else 0)
 
 
 def amount(source: Reader, key: str, *, per_unit: int = 1) -> int:
