@@ -18,7 +18,7 @@ import pytest
 import pytest_asyncio
 
 from cloudless.agent.core import dns
-from cloudless.agent.core.backends import backends_of, without
+from cloudless.agent.core.backends import backends_of, entrances_on, without
 from cloudless.agent.network import load_balancer, namespaces, nft
 from cloudless.agent.network import outlier_detection as silence
 from cloudless.agent.network.bridge import ReplicaNetworks
@@ -27,6 +27,7 @@ from cloudless.agent.network.families import families, why_no_ipv6
 from cloudless.agent.network.isolation import Elsewhere, Isolation
 from cloudless.agent.network.netlink import Netlink
 from cloudless.agent.network.nft import run as run_nft
+from cloudless.agent.network.node_ports import Entrances
 from cloudless.agent.network.outlier_detection import Silent
 from cloudless.agent.network.policies import Policies
 from cloudless.agent.network.ports import table_name
@@ -924,3 +925,31 @@ async def test_network_policies_have_the_semantics_of_kubernetes(clean, tmp_path
     finally:
         await network.remove_all()
         await network.close()
+
+
+async def test_a_node_port_moves_between_addresses_by_changes_alone(dual, unused_tcp_port):
+    web = str(await dual.ensure("web", [], owner="shop/web"))
+    endpoints = (ServiceEndpoint("web", "n", "", web, (80,)),)
+    here, entrances, before = IPv4Network("10.199.1.0/24"), Entrances(), {}
+    loopback, four, six = "127.0.0.1", str(dual.gateway), dual.ipv6(dual.gateway)
+
+    def answering():
+        found = set()
+        for address in (loopback, four, six):
+            with contextlib.suppress(ConnectionRefusedError):
+                found.add(ask(address, unused_tcp_port, timeout=20) and address)
+        return found
+
+    cases = {"": {loopback, four, six}, loopback: {loopback}, "0.0.0.0": {loopback, four}, "::": {six}, six: {six}}
+    for family in families(Embedding("test")):
+        await asyncio.to_thread(run_nft, load_balancer.ruleset(dual.bridge, here, {}, family=family))
+    with serving(dual, "web", 80, family=socket.AF_INET6), contextlib.closing(entrances):
+        for address, wanted in (*cases.items(), (None, set())):
+            port = ServicePort("", 80, "80", Protocol.TCP, unused_tcp_port, node_address=address or "", node_only=True)
+            service = CatalogueService("shop", "web", "10.199.1.1", (port,), None, endpoints, all_ports=True)
+            services = [] if address is None else [service]
+            after = backends_of(services, entrances=entrances.hold(entrances_on("n", services)))
+            for family in families(Embedding("test")):
+                await asyncio.to_thread(run_nft, load_balancer.changes(dual.bridge, before, after, family=family))
+            before = after
+            assert answering() == wanted, address
