@@ -49,7 +49,7 @@ def test_env_files(data: bytes, raw: bool) -> None:
 @SETTINGS
 @given(TEXTS)
 def test_a_quoted_value_is_read_back(value: str) -> None:
-    quoted = value.replace("\\", "\\\\").replace('"', '\\"').replace("$", "\\$")
+    quoted = value.replace("\\", "\\\\").replace('"', '\\"').replace("$", "\\$").replace("\r", "\\r")
     assert parse_dotenv(f'V="{quoted}"'.encode(), VARIABLES.get) == {"V": (value, 1)}
 
 

@@ -55,6 +55,8 @@ def parse_dotenv(
 
 
 def _decoded(data: bytes) -> str:
+    if b"\r" in data.rstrip() and b"\n" not in data.rstrip():  # it would be read as one line
+        raise DotenvError(1, "its lines end with a carriage return alone", "save it with LF or CRLF line endings")
     try:
         return data.removeprefix(codecs.BOM_UTF8).decode()
     except UnicodeDecodeError as error:

@@ -18,7 +18,7 @@ from cloudless.manifest.foreign.compose_dotenv import DotenvError, parse_dotenv
 from cloudless.manifest.foreign.compose_interpolation import Interpolation
 from cloudless.manifest.foreign.compose_merging import merged, without_resets
 from cloudless.manifest.foreign.compose_origins import At, Line, Scope, scope_of
-from cloudless.manifest.foreign.compose_project import Project
+from cloudless.manifest.foreign.compose_project import Project, digest
 from cloudless.manifest.foreign.compose_values import as_list, at_of, is_null, native, strings
 from cloudless.manifest.foreign.compose_variables import InterpolationError, interpolate
 from cloudless.manifest.foreign.reading import Reader, Translation, word
@@ -73,7 +73,9 @@ def _name(
         with suppress(InterpolationError):  # reported with the rest of the document
             given = given or ("" if is_null(root.items.get("name")) else interpolate(word(root, "name"), variables.get))
     project.is_named = bool(given)
-    project.name = re.sub("[^a-z0-9_-]", "", (given or project.directory.name).lower()).lstrip("_-")
+    stated = given or project.directory.name
+    # A name in another script must still keep the project's volumes apart from those of others.
+    project.name = re.sub("[^a-z0-9_-]", "", stated.lower()).lstrip("_-") or (stated and f"project-{digest(stated)}")
 
 
 class _Loader:

@@ -235,6 +235,7 @@ def test_the_translator_names_each_honoured_field():
             "a.env:2: the value has no closing '",
         ),
         ({"b.yaml": "services: {web: {env_file: a.env}}"}, "b.yaml:1: services.web.env_file: a.env does not exist"),
+        ({".env": "A=1\rB=hunter2\r"}, ".env:1: its lines end with a carriage return alone"),
         ({".env": "\nmy hunter2=1"}, ".env:2: this is not NAME=VALUE"),
         ({"b.yaml": "services: {web: {user: '${WHO:?name one}'}}"}, "user: the variable WHO needs a value: name one"),
         ({"b.yaml": "services: {web: {user: '${ WHO}'}}"}, "services.web.user: ${ does not start a valid variable"),
@@ -265,6 +266,12 @@ def test_files_with_different_names_and_services_are_separate_projects(home):
     files = {"a.yaml": "name: a\nservices: {one: {image: i}}", "b.yaml": "name: b\nservices: {two: {image: i}}"}
     found = [each.metadata.labels["com.docker.compose.project"] for each in read(home, files, *files).manifests]
     assert found == ["a", "b"]
+
+
+def test_projects_with_names_in_another_script_have_their_own_volumes(home):
+    text = "name: %s\nservices: {db: {image: a, volumes: ['data:/data']}}\nvolumes: {data: }"
+    first, second = (read(home, {"compose.yaml": text % name}).manifests[0].spec.volumes for name in ("商店", "вики"))
+    assert first != second
 
 
 def test_a_raw_env_file_and_a_label_file(home):
