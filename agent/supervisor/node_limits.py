@@ -7,6 +7,7 @@ limit first only stops growth, and replicas are evicted gracefully until the res
 from __future__ import annotations
 
 import asyncio
+import errno
 from collections.abc import Awaitable, Callable
 from typing import Final
 
@@ -19,6 +20,7 @@ from cloudless.core.spec import ResourceAmounts
 log = structlog.get_logger(__name__)
 
 _INTERVAL_S: Final = 1.0
+_TRANSIENT: Final = (errno.EBUSY, errno.EINTR, errno.EAGAIN, errno.ENOMEM)
 _HEADROOM_BYTES: Final = 64 * 2**20  # above the present use: for the kernel's own memory, and to shut down in
 
 
@@ -65,6 +67,8 @@ class NodeLimits:
             if self._failures.get(resource) != str(error):
                 log.warning("node.not_limited", resource=resource, cause=str(error))
             self._failures[resource] = str(error)
+            if error.errno not in _TRANSIENT:  # as on a phone: trying every second would only cost power
+                self._applied[resource] = amount
         else:
             self._applied[resource] = amount
             self._failures.pop(resource, None)

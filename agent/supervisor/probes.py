@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from cloudless.agent.core.model import Check, RunProbe
-from cloudless.agent.core.probes import timeout_ms
+from cloudless.agent.core.probes import ProbeKind, timeout_ms
 from cloudless.agent.runtime.variables import probe_command
 from cloudless.agent.runtime_api import ExecRequest, Runtime
 from cloudless.core.model import Assignment
@@ -30,6 +30,7 @@ _STATUS_LINE_BYTES: Final = 4096
 _SERVING: Final = 1
 _SERVING_STATUS: Final = ("UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN")  # of grpc.health.v1
 _STARTS_AT_ONCE: Final = 8
+_START_TIMEOUT_MS: Final = 30_000
 _DETAIL_MAX: Final = 256  # of what a program or a server said
 # The container went, or the runtime: neither tells of its health, and the next look will.
 _NOT_A_VERDICT: Final = frozenset({"ContainerNotRunning", "RuntimeUnavailable", "ReplicaNotFound"})
@@ -94,7 +95,10 @@ class NetworkProber:
                     written = (container.startup_probe, container.liveness_probe, container.readiness_probe)
                     if isinstance(check, RunProbe) and check.probe in written:  # not a hook, nor a health check
                         command = tuple(probe_command(container, command))
-                    return await self._exec(replica_id, container.name, command, limit, limit_ms)
+                    # Docker does not count the time that it takes to start a health check.
+                    is_readiness = isinstance(check, RunProbe) and check.kind is ProbeKind.READINESS
+                    start_ms = _START_TIMEOUT_MS if is_readiness and container.health_check is not None else 0
+                    return await self._exec(replica_id, container.name, command, limit, limit_ms, start_ms=start_ms)
                 return await self._check(container, check)
         except TimeoutError:
             place = _place(container, check)
@@ -158,13 +162,23 @@ class NetworkProber:
         return self._tls
 
     async def _exec(
-        self, replica_id: str, container: str, command: tuple[str, ...], limit: asyncio.Timeout, limit_ms: int
+        self,
+        replica_id: str,
+        container: str,
+        command: tuple[str, ...],
+        limit: asyncio.Timeout,
+        limit_ms: int,
+        *,
+        start_ms: int,
     ) -> tuple[bool, str]:
+        """`start_ms`: a time limit of its own for the start of the process; 0: it counts against `limit_ms`."""
         limit.reschedule(None)
         async with self._starts:
-            limit.reschedule(asyncio.get_running_loop().time() + limit_ms / 1000)
+            limit.reschedule(asyncio.get_running_loop().time() + (start_ms or limit_ms) / 1000)
             session = await self._runtime.exec(ExecRequest(replica_id, container, command, kill_descendants=True))
         try:
+            if start_ms and not limit.expired():
+                limit.reschedule(asyncio.get_running_loop().time() + limit_ms / 1000)
             last = b""
 
             async def drain() -> None:

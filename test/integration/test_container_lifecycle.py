@@ -144,6 +144,7 @@ def test_init_containers_run_in_order_and_once_and_a_restarted_agent_keeps_healt
     w.fabric.start_agent(node)
     w.until(lambda: w.sh("app", "touch /tmp/ok; echo done"), "the restarted agent")
     w.shows("app", "Status: Ready", "Restarts: 1 ")
+    assert w.sh("app", "echo shared >/dev/shm/x", "-c", "proxy") + w.sh("app", "cat /dev/shm/x") == "shared\n"
     assert w.sh("app", "cat /work/order").split() == ["flaky", "flaky", "hook", "gate", "main"]
     w.sh("app", "echo later >/dev/pts/0", "-c", "shell")
     w.until(lambda: "later" in w.logs("app", "-c", "shell"), "more of the terminal's output")
@@ -176,6 +177,20 @@ def test_a_job_completes_beside_a_sidecar_with_its_user_ulimits_hooks_and_signal
     w.shows("job", "Status: Succeeded")
     assert w.logs("job").splitlines() == ["1500", "1500 20 50 777", "/home/app", "100", "200"]
     assert w.logs("job", "-c", "proxy").split() == ["flushed", "interrupted"]
+
+
+def test_a_health_check_that_times_out_is_killed_with_its_children(w):
+    check = {
+        "command": ["sh", "-c", "test -e /tmp/ok || sleep 777 || exit 1"],
+        "interval": "100ms",
+        "timeout": "1s",
+        "retries": 1,
+    }
+    w.apply("stuck", box("main", healthCheck=check))
+    w.shows("stuck", "Running (Unhealthy)", "within 1000 ms")
+    w.sh("stuck", "touch /tmp/ok")
+    w.shows("stuck", "Status: Ready", "Restarts: 0 ")
+    w.until(lambda: "sleep 777" not in w.sh("stuck", "ps -o args").replace("|| sleep 777", ""), "no child to be left")
 
 
 def test_a_terminal_appends_to_the_log_of_earlier_runs(w):

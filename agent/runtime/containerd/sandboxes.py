@@ -29,6 +29,7 @@ from cloudless.agent.runtime.ids import CONTAINERS, IdBook
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.config import RuntimeConfig
 from cloudless.core.model import PortBinding
+from cloudless.core.spec import all_containers, running_containers
 from cloudless.errors import AlreadyExists, InvalidArgument
 
 log = structlog.get_logger(__name__)
@@ -112,14 +113,14 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
     async def make(self, client: Client, tasks: Tasks, sandbox: Sandbox) -> labels.SandboxRecord:
         """Leaves nothing behind when it fails. Raises InvalidArgument for what containerd does not run."""
         replica = sandbox.replica_id
-        if any(container.process for container in sandbox.spec.containers):
+        if any(container.process for container in all_containers(sandbox.spec)):
             raise InvalidArgument("containerd runs images, not host processes", reason="FeatureMissing")
         context = sandbox.spec.security_context
         host_network = bool(context and context.host_network)
         first_user = self._ids.allocate(replica) if context and context.host_users is False else 0
         ports = tuple(
             PortBinding(port.name, port.container_port, port.host_port, port.protocol)
-            for container in sandbox.spec.containers
+            for container in running_containers(sandbox.spec)
             for port in container.ports
         )
         # Before the record, from which an agent that restarts now would complete the sandbox.
@@ -188,7 +189,7 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
     async def share(self, sandbox: Sandbox) -> shared_namespaces.Shared | None:
         """What the replica's containers share, created if it is missing. None: there is only one container, whose
         shared memory is then freed whenever it exits. Raises FailedPrecondition."""
-        if len(sandbox.spec.containers) < 2:
+        if len(all_containers(sandbox.spec)) < 2:
             return None
         shared, users = self._folders.shared(sandbox.replica_id), self.users(sandbox.replica_id)
         await asyncio.to_thread(

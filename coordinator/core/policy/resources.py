@@ -9,7 +9,7 @@ from cloudless.coordinator.core.policy.facts import Item
 from cloudless.coordinator.core.policy.patterns import Patterns
 from cloudless.core.policy import ResourceCondition
 from cloudless.core.quantity import format_bitrate, format_bytes, format_cpu
-from cloudless.core.spec import ResourceAmounts, WorkloadSpec
+from cloudless.core.spec import ResourceAmounts, Resources, WorkloadSpec
 
 AMOUNTS: Final[Mapping[str, tuple[str, Callable[[int], str]]]] = {
     "cpu": ("cpu_millis", format_cpu),
@@ -56,7 +56,7 @@ def resources(condition: ResourceCondition) -> Callable[[Item], Sequence[_Fault]
                 faults.append((f"{item.path}.{side}.{key}", f"the container has no {key} {side[:-1]}"))
         for side, key, attribute, write, low, high in bounds:
             amount = getattr(getattr(stated, side), attribute)
-            if amount < low:
+            if amount < low and not (side == "limits" and key in _unbounded(stated)):
                 told = f"{write(amount) if amount else 'nothing'} is less than {write(low)}"
                 faults.append((f"{item.path}.{side}.{key}", told))
             elif high and not 0 < amount <= high:
@@ -64,9 +64,17 @@ def resources(condition: ResourceCondition) -> Callable[[Item], Sequence[_Fault]
                 faults.append((f"{item.path}.{side}.{key}", told if amount else f"{told} the most"))
         if percent:
             faults += _ratio(item.path, stated.requests, stated.limits, percent)
+            if "memory" in _unbounded(stated):
+                faults.append((f"{item.path}.limits.memory", f"no limit is more than {percent} % of the request"))
         return faults
 
     return judge
+
+
+def _unbounded(stated: Resources) -> tuple[str, ...]:
+    """The limits that a container has turned off, and that are therefore above every amount."""
+    amounts = {"memory": stated.limits.memory_bytes, "pids": stated.limits.pids}
+    return tuple(key for key, amount in amounts.items() if stated.unlimited and not amount)
 
 
 def _known(name: str) -> str:

@@ -74,7 +74,8 @@ class Target:
         if text.isdigit():
             return int(text)
         spec = WORKLOAD.get(self._app, self._replica.workload).spec
-        named = {port.name: port.container_port for c in spec.containers for port in c.ports if port.name}
+        containers = (*spec.init_containers, *spec.containers)
+        named = {port.name: port.container_port for c in containers for port in c.ports if port.name}
         if text not in named:
             has = ", ".join(sorted(named)) or "none"
             raise usage(f"workload/{self._replica.workload} has no port {text!r}", f"its named ports: {has}")

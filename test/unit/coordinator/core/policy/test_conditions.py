@@ -465,6 +465,19 @@ def test_an_init_container_escapes_no_rule(name, condition, path):
     assert found(rule(DENY, **{name: condition}), spec) == [path]
 
 
+@pytest.mark.parametrize(
+    ("condition", "is_denied"),
+    [
+        (ResourceCondition(max_limits=ResourceAmounts(memory_bytes=2**30)), True),
+        (ResourceCondition(max_limit_percent_of_request=400), True),
+        (ResourceCondition(min_limits=ResourceAmounts(memory_bytes=2**20)), False),
+    ],
+)
+def test_no_limit_is_above_every_amount(condition, is_denied):
+    spec = workload(container(resources=Resources(unlimited=True)))
+    assert found(rule(DENY, resources=condition), spec) == [f"{PATH}.resources.limits.memory"] * is_denied
+
+
 def test_the_default_policy_accepts_unlimited_containers_until_its_label_is_removed():
     spec = workload(container(resources=Resources(unlimited=True)))
     assert not PolicySet(default_policies()).evaluate(Metadata("w"), spec, actor=None).denials
