@@ -21,6 +21,7 @@ from cloudless.core.spec import (
     RestartPolicyKind,
     Rollout,
     RolloutStrategy,
+    SecurityContext,
     Substitution,
     Volume,
     WorkloadSpec,
@@ -62,12 +63,21 @@ def as_first_translated(filled: WorkloadSpec, stored: WorkloadSpec) -> WorkloadS
         volumes=volumes,
         restart_policy=policy,
         rollout=rollout,
+        security_context=stored.security_context
+        if _without_false(stored.security_context) == _without_false(filled.security_context)
+        else filled.security_context,
         ordinals=None,
         depends_on=(),
         dns=None if filled.dns == DnsConfig((DOCKER_RESOLVER,)) else filled.dns,
         host_aliases=tuple(alias for alias in filled.host_aliases if alias.ip != "self"),
     )
     return kept if earlier == kept else None
+
+
+def _without_false(context: SecurityContext | None) -> SecurityContext:
+    context = context or SecurityContext()
+    read_only, privileged = context.read_only_root_filesystem or None, context.privileged or None
+    return replace(context, read_only_root_filesystem=read_only, privileged=privileged)
 
 
 def _volumes(filled: WorkloadSpec, stored: WorkloadSpec) -> tuple[Volume, ...] | None:
@@ -101,6 +111,7 @@ def _container(container: Container, stored: Container) -> Container:
     mounts = container.volume_mounts
     return replace(
         container,
+        init=container.init and stored.init,  # once accepted and ignored
         substitution=None,
         health_check=None,
         liveness_probe=probe,

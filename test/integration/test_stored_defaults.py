@@ -15,6 +15,8 @@ services:
   db:
     image: db:1
     cpus: 0.5
+    init: true
+    read_only: false
     environment: [A=1]
     healthcheck: {test: [CMD, ready], start_period: 5s}
     tmpfs: /run:size=8m
@@ -27,6 +29,7 @@ kind: Workload
 metadata: {name: db, labels: {com.docker.compose.service: db}}
 spec:
   disruption: {offlineGrace: 30s}
+  securityContext: {readOnlyRootFilesystem: false}
   volumes: [{name: volume-0, ephemeral: {}}, {name: volume-1, ephemeral: {sizeLimit: 8Mi}}]
   containers:
     - name: main

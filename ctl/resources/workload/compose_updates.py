@@ -99,7 +99,7 @@ def _note_upgrade(app: App, mine: Manifest, stored: WorkloadSpec) -> None:
         path for (_, path), (own, _, _) in _mounts(mine.spec).items() if own in lasting and path in ephemeral
     )
     if compose_upgrade.as_first_translated(defaults.spec_of(mine.spec), stored):
-        app.note(f"note: {name} keeps the limits, restarts and health checks of an earlier release until it changes")
+        app.note(f"note: {name} keeps the limits, restarts and other defaults of an earlier release until it changes")
         if paths:
             app.note(f"warning: its next change erases {paths} once; save the data first with `cloudlessctl cp`")
     elif paths:
