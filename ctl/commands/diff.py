@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+from cloudless.compose_settings import ComposeSettings
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
@@ -28,6 +29,10 @@ def diff(
     *,
     files: options.Manifests,
     recursive: options.Recursive = False,
+    profiles: options.Profiles = (),
+    env_files: options.EnvFiles = (),
+    project_name: options.ProjectName = "",
+    project_directory: options.ProjectDirectory = "",
 ) -> int:
     """Show how manifests differ from the stored resources.
 
@@ -40,7 +45,8 @@ def diff(
     from cloudless.ctl.commands.image import compose_builds
     from cloudless.manifest import encode
 
-    read = manifests.read_all(app, files, recursive=recursive)
+    compose = ComposeSettings(profiles, env_files, project_name, project_directory)
+    read = manifests.read_all(app, files, recursive=recursive, compose=compose)
     namespaces.told(app, read.namespaces)
     if read.builds:
         read = compose_builds.without_building(app, read)
@@ -88,9 +94,10 @@ def _workload(document: Manifest, stored: Any | None) -> Manifest:
     """The workload with its defaults. A stored workload keeps the defaults that it was created with."""
     from cloudless.api.v1.convert import from_proto
     from cloudless.core import defaults, stored_defaults
-    from cloudless.core.spec import WorkloadSpec
+    from cloudless.core.spec import Metadata, WorkloadSpec
 
     metadata, spec = defaults.apply(document.metadata, document.spec)
     if stored is not None:
-        spec = stored_defaults.kept(metadata, spec, asked=document.spec, stored=from_proto(stored.spec, WorkloadSpec))
+        before, its_metadata = from_proto(stored.spec, WorkloadSpec), from_proto(stored.metadata, Metadata)
+        spec = stored_defaults.kept(metadata, spec, asked=document.spec, stored=before, stored_metadata=its_metadata)
     return replace(document, metadata=metadata, spec=spec)
