@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import dataclasses
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
@@ -25,7 +26,7 @@ import grpc.aio
 
 from cloudless import config as settings
 from cloudless import contexts
-from cloudless.api.v1 import control_pb2, control_pb2_grpc, types_pb2
+from cloudless.api.v1 import auth_pb2, auth_pb2_grpc, control_pb2, control_pb2_grpc, types_pb2
 from cloudless.api.v1.convert import fill
 from cloudless.clock import Clock, SystemClock
 from cloudless.config import CoordinatorConfig
@@ -115,6 +116,18 @@ class RunningCoordinator:
             chain_pem=answer.certificate_chain_pem.encode(),
             bundle_pem=answer.trust_bundle_pem.encode(),
         )
+
+    async def api_token(self, *bindings: tuple[Role, str], by: Credentials | None = None, ttl_ms: int = 0) -> str:
+        """An API token with these bindings, created by the admin unless told otherwise."""
+        request = auth_pb2.CreateApiTokenRequest(ttl_ms=ttl_ms)
+        for role, namespace in bindings:
+            fill(RoleBinding(role, namespace), request.bindings.add())
+        async with self.channel(by) as channel:
+            return str((await auth_pb2_grpc.ApiTokenServiceStub(channel).CreateApiToken(request)).bearer_token)
+
+    def bearer(self, token: str = "") -> Credentials:
+        """Credentials without a certificate: this token, or nothing."""
+        return dataclasses.replace(self.admin, key_pem=b"", chain_pem=b"", token=(lambda: token) if token else None)
 
     async def token(self, **fields: Any) -> str:
         """A join token's JWT; fields of CreateTokenRequest."""

@@ -181,5 +181,6 @@ def revoke(app: App, *, ids: Annotated[tuple[str, ...], typer.Argument(metavar="
 
 for _command in (create, list_, revoke):
     token.add_command(_command)
-for _command in (whoami, can_i, bundle, token):
+for _command in (whoami, can_i, bundle):
     auth.add_command(_command)
+auth.add_command(token)

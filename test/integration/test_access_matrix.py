@@ -1,0 +1,162 @@
+"""Every RPC of the method table, by certificate and by token, for each role, in its own and a foreign namespace.
+
+`EXPECTED` states the intended access by hand, and requests are built from the .proto descriptors, so nothing here
+depends on the rules under test. A new RPC fails the first test until it is listed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass
+from itertools import product
+from pathlib import Path
+from typing import Any
+
+import grpc
+import grpc.aio
+import pytest
+from google.protobuf import descriptor_pool
+from google.protobuf.message_factory import GetMessageClass
+
+from cloudless.api.v1 import auth_pb2, auth_pb2_grpc
+from cloudless.coordinator.rpc import failure_limit
+from cloudless.coordinator.rpc.registry import METHODS
+from cloudless.core.model import Role
+from cloudless.identity.channel import error_from_rpc
+from cloudless.testing.coordinator import RunningCoordinator, running_coordinator
+
+# ROLE: that role or a higher one in the request's namespace. ROLE*: in all namespaces. `certificate`: not by token.
+EXPECTED = {
+    "viewer": """
+        GetWorkload ListWorkloads WatchWorkloads ListRevisions GetReplica ListReplicas WatchReplicas GetUsage
+        ExplainPlacement ListEvents WatchEvents GetPolicy ListPolicies TestPolicies GetService ListServices
+        WatchServices GetConfigMap ListConfigMaps WatchConfigMaps GetVolume ListVolumes WatchVolumes GetNetworkPolicy
+        ListNetworkPolicies WatchNetworkPolicies GetDisruptionBudget ListDisruptionBudgets WatchDisruptionBudgets
+        GetAutoscaler ListAutoscalers WatchAutoscalers GetServiceAccount ListServiceAccounts WatchServiceAccounts
+    """,
+    "operator": """
+        CreateWorkload UpdateWorkload ApplyWorkloads DeleteWorkload ScaleWorkload RestartWorkload ControlRollout
+        StartRun DeleteReplica Logs Exec PortForward Copy PlanWorkloads PutService DeleteService PutConfigMap
+        DeleteConfigMap PutVolume DeleteVolume PutNetworkPolicy DeleteNetworkPolicy PutDisruptionBudget
+        DeleteDisruptionBudget PutAutoscaler DeleteAutoscaler PutServiceAccount DeleteServiceAccount
+        PutSecret GetSecret ListSecrets DeleteSecret
+    """,
+    "admin": "PutPolicy DeletePolicy",
+    "viewer*": "GetNode ListNodes WatchNodes GetPath Ping DiagnoseNetwork Simulate ListImages",
+    "operator*": "ImportImage PullImage PruneImages",
+    "admin*": """
+        ListTokens RevokeToken UpdateNode RemoveNode ListUsers RevokeUser RemoveCoordinator PromoteCoordinator
+        TransferLeadership RotateMasterKey
+    """,
+    "admin* certificate": "CreateToken PutUser AddCoordinator Backup",
+    "user": "WhoAmI CanI ListApiTokens RevokeApiToken GetStatus ServerReflectionInfo",
+    "user certificate": "RenewUserCertificate CreateApiToken",
+    "user node": "ListCoordinators Check Watch",
+    "node": """
+        Connect Channel RenewCertificate FetchBlob ReachReplica GetPullCredentials GetSecretData IssueReplicaToken
+    """,
+    "coordinator": "FetchIdentity AddLearner Observe RelayChannel",
+    "anyone": "",
+}
+NEEDS = {name: set(needs.split()) for needs, names in EXPECTED.items() for name in names.split()}
+INCLUDES = {"viewer": {"viewer"}, "operator": {"viewer", "operator"}, "admin": {"viewer", "operator", "admin"}}
+DENIALS = {"NotForThisCaller", "RoleRequired", "CertificateRequired"}
+OWN, FOREIGN = "own", "foreign"
+
+
+@dataclass(frozen=True)
+class Caller:
+    credential: str  # certificate, token, node, none
+    role: str = ""
+    where: str = ""
+
+    def expects(self, name: str, namespace: str) -> str:
+        needs = NEEDS[name]
+        if "anyone" in needs:
+            return "allowed"
+        if self.credential == "none":
+            return "unauthenticated"
+        if "certificate" in needs and self.credential != "certificate":
+            return "denied"
+        has = {"node"} if self.credential == "node" else {"user"}
+        if self.where in (namespace, "*"):
+            has |= INCLUDES[self.role]
+        if self.where == "*":
+            has |= {f"{role}*" for role in INCLUDES[self.role]}
+        return "allowed" if has & needs else "denied"
+
+
+def _name(path: str) -> str:
+    return path.rpartition("/")[2]
+
+
+def _set_namespace(message: Any, namespace: str) -> None:
+    fields = message.DESCRIPTOR.fields_by_name
+    if "namespace" in fields:
+        message.namespace = namespace
+    for name in fields.keys() & {"metadata", "options", "start", "workloads"}:
+        part = getattr(message, name)
+        _set_namespace(part.add() if fields[name].is_repeated else part, namespace)
+
+
+async def _outcome(channel: grpc.aio.Channel, path: str, namespace: str, metadata: Any) -> str:
+    """The request has only a namespace, so most handlers refuse it as invalid: it has passed authorization then."""
+    rpc = descriptor_pool.Default().FindMethodByName(path[1:].replace("/", "."))
+    request = GetMessageClass(rpc.input_type)()
+    _set_namespace(request, namespace)
+    call = channel.unary_stream(path)(request.SerializeToString(), metadata=metadata, timeout=60)
+    try:
+        await call.read()
+    except grpc.aio.AioRpcError as failure:
+        error, status = error_from_rpc(failure), failure.code()
+        if error.reason in DENIALS:
+            return "denied"
+        if error.reason == "CertificateMissing":
+            return "unauthenticated"
+        if not error.reason and status in (grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.UNAVAILABLE):
+            return f"no answer: {error}"
+        if status is grpc.StatusCode.UNAUTHENTICATED and "anyone" not in NEEDS[rpc.name]:
+            return f"credential refused: {error.reason}"
+    finally:
+        call.cancel()
+    return "allowed"
+
+
+async def _mismatches(c: RunningCoordinator, caller: Caller) -> list[str]:
+    metadata: Any = ()
+    if caller.credential == "certificate":
+        name = f"{caller.role}-{caller.where.replace('*', 'all')}"
+        credentials = await c.user(name, (Role[caller.role.upper()], caller.where))
+    elif caller.credential == "token":  # of the cluster's admin, so only the token's own scope limits it
+        token = await c.api_token((Role[caller.role.upper()], caller.where))
+        credentials, metadata = c.bearer(), (("authorization", f"Bearer {token}"),)
+    else:
+        credentials = await c.node("n1") if caller.credential == "node" else c.bearer()
+    wrong = []
+    async with c.channel(credentials) as channel:
+        can_i = auth_pb2_grpc.AccessServiceStub(channel).CanI
+        for path, namespace in product(METHODS, (OWN, FOREIGN) if caller.role else (OWN,)):
+            expected = caller.expects(_name(path), namespace)
+            if (found := await _outcome(channel, path, namespace, metadata)) != expected:
+                wrong.append(f"{caller}: {path} in {namespace}: {found}, not {expected}")
+            if caller.credential == "token" and namespace == OWN and path.startswith("/cloudless."):
+                answer = await can_i(auth_pb2.CanIRequest(method=_name(path), namespace=OWN), metadata=metadata)
+                if answer.allowed != (expected == "allowed"):
+                    wrong.append(f"{caller}: can-i {path} says {answer.allowed}")
+    return wrong
+
+
+def test_the_expectations_list_each_rpc_once() -> None:
+    listed = [name for names in EXPECTED.values() for name in names.split()]
+    assert sorted(listed) == sorted({_name(path) for path in METHODS})
+
+
+@pytest.mark.timeout(300)
+async def test_every_rpc_admits_exactly_the_expected_callers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(failure_limit, "BURST", 10_000)
+    callers = [Caller(*each) for each in product(("certificate", "token"), INCLUDES, (OWN, "*"))]
+    async with running_coordinator(tmp_path) as c:
+        for namespace in (OWN, FOREIGN):
+            await c.put_workload("web", namespace=namespace, replicas=0)
+        found = await asyncio.gather(*(_mismatches(c, each) for each in (*callers, Caller("node"), Caller("none"))))
+    assert [line for lines in found for line in lines] == []
