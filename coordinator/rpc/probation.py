@@ -18,7 +18,7 @@ CONNECTIONS_PER_SOURCE_MAX: Final = 128
 
 class Probation:
     """The unauthenticated connections of one server. At a limit the oldest connection is closed, not the new one, so
-    idle connections cannot keep a valid client out."""
+    idle connections cannot keep a valid client out. A protocol with limits of its own has an `admitted` method."""
 
     def __init__(self) -> None:
         self._waiting: dict[str, _Guard] = {}  # by peer, oldest first
@@ -71,21 +71,24 @@ class _Guard(asyncio.Protocol):
         self._inner.connection_made(transport)
 
     def data_received(self, data: bytes) -> None:
-        if self._left_bytes is not None:
-            data, excess = data[: self._left_bytes], data[self._left_bytes :]
-            self._left_bytes -= len(data)
-            if excess:
-                if not self._held:
-                    self._after(PAUSED_S, self.close)
-                self._held += excess
-                self._transport.pause_reading()
-            if not data:
-                return
-        self._inner.data_received(data)
+        if self._left_bytes is None:
+            self._inner.data_received(data)
+            return
+        data, excess = data[: self._left_bytes], data[self._left_bytes :]
+        self._left_bytes -= len(data)
+        if excess:
+            if not self._held:
+                self._after(PAUSED_S, self.close)
+            self._held += excess
+            self._transport.pause_reading()
+        if data:
+            self._inner.data_received(data)
 
     def admit(self) -> None:
         self._cancel_timers()
         held, self._held, self._left_bytes = self._held, b"", None
+        if admitted := getattr(self._inner, "admitted", None):
+            admitted()
         if held:
             self._inner.data_received(held)
             self._transport.resume_reading()

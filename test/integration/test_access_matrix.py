@@ -39,7 +39,8 @@ EXPECTED = {
         StartRun DeleteReplica Logs Exec PortForward Copy PlanWorkloads PutService DeleteService PutConfigMap
         DeleteConfigMap PutVolume DeleteVolume PutNetworkPolicy DeleteNetworkPolicy PutDisruptionBudget
         DeleteDisruptionBudget PutAutoscaler DeleteAutoscaler PutServiceAccount DeleteServiceAccount
-        PutSecret GetSecret ListSecrets DeleteSecret
+        PutSecret GetSecret ListSecrets DeleteSecret CreateSecret UpdateSecret RollbackSecret ListSecretVersions
+        GenerateAccessToken ListAccessTokens RevokeAccessToken
     """,
     "admin": "PutPolicy DeletePolicy",
     "viewer*": "GetNode ListNodes WatchNodes GetPath Ping DiagnoseNetwork Simulate ListImages",
@@ -56,6 +57,7 @@ EXPECTED = {
         Connect Channel RenewCertificate FetchBlob ReachReplica GetPullCredentials GetSecretData IssueReplicaToken
     """,
     "coordinator": "FetchIdentity AddLearner Observe RelayChannel",
+    "secret-token": "ValidateAccessToken GetSecretValue",
     "anyone": "",
 }
 NEEDS = {name: set(needs.split()) for needs, names in EXPECTED.items() for name in names.split()}
@@ -94,7 +96,7 @@ def _set_namespace(message: Any, namespace: str) -> None:
     fields = message.DESCRIPTOR.fields_by_name
     if "namespace" in fields:
         message.namespace = namespace
-    for name in fields.keys() & {"metadata", "options", "start", "workloads"}:
+    for name in set(fields) & {"metadata", "options", "start", "workloads"}:
         part = getattr(message, name)
         _set_namespace(part.add() if fields[name].is_repeated else part, namespace)
 

@@ -68,13 +68,17 @@ async def _watch(channel: Any) -> Any:
     return call
 
 
-async def test_a_large_first_request_is_read_only_for_a_valid_token(server: None, c: RunningCoordinator) -> None:
+@pytest.mark.parametrize("compression", [None, grpc.Compression.Gzip])
+async def test_a_large_first_request_is_read_only_for_a_valid_token(
+    server: None, c: RunningCoordinator, compression: Any
+) -> None:
     token, large = await c.api_token(VIEWER), control_pb2.GetWorkloadRequest(name="w" * 2**21)
     codes = []
     for each in (token, token[:-1] + "x", ""):
         async with c.channel(c.bearer(each)) as channel:
-            codes.append((await failure_of(control_pb2_grpc.WorkloadServiceStub(channel).GetWorkload(large))).reason)
-    assert codes == ["InvalidSpec", "TokenUnknown", "CertificateMissing"]
+            call = control_pb2_grpc.WorkloadServiceStub(channel).GetWorkload(large, compression=compression)
+            codes.append((await failure_of(call)).reason)
+    assert codes == ["WorkloadNotFound", "TokenUnknown", "CertificateMissing"]
 
 
 async def test_only_a_connection_without_a_credential_is_closed(
@@ -96,6 +100,24 @@ async def test_only_a_connection_without_a_credential_is_closed(
         assert [(await each.read()).workload.metadata.name for each in watches] == ["web", "web"]
 
 
+async def test_anonymous_headers_are_limited_after_decompression(c: RunningCoordinator) -> None:
+    def headers(stream: int, block: bytes) -> bytes:
+        return len(block).to_bytes(3, "big") + b"\x01\x05" + stream.to_bytes(4, "big") + block
+
+    request = b"\x83\x87\x84\x01\x01h"  # POST https / with an authority (RFC 7541)
+    stored = b"\x40\x01x\x7f\xe9\x06" + b"v" * 1000  # enters the table, as index 62
+    frames = [headers(1, request + stored), *(headers(n, request + b"\xbe" * 12) for n in range(3, 200, 2))]
+    tls, port = _tls(c), int(c.api_address.rpartition(":")[2])
+    tls.set_alpn_protocols(["h2"])
+    for sent, stays_open in ((frames[:10], True), (frames, False)):
+        reader, writer = await asyncio.open_connection("localhost", port, ssl=tls)
+        ping = b"\x00\x00\x08\x06\x00\x00\x00\x00\x00pingpong"
+        writer.write(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00" + b"".join(sent) + ping)
+        (answer,) = await asyncio.gather(reader.readuntil(b"pingpong"), return_exceptions=True)
+        assert isinstance(answer, bytes) == stays_open
+        writer.transport.abort()
+
+
 async def test_a_token_follows_its_creator_and_never_exceeds_them(c: RunningCoordinator) -> None:
     ann = await c.user("ann", (Role.OPERATOR, "default"))
     for more in ((Role.ADMIN, "default"), (Role.VIEWER, "*"), (Role.VIEWER, "shop")):
@@ -103,7 +125,7 @@ async def test_a_token_follows_its_creator_and_never_exceeds_them(c: RunningCoor
     token = await c.api_token((Role.OPERATOR, "default"), by=ann)
     async with c.channel(c.bearer(token)) as channel:
         workloads, delete = control_pb2_grpc.WorkloadServiceStub(channel), control_pb2.DeleteWorkloadRequest(name="x")
-        assert (await failure_of(workloads.DeleteWorkload(delete))).code == "NotFound"
+        assert (await failure_of(workloads.DeleteWorkload(delete))).reason == "WorkloadUnknown"
         watch = await _watch(channel)
         await c.user("ann", VIEWER)
         assert (await failure_of(workloads.DeleteWorkload(delete))).reason == "RoleRequired"

@@ -23,15 +23,17 @@ from aiohttp.http_exceptions import HttpProcessingError
 from google.protobuf.message import Message
 
 from cloudless.coordinator.rpc import addresses
+from cloudless.coordinator.rpc.access import LOGIN
 from cloudless.coordinator.rpc.authentication import Authentication
 from cloudless.coordinator.rpc.call import Unread
 from cloudless.coordinator.rpc.gateway.bodies import LARGE_BYTES, WITHOUT_BODY, Bodies
 from cloudless.coordinator.rpc.gateway.context import HTTP_STATUS, HttpContext
-from cloudless.coordinator.rpc.gateway.manifests import warning_headers
+from cloudless.coordinator.rpc.gateway.manifests import YAML, warning_headers
 from cloudless.coordinator.rpc.gateway.routes import find
 from cloudless.coordinator.rpc.gateway.transcoding import fill, to_json
 from cloudless.coordinator.rpc.pipeline import Pipeline
 from cloudless.coordinator.rpc.probation import Probation
+from cloudless.coordinator.rpc.registry import METHODS
 from cloudless.coordinator.rpc.sources import peer_name
 from cloudless.errors import CloudlessError, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
 from cloudless.identity.bearer import AUTHORIZATION_METADATA
@@ -108,6 +110,8 @@ class Gateway:
                 self._authentication.caller(context)
                 return web.Response(body=_openapi(), content_type=_JSON)
             route, variables = found["GET" if answer.ends_with_head else request.method]
+            if METHODS[route.method].access is LOGIN:
+                _refuse_expanding(request)
             answer.plain = route.plain
             handler = self._pipeline.service(SimpleNamespace(method=route.method, invocation_metadata=()))
             parameters = [*route.defaults.items(), *variables.items(), *request.rel_url.query.items()]
@@ -235,6 +239,12 @@ def _refuse_pages(request: web.BaseRequest) -> None:
     add to their requests."""
     if "Origin" in request.headers or request.headers.get("Sec-Fetch-Site", "none") not in ("none", "same-origin"):
         raise PermissionDenied("requests from web pages are not allowed", reason="WebPage")
+
+
+def _refuse_expanding(request: web.BaseRequest) -> None:
+    """An anonymous caller's body may not be larger in memory than on the wire."""
+    if "Content-Encoding" in request.headers or request.content_type in YAML:
+        raise InvalidArgument("a login request must be uncompressed JSON", reason="BadJson")
 
 
 def _certificate(request: web.BaseRequest) -> bytes:

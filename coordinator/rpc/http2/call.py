@@ -13,7 +13,7 @@ import grpc.aio
 import msgspec
 import structlog
 
-from cloudless.coordinator.rpc import request_timeout
+from cloudless.coordinator.rpc import probation, request_timeout
 from cloudless.coordinator.rpc.call import Unread
 from cloudless.coordinator.rpc.http2 import metadata
 from cloudless.coordinator.rpc.http2.metadata import Head
@@ -36,6 +36,7 @@ class Link(Protocol):
 
     loop: asyncio.AbstractEventLoop
     peer: str
+    anonymous: bool  # it has shown no credential yet
     identity: Mapping[str, list[bytes]]
     message_bytes_max: int  # received, once it is unpacked
     answer_bytes_max: int
@@ -46,6 +47,10 @@ class Link(Protocol):
     async def drained(self, stream: int) -> None: ...
 
     def hold(self, stream: int, held: bool) -> None: ...
+
+
+class _Packed(bytes):
+    """A compressed message of an anonymous peer. It is unpacked only when a handler reads it."""
 
 
 class Method:
@@ -174,6 +179,11 @@ class ServerCall(msgspec.Struct, eq=False):
         if self._held and self._unread_bytes <= _UNREAD_BYTES_MAX // 2:
             self._held = False
             self._link.hold(self._stream, False)
+        if type(data) is _Packed:
+            if (unpacked := self._unpacked(data)) is None:
+                await asyncio.sleep(0)  # the refusal has cancelled this task
+                raise asyncio.InvalidStateError("the call has ended")
+            data = unpacked
         deserialize = self._method.deserialize
         return deserialize(data) if deserialize else data
 
@@ -181,7 +191,9 @@ class ServerCall(msgspec.Struct, eq=False):
 
     def received(self, data: bytes, packed: bool, last: bool) -> None:
         """A message, and whether the peer says no more."""
-        if packed:
+        if packed and self._link.anonymous and self._messages is not _NONE:
+            data = _Packed(data)
+        elif packed:
             unpacked = self._unpacked(data)
             if unpacked is None:
                 return
@@ -307,15 +319,14 @@ class ServerCall(msgspec.Struct, eq=False):
             self.refuse(grpc.StatusCode.UNIMPLEMENTED, f"compression {self._head.encoding[:50]!r} is not supported")
             return None
         unpacking = zlib.decompressobj(bits)
+        bytes_max = probation.BYTES_MAX if self._link.anonymous else self._link.message_bytes_max
         try:
-            unpacked = unpacking.decompress(data, self._link.message_bytes_max + 1)
+            unpacked = unpacking.decompress(data, bytes_max + 1)
         except zlib.error:
             self.refuse(grpc.StatusCode.INTERNAL, "the message cannot be decompressed")
             return None
-        if len(unpacked) > self._link.message_bytes_max:
-            self.refuse(
-                grpc.StatusCode.RESOURCE_EXHAUSTED, f"a message can have at most {self._link.message_bytes_max} bytes"
-            )
+        if len(unpacked) > bytes_max:
+            self.refuse(grpc.StatusCode.RESOURCE_EXHAUSTED, f"a message can have at most {bytes_max} bytes")
             return None
         if not unpacking.eof:
             self.refuse(grpc.StatusCode.INTERNAL, "the message cannot be decompressed: it is truncated")

@@ -29,6 +29,8 @@ _UNSENT_BYTES_LOW: Final = 2**16
 _CALLS_PER_TURN: Final = 32
 _BEGINNINGS: Final = (session.REQUEST, UNARY)
 _RECORDS_MAX: Final = 4096  # that wait for their turn; then no more is read
+_ANONYMOUS_SLICE_BYTES: Final = 1024
+_ANONYMOUS_HEADER_BYTES_MAX: Final = 2**19
 
 
 class Handlers(Protocol):
@@ -69,7 +71,8 @@ class Connection(asyncio.Protocol):
         # All was said, by both sides; and then the socket is closed, for which some clients take their time.
         self.done: asyncio.Future[None] = self.loop.create_future()
         self.closed: asyncio.Future[None] = self.loop.create_future()
-        self._anonymous = False  # TLS without a client certificate
+        self.anonymous = False  # TLS without a client certificate, until a call has had a valid token
+        self._anonymous_header_bytes = 0
         self.peer = ""
         self.identity: Mapping[str, list[bytes]] = {}
 
@@ -85,7 +88,7 @@ class Connection(asyncio.Protocol):
             certificate = tls.getpeercert(binary_form=True)
             if certificate:
                 self.identity = {"x509_pem_cert": [ssl.DER_cert_to_PEM_cert(certificate).encode()]}
-            self._anonymous = not certificate
+            self.anonymous = not certificate
         self.peer = peer_name(transport.get_extra_info("peername"))
         self._session = session.begin(message_bytes_max=self.message_bytes_max)
         self._flush()
@@ -98,7 +101,7 @@ class Connection(asyncio.Protocol):
         if data:
             self._silent_checks = 0
         try:
-            records = self._session.receive(data)
+            records = self._receive_bounded(self._session, data) if self.anonymous else self._session.receive(data)
         except session.Broken:
             self._hang_up()
             return
@@ -112,6 +115,22 @@ class Connection(asyncio.Protocol):
         if len(self._records) > _RECORDS_MAX and not self._deaf:
             self._deaf = True
             self._transport.pause_reading()
+
+    def _receive_bounded(self, current: Session, data: bytes) -> list[Record]:
+        """HPACK expands a few bytes into a whole header block, so the decoded size is limited too. Raises Broken."""
+        records: list[Record] = []
+        for at in range(0, max(len(data), 1), _ANONYMOUS_SLICE_BYTES):
+            for record in current.receive(data[at : at + _ANONYMOUS_SLICE_BYTES]):
+                what, _, payload = record
+                if what & session.KIND in _BEGINNINGS:
+                    self._anonymous_header_bytes += len(payload[0] if what == UNARY else payload)
+                records.append(record)
+            if self._anonymous_header_bytes > _ANONYMOUS_HEADER_BYTES_MAX:
+                raise session.Broken
+        return records
+
+    def admitted(self) -> None:
+        self.anonymous = False
 
     def pause_writing(self) -> None:
         self._paused = True
@@ -193,7 +212,7 @@ class Connection(asyncio.Protocol):
             call.begin()
         if message is not None:
             call.received(message, False, True)
-        elif self._anonymous and not method.request_streaming:
+        elif self.anonymous and not method.request_streaming:
             call.begin_unread()
 
     def answer(self, stream: int, message: bytes | None, trailers: bytes | None = None) -> int:
