@@ -45,6 +45,7 @@ SLOW = {
     "integration/test_image_pulls.py",
     "integration/test_inside_containers.py",
     "integration/test_install.py",
+    "integration/test_service_accounts.py",
     "integration/test_isolation.py",
     "integration/test_logs_many.py",
     "integration/test_monitoring.py",
@@ -68,7 +69,9 @@ SLOW = {
 # Tests that spend much of their time in fsync but do not test the disk: their `tmp_path` is on a tmpfs.
 IN_MEMORY = {
     "integration/test_*_ctl.py",
+    "integration/test_access_matrix.py",
     "integration/test_agent_enrolling.py",
+    "integration/test_api_tokens.py",
     "integration/test_authz.py",
     "integration/test_cluster_rpc.py",
     "integration/test_delete_replica.py",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from typing import Annotated, Any, Final
 
@@ -42,6 +43,15 @@ def _method(verb: str, type_name: str) -> str:
         kind.plural_name if verb in ("list", "watch") else kind.name
     )
     return _METHODS.get(method, method)
+
+
+def _ttl_ms(text: str) -> int:
+    """Also takes whole days, which other durations have no use for."""
+    if days := re.fullmatch(r"([1-9][0-9]{0,4})d", text):
+        return int(days[1]) * 24 * 3_600_000
+    if text and not duration_ms(text, "--ttl"):
+        raise usage("--ttl: a token must expire", "use 1s to 366d")
+    return duration_ms(text, "--ttl") if text else 0
 
 
 def _check_format(format: str) -> None:
@@ -126,7 +136,7 @@ def create(
     """
     _check_format(format)
     request = auth_pb2.CreateApiTokenRequest(
-        bindings=role_bindings(app, bindings), ttl_ms=duration_ms(ttl, "--ttl") if ttl else 0, description=description
+        bindings=role_bindings(app, bindings), ttl_ms=_ttl_ms(ttl), description=description
     )
     answer = app.client.call("ApiToken", "CreateApiToken", request, write=True)
     if format != "table":

@@ -156,7 +156,8 @@ def view(
             "trust-domain": c.trust_domain,
             "namespace": c.namespace,
             "user": c.user,
-            **{key: "REDACTED" for key in ("certificate", "key", "bundle") if getattr(c, key)},
+            **{key: "REDACTED" for key in ("certificate", "key", "bundle", "token") if getattr(c, key)},
+            **({"token-file": c.token_file} if c.token_file else {}),
             **({"certificate-expires": instant(c.expires_at_ms)} if c.expires_at_ms else {}),
         }
         for c in contexts.contexts

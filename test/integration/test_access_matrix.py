@@ -106,6 +106,8 @@ async def _outcome(channel: grpc.aio.Channel, path: str, namespace: str, metadat
     rpc = descriptor_pool.Default().FindMethodByName(path[1:].replace("/", "."))
     request = GetMessageClass(rpc.input_type)()
     _set_namespace(request, namespace)
+    if rpc.name == "WatchEvents":
+        request.from_index = 1  # it would be silent otherwise
     call = channel.unary_stream(path)(request.SerializeToString(), metadata=metadata, timeout=60)
     try:
         await call.read()
@@ -115,7 +117,7 @@ async def _outcome(channel: grpc.aio.Channel, path: str, namespace: str, metadat
             return "denied"
         if error.reason == "CertificateMissing":
             return "unauthenticated"
-        if not error.reason and status in (grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.UNAVAILABLE):
+        if status is grpc.StatusCode.DEADLINE_EXCEEDED or (status is grpc.StatusCode.UNAVAILABLE and not error.reason):
             return f"no answer: {error}"
         if status is grpc.StatusCode.UNAUTHENTICATED and "anyone" not in NEEDS[rpc.name]:
             return f"credential refused: {error.reason}"

@@ -207,7 +207,7 @@ async def test_the_commands(c: RunningCoordinator, tmp_path: Path) -> None:
     async def ctl(line: str) -> Any:
         return await in_thread(c.admin_context, *line.split())
 
-    made = await ctl("auth token create --role operator@shop --ttl 1h --description ci")
+    made = await ctl("auth token create --role operator@shop --ttl 90d --description ci")
     (file := tmp_path / "ci.token").write_text(made.out)
     token, as_ci = made.out.strip(), f"--token-file {file}"
     assert token.startswith("clt_")

@@ -10,10 +10,10 @@ from typing import Final
 
 from cloudless.coordinator.core import rbac
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.resources.apitoken.state import ApiToken, CreateApiToken, find, owner_bindings
+from cloudless.coordinator.resources.apitoken.state import ApiToken, CreateApiToken, find, is_usable, owner_bindings
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.bearer import Verifier
-from cloudless.coordinator.rpc.call import Principal
+from cloudless.coordinator.rpc.call import Principal, note_for_audit
 from cloudless.core.model import RoleBinding
 from cloudless.errors import Unauthenticated
 from cloudless.identity.spiffe import USER
@@ -31,6 +31,7 @@ async def issue(
     ResourceExhausted (TooManyApiTokens)."""
     token_id, secret = secrets.token_hex(6), secrets.token_hex(32)
     token = ApiToken(token_id, owner, description, tuple(bindings), _sha256(secret))
+    note_for_audit(resource=f"apitoken/{token_id}")
     await backend.write(CreateApiToken(token, ttl_ms), suffix=f"/{token_id}")
     return find(backend.state, token_id) or token, f"{PREFIX}{token_id}_{secret}"
 
@@ -45,6 +46,8 @@ def verify(state: State, text: str, now_ms: int) -> Principal:
     token = find(state, token_id)
     if token is None or not hmac.compare_digest(token.secret_sha256, _sha256(secret)):
         raise Unauthenticated("the API token is unknown, revoked or expired", reason="TokenUnknown", remedy=_NEW_ONE)
+    if not is_usable(state, token, now_ms):
+        note_for_audit(actor=token.owner, token_id=token.id)
     if token.expires_at_ms <= now_ms:
         raise Unauthenticated(f"API token {token.id} has expired", reason="TokenExpired", remedy=_NEW_ONE)
     held = owner_bindings(state, token)

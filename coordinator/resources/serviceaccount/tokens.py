@@ -16,7 +16,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.access import AGENT
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.bearer import Verifier
-from cloudless.coordinator.rpc.call import Principal, current
+from cloudless.coordinator.rpc.call import Principal, current, note_for_audit
 from cloudless.coordinator.rpc.method import LOCAL, Method, Servicer
 from cloudless.core.model import Replica, ReplicaPhase, RoleBinding
 from cloudless.errors import NotFound, PermissionDenied, Unauthenticated
@@ -64,21 +64,23 @@ class ReplicaTokens:
                 "the service account token is invalid, its replica has ended, or its account was deleted",
                 reason="TokenUnknown",
             )
+        namespace, name, role = account.metadata.namespace, account.metadata.name, ROLES.get(account.spec.role)
+        actor, token_id = f"serviceaccount/{namespace}/{name}", f"replica/{replica_id}"
         if int(expiry) <= self._backend.clock.now_ms():
+            note_for_audit(actor=actor, token_id=token_id)
             raise Unauthenticated(
                 "the service account token has expired",
                 reason="TokenExpired",
                 remedy="read the token file again before each call; the agent renews it",
             )
-        namespace, name, role = account.metadata.namespace, account.metadata.name, ROLES.get(account.spec.role)
         return Principal(
             USER,
             name,
             "",
             int(expiry),
             bindings=() if role is None else (RoleBinding(role, namespace),),
-            token_id=f"replica/{replica_id}",
-            actor=f"serviceaccount/{namespace}/{name}",
+            token_id=token_id,
+            actor=actor,
         )
 
     def _mac(self, claims: str, replica: Replica) -> str:
