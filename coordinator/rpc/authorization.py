@@ -214,12 +214,12 @@ class Authorization:
             if not caller.may(rule.role, EVERYWHERE):
                 self._deny_role(call, rule, EVERYWHERE)
         elif not caller.may_anywhere(rule.role):
-            self._deny(call, f"{caller.actor} needs role {rule.role} or higher in some namespace", "RoleRequired")
+            self._deny(call, f"{_who(caller)} needs role {rule.role} or higher in some namespace", "RoleRequired")
 
     def _deny_role(self, call: Call, rule: Rule, namespace: str) -> NoReturn:
         self._deny(
             call,
-            f"{call.caller.actor} needs {described(rule, namespace)} for {call.method.rpartition('/')[2]}",
+            f"{_who(call.caller)} needs {described(rule, namespace)} for {call.method.rpartition('/')[2]}",
             "RoleRequired",
         )
 
@@ -228,6 +228,11 @@ class Authorization:
         log.warning("security.authz_denied", caller=call.caller.actor, reason=reason, detail=message)
         remedy = _REMEDIES.get(reason, "")
         raise PermissionDenied(message, reason=reason, remedy=remedy)
+
+
+def _who(caller: Principal) -> str:
+    """A token may lack a role that its owner has."""
+    return f"this token of {caller.actor}" if caller.token_id else caller.actor
 
 
 async def _first(stream: Any) -> Any:
