@@ -32,7 +32,7 @@ def default_interface(system: System) -> str:
 
 def addresses(system: System, *, bridge: str = "") -> tuple[str, ...]:
     """Own addresses that others may reach: no loopback, no link-local ones, none of the link `bridge`, which leads to
-    the replicas alone. IPv4 first."""
+    the replicas alone. IPv4 first, and first of those the ones on the default router's network."""
     inside = _networks(system, bridge)
     found: list[ipaddress.IPv4Address | ipaddress.IPv6Address] = []
     leaf = ""
@@ -51,7 +51,9 @@ def addresses(system: System, *, bridge: str = "") -> tuple[str, ...]:
         if not (address.is_loopback or address.is_link_local or address.is_unspecified)
         and not any(address in network for network in inside)
     }
-    return tuple(str(a) for a in sorted(usable, key=lambda a: (a.version, int(a))))
+    gateway = router(system)
+    uplink = [net for _, net, direct in routes(system) if direct and gateway and ipaddress.ip_address(gateway) in net]
+    return tuple(str(a) for a in sorted(usable, key=lambda a: (a.version, not any(a in n for n in uplink), int(a))))
 
 
 def routes(system: System) -> list[tuple[str, ipaddress.IPv4Network, bool]]:

@@ -2,6 +2,7 @@
 
 import asyncio
 import dataclasses
+import ipaddress
 import os
 import sys
 import tempfile
@@ -269,6 +270,17 @@ def test_power(make, files, expected):
 
 def test_addresses_leave_out_what_nobody_reaches(make):
     assert network.addresses(make(RASPBERRY_PI)) == ("10.0.0.7", "fd00::2")
+
+
+def test_the_address_on_the_routers_network_precedes_that_of_dockers_bridge(make):
+    def printed(address):
+        return f"{int.from_bytes(ipaddress.ip_address(address).packed, sys.byteorder):08X}"
+
+    rows = [("0.0.0.0", "192.168.1.1", "0.0.0.0"), ("192.168.1.0", "0.0.0.0", "255.255.255.0")]
+    routes = "".join("eth0\t{}\t{}\t0001\t0\t0\t0\t{}\t0\t0\t0\n".format(*map(printed, row)) for row in rows)
+    trie = "".join(f"     |-- {each}\n        /32 host LOCAL\n" for each in ("172.17.0.1", "192.168.1.5"))
+    device = {"/proc/net/fib_trie": trie, "/proc/net/route": ROUTE + routes}
+    assert network.addresses(make(device)) == ("192.168.1.5", "172.17.0.1")
 
 
 def test_addresses_leave_out_the_replicas_bridge(make):
