@@ -21,6 +21,7 @@ SLOW = {
     "integration/test_agent_adoption.py",
     "integration/test_application_control.py",
     "integration/test_application_network.py",
+    "integration/test_applications.py",
     "integration/test_bounded_input.py",
     "integration/test_compose.py",
     "integration/test_compose_project.py",

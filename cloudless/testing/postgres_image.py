@@ -2,10 +2,13 @@
 
 Like the public image, it starts as root, takes ownership of its data directory, initialises it if it is empty, and then
 runs as the user postgres. It has psql, pg_isready and pgbench.
+
+    python -m cloudless.testing.postgres_image ARCHIVE REFERENCE
 """
 
 from __future__ import annotations
 
+import argparse
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -76,3 +79,11 @@ def _is_needed(path: Path) -> bool:
 def _members(files: dict[Path, Path]) -> Iterator[Member]:
     yield from (directory(str(path)) for path in sorted({each for path in files for each in path.parents[:-1]}))
     yield from (Member(str(path), source.read_bytes(), mode=0o755) for path, source in sorted(files.items()))
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description="Builds a PostgreSQL image from Debian's binaries.")
+    parser.add_argument("archive", type=Path)
+    parser.add_argument("reference")
+    arguments = parser.parse_args()
+    build_postgres_image(arguments.archive, arguments.reference)

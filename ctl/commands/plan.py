@@ -139,7 +139,8 @@ def _read(
                 remedy="pass files without it",
             )
     if others:
-        skipped = " and ".join(sorted({other.kind.plural for other in others}, reverse=True))
+        *first, last = sorted({other.kind.plural for other in others}, reverse=True)
+        skipped = f"{', '.join(first)} and {last}" if first else last
         app.note(f"{skipped} are skipped because they have no replicas: `cloudlessctl diff` shows what would change")
     return parsed.manifests, volumes
 

@@ -17,8 +17,9 @@ import pytest
 from cloudless.dev.fabric import AgentPlan
 from cloudless.dev.image import build_web_image
 from cloudless.testing.fabric import require_containerd, running_fabric
+from cloudless.testing.postgres_image import build_postgres_image
 
-pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("docs"), pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("docs"), pytest.mark.timeout(600)]
 
 ROOT = Path(__file__).parents[2]
 # the same names, zones and classes as in `make demo`
@@ -50,6 +51,7 @@ def checkout(tmp_path_factory):
         archive = folder / "web.tar"
         build_web_image(archive, "cloudless.local/web:demo", www={"index.html": b"It runs.\n"})
         fabric.ctl("image", "import", str(archive))
+        fabric.ctl("image", "import", str(build_postgres_image(folder / "postgres.tar", "postgres:17")))
         yield folder
 
 
@@ -70,7 +72,7 @@ def run(checkout, blocks):
         start_new_session=True,
     )
     try:
-        output, _ = shell.communicate("\n".join(lines), timeout=200)
+        output, _ = shell.communicate("\n".join(lines), timeout=500)
     finally:
         # an agent that a block started, if a later one did not come to end it
         with contextlib.suppress(ProcessLookupError):
