@@ -34,6 +34,14 @@ owner:
   namespaces: []
   # Allow workloads with host access: privileged mode, the host's network, PID or IPC namespace, or capabilities such as SYS_ADMIN.
   allow_privileged: false
+  # Accept new persistent volumes; existing ones are kept either way.
+  allow_volumes: true
+  # Disk space lent for persistent volumes; 0: half of the configured share of the space that was free in data_dir at the first start.
+  disk: 0
+  # Paths that workloads may mount, with everything below them: /srv/media, or /srv/media:ro for reading only.
+  host_paths: []
+  # Device files and CDI devices that workloads may use: /dev/ttyUSB*, /dev/dri, nvidia.com/gpu=*.
+  devices: []
   # File written by `cloudless-agent owner`. It overrides the other owner settings and is reloaded when it changes; empty: DATA_DIR/owner.yaml.
   file: ""
   # Time zone of owner.hours, for example Europe/Berlin; empty: the device's time zone.
@@ -76,6 +84,8 @@ runtime:
   log_kept: 64Mi
   # Retention time for the logs of removed replicas; 0: keep none.
   log_kept_hours: 24
+  # Directories of Container Device Interface files; a later one takes precedence.
+  cdi_dirs: [/etc/cdi,/var/run/cdi]
   # Directory of the owner's seccomp profiles (JSON), which workloads select with the type Localhost.
   seccomp_dir: /etc/cloudless/seccomp
 

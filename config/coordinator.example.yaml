@@ -104,6 +104,8 @@ scheduler:
   weight_utilization: 0.2
   # Weight of the network penalty, which is subtracted.
   weight_network: 0.1
+  # Interval at which autoscalers measure their workloads and decide.
+  autoscaler_period: 15s
 
 network:
   # IPv4 network from which each node gets a /24 for its replicas; existing nodes keep their subnets.
