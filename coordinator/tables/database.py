@@ -92,15 +92,22 @@ class OsDatabase:
         self.connection.close()
 
 
+def connect_alone(path: Path) -> sqlite3.Connection:
+    """A connection that excludes all others. It needs no shared memory file, and so works on a full disk."""
+    return _connect(path, "PRAGMA locking_mode = EXCLUSIVE")
+
+
 def _create(path: Path) -> None:
     """SQLite would use the umask. An existing file is not opened: closing it would drop this process's locks on it."""
     if not path.exists():
         os.close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600))
 
 
-def _connect(path: Path) -> sqlite3.Connection:
+def _connect(path: Path, *first: str) -> sqlite3.Connection:
     connection = sqlite3.connect(path, isolation_level=None, check_same_thread=False, cached_statements=_STATEMENTS)
     try:
+        for statement in first:
+            connection.execute(statement)
         connection.execute("PRAGMA trusted_schema = OFF")  # the file may come from a backup
         connection.execute(f"PRAGMA cache_size = -{_CACHE_KIB}")
     except BaseException:

@@ -56,11 +56,11 @@ def translated(path: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        raise (_full(path) if error.errno in NO_SPACE else _failed(path, error)) from error
+        raise (full(path) if error.errno in NO_SPACE else _failed(path, error)) from error
     except sqlite3.Error as error:
         code = getattr(error, "sqlite_errorcode", 0)
         if code in _NO_SPACE:
-            raise _full(path) from error
+            raise full(path) from error
         if code & 0xFF in _DAMAGE or str(error).startswith("Could not decode to UTF-8"):
             raise damaged(path, getattr(error, "sqlite_errorname", "invalid text")) from error
         if code & 0xFF in _FAILURE:
@@ -72,7 +72,7 @@ def translated(path: Path) -> Iterator[None]:
         raise
 
 
-def _full(path: Path) -> DiskFull:
+def full(path: Path) -> DiskFull:
     return DiskFull(
         f"the table file {path} cannot be written: the disk is full",
         remedy="free space on the coordinator's disk; nothing is lost, and writing resumes automatically",

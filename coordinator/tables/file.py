@@ -13,9 +13,9 @@ from prometheus_client import Counter
 
 from cloudless.coordinator.core.disk_table import DiskTable, RowChange
 from cloudless.coordinator.tables import errors, statements
-from cloudless.coordinator.tables.database import JOURNAL_SUFFIXES, Database, OpenDatabase
+from cloudless.coordinator.tables.database import JOURNAL_SUFFIXES, Database, OpenDatabase, connect_alone
 from cloudless.coordinator.wal.files import Filesystem
-from cloudless.errors import FailedPrecondition
+from cloudless.errors import DiskFull, FailedPrecondition
 
 log = structlog.get_logger(__name__)
 
@@ -65,9 +65,15 @@ class TableFile:
         return other
 
     def open(self) -> None:
-        """Opens and migrates the file, if there is one. Raises FailedPrecondition (CoordinatorTooOld), too."""
-        if self.path.name in self._names():
+        """Opens and migrates the file, if there is one. On a full disk it only reads the index; the next `write` opens
+        it. Raises FailedPrecondition (CoordinatorTooOld), too."""
+        if self.path.name not in self._names():
+            return
+        try:
             self._open()
+        except DiskFull:  # a full disk must not prevent a start
+            with errors.translated(self.path), closing(connect_alone(self.path)) as connection:
+                self.index = index_of(connection, self.path) if _format(connection, self.path) else 0
 
     def _open(self) -> Database:
         with errors.translated(self.path):
@@ -113,6 +119,8 @@ class TableFile:
 
     def reader(self) -> sqlite3.Connection | None:
         """See `Database.reader`; None while there is no file."""
+        if self._database is None and self.index:
+            raise errors.full(self.path)
         with errors.translated(self.path):
             return None if self._database is None else self._database.reader()
 

@@ -222,6 +222,8 @@ class Tables:
         Raises DeadlineExceeded, DiskFull (the file cannot catch up), Corrupt (TablesDamaged), Unavailable, and what
         `query` raises.
         """
+        if not self.file.is_open:
+            await self.sync()  # opens a file that a full disk kept closed
         needed = self._queue[-1][0] if self._queue else 0
         await self._until(lambda: self.file.index >= needed and not self._replacing)
         self._check_usable()
@@ -282,7 +284,7 @@ class Tables:
 
         async def begin() -> tuple[T, asyncio.Task[TableCopy] | None]:
             captured = capture()
-            await self._write()
+            await self._write(durable=not self.file.is_open)
             index = self.file.index
             reader = await self._run_writer(self.file.reader) if index else None
             return captured, None if reader is None else self._reading(lambda: write_copy(reader, index))
@@ -322,10 +324,8 @@ class Tables:
                 while self._readers:
                     await self._progress.wait()
                 await self._run_writer(lambda: self.file.replace(copy))
-            except DiskFull as error:
-                if self.file.is_open or not self.file.index:
-                    raise
-                raise self._fail(error) from error
+            except DiskFull:
+                raise
             except Exception as error:
                 raise self._fail(error) from error
             finally:

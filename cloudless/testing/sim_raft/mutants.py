@@ -330,6 +330,7 @@ MUTANTS = (
         "coordinator.tables.tables:Tables.sync",
         (("durable=True", "durable=False"),),
         TABLES,
+        first=1,
     ),
     Mutant(
         "the index in the table file lags behind its rows",
@@ -341,7 +342,7 @@ MUTANTS = (
         "a query does not wait for the table file",
         "coordinator.tables.tables:Tables.read",
         (("self.file.index >= needed and ", ""),),
-        TABLES,
+        replace(READERS, tables=True),
     ),
     Mutant(
         "a snapshot is installed without its tables",
@@ -353,6 +354,7 @@ MUTANTS = (
             ),
         ),
         TABLES,
+        first=1,
     ),
 )
 

@@ -13,7 +13,7 @@ from cloudless.testing.sim_raft.registers import Applied, RegisterMachine, Regis
 
 VALUES: Final = DiskTable("registers", {"name": str, "value": str}, key=("name",))
 LINES_KEPT: Final = 20
-QUEUE_BYTES: Final = 2000  # a few entries, so that back-pressure is frequent
+QUEUE_BYTES: Final = (2000, 100_000)  # with the first, back-pressure is frequent; with the second, batches wait
 
 
 class TabledMachine(RegisterMachine):

@@ -218,7 +218,8 @@ class SimMember:
         except CloudlessError as error:
             self._ended(process, error)
             return
-        store.tables.queue_bytes_max = tables.QUEUE_BYTES
+        if world.profile.tables:
+            store.tables.queue_bytes_max = self.rng.choice(tables.QUEUE_BYTES)
         self.store, self.engine = store, opened[0]
         self._ended(process, await store.wait_failed())
 

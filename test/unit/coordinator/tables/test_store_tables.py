@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import shutil
 from pathlib import Path
 
@@ -12,22 +13,15 @@ from cloudless.clock import SystemClock
 from cloudless.config import StoreConfig
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.tables import tables
-from cloudless.errors import Corrupt, DeadlineExceeded
-from cloudless.testing.fakes.disk import SimDisk
+from cloudless.coordinator.tables.database import OsDatabase
+from cloudless.errors import Corrupt, DeadlineExceeded, DiskFull
 from cloudless.testing.fakes.journal import Journal, JournalMachine, Write, verified_count
 
 CONFIG = StoreConfig(snapshot_entries=10, segment_bytes=512)
 
 
-async def opened(directory: Path, disk: SimDisk | None = None) -> Store[Journal]:
-    return await Store.open(
-        directory,
-        machine=JournalMachine(),
-        clock=SystemClock(),
-        config=CONFIG,
-        filesystem=disk,
-        run_blocking=None if disk is None else disk.run_blocking,
-    )
+async def opened(directory: Path) -> Store[Journal]:
+    return await Store.open(directory, machine=JournalMachine(), clock=SystemClock(), config=CONFIG)
 
 
 async def write(store: Store[Journal], entries: int) -> None:
@@ -70,6 +64,26 @@ async def test_a_missing_file_is_rebuilt_while_the_log_is_complete(tmp_path: Pat
     (tmp_path / "kept").rename(tmp_path / "tables")
     store = await opened(tmp_path)
     assert await store.tables.read(verified_count) == 65
+    await store.close()
+
+
+async def test_a_start_on_a_full_disk_serves_the_state_and_later_the_tables(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    store = await opened(tmp_path)
+    await write(store, 50)
+    await store.close()
+
+    def full(*_: object) -> None:  # SQLite cannot create its shared memory file
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(OsDatabase, "__init__", full)
+        store = await opened(tmp_path)
+        assert store.snapshot.state.written == 50
+        with pytest.raises(DiskFull, match="free space"):
+            await store.tables.read(verified_count)
+    assert await store.tables.read(verified_count) == 50
     await store.close()
 
 
