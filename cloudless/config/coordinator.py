@@ -79,7 +79,7 @@ class EtcdConfig:
     compact: bool = setting(
         True, "Compact etcd's history after a snapshot; set to false if other clients need that history."
     )
-    tables_bytes: int = setting(
+    tables_limit_bytes: int = setting(
         256 * 2**20, "Size up to which the on-disk tables are stored with each snapshot; etcd holds up to five copies."
     )
 

@@ -189,7 +189,7 @@ async def _renumber(client: EtcdClient, keys: Keys, parts: EngineParts, fabric: 
         if own is not None and rebuilt is not None and (own.file.index or host.rows_index):
             rebuilt.add(index, (), 0)
             await rebuilt.sync()
-            if await rebuilt.read(View.used_bytes) > parts.config.etcd.tables_bytes:
+            if await rebuilt.read(View.used_bytes) > parts.config.etcd.tables_limit_bytes:
                 raise _tables_lost()
         body = await parts.run_blocking(lambda: fabric.machine.encode(host.state, index=index, term=host.applied_term))
         await _begin(client, keys, parts, StoredSnapshot(index, host.applied_term, body), head)
@@ -201,7 +201,7 @@ async def _renumber(client: EtcdClient, keys: Keys, parts: EngineParts, fabric: 
 
 def _tables_lost() -> Corrupt:
     return Corrupt(
-        "etcd was rolled back, and the on-disk tables of its state are larger than store.etcd.tables_bytes",
+        "etcd was rolled back, and the on-disk tables of its state are larger than store.etcd.tables_limit",
         reason="TablesBehind",
         remedy="start a new cluster from a backup made by `cloudlessctl cluster backup`",
     )

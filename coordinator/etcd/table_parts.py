@@ -37,7 +37,11 @@ class TableParts:
 
     @classmethod
     def of(cls, parts: EngineParts) -> TableParts | None:
-        return None if parts.tables is None else cls(parts.tables, parts.run_blocking, parts.config.etcd.tables_bytes)
+        return (
+            None
+            if parts.tables is None
+            else cls(parts.tables, parts.run_blocking, parts.config.etcd.tables_limit_bytes)
+        )
 
     @asynccontextmanager
     async def copied(self) -> AsyncIterator[TableCopy | None]:
@@ -49,7 +53,7 @@ class TableParts:
                 "etcd.tables_omitted",
                 bytes=size,
                 limit=self.bytes_max,
-                remedy="raise store.etcd.tables_bytes and etcd's quota; until then, a coordinator that is new or far "
+                remedy="raise store.etcd.tables_limit and etcd's quota; until then, a coordinator that is new or far "
                 "behind needs a copy of another's `tables` directory",
             )
             yield None

@@ -109,6 +109,7 @@ def _connect(path: Path, *first: str) -> sqlite3.Connection:
         for statement in first:
             connection.execute(statement)
         connection.execute("PRAGMA trusted_schema = OFF")  # the file may come from a backup
+        connection.execute("PRAGMA temp_store = MEMORY")  # only the data directory is known to be writable
         connection.execute(f"PRAGMA cache_size = -{_CACHE_KIB}")
     except BaseException:
         connection.close()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Final, TypeAlias
@@ -102,14 +102,19 @@ class TableFile:
         if last <= self.index and not (durable and self.index):
             return
         database = self._database or self._open()
-        with errors.translated(self.path), _transaction(database, durable=durable) as connection:
-            found = index_of(connection, self.path)  # after a failed sync, it is above `self.index`
-            changes = [change for index, rows in batch if index > found for change in rows]
-            if _attempt(connection, changes) is not None:
-                _write_each(connection, changes)
-            if last > found:
-                connection.execute("UPDATE _log SET applied_index = ?", (last,))
-        self.index = max(last, found)
+
+        def commit(write: Callable[[sqlite3.Connection, list[RowChange]], None]) -> int:
+            with errors.translated(self.path), _transaction(database, durable=durable) as connection:
+                found = index_of(connection, self.path)  # after a failed sync, it is above `self.index`
+                write(connection, [change for index, rows in batch if index > found for change in rows])
+                if last > found:
+                    connection.execute("UPDATE _log SET applied_index = ?", (last,))
+            return max(last, found)
+
+        try:
+            self.index = commit(statements.write)
+        except statements.BadRow:
+            self.index = commit(_write_each)
 
     def merge_journal(self) -> None:
         """Makes the file complete without its journal. Closing does so too, but is silent about a full disk."""
@@ -235,22 +240,11 @@ def _transaction(database: Database, *, durable: bool = False) -> Iterator[sqlit
             connection.execute("ROLLBACK")
 
 
-def _attempt(connection: sqlite3.Connection, changes: Sequence[RowChange]) -> statements.BadRow | None:
-    """Writes all changes or, if it returns why not, none."""
-    connection.execute("SAVEPOINT attempt")
-    refusal = None
-    try:
-        statements.write(connection, changes)
-    except statements.BadRow as error:
-        connection.execute("ROLLBACK TO attempt")
-        refusal = error
-    connection.execute("RELEASE attempt")
-    return refusal
-
-
 def _write_each(connection: sqlite3.Connection, changes: Sequence[RowChange]) -> None:
     """Skips bad changes. To stop instead would stop every member, and again at each restart."""
     for change in changes:
-        if (refusal := _attempt(connection, [change])) is not None:
+        try:
+            statements.write(connection, [change])  # one statement, which has no effect if it fails
+        except statements.BadRow as refusal:
             SKIPPED.inc()
             log.error("tables.change_skipped", cause=str(refusal))

@@ -54,7 +54,7 @@ async def lines(store):
 
 
 async def test_above_the_limit_a_new_coordinator_needs_a_copy_of_the_tables(tmp_path, stores):
-    one = await stores("c1", shared_etcd(), begun=False, tables_bytes=1)
+    one = await stores("c1", shared_etcd(), begun=False, tables_limit_bytes=1)
     await until_snapshot(one, "a")
     expected = await lines(one)
     await one.close()

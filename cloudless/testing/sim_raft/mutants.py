@@ -343,6 +343,7 @@ MUTANTS = (
         "coordinator.tables.tables:Tables.read",
         (("self.file.index >= needed and ", ""),),
         replace(READERS, tables=True),
+        first=2,
     ),
     Mutant(
         "a snapshot is installed without its tables",
