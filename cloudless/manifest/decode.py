@@ -110,7 +110,7 @@ class Decoder:
         if kind.kind == "list":
             return self._list(kind, node, path, attributes)
         if kind.kind == "map":
-            return self._map(node, path)
+            return self._map(node, path, ("str", "int", "float") if kind.item else ("str",))
         if not isinstance(node, Scalar):
             self.report(path, f"expected {_EXPECTED[kind.kind]}, got {describe(node)}", _REMEDY[kind.kind])
             return MISSING
@@ -147,7 +147,7 @@ class Decoder:
             read.append(kind.item.cls() if value is MISSING and kind.item.kind == "object" else value)
         return tuple(value for value in read if value is not MISSING)
 
-    def _map(self, node: Node, path: str) -> Any:
+    def _map(self, node: Node, path: str, scalars: tuple[str, ...]) -> Any:
         if not self._is(node, MappingNode, path):
             return MISSING
         assert isinstance(node, MappingNode)
@@ -155,7 +155,7 @@ class Decoder:
         for key, value in node.items.items():
             here = child(path, key)
             self.positions[here] = node.keys[key]
-            if not isinstance(value, Scalar) or value.kind != "str":
+            if not isinstance(value, Scalar) or value.kind not in scalars:
                 self._not_text(value, here)
             else:
                 read[key] = value.text

@@ -39,7 +39,8 @@ Kind = Literal[
 
 @dataclass(frozen=True)
 class Type:
-    """How a value is written. `cls` is the enum of a choice or the dataclass of an object; `item` a list's."""
+    """How a value is written. `cls` is the enum of a choice or the dataclass of an object; `item` a list's, or that
+    of a map whose values may be numbers."""
 
     kind: Kind
     cls: Any = None
@@ -135,7 +136,8 @@ def fields(cls: Any) -> tuple[Field, ...]:
         hint, optional = _unwrap(hints[field.name])
         key = field.metadata.get(KEY) or camel(field.name)
         kind = field.metadata.get(KIND)
-        rows.append(Field(key, snake(key), field.name, Type(kind) if kind else _type(hint), optional))
+        written = _type(hint) if not kind else Type("map", item=Type(kind)) if _is_map(hint) else Type(kind)
+        rows.append(Field(key, snake(key), field.name, written, optional))
         if field.name == "min_ready_ms":
             rows[-1:] = [Field("minReadySeconds", "min_ready_seconds", field.name, Type("seconds")), rows[-1]]
     return tuple(rows)
@@ -147,11 +149,16 @@ def _unwrap(hint: Any) -> tuple[Any, bool]:
     return hint, False
 
 
+def _is_map(hint: Any) -> bool:
+    origin = typing.get_origin(hint)
+    return origin is not None and issubclass(origin, Mapping)
+
+
 def _type(hint: Any) -> Type:
     origin = typing.get_origin(hint)
     if origin is tuple:
         return Type("list", item=_type(typing.get_args(hint)[0]))
-    if origin is not None and issubclass(origin, Mapping):
+    if _is_map(hint):
         return Type("map")
     if dataclasses.is_dataclass(hint):
         return Type("object", cls=hint)

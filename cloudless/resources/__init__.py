@@ -53,6 +53,7 @@ class Kind:
 
 KINDS: Final[tuple[Kind, ...]] = (
     Kind("Policy", "policies", 20, ("pol",), namespace_optional=True, command_help="Manage and test policies."),
+    Kind("Quota", "quotas", 25, ("resourcequota", "resourcequotas")),
     Kind("Secret", "secrets", 30, command_help="Manage secrets and their master key."),
     Kind("Service", "services", 40, ("svc",), in_get_all=True),
     Kind("ConfigMap", "configmaps", 32, ("cm",), command_help="Manage config maps."),

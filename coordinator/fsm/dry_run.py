@@ -14,6 +14,7 @@ from typing import Final
 
 from cloudless.coordinator.core.commands import ApplyPlan, Command, ReportedReplica, ReportReplicas
 from cloudless.coordinator.core.outcome import Change
+from cloudless.coordinator.core.quotas.writes import check_quotas
 from cloudless.coordinator.core.reconcile import dirty_keys, in_order, reconcile
 from cloudless.coordinator.core.scheduler.score import Weights
 from cloudless.coordinator.core.state import State, WorkloadKey
@@ -88,6 +89,7 @@ class WhatIf:
         self._index += 1
         t = Transition(self.state, index=self._index, now_ms=self._now_ms, actor="system/what-if", request_id="")
         COMMANDS[type(command)].apply(t, command)
+        check_quotas(self.state, t, command)
         self.state = t.state
         self._enqueue(in_order(dirty_keys(t.changes, t.state), t.state))
         self._nodes_obey(t.changes)

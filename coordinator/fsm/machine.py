@@ -12,6 +12,7 @@ from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas, versions
 from cloudless.coordinator.core.disk_table import RowChange
 from cloudless.coordinator.core.outcome import ApplyResult, Change, RememberedResult
+from cloudless.coordinator.core.quotas.writes import check_quotas
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.fsm import log_entry
@@ -64,6 +65,7 @@ def apply(
         if 0 < entry.since_index < state.answers_since:
             raise _forgotten()
         result = COMMANDS[type(entry.command)].apply(t, entry.command)
+        check_quotas(state, t, entry.command)
     except CloudlessError as refusal:
         t, result = _refused(state, t, refusal)
     except MemoryError:

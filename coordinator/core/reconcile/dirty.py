@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from cloudless.coordinator.core.network import policies
 from cloudless.coordinator.core.outcome import Change
+from cloudless.coordinator.core.quotas import limits
 from cloudless.coordinator.core.reconcile.dependencies import has_begun
 from cloudless.coordinator.core.scheduler.relations import label_sets, selects
 from cloudless.coordinator.core.state import State, WorkloadKey
@@ -46,7 +47,7 @@ def dirty_keys(changes: Iterable[Change], state: State) -> set[WorkloadKey]:
             for replica_id in state.replicas_by_node.get(change.key, ()):
                 held = state.replicas[replica_id]
                 keys.add((held.namespace, held.workload))
-        elif change.kind in ("volume", policies.KIND):
+        elif change.kind in ("volume", policies.KIND, limits.KIND):
             room = True
         elif change.kind == "policy":
             keys.update(key for key in state.workloads if change.namespace in ("", key[0]))
@@ -54,6 +55,9 @@ def dirty_keys(changes: Iterable[Change], state: State) -> set[WorkloadKey]:
         keys.update(state.pending)
     elif there and state.near_workloads:
         keys.update(key for key in state.near_workloads if key in state.pending and _waits_for(state, key, there))
+    if keys and not room and limits.any_quota(state):  # a workload's change may have freed some of a quota
+        namespaces = {namespace for namespace, _ in keys}
+        keys.update(key for key in state.pending if key[0] in namespaces)
     if keys and state.near_workloads:
         keys.update([key for key in state.near_workloads if _depends_on(state, key, keys)])
     return {key for key in keys if key in state.workloads} if keys else keys

@@ -9,6 +9,7 @@ from typing import Final
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import ApplyPlan, PlannedReplica, PlannedStop
 from cloudless.coordinator.core.disruption_budgets import Allowance
+from cloudless.coordinator.core.quotas.placement import Headroom
 from cloudless.coordinator.core.reconcile.ids import new_ids
 from cloudless.coordinator.core.reconcile.replica_groups import Census
 from cloudless.coordinator.core.scheduler.explain import compact
@@ -57,6 +58,7 @@ class Draft:
         self.waits = waits  # why no replica of the present generation may be placed yet (`dependencies`)
         self.withheld: set[str] = set()  # ids of the replicas that a disruption budget keeps from stopping
         self._allowance = Allowance(state)
+        self._headroom = Headroom(state, record)
         self.state = state
         self.record = record
         self.census = census
@@ -140,6 +142,7 @@ class Draft:
 
     def place_pending(self, replica: Replica, decision: PlacementDecision) -> None:
         """A replica that is placed nowhere yet; left out when it stays so for the same reasons."""
+        decision = self._within_quota(replica.generation, decision)
         if not decision.node_id and decision.nodes_considered:  # else no room would help
             self._unplaced[replica.generation, self._ordinal] += 1
         if decision.node_id or decision.summary != replica.placement.summary:
@@ -156,6 +159,7 @@ class Draft:
     ) -> None:
         """A new replica, of the present generation unless another is named; `run` is for jobs and crons."""
         generation = generation or self.record.generation
+        decision = self._within_quota(generation, decision)
         if not decision.node_id and decision.nodes_considered:
             self._unplaced[generation, self._ordinal] += 1
         ids = self._ids if ordinal is None else self._new_ids(ordinal_name(self.record.metadata.name, ordinal))
@@ -166,8 +170,11 @@ class Draft:
         decision = better_place(
             self.state, self.record, replica, weights=self._weights, usage=self._usage, now_ms=self.now_ms
         )
-        if decision is not None:
+        if decision is not None and self._within_quota(self.record.generation, decision).node_id:
             self._place(next(self._ids), self.record.generation, decision, 0, 0, replaces=replica.id)
+
+    def _within_quota(self, generation: int, decision: PlacementDecision) -> PlacementDecision:
+        return self._headroom.admit(spec_of_generation(self.record, generation) or self.record.spec, decision)
 
     def _place(
         self,

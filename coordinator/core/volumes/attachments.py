@@ -7,6 +7,7 @@ with an older epoch runs.
 
 from __future__ import annotations
 
+from cloudless.coordinator.core.quotas.limits import storage_excess
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.core.volumes import table
@@ -70,6 +71,8 @@ def _follow_template(t: Transition, volume: PersistentVolume, template: VolumeTe
     if more > free_bytes(t.state, t.state.nodes[volume.status.node_id]):
         text = f"cannot grow to {format_bytes(template.size_bytes)}: the node's owner lends no more"
         table.emit(t, volume, "problem", text, Severity.WARNING)
+    elif why := storage_excess(t.state, volume.metadata.namespace, more_bytes=more):
+        table.emit(t, volume, "problem", f"cannot grow: it {why}", Severity.WARNING)
     elif more > 0:
         volume = table.grown(t, volume, template.size_bytes)
         t.put(TABLE, replace(volume, spec=replace(volume.spec, size_bytes=template.size_bytes)))

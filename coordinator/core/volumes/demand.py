@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from cloudless.coordinator.core.quotas.limits import storage_excess
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.volumes.inventory import claims, linked_volumes
 from cloudless.core.quick import quick_frozen
@@ -44,6 +45,9 @@ def volume_demand(
             new[name] = volume.status.size_bytes
             if volume.spec.node:  # the node was removed before it had created the volume
                 pins.setdefault(volume.spec.node, name)
+    created = [size for name, size in new.items() if (namespace, name) not in volumes]
+    if created and (why := storage_excess(state, namespace, more_bytes=sum(created), more_volumes=len(created))):
+        return VolumeDemand(why)
     if len(pins) > 1:
         where = " and ".join(f"volume {name} is on {node_id}" for node_id, name in pins.items())
         return VolumeDemand(f"{where}; a replica's volumes must be on one node")

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable
 from typing import Final
 
 from cloudless.coordinator.core.commands import ReportVolumes, VolumeGrowth
+from cloudless.coordinator.core.quotas.limits import storage_left
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.volumes.inventory import free_bytes, volumes_on
 from cloudless.coordinator.core.volumes.table import VOLUMES_MAX
@@ -19,6 +20,7 @@ from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 OBSERVATIONS_MAX: Final = 500  # in one entry
 UNCLAIMED_MAX: Final = 100  # on one node, so that no node can fill the table
 CANNOT_GROW: Final = "is filling up and cannot grow; ask the node's owner to lend more disk space, or free some"
+QUOTA_USED_UP: Final = "is filling up and cannot grow: the storage quota of its namespace is used up"
 _MIB: Final = 2**20
 _MESSAGE_MAX: Final = 512
 _EPOCH_MAX: Final = 2**62
@@ -68,14 +70,15 @@ def report_of(
                 news.append(seen)
             continue
         wanted = _more_bytes(volume, seen)
-        more = min(wanted, free) // _MIB * _MIB
+        left = storage_left(state, volume.metadata.namespace) if wanted else None
+        more = min(wanted, free, wanted if left is None else left) // _MIB * _MIB
         if more:
             free -= more
             growth.append(
                 VolumeGrowth(volume.metadata.namespace, volume.metadata.name, volume.status.size_bytes + more)
             )
         elif wanted and not seen.message:
-            seen = replace(seen, message=CANNOT_GROW)
+            seen = replace(seen, message=QUOTA_USED_UP if left is not None and left < _MIB else CANNOT_GROW)
         if more or _is_news(volume, seen) or (with_use and _use_changed(volume, seen)):
             news.append(replace(seen, namespace="", name=""))
     return ReportVolumes(node_id, tuple(news[:OBSERVATIONS_MAX]), tuple(growth[:OBSERVATIONS_MAX])) if news else None

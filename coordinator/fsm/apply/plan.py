@@ -13,6 +13,8 @@ from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import ApplyPlan, PlannedReplica
 from cloudless.coordinator.core.disruption_budgets import Allowance
 from cloudless.coordinator.core.outcome import ApplyResult
+from cloudless.coordinator.core.quotas.limits import KIND as QUOTA
+from cloudless.coordinator.core.quotas.placement import Headroom
 from cloudless.coordinator.core.rebalance import may_replace
 from cloudless.coordinator.core.state import WorkloadKey, spec_of_generation
 from cloudless.coordinator.core.transition import Transition
@@ -43,7 +45,8 @@ from cloudless.core.replacing import replace
 from cloudless.core.spec import ResourceAmounts, WorkloadSpec
 from cloudless.errors import NotFound
 
-_WAITS: Final = {DEPENDENCY: "WaitingForDependency", fencing.FENCE: "WaitingForPredecessor"}  # reasons, by filter
+# Reasons, by filter.
+_WAITS: Final = {DEPENDENCY: "WaitingForDependency", fencing.FENCE: "WaitingForPredecessor", QUOTA: "QuotaExceeded"}
 
 
 def apply_plan(t: Transition, command: ApplyPlan) -> ApplyResult:
@@ -87,21 +90,24 @@ def _carry_out(t: Transition, record: WorkloadRecord, command: ApplyPlan) -> Non
         return  # decided on other policies, whose change has called for a new plan
     preempt(t, record, command)
     runs_keep_version = versions.keep_runs(t.state)
+    headroom = Headroom(t.state, record)
     for planned in command.replicas:
         if not may_place(record, planned) or (planned.replaces and not may_replace(t.state, record, planned)):
             continue
         if planned.generation == record.generation:
-            _place(t, record, planned, record.spec)
+            _place(t, record, planned, record.spec, headroom)
         elif progress is not None or (planned.run and runs_keep_version):
             spec = spec_of_generation(record, planned.generation)
             if spec is not None:
-                _place(t, record, planned, spec)
+                _place(t, record, planned, spec, headroom)
 
 
 # -- placements -------------------------------------------------------------------------------------------
 
 
-def _place(t: Transition, record: WorkloadRecord, planned: PlannedReplica, spec: WorkloadSpec) -> None:
+def _place(
+    t: Transition, record: WorkloadRecord, planned: PlannedReplica, spec: WorkloadSpec, headroom: Headroom
+) -> None:
     existing = t.state.replicas.get(planned.replica_id)
     if existing is None:
         if not is_dns_label(planned.replica_id):
@@ -140,6 +146,8 @@ def _place(t: Transition, record: WorkloadRecord, planned: PlannedReplica, spec:
     replica = replace(replica, generation=planned.generation)
     if decision.node_id and (ordinal is not None or has_volumes(spec)):
         decision = _fenced(t, record, replica, spec, decision)
+    if decision.node_id:
+        decision = headroom.admit(spec, decision)
     if decision.node_id:
         _assign(t, attach(t, replica, spec, decision.node_id), decision, fragment)
         if planned.replaces:

@@ -7,6 +7,7 @@ from typing import Final
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import ReportVolumes, VolumeGrowth
 from cloudless.coordinator.core.outcome import ApplyResult
+from cloudless.coordinator.core.quotas.limits import storage_excess
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.core.volumes import table
 from cloudless.coordinator.core.volumes.inventory import free_bytes, holders, holds_data, volumes_on
@@ -123,7 +124,8 @@ def _grow(t: Transition, node: Node, growth: VolumeGrowth) -> None:
     volume = t.state.table(PersistentVolume).get((growth.namespace, growth.name))
     if volume is None or volume.status.node_id != node.id or volume.spec.size_bytes or volume.deleting:
         return
-    if 0 < growth.size_bytes - volume.status.size_bytes <= free_bytes(t.state, node):
+    more = growth.size_bytes - volume.status.size_bytes
+    if 0 < more <= free_bytes(t.state, node) and not storage_excess(t.state, growth.namespace, more_bytes=more):
         t.put(TABLE, table.grown(t, volume, growth.size_bytes))
 
 

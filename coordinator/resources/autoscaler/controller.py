@@ -13,6 +13,7 @@ from cloudless.coordinator.core.autoscaling.decision import MEASURED, Sample, de
 from cloudless.coordinator.core.autoscaling.targets import why_inactive
 from cloudless.coordinator.core.commands import ScaleWorkload
 from cloudless.coordinator.core.policy.admission import Denied, admitted
+from cloudless.coordinator.core.quotas.writes import affordable_replicas
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.resources.autoscaler.state import ReportAutoscaler
 from cloudless.coordinator.rpc.backend import Backend
@@ -103,6 +104,9 @@ class AutoscalerLoop:
         self._histories[identity] = decision.history
         record = state.workloads[metadata.namespace, autoscaler.spec.workload]
         count, message, because = decision.replicas, decision.message, ""
+        allowed, why = affordable_replicas(state, record, count)
+        if why:
+            count, message = allowed, f"cannot scale to {count}: it {why}"
         if count != record.spec.replicas:
             scale = ScaleWorkload(metadata.namespace, autoscaler.spec.workload, count)
             try:

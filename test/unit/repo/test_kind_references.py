@@ -46,11 +46,13 @@ HOMONYM = "the word means something else here"
 # By kind and reason: paths separated by spaces, with alternatives in braces.
 EXCEPTIONS: dict[str, dict[str, str]] = {
     "Autoscaler": {"the scaling algorithm": "coordinator/core/autoscaling/{behavior,decision,targets}.py"},
+    "Quota": {"enforcement": "coordinator/core/quotas/{limits,placement,usage,writes}.py"},
     "ConfigMap": {
         "assignments carry the config maps that replicas use": "coordinator/core/{assignments,config_maps}.py",
         "hints for the commands of other tools": "ctl/cli/suggestions.py",
     },
     "Volume": {
+        "quotas limit their size": "coordinator/core/quotas/usage.py",
         "the leader exports the size and use of volumes": "coordinator/metrics/collector.py",
         "placing a replica binds and attaches its volumes, and nodes report them": (
             "coordinator/core/volumes/{attachments,demand,inventory,reports,table}.py coordinator/fsm/apply/volumes.py"
@@ -81,6 +83,7 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         "hints for the commands of other tools": "ctl/cli/suggestions.py",
     },
     "Service": {
+        "quotas limit their node ports": "coordinator/core/quotas/usage.py",
         PUBLIC: "cloudless/core/{service,service_rules}.py cloudless/manifest/{documents,encode,service_docs}.py",
         "the coordinator computes endpoints and sends them to the nodes": (
             "coordinator/core/network/{address_owners,endpoints,tunnel_access}.py "

@@ -34,6 +34,7 @@ def test_tags_are_permanent():
         "report_volumes": 50, "report_autoscaler": 51,
         "create_access_token": 80, "use_access_token": 81, "revoke_access_tokens": 82,
         "create_api_token": 95, "revoke_api_token": 96, "put_service_account": 97, "delete_service_account": 98,
+        "put_quota": 105, "delete_quota": 106,
     }  # fmt: skip
 
 

@@ -1,0 +1,88 @@
+from cloudless.api.v1 import auth_pb2 as _auth_pb2
+from google.protobuf.internal import containers as _containers
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+
+DESCRIPTOR: _descriptor.FileDescriptor
+
+class LoginResult(_message.Message):
+    __slots__ = ("token", "bearer_token", "coordinators")
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
+    BEARER_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    COORDINATORS_FIELD_NUMBER: _ClassVar[int]
+    token: _auth_pb2.ApiToken
+    bearer_token: str
+    coordinators: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, token: _Optional[_Union[_auth_pb2.ApiToken, _Mapping]] = ..., bearer_token: _Optional[str] = ..., coordinators: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class StartDeviceLoginRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class StartDeviceLoginResponse(_message.Message):
+    __slots__ = ("login", "user_code", "verification_uri", "verification_uri_complete", "interval_ms", "expires_in_ms")
+    LOGIN_FIELD_NUMBER: _ClassVar[int]
+    USER_CODE_FIELD_NUMBER: _ClassVar[int]
+    VERIFICATION_URI_FIELD_NUMBER: _ClassVar[int]
+    VERIFICATION_URI_COMPLETE_FIELD_NUMBER: _ClassVar[int]
+    INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_IN_MS_FIELD_NUMBER: _ClassVar[int]
+    login: str
+    user_code: str
+    verification_uri: str
+    verification_uri_complete: str
+    interval_ms: int
+    expires_in_ms: int
+    def __init__(self, login: _Optional[str] = ..., user_code: _Optional[str] = ..., verification_uri: _Optional[str] = ..., verification_uri_complete: _Optional[str] = ..., interval_ms: _Optional[int] = ..., expires_in_ms: _Optional[int] = ...) -> None: ...
+
+class PollDeviceLoginRequest(_message.Message):
+    __slots__ = ("login",)
+    LOGIN_FIELD_NUMBER: _ClassVar[int]
+    login: str
+    def __init__(self, login: _Optional[str] = ...) -> None: ...
+
+class PollDeviceLoginResponse(_message.Message):
+    __slots__ = ("result", "slow_down")
+    RESULT_FIELD_NUMBER: _ClassVar[int]
+    SLOW_DOWN_FIELD_NUMBER: _ClassVar[int]
+    result: LoginResult
+    slow_down: bool
+    def __init__(self, result: _Optional[_Union[LoginResult, _Mapping]] = ..., slow_down: bool = ...) -> None: ...
+
+class StartBrowserLoginRequest(_message.Message):
+    __slots__ = ("redirect_uri",)
+    REDIRECT_URI_FIELD_NUMBER: _ClassVar[int]
+    redirect_uri: str
+    def __init__(self, redirect_uri: _Optional[str] = ...) -> None: ...
+
+class StartBrowserLoginResponse(_message.Message):
+    __slots__ = ("login", "authorization_url", "state", "expires_in_ms")
+    LOGIN_FIELD_NUMBER: _ClassVar[int]
+    AUTHORIZATION_URL_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_IN_MS_FIELD_NUMBER: _ClassVar[int]
+    login: str
+    authorization_url: str
+    state: str
+    expires_in_ms: int
+    def __init__(self, login: _Optional[str] = ..., authorization_url: _Optional[str] = ..., state: _Optional[str] = ..., expires_in_ms: _Optional[int] = ...) -> None: ...
+
+class FinishBrowserLoginRequest(_message.Message):
+    __slots__ = ("login", "code", "state", "iss")
+    LOGIN_FIELD_NUMBER: _ClassVar[int]
+    CODE_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    ISS_FIELD_NUMBER: _ClassVar[int]
+    login: str
+    code: str
+    state: str
+    iss: str
+    def __init__(self, login: _Optional[str] = ..., code: _Optional[str] = ..., state: _Optional[str] = ..., iss: _Optional[str] = ...) -> None: ...
+
+class FinishBrowserLoginResponse(_message.Message):
+    __slots__ = ("result",)
+    RESULT_FIELD_NUMBER: _ClassVar[int]
+    result: LoginResult
+    def __init__(self, result: _Optional[_Union[LoginResult, _Mapping]] = ...) -> None: ...

@@ -1,0 +1,25 @@
+"""The golden log of quotas."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from cloudless.coordinator.core.commands import Command, PutWorkload, ScaleWorkload
+from cloudless.coordinator.resources.quota.state import DeleteQuota, PutQuota
+from cloudless.core.spec import Container, Metadata, ResourceAmounts, Resources, WorkloadSpec, WorkloadType
+from cloudless.resources.quota.model import QuotaSpec
+
+
+def commands() -> Iterator[tuple[str, Command]]:
+    """The actor and command of each entry, from index 1. Append only."""
+    admin, alice, limits = "user/admin", "user/alice", Metadata("limits", "team")
+    main = Container(name="main", image="web:1", resources=Resources(ResourceAmounts(cpu_millis=400)))
+    spec = WorkloadSpec(type=WorkloadType.SERVICE, replicas=2, containers=(main,))
+    yield admin, PutQuota(limits, QuotaSpec({"cpu": "1", "workloads": "1"}), 0)
+    yield alice, PutWorkload(Metadata("web", "team"), spec)
+    yield alice, ScaleWorkload("team", "web", 3)  # rejected: CPU
+    yield alice, PutWorkload(Metadata("api", "team"), spec)  # rejected: CPU and workloads
+    yield admin, PutQuota(limits, QuotaSpec({"cpu": "100m"}))
+    yield alice, ScaleWorkload("team", "web", 1)
+    yield admin, DeleteQuota("team", "limits")
+    yield alice, ScaleWorkload("team", "web", 3)

@@ -1,0 +1,56 @@
+"""Finds a namespace's limits, and explains why a request exceeds them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+from cloudless.coordinator.core.quotas.usage import namespace_use
+from cloudless.coordinator.core.state import State
+from cloudless.resources.quota.model import COUNTED, RESOURCES, STORAGE, Quota, format_amount, parse_amount
+
+KIND: Final = "quota"  # of changes and of placement rejections
+
+
+class Limit(NamedTuple):
+    amount: int
+    quota: str  # namespace/name
+
+
+def any_quota(state: State) -> bool:
+    return Quota in state.tables
+
+
+def limits_of(state: State, namespace: str) -> dict[str, Limit]:
+    """The lowest limit of each resource among the namespace's quotas."""
+    lowest: dict[str, Limit] = {}
+    for key, quota in state.table(Quota).items():
+        if key[0] == namespace:
+            for name, text in quota.spec.hard.items():
+                if name in RESOURCES:
+                    limit = Limit(parse_amount(name, text), "/".join(key))
+                    lowest[name] = min(limit, lowest.get(name, limit))
+    return lowest
+
+
+def excess(limits: Mapping[str, Limit], *, used: Mapping[str, int], request: Mapping[str, int]) -> str:
+    """Names each limit that the request exceeds; empty if there is none. Asking for no more never exceeds one."""
+    return "; ".join(
+        f"exceeds quota {limit.quota} for {name}: requested {format_amount(name, request[name])}, "
+        f"used {format_amount(name, used.get(name, 0))}, limited to {format_amount(name, limit.amount)}"
+        for name, limit in sorted(limits.items())
+        if request.get(name, 0) > 0 and used.get(name, 0) + request[name] > limit.amount
+    )
+
+
+def storage_excess(state: State, namespace: str, *, more_bytes: int, more_volumes: int = 0) -> str:
+    """As `excess`, for volumes that are created or grow without a user's write."""
+    request = {STORAGE: more_bytes, COUNTED["volume"]: more_volumes}
+    limits = {name: limit for name, limit in limits_of(state, namespace).items() if request.get(name, 0) > 0}
+    return excess(limits, used=namespace_use(state, namespace, limits), request=request) if limits else ""
+
+
+def storage_left(state: State, namespace: str) -> int | None:
+    """Bytes by which the namespace's volumes may grow; None: no quota limits them."""
+    limit = limits_of(state, namespace).get(STORAGE)
+    return None if limit is None else max(0, limit.amount - namespace_use(state, namespace, (STORAGE,))[STORAGE])

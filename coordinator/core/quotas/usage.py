@@ -1,0 +1,123 @@
+"""Measures the use of quota resources: milli-CPUs, bytes and counts by resource name."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterable
+from typing import Any, Final, TypeAlias
+
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.workloads import resources, rollouts
+from cloudless.core.model import Replica, ReplicaPhase, WorkloadRecord
+from cloudless.core.replacing import replace
+from cloudless.core.service import Service
+from cloudless.core.spec import Container, Resources, WorkloadSpec, WorkloadType
+from cloudless.resources.quota import model
+from cloudless.resources.volume.model import PersistentVolume
+
+Use: TypeAlias = Counter[str]
+
+_OVER: Final = (ReplicaPhase.FAILED, ReplicaPhase.SUCCEEDED, ReplicaPhase.LOST)
+_OF_WORKLOADS: Final = frozenset((*model.OF_REPLICAS, model.WORKLOADS))
+
+
+def namespace_use(state: State, namespace: str, wanted: Collection[str]) -> Use:
+    """The namespace's use of at least the `wanted` resources."""
+    use: Use = Counter()
+    if not _OF_WORKLOADS.isdisjoint(wanted):
+        for key, record in state.workloads.items():
+            if key[0] == namespace:
+                use.update(workload_use(state, record))
+    for contents in state.tables.values():
+        kind = contents.table.kind
+        if model.COUNTED.get(kind) in wanted or _also_uses(contents.table.record) in wanted:
+            for key, stored in contents.records.items():
+                if key[0] == namespace:
+                    use.update(record_use(kind, stored))
+    return use
+
+
+def record_use(kind: str, record: Any) -> Use:
+    """Of a record of a registered kind, or of None."""
+    if record is None or kind not in model.COUNTED:
+        return Counter()
+    use = Counter({model.COUNTED[kind]: 1})
+    if isinstance(record, PersistentVolume):
+        if not record.updated_at_ms:
+            return Counter()  # a node has reported it, and no user has claimed it
+        use[model.STORAGE] = record.status.size_bytes
+    elif isinstance(record, Service):
+        use[model.NODE_PORTS] = sum(bool(port.node_port) for port in record.ports)
+    return use
+
+
+def _also_uses(record_type: type) -> str:
+    return model.STORAGE if record_type is PersistentVolume else model.NODE_PORTS if record_type is Service else ""
+
+
+def workload_use(state: State, record: WorkloadRecord) -> Use:
+    """Of each resource, the workload's reservation or what its replicas hold, whichever is more."""
+    use = reservation(record) | held(state, state.replicas_of(record.metadata.namespace, record.metadata.name))
+    use[model.WORKLOADS] = 1
+    return use
+
+
+def reservation(record: WorkloadRecord) -> Use:
+    """What a service workload needs for its desired replicas, placed or not. During a rollout it covers the stable
+    version too, because the reconciler may restore that."""
+    spec = record.spec
+    if record.deleting or spec.type not in (WorkloadType.SERVICE, None):
+        return Counter()
+    use = _times(footprint(spec), spec.replicas)
+    if (stable := stable_spec(record)) is not None:
+        count = spec.replicas if spec.rollout.auto_rollback else min(spec.replicas, stable.replicas)
+        use |= _times(footprint(stable), count)
+    return use
+
+
+def stable_spec(record: WorkloadRecord) -> WorkloadSpec | None:
+    """The version that a rollout in progress replaces."""
+    stable = rollouts.stable_revision(record, record.rollout) if record.rollout else None
+    return None if stable is None else stable.spec
+
+
+def held(state: State, replicas: Iterable[Replica]) -> Use:
+    """Of those replicas of one workload that are placed and have not ended; stopping ones count."""
+    running = [replica for replica in replicas if replica.node_id and replica.status.phase not in _OVER]
+    counts = Counter(replica.generation for replica in running)
+    use: Use = Counter()
+    for generation, sample in {replica.generation: replica for replica in running}.items():
+        if (spec := state.spec_of(sample)) is not None:
+            use.update(_times(footprint(spec), counts[generation]))
+    return use
+
+
+def footprint(spec: WorkloadSpec) -> Use:
+    """Of one replica. A container without a limit counts with its request."""
+    requests = resources.fragment_of(spec)
+    limits = resources.fragment_of(
+        replace(
+            spec,
+            containers=tuple(map(_at_its_limits, spec.containers)),
+            init_containers=tuple(map(_at_its_limits, spec.init_containers)),
+        )
+    )
+    return Counter(
+        {
+            model.CPU: requests.cpu_millis,
+            model.MEMORY: requests.memory_bytes,
+            model.CPU_LIMITS: limits.cpu_millis,
+            model.MEMORY_LIMITS: limits.memory_bytes,
+            model.EPHEMERAL_STORAGE: requests.storage_bytes,
+            model.REPLICAS: 1,
+        }
+    )
+
+
+def _at_its_limits(container: Container) -> Container:
+    # `fragment_of` takes the first of the two that is stated.
+    return replace(container, resources=Resources(container.resources.limits, container.resources.requests))
+
+
+def _times(use: Use, count: int) -> Use:
+    return Counter({name: amount * count for name, amount in use.items()})

@@ -1,0 +1,1 @@
+"""The Quota kind: storage and API."""
