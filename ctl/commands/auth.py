@@ -64,7 +64,7 @@ def _print_data(app: App, value: Any, format: str) -> None:
 
 
 def _plain(api_token: Any) -> dict[str, Any]:
-    return {key: value for key, value in formats.plain(api_token).items() if not key.startswith("secret")}
+    return {key: value for key, value in formats.plain(api_token).items() if key != "secretSha256"}
 
 
 @command("can-i")

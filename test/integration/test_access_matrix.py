@@ -18,7 +18,7 @@ import pytest
 from google.protobuf import descriptor_pool
 from google.protobuf.message_factory import GetMessageClass
 
-from cloudless.api.v1 import auth_pb2, auth_pb2_grpc
+from cloudless.api.v1 import auth_pb2, auth_pb2_grpc, secret_pb2, secret_pb2_grpc
 from cloudless.coordinator.rpc import failure_limit
 from cloudless.coordinator.rpc.registry import METHODS
 from cloudless.core.model import Role
@@ -68,7 +68,7 @@ OWN, FOREIGN = "own", "foreign"
 
 @dataclass(frozen=True)
 class Caller:
-    credential: str  # certificate, token, node, none
+    credential: str  # certificate, token, node, secret-token, none
     role: str = ""
     where: str = ""
 
@@ -80,7 +80,7 @@ class Caller:
             return "unauthenticated"
         if "certificate" in needs and self.credential != "certificate":
             return "denied"
-        has = {"node"} if self.credential == "node" else {"user"}
+        has = {"user"} if self.role else {self.credential}
         if self.where in (namespace, "*"):
             has |= INCLUDES[self.role]
         if self.where == "*":
@@ -126,6 +126,15 @@ async def _outcome(channel: grpc.aio.Channel, path: str, namespace: str, metadat
     return "allowed"
 
 
+async def _secret_token(c: RunningCoordinator) -> str:
+    async with c.channel() as channel:
+        secrets = secret_pb2_grpc.SecretServiceStub(channel)
+        secret = {"metadata": {"name": "db", "namespace": OWN}, "data": {"key": b"value"}, "audiences": ["ci"]}
+        await secrets.CreateSecret(secret_pb2.CreateSecretRequest(**secret))
+        request = secret_pb2.GenerateAccessTokenRequest(namespace=OWN, name="db", audience="ci")
+        return str((await secrets.GenerateAccessToken(request)).token)
+
+
 async def _mismatches(c: RunningCoordinator, caller: Caller) -> list[str]:
     metadata: Any = ()
     if caller.credential == "certificate":
@@ -134,6 +143,8 @@ async def _mismatches(c: RunningCoordinator, caller: Caller) -> list[str]:
     elif caller.credential == "token":  # of the cluster's admin, so only the token's own scope limits it
         token = await c.api_token((Role[caller.role.upper()], caller.where))
         credentials, metadata = c.bearer(), (("authorization", f"Bearer {token}"),)
+    elif caller.credential == "secret-token":
+        credentials = c.bearer(await _secret_token(c))
     else:
         credentials = await c.node("n1") if caller.credential == "node" else c.bearer()
     wrong = []
@@ -159,8 +170,9 @@ def test_the_expectations_list_each_rpc_once() -> None:
 async def test_every_rpc_admits_exactly_the_expected_callers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(failure_limit, "BURST", 10_000)
     callers = [Caller(*each) for each in product(("certificate", "token"), INCLUDES, (OWN, "*"))]
+    callers += map(Caller, ("node", "secret-token", "none"))
     async with running_coordinator(tmp_path) as c:
         for namespace in (OWN, FOREIGN):
             await c.put_workload("web", namespace=namespace, replicas=0)
-        found = await asyncio.gather(*(_mismatches(c, each) for each in (*callers, Caller("node"), Caller("none"))))
+        found = await asyncio.gather(*(_mismatches(c, each) for each in callers))
     assert [line for lines in found for line in lines] == []

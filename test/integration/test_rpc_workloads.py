@@ -13,7 +13,7 @@ import pytest
 
 from cloudless.api.v1 import control_pb2, control_pb2_grpc
 from cloudless.coordinator.core.commands import ReportNode
-from cloudless.coordinator.rpc.grpcio_server import GrpcioServer
+from cloudless.coordinator.rpc.tls_proxy import ProxiedServer
 from cloudless.core.model import NodeState, Role
 from cloudless.identity.channel import error_from_rpc
 from cloudless.testing.coordinator import RunningCoordinator, failure_of, running_coordinator
@@ -55,7 +55,7 @@ def _apply(*names: str, image: str = "web:1", dry_run: bool = False) -> control_
 async def test_where_our_own_server_is_missing_grpcs_serves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("cloudless.coordinator.rpc.http2.session.why_not", lambda: "there is no libnghttp2")
     async with running_coordinator(tmp_path) as c:
-        assert isinstance(c.coordinator.rpc._api, GrpcioServer)
+        assert isinstance(c.coordinator.rpc._api, ProxiedServer)
         assert (await c.put_workload("web")).metadata.name == "web"
 
 

@@ -218,13 +218,15 @@ async def test_each_kind_of_caller_has_its_services_and_no_others() -> None:
     for method in METHODS:
         if "/cloudless." not in method:
             continue
-        allowed = {"SessionService": {"node"}, "MemberService": {"coordinator"}}.get(
+        allowed = {"SessionService": {"node"}, "ReplicaTokenService": {"node"}, "MemberService": {"coordinator"}}.get(
             method.split("/")[1].rpartition(".")[2], {"user"}
         )
         if method.endswith("/ListCoordinators"):
             allowed = {"node", "user"}
         if method.endswith("/GetStatus"):  # a member looks there for what it has promised
             allowed = {"coordinator", "user"}
+        if METHODS[method].access.kinds <= {"secrettoken", "anonymous"}:  # not for any certificate
+            allowed = set()
         for kind, caller in callers.items():
             if kind not in allowed:
                 assert (await world.refusal(caller, method)).reason == "NotForThisCaller"

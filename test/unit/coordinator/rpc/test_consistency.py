@@ -105,7 +105,7 @@ async def test_a_node_that_asks_for_what_people_read_causes_no_barrier() -> None
     with pytest.raises(PermissionDenied):
         await ask(store, call(GET), denied, known=lambda call: Principal("node", "n1", "", 0))
     assert store.barriers == 0
-    assert {kind for method in READS for kind in METHODS[method].access.kinds} == {"user"}
+    assert not {kind for method in READS for kind in METHODS[method].access.kinds} & {"node", "coordinator"}
 
 
 async def test_without_a_leader_nobody_is_called_unknown() -> None:
