@@ -399,9 +399,9 @@ class Agent:
                 remedy="wait until a coordinator is reachable",
             ) from None
 
-    async def _secret_data(self, namespace: str, name: str) -> Mapping[str, bytes]:
+    async def _secret_data(self, namespace: str, name: str, replica_id: str) -> Mapping[str, bytes]:
         try:
-            return await _connection(self._session).secret_data(namespace, name)
+            return await _connection(self._session).secret_data(namespace, name, replica_id)
         except (Unavailable, DeadlineExceeded) as error:
             raise FailedPrecondition(
                 f"cannot fetch secret {namespace}/{name} from a coordinator: {error.message}",

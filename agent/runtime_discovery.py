@@ -33,7 +33,7 @@ from cloudless.identity.files import write_private
 if TYPE_CHECKING:
     from cloudless.agent.network.isolation import Isolation
     from cloudless.agent.proxy.node import NodeProxy
-    from cloudless.agent.runtime.containerd.replica_secrets import ReadSecret
+    from cloudless.agent.runtime.secret_source import ReadSecret
 
 log = structlog.get_logger(__name__)
 
@@ -164,6 +164,7 @@ class Runtimes:
                 cgroup_prefix=config.runtime.cgroup_prefix,
                 registries=config.registries,
                 ask_secrets=self._ask_secrets,
+                read_secret=self._read_secret,
                 node=self._node,
             )
         from cloudless.agent.runtime.process.runtime import ProcessRuntime
@@ -174,6 +175,7 @@ class Runtimes:
             cgroup_prefix=config.runtime.cgroup_prefix,
             address=config.runtime.process_address,
             proxy=self._proxy.environment if self._proxy is not None else lambda _: {},
+            read_secret=self._read_secret,
             accounts=self.accounts,
             node=self._node,
         )

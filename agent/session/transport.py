@@ -73,9 +73,10 @@ class Connection:
             found.setdefault(each.registry, Credential(each.username, each.password, each.identity_token))
         return found
 
-    async def secret_data(self, namespace: str, name: str) -> Mapping[str, bytes]:
+    async def secret_data(self, namespace: str, name: str, replica_id: str) -> Mapping[str, bytes]:
         """What a secret holds, by key. Raises as `pull_credentials` does."""
-        answer = await self._ask(self._stub.GetSecretData, pb.GetSecretDataRequest(namespace=namespace, name=name))
+        request = pb.GetSecretDataRequest(namespace=namespace, name=name, replica_id=replica_id)
+        answer = await self._ask(self._stub.GetSecretData, request)
         return dict(answer.data)
 
     async def replica_token(self, replica_id: str) -> tuple[str, int]:

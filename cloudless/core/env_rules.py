@@ -47,7 +47,6 @@ def text_violations(text: str, path: str) -> Iterator[Violation]:
 
 def env_violations(container: Container, path: str) -> Iterator[Violation]:
     """Rules of one container's `env` and `envFrom`."""
-    is_image = not (container.process or container.module)
     if len(container.env) > ENV_MAX:
         yield Violation(f"{path}.env", f"{len(container.env)} variables are too many", f"use at most {ENV_MAX}")
     seen: dict[str, int] = {}
@@ -63,12 +62,12 @@ def env_violations(container: Container, path: str) -> Iterator[Violation]:
             yield Violation(f"{here}.name", f"{variable.name!r} is already set by {first}", "remove one of the two")
         seen.setdefault(variable.name, index)
         yield from text_violations(variable.value, f"{here}.value")
-        yield from _value_source(variable, f"{here}.valueFrom", is_image=is_image)
+        yield from _value_source(variable, f"{here}.valueFrom")
     if len(container.env_from) > ENV_SOURCES_MAX:
         what = f"{len(container.env_from)} sources are too many"
         yield Violation(f"{path}.envFrom", what, f"use at most {ENV_SOURCES_MAX}")
     for index, source in enumerate(container.env_from):
-        yield from _env_source(source, f"{path}.envFrom[{index}]", is_image=is_image)
+        yield from _env_source(source, f"{path}.envFrom[{index}]")
 
 
 def downward_violations(spec: WorkloadSpec) -> Iterator[Violation]:
@@ -92,7 +91,7 @@ def downward_violations(spec: WorkloadSpec) -> Iterator[Violation]:
                 )
 
 
-def _value_source(variable: EnvVar, path: str, *, is_image: bool) -> Iterator[Violation]:
+def _value_source(variable: EnvVar, path: str) -> Iterator[Violation]:
     if (source := variable.value_from) is None:
         return
     given = [key for key, attribute in _SOURCES.items() if getattr(source, attribute) is not None]
@@ -104,8 +103,6 @@ def _value_source(variable: EnvVar, path: str, *, is_image: bool) -> Iterator[Vi
         yield Violation(path, "a variable has a value or a source, not both", "remove one of the two")
     here = f"{path}.{given[0]}"
     if source.secret_key_ref is not None:
-        if not is_image:
-            yield Violation(path, "only containers with an image can use secrets", "set a literal value")
         yield from source_name_violations(source.secret_key_ref.name, f"{here}.name", is_secret=True)
         yield from key_violations(source.secret_key_ref.key, f"{here}.key", is_secret=True)
     elif source.config_map_key_ref is not None:
@@ -117,7 +114,7 @@ def _value_source(variable: EnvVar, path: str, *, is_image: bool) -> Iterator[Vi
         yield from resource_field_violations(source.resource_field_ref, here)
 
 
-def _env_source(source: EnvSource, path: str, *, is_image: bool) -> Iterator[Violation]:
+def _env_source(source: EnvSource, path: str) -> Iterator[Violation]:
     if source.prefix and not is_variable_name(source.prefix):
         yield Violation(f"{path}.prefix", f"{source.prefix[:80]!r} cannot begin a variable name", _NAME_REMEDY)
     if (source.config_map_ref is None) == (source.secret_ref is None):
@@ -125,6 +122,4 @@ def _env_source(source: EnvSource, path: str, *, is_image: bool) -> Iterator[Vio
     elif source.config_map_ref is not None:
         yield from source_name_violations(source.config_map_ref.name, f"{path}.configMapRef.name", is_secret=False)
     elif source.secret_ref is not None:
-        if not is_image:
-            yield Violation(path, "only containers with an image can use secrets", "use a config map")
         yield from source_name_violations(source.secret_ref.name, f"{path}.secretRef.name", is_secret=True)

@@ -112,6 +112,18 @@ def volumes_violations(spec: WorkloadSpec, path: str) -> Iterator[Violation]:
         for index, mount in enumerate(container.volume_mounts):
             one = f"{path}{place.removeprefix('spec')}.volumeMounts[{index}]"
             yield from _mounted(mount, by_name, one, volumes=here)
+            if (container.process or container.module) and mount.name in by_name:
+                yield from _without_image(container, mount, by_name[mount.name], one)
+
+
+def _without_image(container: Container, mount: VolumeMount, volume: Volume, path: str) -> Iterator[Violation]:
+    have = "a process" if container.process else "a module"
+    if volume.secret is None:
+        yield Violation(path, f"{have} can mount only secret volumes", "leave it out, or use only an image")
+    elif mount.sub_path or mount.sub_path_expr:
+        yield Violation(path, f"{have} cannot mount a subPath", "choose the files with the volume's items")
+    elif container.module and mount_target(mount.mount_path) == "/data":
+        yield Violation(f"{path}.mountPath", "/data is the module's own directory", "use another, such as /secrets")
 
 
 def _mounted(mount: VolumeMount, by_name: Mapping[str, Volume], path: str, *, volumes: str) -> Iterator[Violation]:
@@ -167,11 +179,6 @@ def _persistent(
 def mounts_violations(container: Container, path: str) -> Iterator[Violation]:
     """Rules of one container's mounts by themselves."""
     here = f"{path}.volumeMounts"
-    if container.volume_mounts and (container.process or container.module):
-        have = "a process" if container.process else "a module"
-        yield Violation(
-            here, f"volumes require an image and cannot be mounted in {have}", "leave it out, or use only an image"
-        )
     if len(container.volume_mounts) > VOLUMES_MAX:
         yield Violation(here, f"{len(container.volume_mounts)} mounts are too many", f"use at most {VOLUMES_MAX}")
     paths: dict[str, int] = {}

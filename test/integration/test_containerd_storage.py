@@ -221,7 +221,7 @@ async def test_given_files_are_read_only_and_secrets_are_in_memory_alone(machine
     sandbox = Sandbox("r1", "team", "web", 1, WorkloadSpec(containers=(container,), volumes=volumes))
     asked = []
 
-    async def read_secret(namespace, name):
+    async def read_secret(namespace, name, replica_id):
         asked.append((namespace, name))
         return {"password": b"hunter2-hunter2", "version": b"%d\n" % len(asked)}
 
@@ -267,7 +267,7 @@ async def test_secrets_in_the_environment_are_in_memory_alone(machine, place, ru
     sandbox = Sandbox("r1", "team", "web", 1, WorkloadSpec(containers=(container,)))
     shown = b"seen hunter2-hunter2 db://hunter2-hunter2@db\n"
 
-    async def read_secret(namespace, name):
+    async def read_secret(namespace, name, replica_id):
         assert (namespace, name) == ("team", "main-db")
         return {"password": b"hunter2-hunter2"}
 

@@ -3,29 +3,20 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Mapping
 from typing import TypeAlias
 
 from cloudless.agent.runtime import environment, sources
 from cloudless.agent.runtime.containerd import volume_files
 from cloudless.agent.runtime.containerd.storage import VARIABLES, VOLUMES, Storage
+from cloudless.agent.runtime.secret_source import ReadSecret, read_all
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.core.references import environment_secrets, secret_sources
 from cloudless.core.spec import Container
-from cloudless.errors import CloudlessError, FailedPrecondition
+from cloudless.errors import FailedPrecondition
 
-ReadSecret: TypeAlias = Callable[[str, str], Awaitable[Mapping[str, bytes]]]
-"""What the secret of this namespace and name holds now, by key. Raises CloudlessError (SecretMissing,
-SecretUnavailable, ...)."""
 # By VOLUMES and the name of a volume, or VARIABLES and that of a container.
 Fetched: TypeAlias = Mapping[tuple[str, str], Mapping[str, bytes]]
-
-
-async def no_secrets(namespace: str, name: str) -> Mapping[str, bytes]:
-    """Where nobody has any."""
-    raise FailedPrecondition(
-        f"cannot fetch secret {namespace}/{name}: this runtime has no secret source", reason="SecretUnavailable"
-    )
 
 
 class ReplicaSecrets:
@@ -41,14 +32,14 @@ class ReplicaSecrets:
         for volume in sources.file_volumes(sandbox, container):
             wanted = secret_sources(volume)
             if wanted and await asyncio.to_thread(self._storage.secret, replica, volume.name) is None:
-                data = await self._read(namespace, ((each.name, each.optional) for each in wanted))
+                data = await read_all(self._read_secret, sandbox, ((each.name, each.optional) for each in wanted))
                 fetched[VOLUMES, volume.name] = volume_files.secret_values(namespace, volume, data)
         references = [(each.name, each.optional) for each in environment_secrets(container)]
         if (
             references
             and await asyncio.to_thread(self._storage.secret, replica, container.name, kind=VARIABLES) is None
         ):
-            data = await self._read(namespace, references)
+            data = await read_all(self._read_secret, sandbox, references)
             fetched[VARIABLES, container.name] = environment.secret_values(namespace, container, data)
         return fetched
 
@@ -65,16 +56,3 @@ class ReplicaSecrets:
             what = "the secrets for the container's environment are not available"
             raise FailedPrecondition(what, reason="SecretUnavailable")
         return values
-
-    async def _read(self, namespace: str, references: Iterable[tuple[str, bool]]) -> dict[str, Mapping[str, bytes]]:
-        """`references`: names, each with whether it is optional."""
-        data: dict[str, Mapping[str, bytes]] = {}
-        for name, optional in sorted(set(references)):  # a required reference comes before an optional one
-            try:
-                if name not in data:
-                    data[name] = await self._read_secret(namespace, name)
-            except CloudlessError as error:
-                if not optional or error.reason != "SecretMissing":
-                    raise
-                data[name] = {}
-        return data

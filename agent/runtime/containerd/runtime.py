@@ -44,7 +44,7 @@ from cloudless.agent.runtime.containerd.mounts import Rooms
 from cloudless.agent.runtime.containerd.persistent_volumes import PersistentVolumes, image_files
 from cloudless.agent.runtime.containerd.pipes import AbandonedFifos
 from cloudless.agent.runtime.containerd.plans import Room, fabric_variables, make_plan, signal_number, user_of
-from cloudless.agent.runtime.containerd.replica_secrets import ReadSecret, ReplicaSecrets, no_secrets
+from cloudless.agent.runtime.containerd.replica_secrets import ReplicaSecrets
 from cloudless.agent.runtime.containerd.sandbox_files import Folders
 from cloudless.agent.runtime.containerd.sandboxes import Sandboxes
 from cloudless.agent.runtime.containerd.secret_env import Process, Starter, with_secrets
@@ -53,6 +53,7 @@ from cloudless.agent.runtime.containerd.sub_paths import SubPaths
 from cloudless.agent.runtime.containerd.tasks import Plan, Tasks
 from cloudless.agent.runtime.host_access import HostAccess
 from cloudless.agent.runtime.parent_cgroup import ParentCgroup
+from cloudless.agent.runtime.secret_source import ReadSecret, no_secrets
 from cloudless.agent.runtime.service_accounts import CONTAINER_PATH, ServiceAccounts
 from cloudless.agent.runtime_api import (
     ContainerState,

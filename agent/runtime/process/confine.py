@@ -98,7 +98,8 @@ class Abilities:
             shared += "; replicas can kill that user's processes, including each other's (Linux 6.12 prevents this)"
         if self.root:
             shared += "; this device is a container with too few user ids for one per replica"
-        memory = "RLIMIT_DATA per process, and a container measured over its limit is killed"
+        no_memory = memory.problem()
+        rlimit = "RLIMIT_DATA per process, and a container measured over its limit is killed"
         return (
             files,
             syscalls,
@@ -118,8 +119,9 @@ class Abilities:
                 else self.probes["terminals"].detail or "the agent is not root",
             ),
             limited("process.cpu-limit", "cpu", "nice only"),
-            limited("process.memory-limit", "memory", memory),
+            limited("process.memory-limit", "memory", rlimit),
             limited("process.pids-limit", "pids", "RLIMIT_NPROC, which counts all of the user's processes"),
+            Feature("process.secrets", not no_memory, no_memory or "from memory"),
             Feature("process.network", False, "processes share the device's network and its ports"),
         )
 

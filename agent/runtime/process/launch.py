@@ -22,7 +22,7 @@ import sys
 
 sys.path.append(os.path.dirname(os.path.abspath(__file__)))  # at the end: the standard library wins
 
-from records import Record, decode, number, one
+from records import Record, decode, number, one, read
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -205,6 +205,15 @@ def confine(record: Record, *, parent: int) -> None:
         _seccomp(record)
 
 
+def _with_secrets(record: Record) -> Record:
+    if "secret_env" not in record:
+        return record
+    hidden = read(one(record, "secret_env"))
+    if hidden is None:
+        raise Refused("setup", errno.ENOENT, "the secret variables are no longer in memory")
+    return {**record, "env": [*hidden["env"], *record.get("env", [])]}
+
+
 def execute(record: Record) -> None:
     """Does not return; raises Refused."""
     arguments = record["arg"]
@@ -227,6 +236,7 @@ def run(record: Record, *, parent: int, error_fd: int) -> None:
         for number_ in (_signal.SIGPIPE, _signal.SIGXFSZ, _signal.SIGTERM, _signal.SIGINT, _signal.SIGHUP):
             _signal.signal(number_, _signal.SIG_DFL)
         _signal.pthread_sigmask(_signal.SIG_SETMASK, ())
+        record = _with_secrets(record)  # while the agent's files are still visible
         confine(record, parent=parent)
         execute(record)
     except Refused as refused:

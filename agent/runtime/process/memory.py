@@ -51,6 +51,19 @@ def ensure(folder: Path, *, other_user: bool) -> Path:
     return directory
 
 
+def problem() -> str:
+    """Why these directories would not be in memory; empty if they are. proot may put /dev/shm on the disk."""
+    try:
+        device = _PARENT.stat().st_dev
+        mounts = Path("/proc/self/mountinfo").read_bytes().splitlines()
+    except OSError as error:
+        return f"{error.filename}: {error.strerror}"
+    number = f"{os.major(device)}:{os.minor(device)}".encode()
+    if not any(line.split()[2] == number and b" - tmpfs " in line for line in mounts):
+        return f"{_PARENT} is not a tmpfs"
+    return "" if os.access(_PARENT, os.W_OK) else f"{_PARENT} is not writable"
+
+
 def remove(folder: Path) -> None:
     if (directory := find(folder)) is not None:
         shutil.rmtree(directory.parent, ignore_errors=True)

@@ -24,6 +24,8 @@ from cloudless.agent.runtime.process import confine, exec, findings, memory, pro
 from cloudless.agent.runtime.process.cgroups import Cgroups
 from cloudless.agent.runtime.process.events import EventHub
 from cloudless.agent.runtime.process.failures import refused
+from cloudless.agent.runtime.process.replica_secrets import DIRECTORY_VARIABLE, Fetched, ReplicaSecrets, files_directory
+from cloudless.agent.runtime.secret_source import ReadSecret, no_secrets
 from cloudless.agent.runtime.service_accounts import ServiceAccounts
 from cloudless.agent.runtime_api import (
     BLOB_NOT_FOUND,
@@ -40,7 +42,7 @@ from cloudless.agent.runtime_api import (
 from cloudless.clock import Clock
 from cloudless.core.downward import NodeFacts
 from cloudless.core.model import Feature, RuntimeInfo
-from cloudless.core.spec import Container
+from cloudless.core.spec import Container, EnvVar
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, Unavailable
 from cloudless.observe import tracing
 
@@ -80,6 +82,7 @@ class ProcessRuntime:
         root: Path = Path("/"),
         proxy: Callable[[str], Mapping[str, str]] = lambda _: {},
         node: Callable[[], NodeFacts] = NodeFacts,
+        read_secret: ReadSecret = no_secrets,
         accounts: ServiceAccounts | None = None,
     ) -> None:
         """`address` is what replicas are told to listen on (`CLOUDLESS_ADDRESS`) and what is reported for them. `proxy`
@@ -91,6 +94,7 @@ class ProcessRuntime:
         self._root = root
         self._proxy = proxy
         self._node = node
+        self._secrets = ReplicaSecrets(read_secret)
         self._accounts = accounts or ServiceAccounts()
         self._abilities: confine.Abilities | None = None
         self._users = ids.IdBook(self.user_ids)
@@ -112,6 +116,7 @@ class ProcessRuntime:
         known = list(state.replicas(self._directory))
         self._users.restore({folder.replica_id: user for folder in known if (user := folder.user)})
         for folder in known:
+            await asyncio.to_thread(self._secrets.adopt, folder)
             for container in folder.containers():
                 attempt = folder.attempt(container)
                 if attempt and attempt.exit is None:
@@ -256,6 +261,7 @@ class ProcessRuntime:
             self._accounts.release(replica_id)
             await asyncio.to_thread(memory.remove, folder.path)
             await asyncio.to_thread(folder.remove)
+            self._secrets.forget(replica_id)
             self._users.release(replica_id)
 
     async def _departed(self, attempt: state.Attempt) -> None:
@@ -293,11 +299,14 @@ class ProcessRuntime:
         if abilities.root and folder.user is None:
             await self._hand_over(folder)
         await self._prepare_account(sandbox, folder)
-        facts, proxy = sources.facts_of(sandbox, self._node(), address=folder.address), self._variables(sandbox, folder)
-        container = environment.resolve(sandbox, container, facts=facts, known=proxy, secrets={}).container
+        await self._keep_secrets(sandbox, container, folder, await self._secrets.fetch(sandbox, container, folder))
+        container, hidden = self._resolve(sandbox, container, folder)
         container = await asyncio.to_thread(self._program, container, folder)
         fields = self._record(sandbox, container, folder, group)
         try:
+            if hidden:  # the record is on the disk
+                fields["env"] = [entry for entry in fields["env"] if entry.partition("=")[0] not in hidden]
+                fields["secret_env"] = str(self._secrets.write_environment(folder, container.name, hidden))
             run.mkdir(mode=0o700, exist_ok=True)
             with _locked(run / "lock") as lock:
                 await asyncio.to_thread(abilities.cgroups.make, group, container.resources)
@@ -318,6 +327,50 @@ class ProcessRuntime:
         (run / f"{attempt}.spec").unlink(missing_ok=True)
         await asyncio.to_thread(abilities.cgroups.remove, group)
         raise refused(answer or b"setup 0 the supervisor ended without a word")
+
+    def _resolve(
+        self, sandbox: Sandbox, container: Container, folder: state.ReplicaFolder
+    ) -> tuple[Container, Mapping[str, str]]:
+        """The container with final variables, of which the secret ones are empty, and the values of those."""
+        facts, own = sources.facts_of(sandbox, self._node(), address=folder.address), self._own(container, folder)
+        known, secrets = {**self._variables(sandbox, folder), **own}, self._secrets.variables(folder, container.name)
+        resolved = environment.resolve(sandbox, container, facts=facts, known=known, secrets=secrets)
+        if resolved.secret_arguments:
+            raise InvalidArgument(
+                f"the arguments of {container.name} refer to a secret, which every user of the node could read",
+                reason="BadEnvironment",
+                remedy="let the program read the variable or a file",
+            )
+        values = {**own, **{each.name: each.value for each in resolved.container.env}}
+        env = tuple(EnvVar(*each) for each in (values | dict.fromkeys(resolved.secrets, "")).items())
+        return replace(resolved.container, env=env), resolved.secrets
+
+    def _own(self, container: Container, folder: state.ReplicaFolder) -> Mapping[str, str]:
+        """The fabric's variables for this container alone. A process sees the node's file system, so its mount paths
+        are below a directory."""
+        in_memory = memory.MOUNTED_AT if self._ready().private_tmp else memory.find(folder.path)
+        if not container.volume_mounts or in_memory is None:
+            return {}
+        return {DIRECTORY_VARIABLE: str(files_directory(in_memory, container.name))}
+
+    def _has_own_mounts(self) -> bool:
+        return self._ready().private_tmp
+
+    async def _bring_secrets(self, sandbox: Sandbox, container: Container) -> None:
+        folder = state.ReplicaFolder(self._directory, sandbox.replica_id)
+        if (fetched := await self._secrets.fetch(sandbox, container, folder)) is not None:
+            async with self._lock(sandbox.replica_id):
+                await self._keep_secrets(sandbox, container, folder, fetched)
+
+    async def _keep_secrets(
+        self, sandbox: Sandbox, container: Container, folder: state.ReplicaFolder, fetched: Fetched | None
+    ) -> None:
+        """Needs the replica's lock."""
+        if fetched is not None and folder.exists():
+            abilities = self._ready()
+            _, gid = confine.user_of(confine.merged(sandbox, container), abilities, own=folder.user)
+            by_path = abilities.root and not self._has_own_mounts()
+            await asyncio.to_thread(self._secrets.keep, folder, container, fetched, gid=gid, by_path=by_path)
 
     async def _prepare_account(self, sandbox: Sandbox, folder: state.ReplicaFolder) -> None:
         if sandbox.spec.service_account:
@@ -487,6 +540,7 @@ class ProcessRuntime:
         if sandbox.spec.service_account:
             async with self._lock(sandbox.replica_id):
                 await self._prepare_account(sandbox, self._folder(sandbox.replica_id))
+        await self._bring_secrets(sandbox, container)
         return ""
 
     async def pull_image(self, reference: str, *, tell: Callable[[str, str], None]) -> Image:

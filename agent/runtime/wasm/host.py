@@ -27,6 +27,8 @@ def _arguments() -> argparse.Namespace:
         "--memory", type=int, default=0, help="maximum linear memory in bytes; 0: the WebAssembly limit"
     )
     parser.add_argument("--data", default="", help="directory that the module sees as /data")
+    parser.add_argument("--files", default="", help="directory that holds the paths of --mount")
+    parser.add_argument("--mount", action="append", default=[], help="path that the module may read")
     parser.add_argument("--env", action="append", default=[], help="environment variable to pass to the module")
     parser.add_argument("--name", default="", help="program name that the module sees")
     parser.add_argument("--argument", action="append", default=[])
@@ -85,6 +87,8 @@ def run(options: argparse.Namespace) -> int:
     wasi.inherit_stderr()
     if options.data:
         wasi.preopen_dir(options.data, "/data")
+    for path in options.mount:
+        wasi.preopen_dir(options.files + path, path, fs_mutable=False)
     store.set_wasi(wasi)
     stopped = threading.Event()
 

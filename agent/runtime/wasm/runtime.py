@@ -10,7 +10,7 @@ import shutil
 import stat
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -21,9 +21,11 @@ from cloudless.agent.images.reference import PullSecrets, names_registry
 from cloudless.agent.images.registry import Registry
 from cloudless.agent.images.trust import Trust
 from cloudless.agent.runtime import ids
-from cloudless.agent.runtime.process import landlock, records, state
+from cloudless.agent.runtime.process import landlock, memory, records, state
 from cloudless.agent.runtime.process.confine import Abilities, loader_rules
+from cloudless.agent.runtime.process.replica_secrets import files_directory
 from cloudless.agent.runtime.process.runtime import ProcessRuntime
+from cloudless.agent.runtime.secret_source import ReadSecret, no_secrets
 from cloudless.agent.runtime.wasm.image_store import Shelf
 from cloudless.agent.runtime.wasm.modules import HOST, Module, Modules
 from cloudless.agent.runtime.wasm.pull import ModulePuller
@@ -35,6 +37,7 @@ from cloudless.core.model import Feature, RuntimeInfo, SignatureDemand
 from cloudless.core.replacing import replace
 from cloudless.core.signatures import SIGNATURE_MISSING
 from cloudless.core.spec import Container
+from cloudless.core.volume_rules import mount_target
 from cloudless.errors import FailedPrecondition, InvalidArgument
 
 # What the host itself takes, beside the module's memory: the interpreter, the engine, the compiled code.
@@ -60,8 +63,15 @@ class WasmRuntime(ProcessRuntime):
         registries: RegistriesConfig | None = None,
         ask_secrets: AskSecrets | None = None,
         node: Callable[[], NodeFacts] = NodeFacts,
+        read_secret: ReadSecret = no_secrets,
     ) -> None:
-        super().__init__(directory / "replicas", clock=clock, cgroup_prefix=f"{cgroup_prefix}/wasm", node=node)
+        super().__init__(
+            directory / "replicas",
+            clock=clock,
+            cgroup_prefix=f"{cgroup_prefix}/wasm",
+            node=node,
+            read_secret=read_secret,
+        )
         self._top = directory
         self._modules = Modules(directory / "modules")
         self._registries = registries or RegistriesConfig()
@@ -109,7 +119,11 @@ class WasmRuntime(ProcessRuntime):
         ]
         detail = f"the engine's process runs without {', '.join(lacking)}" if lacking else ""
         network = Feature("wasm.network", False, "modules have no network")
-        return RuntimeInfo(self.name, importlib.metadata.version("wasmtime"), info.available, detail), (network,)
+        secrets = replace(confined["process.secrets"], name="wasm.secrets")
+        return RuntimeInfo(self.name, importlib.metadata.version("wasmtime"), info.available, detail), (
+            network,
+            secrets,
+        )
 
     async def start_container(self, sandbox: Sandbox, container: Container, *, attempt: int) -> ContainerView:
         if not container.module:
@@ -137,6 +151,12 @@ class WasmRuntime(ProcessRuntime):
         attempt = state.ReplicaFolder(self._directory, sandbox.replica_id).attempt(container.name)
         return records.one(attempt.spec(), _IDENTITY) if attempt is not None else ""
 
+    def _own(self, container: Container, folder: state.ReplicaFolder) -> Mapping[str, str]:
+        return {}  # a module has its secret volumes at their mount paths
+
+    def _has_own_mounts(self) -> bool:
+        return False
+
     def _program(self, container: Container, folder: state.ReplicaFolder) -> Container:
         path, _ = self._found[folder.replica_id, container.name]
         # Into the replica's own folder: nothing else of the agent's is seen from there.
@@ -152,6 +172,8 @@ class WasmRuntime(ProcessRuntime):
         if limits.memory_bytes:
             argv.append(f"--memory={limits.memory_bytes}")
         argv += [f"--env={variable.name}" for variable in container.env]
+        for files in _secret_files(container, folder):
+            argv += [f"--files={files}", *(f"--mount={mount_target(m.mount_path)}" for m in container.volume_mounts)]
         argv += ["--data=.", *(f"--argument={argument}" for argument in container.args)]
         resources = replace(
             container.resources,
@@ -176,7 +198,7 @@ class WasmRuntime(ProcessRuntime):
         if abi := abilities.landlock_abi:
             fields["landlock_rule"] = [
                 *landlock.rules(abi, own=(str(folder.work),)),
-                *landlock.to_read(abi, _interpreter()),
+                *landlock.to_read(abi, [*_interpreter(), *_secret_files(container, folder)]),
                 *loader_rules(abilities),
             ]
         if abilities.root and not _everyone_reaches():
@@ -201,6 +223,7 @@ class WasmRuntime(ProcessRuntime):
         """A module whose name says at which registry it is is pulled as an image is; others were imported."""
         if not container.module:
             return ""
+        await self._bring_secrets(sandbox, container)
         demands, keeper = _demanded(sandbox, container), self._images()
         ran = self._ran(sandbox, container) if demands else ""
         if names_registry(container.module):
@@ -235,6 +258,12 @@ class WasmRuntime(ProcessRuntime):
 
     async def images(self) -> Sequence[Image]:
         return await asyncio.to_thread(self._modules.all)
+
+
+def _secret_files(container: Container, folder: state.ReplicaFolder) -> list[str]:
+    """The directory with the container's secret volumes, if it has any."""
+    in_memory = memory.find(folder.path) if container.volume_mounts else None
+    return [] if in_memory is None else [str(files_directory(in_memory, container.name))]
 
 
 def _demanded(sandbox: Sandbox, container: Container) -> list[SignatureDemand]:

@@ -47,6 +47,7 @@ def secret(source: Reader, target: Writer, _configs: ConfigMaps, _namespace: str
         source.warn("type", "the secret is stored as Opaque, so its keys are not checked")
         kind = ""
     target.text("type", kind, at)
+    put_switch(target, "immutable", source, "immutable")
     for key, node in values.items():
         target.put(key, node, source.place(key))
     return True

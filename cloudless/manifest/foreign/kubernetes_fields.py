@@ -335,7 +335,7 @@ KINDS: Final[Mapping[str, Field]] = {
             data=honoured(),
             stringData=honoured(),
             type=honoured("a type that the fabric does not know is stored as Opaque, with a warning"),
-            immutable=ignored("the secret can still be changed", unless=OFF),
+            immutable=honoured(),
         ),
     ),
     "PersistentVolumeClaim": honoured("a volume", of=_CLAIM),

@@ -9,23 +9,31 @@ import base64
 import binascii
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from datetime import UTC, datetime, timedelta
 from typing import Any, Final, Self
 
 from cloudless.core.secret import OPAQUE
-from cloudless.core.secret_rules import validate_secret
+from cloudless.core.secret_rules import EXPIRY_MS_MAX, audience_violations, validate_secret
 from cloudless.resources import registered
 from cloudless.resources.document import Document, Reader
 from cloudless.yamlfile.loader import Mapping as MappingNode
-from cloudless.yamlfile.loader import Scalar
+from cloudless.yamlfile.loader import Node, Scalar
+from cloudless.yamlfile.loader import Sequence as SequenceNode
 
 DATA: Final = "data"
 TEXTS: Final = "stringData"
+EXPIRY: Final = "expiresAt"
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 FIELDS: Final[Mapping[str, str]] = {
     "metadata": "Names the secret.",
     "type": "Secret type: kubernetes.io/dockerconfigjson for registries, kubernetes.io/tls, or Opaque (default).",
     TEXTS: "Values as text. For a registry: server, username and password, or a .dockerconfigjson written by "
     "`docker login`.",
     DATA: "Values in base64; stringData takes precedence.",
+    "audiences": "List of the workloads, by name, and token audiences that may read it. Default: every workload of the "
+    "namespace, and no token.",
+    "immutable": "true: only labels and annotations can change until the secret is deleted.",
+    EXPIRY: "Time after which it is neither delivered nor readable, such as 2030-01-31T12:00:00Z.",
 }
 
 
@@ -35,6 +43,9 @@ class SecretManifest(Document):
 
     type: str
     data: Mapping[str, bytes] = field(repr=False)
+    audiences: tuple[str, ...] = ()
+    immutable: bool = False
+    expires_at_ms: int = 0  # 0: never
 
     kind = registered("Secret")
     field_docs = FIELDS
@@ -50,10 +61,68 @@ class SecretManifest(Document):
             if path.startswith(DATA) and (key in texts or (texts and key == path)):
                 path = TEXTS + path.removeprefix(DATA)
             reader.report(path, violation.message, violation.remedy)
-        return cls(reader.file, reader.root.line, metadata, type, data)
+        settings = _audiences(reader), _immutable(reader), _expiry_ms(reader)
+        return cls(reader.file, reader.root.line, metadata, type, data, *settings)
 
     def body(self) -> dict[str, Any]:
-        return {"type": self.type}
+        expiry = format_time(self.expires_at_ms) if self.expires_at_ms else ""
+        settings = {"audiences": list(self.audiences), "immutable": self.immutable, EXPIRY: expiry}
+        return {"type": self.type} | {key: value for key, value in settings.items() if value}
+
+    def schema(self) -> int:
+        return 15 if self.audiences or self.immutable or self.expires_at_ms else 0
+
+
+def parse_time(text: str) -> int | None:
+    """Unix milliseconds of an RFC 3339 time; None if it is not one, or has no offset."""
+    try:
+        time_ms = (datetime.fromisoformat(text) - _EPOCH) // timedelta(milliseconds=1)
+    except (ValueError, TypeError, OverflowError):
+        return None
+    return time_ms if 0 < time_ms <= EXPIRY_MS_MAX else None
+
+
+def format_time(time_ms: int) -> str:
+    time = _EPOCH + timedelta(milliseconds=time_ms)
+    return time.isoformat(timespec="milliseconds" if time_ms % 1000 else "seconds").replace("+00:00", "Z")
+
+
+def _stated(reader: Reader, key: str) -> Node | None:
+    node = reader.root.items.get(key)
+    if node is None or (isinstance(node, Scalar) and node.kind == "null"):
+        return None
+    reader.mark(key, reader.root.keys[key])
+    return node
+
+
+def _audiences(reader: Reader) -> tuple[str, ...]:
+    if (node := _stated(reader, "audiences")) is None:
+        return ()
+    items = node.items if isinstance(node, SequenceNode) else ()
+    audiences = tuple(item.text for item in items if isinstance(item, Scalar) and item.kind != "null")
+    if not isinstance(node, SequenceNode) or len(audiences) != len(items):
+        reader.report("audiences", "expected a list of names", "write it like [billing, reports]")
+    for violation in audience_violations(audiences):
+        reader.report(violation.path, violation.message, violation.remedy)
+    return audiences
+
+
+def _immutable(reader: Reader) -> bool:
+    if (node := _stated(reader, "immutable")) is None:
+        return False
+    word = node.text.lower() if isinstance(node, Scalar) and node.kind == "bool" else ""
+    if word not in ("true", "false"):
+        reader.report("immutable", "expected true or false", "write true or false, without quotes")
+    return word == "true"
+
+
+def _expiry_ms(reader: Reader) -> int:
+    if (node := _stated(reader, EXPIRY)) is None:
+        return 0
+    time_ms = parse_time(node.text) if isinstance(node, Scalar) else None
+    if time_ms is None:
+        reader.report(EXPIRY, "expected a time with its offset", "write it like 2030-01-31T12:00:00Z")
+    return time_ms or 0
 
 
 def _entries(reader: Reader, path: str) -> dict[str, bytes]:

@@ -19,6 +19,7 @@ from cloudless.coordinator.core.workloads import resources
 from cloudless.core import quantity
 from cloudless.core.host_access import host_access_refusal, uses_host
 from cloudless.core.model import NodeState, Taint, WorkloadRecord
+from cloudless.core.references import secret_names
 from cloudless.core.security_rules import (
     CONTAINER_CLASSES,
     PRIVILEGED_FEATURE,
@@ -280,15 +281,20 @@ def _needed_features(spec: WorkloadSpec) -> set[str]:
             needed.add("containerd.privileged")
         if context.host_users is False:
             needed.add(USER_NAMESPACES_FEATURE)
-    if spec.volumes:
+    sources = sources_for(spec)
+    only_images = sources == (Source.IMAGE,)
+    volumes = [volume for volume in spec.volumes if only_images or volume.secret is None]
+    if volumes:
         needed.add("containerd.volumes")
-    if any(volume.config or volume.secret for volume in spec.volumes):
+    if any(volume.config or volume.secret for volume in volumes):
         needed.add("containerd.volume-files")
-    if any(map(secrets_of, all_containers(spec))):
+    if only_images and any(map(secrets_of, all_containers(spec))):
         needed.add("containerd.secret-variables")
+    if sources in ((Source.MODULE,), (Source.PROCESS,)) and secret_names(spec):
+        needed.add("wasm.secrets" if Source.MODULE in sources else "process.secrets")
     if any(volume.ephemeral is not None and volume.ephemeral.from_image for volume in spec.volumes):
         needed.add("containerd.volume-from-image")
-    if sources_for(spec) == (Source.IMAGE,):  # neither matters to a process or a module
+    if only_images:  # neither matters to a process or a module
         if any(container.init for container in all_containers(spec)):
             needed.add("containerd.init")
         if spec.shm_size_bytes:

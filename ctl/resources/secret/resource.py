@@ -1,4 +1,4 @@
-"""The Secret kind. Values are write-only: the API returns only their keys and sizes."""
+"""The Secret kind. `get` and `describe` show keys and sizes, never values."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api.v1 import secret_pb2
 from cloudless.ctl.app import App
-from cloudless.ctl.output.times import age
+from cloudless.ctl.output.times import age, instant, span
 from cloudless.ctl.resources import cells
 from cloudless.ctl.resources.describe import block, labels, pair, rows
 from cloudless.ctl.resources.resource import Column
@@ -26,6 +26,8 @@ def _fill(document: SecretManifest, request: Any) -> None:
     convert.fill(document.metadata, request.metadata)
     request.type = document.type
     request.data.update(document.data)
+    request.audiences.extend(document.audiences)
+    request.immutable, request.expires_at_ms = document.immutable, document.expires_at_ms
 
 
 def _data(secret: Any) -> dict[str, Any]:
@@ -35,9 +37,20 @@ def _data(secret: Any) -> dict[str, Any]:
     from cloudless.manifest import encode
     from cloudless.resources.secret.manifest import SecretManifest
 
-    manifest = encode.document(SecretManifest("", 0, from_proto(secret.metadata, Metadata), secret.type, {}))
+    settings = tuple(secret.audiences), secret.immutable, secret.expires_at_ms
+    manifest = encode.document(SecretManifest("", 0, from_proto(secret.metadata, Metadata), secret.type, {}, *settings))
     entries = [{"key": entry.key, "sizeBytes": entry.size_bytes} for entry in secret.entries]
     return with_revision(manifest, secret) | {"status": {"version": secret.version, "entries": entries}}
+
+
+def expiry(expires_at_ms: int, now_ms: int) -> str:
+    if not expires_at_ms:
+        return "never"
+    return f"in {span(expires_at_ms - now_ms)}" if expires_at_ms > now_ms else "expired"
+
+
+def size(secret: Any) -> str:
+    return f"{sum(entry.size_bytes for entry in secret.entries)} bytes"
 
 
 def _describe(app: App, secret: Any) -> Iterator[str]:
@@ -46,6 +59,10 @@ def _describe(app: App, secret: Any) -> Iterator[str]:
     yield pair("Labels", labels(secret.metadata.labels))
     yield pair("Type", secret.type)
     yield pair("Version", f"{secret.version}, changed {age(secret.updated_at_ms, app.clock.now_ms())} ago")
+    yield pair("Audiences", ", ".join(secret.audiences) or "none (every workload of the namespace, and no token)")
+    yield pair("Immutable", "yes" if secret.immutable else "no")
+    when = f"{instant(secret.expires_at_ms)}, " if secret.expires_at_ms else ""
+    yield pair("Expires", when + expiry(secret.expires_at_ms, app.clock.now_ms()))
     sizes = [(entry.key, f"{entry.size_bytes} bytes") for entry in secret.entries]
     yield from block("Data", rows(("KEY", "SIZE"), sizes))
 
@@ -56,6 +73,10 @@ _COLUMNS: Final = (
     Column("KEYS", lambda s, _: str(len(s.entries))),
     Column("VERSION", lambda s, _: str(s.version)),
     Column("AGE", lambda s, at: age(s.created_at_ms, at.now_ms)),
+    Column("AUDIENCES", lambda s, _: ",".join(s.audiences) or "-"),
+    Column("EXPIRES", lambda s, at: expiry(s.expires_at_ms, at.now_ms)),
+    Column("SIZE", lambda s, _: size(s), wide=True),
+    Column("IMMUTABLE", lambda s, _: "yes" if s.immutable else "no", wide=True),
     Column("LABELS", lambda s, _: cells.labels(s.metadata.labels), wide=True),
 )
 STUB: Final = Stub(registered("Secret"), "Secret", secret_pb2, fill=_fill)

@@ -57,10 +57,6 @@ CASES = {
         "has no container",
     ),
     "CPUs in bytes": (variable(resource_field_ref=s.ResourceFieldReference("", "limits.cpu", "1Mi")), "is not a CPU"),
-    "secrets for a process": (
-        workload(process=("x",), env_from=(s.EnvSource(secret_ref=s.EnvReference("db")),)),
-        "only containers with an image",
-    ),
 }
 
 

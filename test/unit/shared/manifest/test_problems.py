@@ -531,7 +531,7 @@ CASES: dict[str, tuple[str, str, int, str, str, str]] = {
     "mount into a process": (
         "      image: nginx:1.27",
         "      process: [x]\n      volumeMounts: [{name: a, mountPath: /a}]\n  volumes: [{name: a, ephemeral: {}}]\n",
-        9, "spec.containers[0].volumeMounts", "volumes require an image and cannot be mounted in a process",
+        9, "spec.containers[0].volumeMounts[0]", "a process can mount only secret volumes",
         "leave it out, or use only an image",
     ),
     # The header.

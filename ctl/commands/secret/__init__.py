@@ -17,11 +17,20 @@ from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands import delete as delete_
 from cloudless.ctl.commands import describe as describe_
 from cloudless.ctl.commands import get as get_
+from cloudless.ctl.commands.secret import access, versions
+from cloudless.ctl.commands.secret.versions import Expires, Immutable
 from cloudless.ctl.resources.secret.resource import STUB
 from cloudless.errors import InvalidArgument
 
 secret = group("secret", "Manage secrets and their master key.")
 _Names = Annotated[tuple[str, ...], typer.Argument(metavar="NAME...", autocompletion=options.names_of("secret"))]
+_Labels = Annotated[
+    tuple[str, ...], typer.Option("--label", metavar="KEY=VALUE", help="Label of the secret; repeatable.")
+]
+_Audiences = Annotated[
+    tuple[str, ...],
+    typer.Option("--audience", metavar="NAME", help="Workload or token audience that may read it; repeatable."),
+]
 create = group("create", "Create a secret, or replace its values.")
 
 
@@ -46,9 +55,10 @@ def registry(
             help="Use all credentials in a Docker config.json.",
         ),
     ] = "",
-    labels: Annotated[
-        tuple[str, ...], typer.Option("--label", metavar="KEY=VALUE", help="Label of the secret; repeatable.")
-    ] = (),
+    labels: _Labels = (),
+    audiences: _Audiences = (),
+    immutable: Immutable = False,
+    expires: Expires = "",
 ) -> None:
     """Create or replace registry credentials.
 
@@ -73,7 +83,7 @@ def registry(
             registries.USERNAME: username.encode(),
             registries.PASSWORD: _password(from_stdin=password_stdin),
         }
-    _put(app, name, labels, REGISTRY, data)
+    _put(app, name, labels, REGISTRY, data, audiences=audiences, immutable=immutable, expires=expires)
 
 
 @command("generic")
@@ -93,9 +103,10 @@ def generic(
         tuple[str, ...], typer.Option("--from-env-file", metavar="FILE", help="KEY=VALUE lines. Repeatable.")
     ] = (),
     literals: Annotated[tuple[str, ...], typer.Option("--from-literal", metavar="LITERALS", hidden=True)] = (),
-    labels: Annotated[
-        tuple[str, ...], typer.Option("--label", metavar="KEY=VALUE", help="Label of the secret; repeatable.")
-    ] = (),
+    labels: _Labels = (),
+    audiences: _Audiences = (),
+    immutable: Immutable = False,
+    expires: Expires = "",
 ) -> None:
     """Create or replace a secret with arbitrary values.
 
@@ -104,6 +115,7 @@ def generic(
     \b
     cloudlessctl secret create generic db --from-file password.txt --from-file ca=/etc/ssl/db-ca.pem
     printf %s "$PASSWORD" | cloudlessctl secret create generic db --from-file password=-
+    cloudlessctl secret create generic db --from-file password=- --audience billing --expires 90d
     """
     from cloudless.core.secret import OPAQUE
 
@@ -121,7 +133,7 @@ def generic(
         data[key or Path(path).name] = _read(path)
     if not data:
         raise usage("no values were given", "give --from-file or --from-env-file")
-    _put(app, name, labels, OPAQUE, data)
+    _put(app, name, labels, OPAQUE, data, audiences=audiences, immutable=immutable, expires=expires)
 
 
 @command("tls")
@@ -131,9 +143,10 @@ def tls(
     name: Annotated[str, typer.Argument(metavar="NAME")],
     cert: Annotated[str, typer.Option("--cert", metavar="FILE", help="The certificate chain (PEM).")],
     key: Annotated[str, typer.Option("--key", metavar="FILE", help="Its key (PEM).")],
-    labels: Annotated[
-        tuple[str, ...], typer.Option("--label", metavar="KEY=VALUE", help="Label of the secret; repeatable.")
-    ] = (),
+    labels: _Labels = (),
+    audiences: _Audiences = (),
+    immutable: Immutable = False,
+    expires: Expires = "",
 ) -> None:
     """Create or replace a TLS certificate and its key.
 
@@ -142,7 +155,16 @@ def tls(
     """
     from cloudless.core.secret import TLS
 
-    _put(app, name, labels, TLS, {"tls.crt": _read(cert), "tls.key": _read(key)})
+    _put(
+        app,
+        name,
+        labels,
+        TLS,
+        {"tls.crt": _read(cert), "tls.key": _read(key)},
+        audiences=audiences,
+        immutable=immutable,
+        expires=expires,
+    )
 
 
 @command("describe")
@@ -182,15 +204,34 @@ for _made in (generic, registry, tls):
     create.add_command(_made)
 for _command in (create, get_.lister("secrets"), describe, delete, rotate_master_key):
     secret.add_command(_command)
+for _command in (*versions.COMMANDS, *access.COMMANDS):
+    secret.add_command(_command)
 
 
-def _put(app: App, name: str, labels: tuple[str, ...], type: str, data: Mapping[str, bytes]) -> None:
+def _put(
+    app: App,
+    name: str,
+    labels: tuple[str, ...],
+    type: str,
+    data: Mapping[str, bytes],
+    *,
+    audiences: tuple[str, ...],
+    immutable: bool,
+    expires: str,
+) -> None:
     from cloudless.core.spec import Metadata
+    from cloudless.ctl.resources.schema_check import check_coordinators
     from cloudless.resources.secret.manifest import SecretManifest
 
     metadata = Metadata(name, app.namespace, pairs(labels, "--label"))
-    answer = STUB.put(app, SecretManifest("", 0, metadata, type, data))
+    expires_at_ms = versions.expiry_ms(app, expires) if expires else 0
+    document = SecretManifest("the command", 0, metadata, type, data, audiences, immutable, expires_at_ms)
+    check_coordinators(app, [document])  # an older one would store the secret without its restrictions
+    answer = STUB.put(app, document)
     app.print(f"secret/{name} {'configured' if answer.changed == 'updated' else answer.changed}")
+    if answer.removed_audiences:
+        rest = "" if audiences else "; every workload of the namespace may use it now"
+        app.note(f"warning: audiences not repeated were removed: {', '.join(answer.removed_audiences)}{rest}")
 
 
 def _lines(file: str) -> Iterator[tuple[str, bytes]]:

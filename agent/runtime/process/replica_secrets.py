@@ -1,0 +1,155 @@
+"""Keeps the secrets of a process or module in its replica's memory directory, for the life of the replica.
+
+MEMORY/secrets/<container>/<mountPath>/   the files of its secret volumes, readable by the container's group
+MEMORY/variables/<container>.values       the values for its variables; written last, so it marks the container complete
+MEMORY/variables/<container>.env          the expanded secret variables, which `launch.py` adds to the record's
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path, PurePosixPath
+from typing import Final
+
+from cloudless.agent.runtime import environment, sources
+from cloudless.agent.runtime.process import memory, records
+from cloudless.agent.runtime.process.state import ReplicaFolder
+from cloudless.agent.runtime.secret_source import ReadSecret, read_all
+from cloudless.agent.runtime_api import Sandbox
+from cloudless.core.file_rules import relative_path_problem
+from cloudless.core.references import environment_secrets
+from cloudless.core.spec import Container, SecretVolume
+from cloudless.core.volume_rules import mount_target
+from cloudless.errors import FailedPrecondition, InvalidArgument
+from cloudless.observe.redaction import SecretValues
+
+DIRECTORY_VARIABLE: Final = "CLOUDLESS_SECRETS_DIR"
+_FILES: Final = "secrets"
+_VARIABLES: Final = "variables"
+
+
+@dataclass(frozen=True, slots=True)
+class Fetched:
+    variables: Mapping[str, bytes] = field(repr=False)  # as `environment.secret_values` returns them
+    files: Mapping[str, bytes] = field(repr=False)  # by relative path
+
+
+def files_directory(in_memory: Path | str, container: str) -> Path:
+    """The root of a container's mount paths, given the replica's memory directory or where it is mounted."""
+    return Path(in_memory, _FILES, container)
+
+
+class ReplicaSecrets:
+    """Calls for one replica must not overlap, except for `fetch`."""
+
+    def __init__(self, read_secret: ReadSecret) -> None:
+        self._read_secret = read_secret
+        self._redacted: dict[str, SecretValues] = {}  # by replica; redacted from messages while referenced here
+
+    async def fetch(self, sandbox: Sandbox, container: Container, folder: ReplicaFolder) -> Fetched | None:
+        """None if the container has its secrets already, or needs none. Raises as `ReadSecret` and
+        `environment.secret_values` do, and FailedPrecondition (FeatureMissing, SecretKeyMissing)."""
+        volumes = _volumes(sandbox, container)
+        references = [(each.name, each.optional) for each in (*volumes.values(), *environment_secrets(container))]
+        if not references or _values_file(folder, container.name) is not None:
+            return None
+        if problem := memory.problem():
+            raise FailedPrecondition(f"cannot keep secrets off the disk: {problem}", reason="FeatureMissing")
+        data = await read_all(self._read_secret, sandbox, references)
+        files = {}
+        for target, source in volumes.items():
+            items = [(item.key, item.path) for item in source.items] or [(key, key) for key in data[source.name]]
+            values = sources.selected(
+                data[source.name],
+                [key for key, _ in items],
+                optional=source.optional,
+                source=f"secret {sandbox.namespace}/{source.name}",
+                reason="SecretKeyMissing",
+            )
+            files |= {f"{target}/{path}": values[key] for key, path in items if key in values}
+        return Fetched(environment.secret_values(sandbox.namespace, container, data), files)
+
+    def keep(self, folder: ReplicaFolder, container: Container, fetched: Fetched, *, gid: int, by_path: bool) -> None:
+        """`gid`: the container's group. `by_path`: it reaches the memory directory as another user, without a mount.
+        Repeatable. Blocks. Raises FailedPrecondition (StorageUnavailable), InvalidArgument (BadFileName)."""
+        if _values_file(folder, container.name) is not None:
+            return
+        in_memory = memory.ensure(folder.path, other_user=by_path)
+        try:
+            _write_files(files_directory(in_memory, container.name), container, fetched.files, gid=gid)
+            (in_memory / _VARIABLES).mkdir(mode=0o700, exist_ok=True)
+            values = json.dumps({slot: value.hex() for slot, value in fetched.variables.items()})
+            records.write(in_memory / _VARIABLES / f"{container.name}.values", {"values": values})
+        except OSError as error:
+            what = f"cannot store the secrets of container {container.name} in memory: {error.strerror}"
+            raise FailedPrecondition(what, reason="StorageUnavailable") from None
+        self.adopt(folder)
+
+    def variables(self, folder: ReplicaFolder, container: str) -> Mapping[str, bytes]:
+        """For `environment.resolve`, after `keep`."""
+        path = _values_file(folder, container)
+        return {} if path is None else _read_values(path)
+
+    def write_environment(self, folder: ReplicaFolder, container: str, variables: Mapping[str, str]) -> Path:
+        """Returns the file for `launch.py`. After `keep`. Raises OSError."""
+        values = _values_file(folder, container)
+        if values is None:
+            raise FailedPrecondition(f"the secrets of container {container} are gone", reason="SecretUnavailable")
+        path = values.with_suffix(".env")
+        records.write(path, {"env": [f"{name}={value}" for name, value in variables.items()]})
+        return path
+
+    def adopt(self, folder: ReplicaFolder) -> None:
+        """Redacts the replica's stored values from messages. Blocks."""
+        if (in_memory := memory.find(folder.path)) is None:
+            return
+        values = [path.read_bytes() for path in (in_memory / _FILES).rglob("*") if path.is_file()]
+        for path in (in_memory / _VARIABLES).glob("*.values"):
+            values += _read_values(path).values()
+        if values:
+            self._redacted[folder.replica_id] = SecretValues(values, replica=folder.replica_id)
+
+    def forget(self, replica_id: str) -> None:
+        self._redacted.pop(replica_id, None)
+
+
+def _volumes(sandbox: Sandbox, container: Container) -> dict[str, SecretVolume]:
+    """By mount path, without its leading slash."""
+    by_name = {volume.name: volume.secret for volume in sandbox.spec.volumes}
+    mounts = ((mount_target(mount.mount_path)[1:], by_name.get(mount.name)) for mount in container.volume_mounts)
+    return {target: source for target, source in mounts if source is not None}
+
+
+def _values_file(folder: ReplicaFolder, container: str) -> Path | None:
+    in_memory = memory.find(folder.path)
+    path = None if in_memory is None else in_memory / _VARIABLES / f"{container}.values"
+    return path if path is not None and path.exists() else None
+
+
+def _read_values(path: Path) -> dict[str, bytes]:
+    stored = json.loads(records.one(records.read(path) or {}, "values", "{}"))
+    return {slot: bytes.fromhex(value) for slot, value in stored.items()}
+
+
+def _write_files(root: Path, container: Container, files: Mapping[str, bytes], *, gid: int) -> None:
+    """The agent stays the owner, so the program cannot plant a link among them."""
+    targets = [mount_target(mount.mount_path)[1:] for mount in container.volume_mounts]
+    if bad := next((path for path in (*targets, *files) if relative_path_problem(path)), None):
+        raise InvalidArgument(f"{bad!r:.80} is not a valid file name", reason="BadFileName")
+    root.parent.mkdir(exist_ok=True)
+    root.parent.chmod(0o711)
+    shutil.rmtree(root, ignore_errors=True)  # of an agent that was killed
+    root.mkdir(mode=0o700)
+    for directory in (*targets, *(PurePosixPath(path).parent for path in files)):
+        (root / directory).mkdir(parents=True, exist_ok=True)
+    for path, value in files.items():
+        (root / path).write_bytes(value)
+    for each in root.rglob("*"):
+        each.chmod(0o755 if each.is_dir() else 0o444)
+    if gid != os.getegid():
+        os.chown(root, -1, gid)
+        root.chmod(0o750)

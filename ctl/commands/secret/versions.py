@@ -1,0 +1,134 @@
+"""`secret update`, `secret history` and `secret rollback`."""
+
+from __future__ import annotations
+
+import re
+from typing import Annotated, Final
+
+import typer
+
+from cloudless.api.v1 import secret_pb2
+from cloudless.core import quantity
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import label_changes, usage
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.output import formats, table
+from cloudless.ctl.output.times import age
+from cloudless.ctl.resources.secret.resource import expiry, size
+
+_DAY_MS: Final = 86_400_000
+_VERSION_MAX: Final = 2**63 - 1
+Name = Annotated[str, typer.Argument(metavar="NAME", autocompletion=options.names_of("secret"))]
+Immutable = Annotated[bool, typer.Option("--immutable", help="Refuse all later changes, except to labels.")]
+Expires = Annotated[
+    str, typer.Option("--expires", metavar="WHEN", help="A duration (12h, 90d), an RFC 3339 time, or never.")
+]
+
+
+@command("update")
+def update(
+    app: App,
+    *,
+    name: Name,
+    labels: Annotated[
+        tuple[str, ...], typer.Option("--label", metavar="KEY=VALUE|KEY-", help="Set or remove a label; repeatable.")
+    ] = (),
+    audiences: Annotated[
+        tuple[str, ...], typer.Option("--remove-audience", metavar="NAME", help="Remove an audience; repeatable.")
+    ] = (),
+    immutable: Immutable = False,
+    expires: Expires = "",
+) -> None:
+    """Change a secret's settings and keep its values.
+
+    Adding an audience requires the values: run `secret create` again.
+
+    \b
+    cloudlessctl secret update db --label team=billing --expires 30d
+    cloudlessctl secret update db --remove-audience reports
+    """
+    if not (labels or audiences or immutable or expires):
+        raise usage("no change was given", "give --label, --remove-audience, --immutable or --expires")
+    set_labels, remove_labels = label_changes(labels)
+    request = secret_pb2.UpdateSecretRequest(
+        namespace=app.namespace,
+        name=name,
+        set_labels=set_labels,
+        remove_labels=remove_labels,
+        remove_audiences=audiences,
+        immutable=immutable,
+        expires_at_ms=expiry_ms(app, expires) if expires else None,
+    )
+    answer = app.client.call("Secret", "UpdateSecret", request, write=True)
+    app.print(f"secret/{name} {'configured' if answer.changed == 'updated' else answer.changed}")
+
+
+@command("history")
+def history(app: App, *, name: Name, format: options.DataOutput = "table") -> None:
+    """List the kept versions of a secret, without their values.
+
+    \b
+    cloudlessctl secret history db
+    """
+    formats.check_data(format)
+    request = secret_pb2.ListSecretVersionsRequest(namespace=app.namespace, name=name)
+    versions, now_ms = app.client.call("Secret", "ListSecretVersions", request).versions, app.clock.now_ms()
+    if format != "table":
+        formats.print_data(app, format, {"items": [formats.plain(each) for each in versions]})
+        return
+    rows = [
+        (
+            each.version,
+            age(each.updated_at_ms, now_ms),
+            len(each.entries),
+            size(each),
+            ",".join(each.audiences) or "-",
+            expiry(each.expires_at_ms, now_ms),
+            each.restored_version or "-",
+        )
+        for each in versions
+    ]
+    table.show(app, ("VERSION", "CHANGED", "KEYS", "SIZE", "AUDIENCES", "EXPIRES", "RESTORES"), rows)
+
+
+@command("rollback")
+def rollback(
+    app: App,
+    *,
+    name: Name,
+    version: Annotated[
+        int, typer.Option("--to-version", metavar="N", min=0, max=_VERSION_MAX, help="0: the previous version.")
+    ] = 0,
+) -> None:
+    """Restore an earlier version of a secret as a new version.
+
+    The new version has the values, audiences and expiry of the earlier one.
+
+    \b
+    cloudlessctl secret rollback db
+    cloudlessctl secret rollback db --to-version 3
+    """
+    request = secret_pb2.RollbackSecretRequest(namespace=app.namespace, name=name, version=version)
+    secret = app.client.call("Secret", "RollbackSecret", request, write=True).secret
+    app.print(f"secret/{name} rolled back: version {secret.version} restores version {secret.restored_version}")
+
+
+COMMANDS: Final = (update, history, rollback)
+
+
+def expiry_ms(app: App, text: str) -> int:
+    """The time that `--expires` names; 0 for never."""
+    from cloudless.core.secret_rules import EXPIRY_MS_MAX
+    from cloudless.resources.secret.manifest import parse_time
+
+    if text == "never":
+        return 0
+    try:
+        days = re.fullmatch(r"([0-9]{1,6})d", text)
+        time_ms: int | None = app.clock.now_ms() + (int(days[1]) * _DAY_MS if days else quantity.parse_duration(text))
+    except quantity.QuantityError:
+        time_ms = parse_time(text)
+    if time_ms is None or time_ms > EXPIRY_MS_MAX:
+        raise usage(f"--expires: {text[:80]!r} is not a duration or a time", "write 12h, 90d or 2030-01-31T12:00:00Z")
+    return time_ms
