@@ -17,9 +17,10 @@ from cloudless.coordinator.resources.secret.access_tokens import refuse_expired
 from cloudless.coordinator.resources.secret.encryption import Envelope
 from cloudless.coordinator.rpc.access import AGENT
 from cloudless.coordinator.rpc.backend import Backend
-from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.method import LOCAL, Method, Servicer
+from cloudless.coordinator.rpc.call import current, note_for_audit
+from cloudless.coordinator.rpc.method import LOCAL, Audit, Method, Servicer
 from cloudless.core import registry_credentials
+from cloudless.core.labels import is_dns_name
 from cloudless.core.references import secret_names
 from cloudless.core.secret import REGISTRY, Secret, SecretRecord
 from cloudless.errors import FailedPrecondition, NotFound, PermissionDenied
@@ -40,6 +41,8 @@ class Delivery:
         (SecretExpired), Corrupt (SecretUnreadable)."""
         backend, node = self._backend, current().caller.name
         state, namespace, names = backend.state, request.namespace, tuple(request.secrets)
+        if names and all(map(is_dns_name, names)):
+            note_for_audit(resource=f"secret/{names[0]}", detail=f"pull secrets {', '.join(names)}")
         if not may_have_secrets(state, node, namespace=namespace, names=names):
             GIVEN.labels("denied").inc()
             raise PermissionDenied(f"no replica assigned to node {node} uses these secrets", reason="SecretNotAssigned")
@@ -80,6 +83,7 @@ class Delivery:
         Raises as `GetPullCredentials` does."""
         backend, node = self._backend, current().caller.name
         state, namespace, name = backend.state, request.namespace, request.name
+        note_for_audit(resource=f"secret/{name}" if is_dns_name(name) else "")
         if not may_have_data(state, node, namespace=namespace, name=name, replica_id=request.replica_id):
             GIVEN.labels("denied").inc()
             raise PermissionDenied(f"no replica assigned to node {node} uses this secret", reason="SecretNotAssigned")
@@ -95,6 +99,7 @@ class Delivery:
             self._check(record.secret, consumers.outsiders(state, node, record.secret, secret_names))
         else:
             workload = state.replicas[request.replica_id].workload
+            note_for_audit(detail=f"version {record.secret.version} for workload {workload}")
             self._check(record.secret, [] if consumers.admits(record.secret, workload) else [workload])
         answer = session_pb2.GetSecretDataResponse(data=self._envelope.open(record), version=record.secret.version)
         GIVEN.labels("given").inc()
@@ -122,7 +127,7 @@ SERVICER: Final = Servicer(
     session_pb2.DESCRIPTOR.services_by_name["SessionService"],
     Delivery,
     (
-        Method("GetPullCredentials", AGENT, LOCAL, None),
-        Method("GetSecretData", AGENT, LOCAL, None),
+        Method("GetPullCredentials", AGENT, LOCAL, None, audit=Audit.SECRET),
+        Method("GetSecretData", AGENT, LOCAL, None, audit=Audit.SECRET),
     ),
 )

@@ -17,8 +17,8 @@ from cloudless.coordinator.resources.secret.token_signing import CALLER_KIND, Ac
 from cloudless.coordinator.rpc.access import Rule, in_namespace, namespace_or_default, operate
 from cloudless.coordinator.rpc.backend import Backend, derived_id, refuse_violations, required
 from cloudless.coordinator.rpc.bearer import Verifier
-from cloudless.coordinator.rpc.call import Principal, current
-from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
+from cloudless.coordinator.rpc.call import Principal, current, note_for_audit
+from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Servicer
 from cloudless.core.labels import NAME_LENGTH_MAX, is_dns_label, is_dns_name
 from cloudless.core.secret import AccessToken, SecretRecord
 from cloudless.core.secret_rules import audience_violations
@@ -46,6 +46,7 @@ class AccessTokens:
         if request.max_uses < 0:
             raise InvalidArgument("the use limit cannot be negative", reason="BadMaxUses", remedy="0 means no limit")
         token_id = derived_id("sat", length=20)
+        note_for_audit(detail=f"token {token_id} for audience {audience}")
         token = AccessToken(token_id, audience, self._backend.clock.now_ms() + ttl_ms, request.max_uses)
         await self._backend.write(CreateAccessToken(namespace, name, token))
         stored = access_tokens.find(self._backend.state, key, token_id)
@@ -155,8 +156,8 @@ SERVICER: Final = Servicer(
         Method("GenerateAccessToken", operate(in_namespace), WRITE, "POST /v1/secrets/{name}/tokens"),
         Method("ListAccessTokens", operate(in_namespace), READ, "GET /v1/secrets/{name}/tokens"),
         Method("RevokeAccessToken", operate(in_namespace), WRITE, "POST /v1/secrets/{name}/tokens:revoke"),
-        Method("ValidateAccessToken", _BEARER, READ, "GET /v1/secrets/{name}/access"),
-        Method("GetSecretValue", _BEARER, READ, "GET /v1/secrets/{name}/value"),
+        Method("ValidateAccessToken", _BEARER, READ, "GET /v1/secrets/{name}/access", audit=Audit.CALLS),
+        Method("GetSecretValue", _BEARER, READ, "GET /v1/secrets/{name}/value", audit=Audit.SECRET),
     ),
     verifier=_verifier,
 )

@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 import jwt
 
 from cloudless.clock import Clock
-from cloudless.coordinator.rpc.call import Principal
+from cloudless.coordinator.rpc.call import Principal, note_for_audit
 from cloudless.core.secret import AccessToken
 from cloudless.errors import Unauthenticated
 from cloudless.identity.tokens import issuer_of
@@ -67,6 +67,7 @@ class AccessTokenSigner:
                 self._verified.clear()
             self._verified[digest] = principal
         if self._clock.now_ms() >= principal.certificate_expires_at_ms:
+            note_for_audit(actor=principal.actor, token_id=principal.token_id)
             raise Unauthenticated(
                 f"the access token {principal.token_id} has expired",
                 reason="TokenExpired",

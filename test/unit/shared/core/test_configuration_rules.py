@@ -35,6 +35,19 @@ CASES = {
     "one path in two spellings": (mounted("/data", "/data/"), "is already used"),
     "over /dev": (mounted("/dev"), "is reserved"),
     "host path in /sys": (mounted("/sys/fs/cgroup", volume=s.Volume("h", host_path=s.HostPathVolume("/sys"))), ""),
+    "secrets for a process": (workload(process=("x",), env_from=(s.EnvSource(secret_ref=s.EnvReference("db")),)), ""),
+    "a directory for a process": (
+        workload(DATA, process=("x",), volume_mounts=(s.VolumeMount("data", "/data"),)),
+        "can mount only secret volumes",
+    ),
+    "part of a secret for a process": (
+        workload(
+            s.Volume("db", secret=s.SecretVolume("db")),
+            process=("x",),
+            volume_mounts=(s.VolumeMount("db", "/db", sub_path="a"),),
+        ),
+        "cannot mount a subPath",
+    ),
     "subPath outside": (mounted("/data", sub_path="a/../../b"), "contains .."),
     "absolute subPath": (mounted("/data", sub_path_expr="/$(A)"), "is not relative"),
     "subPath of an image's copy": (
