@@ -171,7 +171,7 @@ def test_a_workload_outside_the_audiences_waits_beside_one_within(fabric):
 def test_a_secret_reaches_neither_arguments_nor_messages(fabric):
     put(fabric, "quiet", "five")
     apply(fabric, "argument", "quiet", process=["/bin/echo", "$(PASSWORD)"], substitution="Kubernetes")
-    probe = {"exec": {"command": ["sh", "-c", 'echo "said $PASSWORD"; exit 1']}, "periodSeconds": 1}
+    probe = {"exec": {"command": ["sh", "-c", 'echo "said $PASSWORD"; exit 1']}, "period": "1s"}
     apply(fabric, "probed", "quiet", readinessProbe=probe)
     replica_with(fabric, "argument", "refer to a secret")
     replica_with(fabric, "probed", "said [redacted]")

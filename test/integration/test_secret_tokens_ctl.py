@@ -126,7 +126,6 @@ async def test_bad_tokens_are_refused_and_audited(tmp_path):
         assert await reason(api.stranger.GetSecret(named, metadata=bearer(good))) == "NotForThisCaller"
         assert await reason(api.admin.GetSecretValue(pb.GetSecretValueRequest(name="db"))) == "NotForThisCaller"
         assert PASSWORD not in (await api.admin.GetSecret(named)).SerializeToString()
-        # AUDIT
 
 
 async def test_a_single_use_token_is_honoured_once_and_a_revocation_holds_everywhere(tmp_path):

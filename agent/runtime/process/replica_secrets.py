@@ -12,7 +12,7 @@ import os
 import shutil
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 from typing import Final
 
 from cloudless.agent.runtime import environment, sources
@@ -60,7 +60,7 @@ class ReplicaSecrets:
         if problem := memory.problem():
             raise FailedPrecondition(f"cannot keep secrets off the disk: {problem}", reason="FeatureMissing")
         data = await read_all(self._read_secret, sandbox, references)
-        files = {}
+        files: dict[str, bytes] = {}
         for target, source in volumes.items():
             items = [(item.key, item.path) for item in source.items] or [(key, key) for key in data[source.name]]
             values = sources.selected(
@@ -144,7 +144,7 @@ def _write_files(root: Path, container: Container, files: Mapping[str, bytes], *
     root.parent.chmod(0o711)
     shutil.rmtree(root, ignore_errors=True)  # of an agent that was killed
     root.mkdir(mode=0o700)
-    for directory in (*targets, *(PurePosixPath(path).parent for path in files)):
+    for directory in (*targets, *(os.path.dirname(path) for path in files)):
         (root / directory).mkdir(parents=True, exist_ok=True)
     for path, value in files.items():
         (root / path).write_bytes(value)

@@ -12,10 +12,10 @@ from typing import Final
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import EXISTS, DeleteWorkload, PutWorkload, RestartWorkload, ScaleWorkload
+from cloudless.coordinator.core.generations import announce_rollout, next_generation
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.core.workloads import resources, rollouts, runs
-from cloudless.coordinator.core.workloads.generations import announce_rollout, next_generation
 from cloudless.coordinator.fsm.apply.admission import check_admission
 from cloudless.core.labels import is_dns_label
 from cloudless.core.model import ReplicaPhase, WorkloadRecord, WorkloadRevision

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
+from cloudless.coordinator.core.generations import announce_rollout, next_generation
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
-from cloudless.coordinator.core.workloads.generations import announce_rollout, next_generation
 from cloudless.core.references import secret_names
 from cloudless.core.replacing import replace
 from cloudless.core.secret import Secret

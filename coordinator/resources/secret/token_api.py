@@ -47,7 +47,10 @@ class AccessTokens:
             raise InvalidArgument("the use limit cannot be negative", reason="BadMaxUses", remedy="0 means no limit")
         token_id = derived_id("sat", length=20)
         note_for_audit(detail=f"token {token_id} for audience {audience}")
-        token = AccessToken(token_id, audience, self._backend.clock.now_ms() + ttl_ms, request.max_uses)
+        expires_at_ms, caller = self._backend.clock.now_ms() + ttl_ms, current().caller
+        if caller.token_id:  # a token cannot issue one that outlives it
+            expires_at_ms = min(expires_at_ms, caller.certificate_expires_at_ms)
+        token = AccessToken(token_id, audience, expires_at_ms, request.max_uses)
         await self._backend.write(CreateAccessToken(namespace, name, token))
         stored = access_tokens.find(self._backend.state, key, token_id)
         if stored is None or (stored.audience, stored.max_uses) != (audience, request.max_uses):

@@ -73,11 +73,11 @@ _COLUMNS: Final = (
     Column("KEYS", lambda s, _: str(len(s.entries))),
     Column("VERSION", lambda s, _: str(s.version)),
     Column("AGE", lambda s, at: age(s.created_at_ms, at.now_ms)),
-    Column("AUDIENCES", lambda s, _: ",".join(s.audiences) or "-"),
-    Column("EXPIRES", lambda s, at: expiry(s.expires_at_ms, at.now_ms)),
+    Column("LABELS", lambda s, _: cells.labels(s.metadata.labels), wide=True),
+    Column("AUDIENCES", lambda s, _: ",".join(s.audiences) or "-", wide=True),
+    Column("EXPIRES", lambda s, at: expiry(s.expires_at_ms, at.now_ms), wide=True),
     Column("SIZE", lambda s, _: size(s), wide=True),
     Column("IMMUTABLE", lambda s, _: "yes" if s.immutable else "no", wide=True),
-    Column("LABELS", lambda s, _: cells.labels(s.metadata.labels), wide=True),
 )
 STUB: Final = Stub(registered("Secret"), "Secret", secret_pb2, fill=_fill)
 SECRET: Final = replace(standard(STUB, _COLUMNS, describe=_describe), data=_data, to_manifest=None)

@@ -9,8 +9,8 @@ from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.bounded_log import BoundedLog
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.dedup_cache import Answers
+from cloudless.coordinator.core.generations import HISTORY_KEPT
 from cloudless.coordinator.core.state import State, spec_of_generation
-from cloudless.coordinator.core.workloads.generations import HISTORY_KEPT
 from cloudless.coordinator.fsm import log_entry, machine
 from cloudless.coordinator.fsm.apply.workloads import REPLICAS_MAX
 from cloudless.coordinator.fsm.registry import COMMANDS
