@@ -162,7 +162,9 @@ def test_a_workload_outside_the_audiences_waits_beside_one_within(fabric):
     # Under load the time may have passed when the request arrives, which is refused.
     expire = ("secret", "update", "limited", "--expires", "1s")
     fabric.wait_for(lambda: fabric.ctl(*expire, check=False).returncode == 0, what="an expiry", timeout_s=90)
-    fabric.wait_for(lambda: "expired" in fabric.ctl("get", "secret", "limited").stdout, what="the expiry", timeout_s=90)
+    fabric.wait_for(
+        lambda: "expired" in fabric.ctl("describe", "secret", "limited").stdout, what="the expiry", timeout_s=90
+    )
     fabric.ctl("rollout", "restart", "billing")
     replica_with(fabric, "billing", "SecretExpired", generation=2)
     replica_with(fabric, "billing", '"Ready"')
