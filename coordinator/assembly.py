@@ -17,6 +17,8 @@ from cloudless.backup import BackupInfo
 from cloudless.clock import Clock
 from cloudless.config import CoordinatorConfig, MetricsConfig
 from cloudless.coordinator import bootstrap, engine_factory
+from cloudless.coordinator.audit.checkpoints import Checkpoints
+from cloudless.coordinator.audit.recorder import Recorder
 from cloudless.coordinator.backup import restore
 from cloudless.coordinator.backup.schedule import ScheduledBackups
 from cloudless.coordinator.bootstrap import Identity
@@ -33,6 +35,7 @@ from cloudless.coordinator.engine_factory import Prepared, Wiring
 from cloudless.coordinator.metrics import collector, endpoint
 from cloudless.coordinator.relay import RelayPort
 from cloudless.coordinator.resources.autoscaler.controller import AutoscalerLoop
+from cloudless.coordinator.rpc import audit
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.peers import GrpcPeers
 from cloudless.coordinator.rpc.server import RpcServer
@@ -134,6 +137,9 @@ class Coordinator:
             services_network=config.network.services,
         )
         backups = ScheduledBackups(config, store, lambda: join.read_identity(config.data_dir), clock)
+        recorder = Recorder(store, clock, coordinator_id=config.id)
+        stack.push_async_callback(recorder.close)
+        checkpoints = Checkpoints(store, Signer(identity.certificate), config.audit, coordinator_id=config.id)
         backend = Backend(
             config,
             store,
@@ -144,6 +150,8 @@ class Coordinator:
             directory,
             cluster_id=self.engine.cluster_id,
             backups=lambda: backups.status,
+            audit_recorder=recorder,
+            audit_checkpoints=checkpoints,
         )
         self.rpc = RpcServer(backend, identity.certificate)
         stack.push_async_callback(self._stop_rpc)
@@ -180,6 +188,8 @@ class Coordinator:
         self._run(keeper.run(), "issuing-certificate")
         self._run(self._fail_with_store(), "store-watchdog")
         self._run(AutoscalerLoop(backend).run(), "autoscalers")
+        self._run(recorder.run(), "audit-records")
+        self._run(checkpoints.run(), "audit-checkpoints")
         self._run(lateness.watch(), "event-loop-lateness")
         self._run(self._refusals.record(store), "member-refusals")
         if self._alone():
@@ -233,7 +243,7 @@ class Coordinator:
     async def _open_store(self, restored: BackupInfo | None) -> None:
         config, trust_domain = self.config, self.identity.authority.trust_domain
         self._refusals = MemberRefusals(config.id, self.clock)
-        self.machine = FabricMachine(trust_domain, member=config.id)
+        self.machine = FabricMachine(trust_domain, member=config.id, audited=audit.carried)
         begin = not join.joined(config)
         if config.store.engine == "single" and not begin:
             raise one_of_several(())

@@ -22,6 +22,7 @@ from cloudless.config.agent import (
     RuntimeConfig,
 )
 from cloudless.config.coordinator import (
+    AuditConfig,
     BackupConfig,
     CoordinatorConfig,
     EtcdConfig,
@@ -40,6 +41,7 @@ from cloudless.config.observe import CtlConfig, LogConfig, MetricsConfig, Tracin
 __all__ = [
     "AgentConfig",
     "AgentMetricsConfig",
+    "AuditConfig",
     "BackupConfig",
     "CoordinatorConfig",
     "CtlConfig",

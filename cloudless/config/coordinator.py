@@ -113,6 +113,17 @@ class BackupConfig:
 
 
 @dataclasses.dataclass(frozen=True)
+class AuditConfig:
+    """The audit log. The leader's settings apply, so use the same on every coordinator."""
+
+    retention_ms: int = setting(90 * 24 * 3_600_000, "How long audit records are kept.")
+    max_records: int = setting(
+        5_000_000, "Number of audit records to keep at most; the oldest are deleted first.", kinds.at_least(1)
+    )
+    checkpoint_interval_ms: int = setting(60_000, "Interval at which the audit log is signed and pruned.")
+
+
+@dataclasses.dataclass(frozen=True)
 class SessionConfig:
     heartbeat_interval_ms: int = setting(1000, "Interval between an agent's heartbeats.")
     heartbeat_misses: int = setting(
@@ -202,3 +213,4 @@ class CoordinatorConfig:
     log: LogConfig = LogConfig()
     metrics: CoordinatorMetricsConfig = CoordinatorMetricsConfig()
     tracing: TracingConfig = TracingConfig()
+    audit: AuditConfig = AuditConfig()

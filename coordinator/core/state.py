@@ -19,6 +19,7 @@ from cloudless.coordinator.core.workloads import resources
 from cloudless.coordinator.core.workloads.port_sharing import may_share
 from cloudless.coordinator.core.workloads.priority import PREEMPTED
 from cloudless.coordinator.core.workloads.runs import is_result
+from cloudless.core.audit import AuditCheckpoint
 from cloudless.core.model import (
     Coordinator,
     Event,
@@ -121,6 +122,9 @@ class State:
     subnets: Map[int, str]  # the node that has each block of addresses (`core.overlay.subnets`)
     # -- not an index: the last entry that changed the on-disk tables (`disk_table`); 0: none ---------------
     rows_index: int = 0
+    # -- not indexes: the audit log's last record and newest checkpoint; its records are on disk ------------
+    audit_sequence: int = 0
+    audit_checkpoint: AuditCheckpoint = AuditCheckpoint()
     # -- for caches of what follows from a state; says nothing about its content ---------------------------
     touched_nodes: Touched | None = field(default=None, compare=False)  # node, reservation or host ports changed
     touched_workloads: Touched | None = field(default=None, compare=False)

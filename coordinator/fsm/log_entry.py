@@ -7,9 +7,10 @@ from typing import TYPE_CHECKING, Union
 from google.protobuf.message import DecodeError
 
 from cloudless.api.v1 import convert, log_pb2
-from cloudless.coordinator.core import schemas
+from cloudless.coordinator.core import audit, schemas
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.fsm.registry import COMMANDS, schema_of
+from cloudless.core.audit import AuditRecord
 from cloudless.core.quick import quick_frozen, replace
 
 if TYPE_CHECKING:
@@ -28,6 +29,7 @@ class Entry:
     sees. `actor` is `user/alice`, `node/n1` or `system/reconciler`. `traceparent` names the trace that the proposal is
     part of, for those who act on the entry; it changes nothing, so every version may write it. `since_index` is that of
     a request which was sent before: its first attempt stands there at the earliest; 0: nobody says so.
+    `audit` is appended to the audit log with the command's outcome.
     """
 
     schema: int
@@ -37,6 +39,7 @@ class Entry:
     command: _AnyCommand
     traceparent: str = ""
     since_index: int = 0
+    audit: AuditRecord | None = None
 
 
 def encode(entry: Entry) -> bytes:
@@ -44,6 +47,8 @@ def encode(entry: Entry) -> bytes:
     schema = schema_of(entry.command)
     if entry.since_index:
         schema = max(schema, schemas.REPEATS_SCHEMA)
+    if entry.audit is not None:
+        schema = max(schema, audit.LOG_SCHEMA)
     return convert.encode(entry if entry.schema == schema else replace(entry, schema=schema), log_pb2.RaftEntry)
 
 
@@ -65,4 +70,6 @@ def decode(data: bytes, *, known: int = schemas.SCHEMA) -> Entry:
             raise ValueError(f"log entry has schema {schema}, which has no such {type(command).__name__}")
         if entry.since_index and schema < schemas.REPEATS_SCHEMA:
             raise ValueError(f"log entry has schema {schema}, which knows no since_index")
+        if entry.audit is not None and schema < audit.LOG_SCHEMA:
+            raise ValueError(f"log entry has schema {schema}, which knows no audit record")
     return entry

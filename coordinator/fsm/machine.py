@@ -16,6 +16,7 @@ from cloudless.coordinator.core.quotas.writes import check_quotas
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.fsm import log_entry
+from cloudless.coordinator.fsm.apply.audit import record_write
 from cloudless.coordinator.fsm.registry import COMMANDS
 from cloudless.core.model import Event
 from cloudless.core.quick import quick_frozen
@@ -46,7 +47,8 @@ def apply(
     """Applies the entry `data`, which stands at `index` of the log.
 
     An entry that cannot be read, or is of a schema above `known`, is refused with code `invalid_argument` (reason
-    BadEntry) and changes nothing. A refused command changes nothing but the memory of its request id. A repeated
+    BadEntry) and changes nothing. A refused command changes nothing but the memory of its request id,
+    and the audit log. A repeated
     request id gets the first answer and no second effect; where that answer may be forgotten, it is refused (reason
     AnswerForgotten). A bug inside an apply function is refused with code `internal`; with `strict` it is raised
     instead, for tests. Never raises otherwise, except MemoryError: a member that cannot hold the state must stop rather
@@ -74,6 +76,8 @@ def apply(
         if strict:
             raise
         t, result = _refused(state, t, bug)
+    if entry.audit is not None:
+        record_write(t, entry.audit, result)
     # Plans are committed in the term that they were made in, or never: their answers would only take the place of
     # others. Software of schema 11 remembers them all the same.
     remembered = None

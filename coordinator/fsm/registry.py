@@ -10,6 +10,7 @@ from cloudless.coordinator.core.commands import Command, NoOp
 from cloudless.coordinator.core.disk_table import DiskTable
 from cloudless.coordinator.core.table import Table
 from cloudless.coordinator.fsm.apply import (
+    audit,
     coordinators,
     network,
     nodes,
@@ -24,7 +25,20 @@ from cloudless.coordinator.fsm.apply import (
 )
 from cloudless.resources import KINDS
 
-_BUILT_IN: Final = (coordinators, network, nodes, plan, replicas, rollouts, runs, tokens, users, volumes, workloads)
+_BUILT_IN: Final = (
+    audit,
+    coordinators,
+    network,
+    nodes,
+    plan,
+    replicas,
+    rollouts,
+    runs,
+    tokens,
+    users,
+    volumes,
+    workloads,
+)
 _OF_KINDS: Final = tuple(kind.load("cloudless.coordinator.resources", "state") for kind in KINDS)
 _NO_OP: Final = CommandType(NoOp, lambda t, command: t.accepted("unchanged"), since=1)
 

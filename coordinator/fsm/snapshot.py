@@ -23,6 +23,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import chunks
 from cloudless.coordinator.fsm.registry import TABLES
 from cloudless.coordinator.fsm.snapshot_builder import StateBuilder
+from cloudless.core.audit import AuditCheckpoint
 from cloudless.core.model import Coordinator, Event, JoinToken, Node, Replica, User, WorkloadRecord
 from cloudless.core.quick import quick_frozen, replace
 from cloudless.errors import Corrupt
@@ -44,6 +45,8 @@ _FIELDS: Final[dict[str, Any]] = {
     "term": int,
     "trust_domain": str,
     "rows_index": int,
+    "audit_sequence": int,
+    "audit_checkpoint": tuple[AuditCheckpoint, ...],
     "nodes": tuple[Node, ...],
     "workloads": tuple[WorkloadRecord, ...],
     "replicas": tuple[Replica, ...],
@@ -74,10 +77,11 @@ def encode(state: State, *, index: int, term: int, between: Between = lambda: No
         "events": iter(state.events),
         "results": iter(state.results.log),
         "coordinators": _by_key(state.coordinators),
+        "audit_checkpoint": iter([state.audit_checkpoint] if state.audit_checkpoint.sequence else []),
         **{table.field: _by_key(state.table(table.record)) for table in TABLES},
     }
     epochs = {table.epoch_field: state.epoch(table.record) for table in TABLES if table.epoch_field}
-    epochs["rows_index"] = state.rows_index
+    epochs["rows_index"], epochs["audit_sequence"] = state.rows_index, state.audit_sequence
     # In field number order, as protobuf writes a whole message.
     numbers = log_pb2.StateSnapshot.DESCRIPTOR.fields_by_name
     for field in sorted((*repeated, *epochs), key=lambda name: numbers[name].number):
@@ -103,7 +107,7 @@ def decode(data: bytes, *, between: Between = lambda: None) -> tuple[State, int,
     """The state, its log index and term. Raises Corrupt for bytes that are no snapshot of this version."""
     builder = StateBuilder()
     schema, index, term, trust_domain = 0, 0, 0, ""
-    rows_index = 0
+    rows_index, audit_sequence, checkpoint = 0, 0, AuditCheckpoint()
     try:
         for piece in chunks.split(data, piece_bytes=_READ_BYTES):
             part = convert.decode(piece, _Part, log_pb2.StateSnapshot)
@@ -112,12 +116,19 @@ def decode(data: bytes, *, between: Between = lambda: None) -> tuple[State, int,
             index, term = part.index or index, part.term or term
             trust_domain = part.trust_domain or trust_domain
             rows_index = part.rows_index or rows_index
+            audit_sequence = part.audit_sequence or audit_sequence
+            checkpoint = part.audit_checkpoint[-1] if part.audit_checkpoint else checkpoint
             _read(part, builder)
             between()
     except (DecodeError, ValueError) as error:
         raise Corrupt(f"not a snapshot: {error}", reason="BadSnapshot") from None
     _check_schema(schema)
-    return replace(builder.finish(trust_domain), rows_index=rows_index), index, term
+    state = builder.finish(trust_domain)
+    return (
+        replace(state, rows_index=rows_index, audit_sequence=audit_sequence, audit_checkpoint=checkpoint),
+        index,
+        term,
+    )
 
 
 def _read(part: Any, builder: StateBuilder) -> None:

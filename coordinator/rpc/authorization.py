@@ -107,7 +107,7 @@ class Authorization:
         subject = request
         if rule.role is not None:
             if call.request_streaming and rule.scope is not Scope.CLUSTER:
-                subject = await _first(request)
+                call.request = subject = await _first(request)
             self._check(call, rule, caller, subject)
         if not call.streaming:
             return await proceed(call, request)

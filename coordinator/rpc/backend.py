@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from cloudless.clock import Clock
 from cloudless.config import CoordinatorConfig
+from cloudless.coordinator.audit.checkpoints import Checkpoints
+from cloudless.coordinator.audit.recorder import Recorder
 from cloudless.coordinator.backup.schedule import BackupStatus
 from cloudless.coordinator.cluster.addresses import Directory
 from cloudless.coordinator.core import schemas
@@ -39,6 +41,8 @@ class Backend:
     directory: Directory
     cluster_id: Callable[[], str] = lambda: ""
     backups: Callable[[], BackupStatus] = BackupStatus
+    audit_recorder: Recorder = field(kw_only=True)
+    audit_checkpoints: Checkpoints = field(kw_only=True)
 
     @property
     def api_addresses(self) -> tuple[str, ...]:

@@ -12,6 +12,7 @@ from grpc_reflection.v1alpha import reflection, reflection_pb2
 from cloudless.coordinator.rpc import access
 from cloudless.coordinator.rpc.method import LOCAL, Method, Servicer
 from cloudless.coordinator.rpc.services import (
+    audit,
     can_i,
     cluster,
     enrollment,
@@ -46,6 +47,7 @@ SERVICERS: Final[tuple[Servicer, ...]] = (
     *(module.SERVICER for module in _BUILT_IN),
     *(servicer for module in _OF_KINDS for servicer in module.SERVICERS),
     can_i.servicer(lambda: METHODS),
+    audit.SERVICER,
     HEALTH,
     _REFLECTION,
 )

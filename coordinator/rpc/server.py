@@ -16,6 +16,7 @@ from grpc_health.v1 import health_pb2
 from cloudless.coordinator.cluster.addresses import Directory
 from cloudless.coordinator.rpc import addresses, registry
 from cloudless.coordinator.rpc.access import API, LOGIN
+from cloudless.coordinator.rpc.audit import Auditing
 from cloudless.coordinator.rpc.authentication import Authentication
 from cloudless.coordinator.rpc.authorization import Authorization
 from cloudless.coordinator.rpc.backend import Backend
@@ -91,18 +92,22 @@ class RpcServer:
         )
         self._authorization = Authorization(registry.METHODS, authentication, state=state, clock=clock)
         observation = Observation()
+        self._auditing = auditing = Auditing((*registry.SERVICERS, registry.ENROLLMENT), backend.audit_recorder, store)
         api = (
             observation,
+            auditing,
             Deadlines(),
             Learning(backend.directory.api_addresses),
             authentication.failures,
             Consistency(registry.METHODS, store, authentication.caller),
             authentication,
             self._authorization,
+            auditing.authorized,
         )
         enroll = (
             observation,
             Fairness(per_address=ENROLL_CALLS_PER_ADDRESS, total=ENROLL_CALLS),
+            auditing,
             Deadlines(default_ms=ENROLL_DEADLINE_MS, max_ms=ENROLL_DEADLINE_MS),
         )
         self._api_services = Pipeline(api, known=registry.METHODS)
@@ -166,7 +171,7 @@ class RpcServer:
             Gateway,
         )  # costs who does not want it neither time nor memory
 
-        self._gateway = Gateway(self._api_services, self._authentication, self._probation)
+        self._gateway = Gateway(self._api_services, self._authentication, self._probation, self._auditing.denied_early)
         await self._gateway.start(address, self._certificate)
         self.http_address = self._gateway.address
 

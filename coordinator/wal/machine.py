@@ -6,14 +6,15 @@ The log, recovery and the store depend only on `Machine`, and know nothing about
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Protocol, TypeVar, runtime_checkable
 
-from cloudless.coordinator.core import schemas, versions
+from cloudless.coordinator.core import audit, schemas, versions
 from cloudless.coordinator.core.disk_table import DiskTable
 from cloudless.coordinator.core.outcome import ApplyResult, Change
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, machine, registry, snapshot
+from cloudless.core.audit import AuditRecord
 from cloudless.core.model import Event
 
 S = TypeVar("S")
@@ -86,13 +87,21 @@ class TableMachine(Protocol):
 class FabricMachine:
     """The machine of `coordinator.core`. `trust_domain` is that of a new fabric; a stored one keeps its own. `member`:
     the coordinator whose machine it is. `schema` is the newest of log entries that it understands, writes and announces
-    (`core.versions`).
+    (`core.versions`). `audited(command, request_id, actor)` returns the audit record that an entry carries.
 
     `apply` and `decode` raise FailedPrecondition (CoordinatorTooOld) as soon as the fabric uses what this machine does
     not understand, as it happens to a version that is older than the one before it: to pass over an entry that the
     others applied would leave another state than theirs, in snapshots, too, where a newer version would find it."""
 
-    def __init__(self, trust_domain: str, *, member: str = "", schema: int = schemas.SCHEMA) -> None:
+    def __init__(
+        self,
+        trust_domain: str,
+        *,
+        member: str = "",
+        schema: int = schemas.SCHEMA,
+        audited: Callable[[Any, str, str], AuditRecord | None] = lambda command, request_id, actor: None,
+    ) -> None:
+        self._audited = audited
         self._trust_domain = trust_domain
         self._member = member
         self.schema = schema
@@ -119,8 +128,9 @@ class FabricMachine:
                 raise refusal
         if understood < schemas.REPEATS_SCHEMA:
             since_index = 0
+        record = self._audited(command, request_id, actor) if understood >= audit.LOG_SCHEMA else None
         return log_entry.encode(
-            log_entry.Entry(schemas.SCHEMA, request_id, issued_at_ms, actor, command, traceparent, since_index)
+            log_entry.Entry(schemas.SCHEMA, request_id, issued_at_ms, actor, command, traceparent, since_index, record)
         )
 
     def apply(self, state: State, data: bytes, *, index: int, term: int) -> machine.Applied:

@@ -55,6 +55,7 @@ TOP: Final[Mapping[str, tuple[str, str]]] = {
     "join": ("join:join", "Print a command that joins a machine as a node."),
     "token": ("token:token", "Create, list and revoke join tokens."),
     "auth": ("auth:auth", "Check your access, and manage API tokens."),
+    "audit": ("audit.command:audit", "List, verify and export the audit log."),
     "user": ("user:user", "Manage users and role bindings."),
     "cluster": ("cluster:cluster", "Manage coordinators: membership, backup and restore."),
     "config": ("config:config", "Manage contexts: fabric addresses and credentials."),

@@ -10,7 +10,7 @@ import asyncio
 import json
 import logging
 import ssl
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
 from importlib import resources
@@ -55,7 +55,14 @@ _REFUSAL_HEADERS: Final = {401: {"WWW-Authenticate": 'Bearer realm="cloudless"'}
 class Gateway:
     """Serves until stopped. `address` is the real one (port 0 picks one)."""
 
-    def __init__(self, pipeline: Pipeline, authentication: Authentication, probation: Probation | None = None) -> None:
+    def __init__(
+        self,
+        pipeline: Pipeline,
+        authentication: Authentication,
+        probation: Probation | None = None,
+        on_refusal: Callable[[HttpContext, CloudlessError], None] = lambda context, error: None,
+    ) -> None:
+        self._on_refusal = on_refusal  # of a request that does not reach the pipeline
         self._probation = probation or Probation()
         self._pipeline = pipeline
         self._authentication = authentication
@@ -123,6 +130,7 @@ class Gateway:
         except CloudlessError as error:
             if isinstance(error, Unauthenticated):
                 self._authentication.failures.failed(context.peer())
+            self._on_refusal(context, error)
             return _refused(HTTP_STATUS_OF[error.grpc_status], _words(error))
         # In a task of its own, as gRPC does it: the pipeline ends a call by cancelling its task.
         call = asyncio.create_task((handler.unary_unary or handler.unary_stream)(message, context))

@@ -21,6 +21,7 @@ from cloudless.coordinator.fsm.apply.tokens import approving_token
 from cloudless.coordinator.rpc.access import OPEN
 from cloudless.coordinator.rpc.authentication import REFUSED
 from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.rpc.call import note_for_audit
 from cloudless.coordinator.rpc.method import WRITE, Method, Servicer
 from cloudless.coordinator.rpc.services.users import ISSUED
 from cloudless.core.model import JoinToken, Node, NodeState, Severity
@@ -221,7 +222,9 @@ class Enrollment:
     def _claims(self, token: str) -> TokenClaims:
         backend = self._backend
         audience = audience_of(backend.trust_domain)
-        return backend.signer.verify(token, audience=audience, now_ms=backend.clock.now_ms())
+        claims = backend.signer.verify(token, audience=audience, now_ms=backend.clock.now_ms())
+        note_for_audit(token_id=claims.id)
+        return claims
 
     def _is_repeat(self, request_id: str, name: str, key: str) -> bool:
         """Whether the device was admitted by this very enrolment, and is still the node of this name."""

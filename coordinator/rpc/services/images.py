@@ -15,7 +15,7 @@ from cloudless.coordinator.rpc.access import CLUSTER_OPERATOR, CLUSTER_VIEWER
 from cloudless.coordinator.rpc.backend import Backend, required
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import NODES
-from cloudless.coordinator.rpc.method import READ, Method, Servicer
+from cloudless.coordinator.rpc.method import READ, Audit, Method, Servicer
 from cloudless.coordinator.rpc.services.logs_exec import beside, raise_failure, received
 from cloudless.coordinator.rpc.streams import GrpcMessageStream
 from cloudless.coordinator.sessions.channels import Channel
@@ -147,9 +147,9 @@ SERVICER: Final = Servicer(
     control_pb2.DESCRIPTOR.services_by_name["ImageService"],
     Images,
     (
-        Method("ImportImage", CLUSTER_OPERATOR, READ, None),
+        Method("ImportImage", CLUSTER_OPERATOR, READ, None, audit=Audit.CALLS),
         Method("ListImages", CLUSTER_VIEWER, READ, "GET /v1/nodes/{node_id}/images"),
-        Method("PullImage", CLUSTER_OPERATOR, READ, "POST /v1/nodes/{node_id}/images:pull"),
-        Method("PruneImages", CLUSTER_OPERATOR, READ, "POST /v1/nodes/{node_id}/images:prune"),
+        Method("PullImage", CLUSTER_OPERATOR, READ, "POST /v1/nodes/{node_id}/images:pull", audit=Audit.CALLS),
+        Method("PruneImages", CLUSTER_OPERATOR, READ, "POST /v1/nodes/{node_id}/images:prune", audit=Audit.CALLS),
     ),
 )

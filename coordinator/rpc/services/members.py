@@ -16,7 +16,7 @@ from cloudless.coordinator.rpc.access import MEMBER
 from cloudless.coordinator.rpc.addresses import split
 from cloudless.coordinator.rpc.backend import Backend, required
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.method import LOCAL, WRITE, Method, Servicer
+from cloudless.coordinator.rpc.method import LOCAL, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.rpc.services.peers import PeerCalls
 from cloudless.core.model import Severity
 from cloudless.errors import PermissionDenied
@@ -81,7 +81,7 @@ SERVICER: Final = Servicer(
     member_pb2.DESCRIPTOR.services_by_name["MemberService"],
     Members,
     (
-        Method("FetchIdentity", MEMBER, LOCAL, None),
+        Method("FetchIdentity", MEMBER, LOCAL, None, audit=Audit.CALLS),
         Method("AddLearner", MEMBER, WRITE, None),
         Method("Observe", MEMBER, LOCAL, None),
         Method("RelayChannel", MEMBER, LOCAL, None),

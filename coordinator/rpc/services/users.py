@@ -15,7 +15,7 @@ from cloudless.coordinator.core.commands import PutUser, RevokeUser
 from cloudless.coordinator.rpc.access import ANY_USER, CERTIFIED_ADMIN, CERTIFIED_USER, CLUSTER_ADMIN
 from cloudless.coordinator.rpc.backend import Backend, refuse_violations, required
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.method import LOCAL, READ, WRITE, Method, Servicer
+from cloudless.coordinator.rpc.method import LOCAL, READ, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.rpc.validation import user_violations
 from cloudless.core.model import RoleBinding, User
 from cloudless.core.validation import validate_name
@@ -102,6 +102,6 @@ SERVICER: Final = Servicer(
         Method("ListUsers", CLUSTER_ADMIN, READ, "GET /v1/users"),
         Method("RevokeUser", CLUSTER_ADMIN, WRITE, "DELETE /v1/users/{name}"),
         Method("WhoAmI", ANY_USER, READ, "GET /v1/whoami"),
-        Method("RenewUserCertificate", CERTIFIED_USER, LOCAL, "POST /v1/whoami:renew"),
+        Method("RenewUserCertificate", CERTIFIED_USER, LOCAL, "POST /v1/whoami:renew", audit=Audit.CALLS),
     ),
 )

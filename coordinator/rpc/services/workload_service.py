@@ -18,7 +18,7 @@ from cloudless.coordinator.rpc.access import (
     view_visible,
 )
 from cloudless.coordinator.rpc.backend import Backend
-from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
+from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.rpc.services.admission import Admissions
 from cloudless.coordinator.rpc.services.port_forward_cp import Inside
 from cloudless.coordinator.rpc.services.rollouts import Rollouts
@@ -73,9 +73,9 @@ SERVICER: Final = Servicer(
             http_content_type="text/plain; charset=utf-8",
             http_defaults={"tailLines": "-1"},
         ),
-        Method("Exec", operate(in_start), READ, None),
-        Method("PortForward", operate(in_start), READ, None),
-        Method("Copy", operate(in_start), READ, None),
+        Method("Exec", operate(in_start), READ, None, audit=Audit.CALLS),
+        Method("PortForward", operate(in_start), READ, None, audit=Audit.CALLS),
+        Method("Copy", operate(in_start), READ, None, audit=Audit.CALLS),
         Method("GetUsage", view_visible(in_options), READ, "GET /v1/usage"),
     ),
 )

@@ -21,6 +21,7 @@ from cloudless.coordinator.core.workloads.start_order import waves
 from cloudless.coordinator.fsm import log_entry, machine
 from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.access import namespace_or_default
+from cloudless.coordinator.rpc.audit import record_refusal
 from cloudless.coordinator.rpc.backend import Backend, refuse_violations, required
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import WORKLOADS
@@ -199,6 +200,7 @@ class Workloads:
         except Unavailable:
             raise
         except CloudlessError as error:
+            record_refusal(put, error)
             return _refused(put, error)
         return _accepted(put, result)
 

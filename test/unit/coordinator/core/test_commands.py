@@ -32,6 +32,7 @@ def test_tags_are_permanent():
         "put_network_policy": 44, "delete_network_policy": 45, "put_disruption_budget": 46,
         "delete_disruption_budget": 47, "put_autoscaler": 48, "delete_autoscaler": 49,
         "report_volumes": 50, "report_autoscaler": 51,
+        "record_audit": 76, "checkpoint_audit": 77, "reset_audit": 78,
         "create_access_token": 80, "use_access_token": 81, "revoke_access_tokens": 82,
         "create_api_token": 95, "revoke_api_token": 96, "put_service_account": 97, "delete_service_account": 98,
         "put_quota": 105, "delete_quota": 106,

@@ -1,0 +1,172 @@
+"""Counts repeated calls instead of recording each, and limits the rate at which unsuccessful calls add records.
+
+The first call of a kind is recorded at once. Identical ones are counted, and recorded after a delay that doubles while
+they continue. No call is lost: one that exceeds a budget is counted in a summary record.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from dataclasses import dataclass
+from typing import Final
+
+from cloudless.core.audit import DENIED, AuditRecord
+from cloudless.core.quick import replace
+
+SUMMARY: Final = "Summary"  # the action of a record that counts calls of different kinds
+DELAY_MS_FIRST: Final = 1000
+READ_DELAY_MS_MAX: Final = 10_000
+FAILURE_DELAY_MS_MAX: Final = 600_000
+SUMMARY_DELAY_MS: Final = 60_000
+GROUPS_MAX: Final = 10_000
+CLIENT_BURST: Final = 200
+CLIENT_INTERVAL_MS: Final = 60_000
+TOTAL_BURST: Final = 1000
+TOTAL_INTERVAL_MS: Final = 30_000
+_CLIENTS_MAX: Final = 10_000
+
+
+@dataclass(slots=True)
+class _Group:
+    """`first` is the first of the `count` calls that are not recorded yet."""
+
+    first: AuditRecord
+    due_ms: int
+    delay_ms: int
+    delay_ms_max: int
+    count: int = 0
+
+
+class _Budgets:
+    """A token bucket for each key. Only the most recently charged are remembered."""
+
+    def __init__(self, *, burst: int, interval_ms: int) -> None:
+        self._slack_ms = (burst - 1) * interval_ms
+        self._interval_ms = interval_ms
+        self._full_at_ms: OrderedDict[str, int] = OrderedDict()
+
+    def take(self, key: str, now_ms: int) -> bool:
+        full_at_ms = max(self._full_at_ms.get(key, now_ms), now_ms)
+        if full_at_ms - now_ms > self._slack_ms:
+            return False
+        self._full_at_ms[key] = full_at_ms + self._interval_ms
+        self._full_at_ms.move_to_end(key)
+        if len(self._full_at_ms) > _CLIENTS_MAX:
+            self._full_at_ms.popitem(last=False)
+        return True
+
+
+class Repeats:
+    """Counts identical calls. Times are monotonic."""
+
+    def __init__(self, delay_ms_max: int = READ_DELAY_MS_MAX) -> None:
+        self._delay_ms_max = delay_ms_max
+        self._groups: dict[AuditRecord, _Group] = {}
+
+    def __len__(self) -> int:
+        return len(self._groups)
+
+    def count(self, record: AuditRecord) -> bool:
+        """Counts the record's calls, if identical ones are being counted."""
+        group = self._groups.get(_identity(record))
+        if group is None:
+            return False
+        if not group.count:
+            group.first = record
+        group.count += record.count
+        return True
+
+    def open(self, record: AuditRecord, now_ms: int, *, delay_ms: int = DELAY_MS_FIRST) -> None:
+        """Begins to count the calls like this one, unless too many kinds are being counted."""
+        if len(self._groups) < GROUPS_MAX:
+            self._groups[_identity(record)] = _Group(record, now_ms + delay_ms, delay_ms, self._delay_ms_max)
+
+    def close(self, record: AuditRecord) -> None:
+        self._groups.pop(_identity(record), None)
+
+    def due(self, now_ms: int, *, everything: bool = False) -> list[AuditRecord]:
+        """The counts whose delay is over. A kind that had no call during its delay is forgotten."""
+        records = []
+        for identity, group in tuple(self._groups.items()):
+            if group.due_ms > now_ms and not everything:
+                continue
+            if not group.count:
+                del self._groups[identity]
+                continue
+            records.append(replace(group.first, count=group.count))
+            group.count, group.delay_ms = 0, min(2 * group.delay_ms, group.delay_ms_max)
+            group.due_ms = now_ms + group.delay_ms
+        return records
+
+
+class Failures:
+    """Limits the records of unsuccessful calls, for each client and in total. A client over its budget gets a summary
+    of its own, while the total budget lasts. Use one for authenticated clients and one for the others, so that
+    unauthenticated clients cannot use up the budget of users."""
+
+    def __init__(self) -> None:
+        self._clients = _Budgets(burst=CLIENT_BURST, interval_ms=CLIENT_INTERVAL_MS)
+        self._total = _Budgets(burst=TOTAL_BURST, interval_ms=TOTAL_INTERVAL_MS)
+        self._repeats = Repeats(FAILURE_DELAY_MS_MAX)
+        self._summaries = Repeats(FAILURE_DELAY_MS_MAX)
+        self._rest = Repeats(SUMMARY_DELAY_MS)
+
+    def __len__(self) -> int:
+        return len(self._repeats) + len(self._summaries) + len(self._rest)
+
+    def add(self, record: AuditRecord, now_ms: int) -> bool:
+        """Whether to record it now. Otherwise it was counted."""
+        if self._repeats.count(record) or not self._affordable(record, now_ms):
+            return False
+        self._repeats.open(record, now_ms)
+        return True
+
+    def due(self, now_ms: int, *, everything: bool = False) -> list[AuditRecord]:
+        records = []
+        for record in self._repeats.due(now_ms, everything=everything):
+            if self._affordable(record, now_ms):
+                records.append(record)
+            else:
+                self._repeats.close(record)
+        for summary in self._summaries.due(now_ms, everything=everything):
+            if self._total.take("", now_ms):
+                records.append(summary)
+            else:
+                self._summaries.close(summary)
+                self._count_with_rest(summary, now_ms)
+        return records + self._rest.due(now_ms, everything=everything)
+
+    def _affordable(self, record: AuditRecord, now_ms: int) -> bool:
+        """Charges the budgets for the record, or counts it in a summary."""
+        if not self._clients.take(f"{record.actor} {record.source}", now_ms):
+            summary = replace(_summary(record), actor=record.actor, source=record.source)
+            if self._summaries.count(summary):
+                return False
+            self._summaries.open(summary, now_ms, delay_ms=SUMMARY_DELAY_MS)
+            if self._summaries.count(summary):
+                return False
+        elif self._total.take("", now_ms):
+            return True
+        self._count_with_rest(record, now_ms)
+        return False
+
+    def _count_with_rest(self, record: AuditRecord, now_ms: int) -> None:
+        summary = _summary(record)
+        if not self._rest.count(summary):
+            self._rest.open(summary, now_ms, delay_ms=SUMMARY_DELAY_MS)
+            self._rest.count(summary)
+
+
+def _identity(record: AuditRecord) -> AuditRecord:
+    return replace(record, time_ms=0, request_id="", count=0)
+
+
+def _summary(record: AuditRecord) -> AuditRecord:
+    return AuditRecord(
+        time_ms=record.time_ms,
+        action=SUMMARY,
+        coordinator=record.coordinator,
+        outcome=DENIED,
+        reason="TooManyRecords",
+        count=record.count,
+    )

@@ -1,0 +1,101 @@
+"""Finds the resource that a request is about. Only names are read from a request, and only if they look like names."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from typing import Any, Final, NamedTuple
+
+from google.protobuf.descriptor import MethodDescriptor
+
+from cloudless.coordinator.rpc.access import DEFAULT_NAMESPACE, Rule, Scope
+from cloudless.resources import KINDS
+
+INVALID: Final = "(invalid)"
+NAMES_MAX: Final = 32
+
+# No token of the fabric matches: they have underscores or capital letters, and users paste them in place of ids.
+_is_name = re.compile(r"[a-z0-9][a-z0-9.-]{0,252}").fullmatch
+_is_coordinator_id = re.compile(r"(?!cl[st]_)[A-Za-z0-9][\w.-]{0,62}", re.ASCII).fullmatch
+_is_key = re.compile(r"(?!cl[st]_)[\w.-]{1,64}", re.ASCII).fullmatch
+
+_NOUNS: Final = sorted(
+    {*(kind.name for kind in KINDS), "ApiToken", "Coordinator", "Node", "Replica", "Token", "User", "Workload"},
+    key=lambda noun: (-len(noun), noun),
+)
+# Fields that hold a name, in order of preference, and its kind where that is not the method's.
+_NAME_FIELDS: Final = {
+    "metadata": "",
+    "name": "",
+    "secrets": "Secret",
+    "replica_id": "Replica",
+    "volume": "Volume",
+    "id": "",
+    "node_name": "Node",
+    "node_id": "Node",
+    "coordinator_id": "Coordinator",
+}
+_DETAIL_FIELDS: Final = ("key", "token_id", "container", "port", "upload", "replicas", "version", "audience")
+
+
+class Subject(NamedTuple):
+    namespace: str
+    resources: tuple[str, ...]  # at least one
+    detail: str
+
+
+class Subjects:
+    """Of one method."""
+
+    def __init__(self, rpc: MethodDescriptor, rule: Rule) -> None:
+        start = rpc.input_type.fields_by_name.get("start")
+        fields = (rpc.input_type if start is None else start.message_type).fields_by_name
+        service = rpc.containing_service.name.removesuffix("Service")
+        candidates = ("Replica" if rpc.name.endswith("Replica") else "", service, rpc.name)
+        noun = next((noun for text in candidates for noun in _NOUNS if noun in text), "")
+        self.kind = noun.lower()
+        self.bulk = "workloads" in fields  # each of its commands has a subject of its own
+        self._rule = rule
+        self._in_start = start is not None
+        self._names = [(field, (kind or noun).lower()) for field, kind in _NAME_FIELDS.items() if field in fields]
+        self._details = [field for field in _DETAIL_FIELDS if field in fields]
+        self._has_namespace = "namespace" in fields
+
+    def of(self, request: Any) -> Subject:
+        """`request` is None if it was not read."""
+        if request is None:
+            return Subject("", (self.kind,), "")
+        message = request.start if self._in_start else request
+        detail = " ".join(_details(message, self._details)) if self._details else ""
+        for field, kind in self._names:
+            if field == "metadata":
+                return self.of_metadata(message.metadata)
+            if value := getattr(message, field):
+                names = (value,) if isinstance(value, str) else value[:NAMES_MAX]
+                return Subject(self._namespace(request, message), tuple(_named(kind, name) for name in names), detail)
+        return Subject(self._namespace(request, message), (self.kind,), detail)
+
+    def of_metadata(self, metadata: Any) -> Subject:
+        return Subject(_checked(metadata.namespace or DEFAULT_NAMESPACE), (_named(self.kind, metadata.name),), "")
+
+    def _namespace(self, request: Any, message: Any) -> str:
+        if self._rule.scope in (Scope.NAMED, Scope.VISIBLE):
+            found = tuple(self._rule.namespaces(request) or ())
+            return _checked(found[0]) if len(found) == 1 else ""
+        return _checked(message.namespace) if self._has_namespace and message.namespace else ""
+
+
+def _checked(name: str) -> str:
+    return name if _is_name(name) else INVALID
+
+
+def _named(kind: str, name: str) -> str:
+    return f"{kind}/{name if _is_name(name) or (kind == 'coordinator' and _is_coordinator_id(name)) else INVALID}"
+
+
+def _details(message: Any, fields: Iterable[str]) -> Iterable[str]:
+    for field in fields:
+        value = getattr(message, field)
+        if value or field == "replicas":
+            text = str(value).lower() if isinstance(value, bool) else str(value)
+            yield f"{field}={text if _is_key(text) else INVALID}"

@@ -1,0 +1,142 @@
+"""AuditService: lists and exports the audit log."""
+
+# ruff: noqa: N802 (gRPC names the handlers)
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterable
+from typing import Any, Final
+
+import structlog
+
+from cloudless.api.v1 import audit_pb2
+from cloudless.api.v1.convert import to_proto
+from cloudless.coordinator.audit import queries
+from cloudless.coordinator.core.audit import RECORDS, ResetAudit
+from cloudless.coordinator.core.rbac import EVERYWHERE
+from cloudless.coordinator.rpc.access import (
+    CERTIFIED_ADMIN,
+    CLUSTER_ADMIN,
+    Rule,
+    Scope,
+    in_filter,
+    namespace_or_default,
+)
+from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.rpc.call import current
+from cloudless.coordinator.rpc.listing import PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX
+from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Servicer
+from cloudless.core.audit import OUTCOMES, AuditRecord
+from cloudless.core.model import Role
+from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, Unavailable
+from cloudless.identity.spiffe import USER
+
+log = structlog.get_logger(__name__)
+
+_CHECKPOINTS_PER_MESSAGE: Final = 200
+_TOKEN_LENGTH_MAX: Final = 18
+
+
+class AuditService:
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+
+    async def ListAuditRecords(self, request: Any, context: Any) -> Any:
+        if request.outcome and request.outcome not in OUTCOMES:
+            raise InvalidArgument("the outcome is not known", reason="BadOutcome", remedy=f"use {', '.join(OUTCOMES)}")
+        caller = current().caller
+        namespaces: set[str] | None = {namespace_or_default(request.namespace)}
+        if request.all_namespaces:
+            own = {binding.namespace for binding in caller.bindings if caller.may(Role.ADMIN, binding.namespace)}
+            namespaces = None if caller.may(Role.ADMIN, EVERYWHERE) else own
+        wanted = queries.Filter(
+            namespaces,
+            since_ms=request.since_ms,
+            until_ms=request.until_ms,
+            actor=request.actor,
+            resource=request.resource,
+            action=request.action,
+            outcome=request.outcome,
+        )
+        return audit_pb2.ListAuditRecordsResponse(**await page(self._backend, wanted, request))
+
+    async def ExportAuditLog(self, request: Any, context: Any) -> AsyncIterator[Any]:
+        """Raises Unavailable (AuditLogPruned) if pruning overtakes it."""
+        backend, store = self._backend, self._backend.store
+        signed = True
+        await backend.audit_recorder.commit(counts=True)
+        try:
+            await backend.audit_checkpoints.sign()
+        except CloudlessError as error:  # the client reports the records that no checkpoint covers
+            log.warning("audit.checkpoint_failed", reason=error.reason, cause=error.message)
+            signed = False
+        state = store.snapshot.state
+        newest = state.audit_checkpoint
+        message = audit_pb2.ExportAuditLogResponse(trust_domain=backend.trust_domain, coordinator=backend.config.id)
+        async for checkpoint in queries.checkpoints(store, newest.first_sequence, newest.sequence - 1):
+            message.checkpoints.append(to_proto(checkpoint, audit_pb2.AuditCheckpoint))
+            if len(message.checkpoints) == _CHECKPOINTS_PER_MESSAGE:
+                yield message
+                message = audit_pb2.ExportAuditLogResponse()
+        if newest.signature:
+            message.checkpoints.append(to_proto(newest, audit_pb2.AuditCheckpoint))
+        yield message
+        following = newest.first_sequence
+        async for rows in queries.rows(store, following, newest.sequence if signed else state.audit_sequence):
+            if rows[0][0] != following and store.snapshot.state.audit_checkpoint.first_sequence > following:
+                raise _pruned()
+            following = rows[-1][0] + 1
+            records = (AuditRecord(*queries.typed(RECORDS, row)) for row in rows)
+            yield audit_pb2.ExportAuditLogResponse(records=_messages(records))
+        if following <= newest.sequence and store.snapshot.state.audit_checkpoint.first_sequence > following:
+            raise _pruned()
+
+    async def ResetAuditLog(self, request: Any, context: Any) -> Any:
+        backend = self._backend
+        if not backend.remembers() and not await backend.audit_checkpoints.damaged():
+            raise FailedPrecondition(
+                f"coordinator {backend.config.id} can still sign and prune its audit log, so it is not reset",
+                reason="AuditLogUsable",
+            )
+        await backend.write(ResetAudit())
+        return audit_pb2.ResetAuditLogResponse()
+
+
+async def page(backend: Backend, wanted: queries.Filter, request: Any) -> dict[str, Any]:
+    """The fields of a list response. Raises InvalidArgument (BadPageSize, BadPageToken)."""
+    token = request.page_token
+    if not 0 <= request.page_size <= PAGE_SIZE_MAX:
+        raise InvalidArgument(f"page_size must be 0 to {PAGE_SIZE_MAX}", reason="BadPageSize")
+    if token and not (token.isascii() and token.isdigit() and len(token) <= _TOKEN_LENGTH_MAX):
+        raise InvalidArgument(
+            "the page token was not issued for this list", reason="BadPageToken", remedy="start again without one"
+        )
+    if not token:
+        await backend.audit_recorder.commit()
+    records, following = await queries.newest(
+        backend.store, wanted, before=int(token or 0), limit=request.page_size or PAGE_SIZE_DEFAULT
+    )
+    return {"records": _messages(records), "next_page_token": str(following) if following else ""}
+
+
+def _messages(records: Iterable[AuditRecord]) -> list[Any]:
+    return [to_proto(record, audit_pb2.AuditRecord) for record in records]
+
+
+def _pruned() -> Unavailable:
+    return Unavailable(
+        "the oldest audit records were pruned during the export", reason="AuditLogPruned", remedy="start it again"
+    )
+
+
+SERVICER: Final = Servicer(
+    audit_pb2.DESCRIPTOR.services_by_name["AuditService"],
+    AuditService,
+    (
+        Method(
+            "ListAuditRecords", Rule(frozenset({USER}), Role.ADMIN, Scope.VISIBLE, in_filter), READ, "GET /v1/audit"
+        ),
+        Method("ExportAuditLog", CLUSTER_ADMIN, READ, "GET /v1/audit:export", audit=Audit.CALLS),
+        Method("ResetAuditLog", CERTIFIED_ADMIN, WRITE, None),
+    ),
+)
