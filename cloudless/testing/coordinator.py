@@ -123,7 +123,8 @@ class RunningCoordinator:
         for role, namespace in bindings:
             fill(RoleBinding(role, namespace), request.bindings.add())
         async with self.channel(by) as channel:
-            return str((await auth_pb2_grpc.ApiTokenServiceStub(channel).CreateApiToken(request)).bearer_token)
+            stub = auth_pb2_grpc.ApiTokenServiceStub(channel)  # type: ignore[no-untyped-call]
+            return str((await stub.CreateApiToken(request)).bearer_token)
 
     def bearer(self, token: str = "") -> Credentials:
         """Credentials without a certificate: this token, or nothing."""

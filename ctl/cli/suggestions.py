@@ -76,7 +76,6 @@ _MEANT: Final[Mapping[str, tuple[str, ...]]] = {
 # Commands of two words that Kubernetes, Nomad and Swarm have, each with what does that here.
 _ELSEWHERE: Final[Mapping[str, Mapping[str, str]]] = {
     "alloc": {"exec": "exec", "fs": "exec", "logs": "logs", "restart": "rollout restart", "status": "describe replica"},
-    "auth": {"can-i": "user whoami", "whoami": "user whoami"},
     "create": {
         "configmap": "configmap create",
         "cronjob": "apply -f FILE",

@@ -22,7 +22,14 @@ from cloudless.resources import KINDS, NODE, WORKLOAD, Kind
 auth = group("auth", "Check your access, and manage API tokens.")
 token = group("token", "Create, list and revoke API tokens.")
 
-_TYPES: Final = (*KINDS, NODE, WORKLOAD, Kind("Replica", "replicas"), Kind("Event", "events"), Kind("User", "users"))
+_TYPES: Final = (
+    *KINDS,
+    NODE,
+    WORKLOAD,
+    Kind("Replica", "replicas", aliases=("pod", "pods")),
+    Kind("Event", "events"),
+    Kind("User", "users"),
+)
 _WRITES: Final = ("apply", "create", "put", "update", "edit")
 # Commands whose RPC does not follow from their name.
 _METHODS: Final = {
@@ -100,7 +107,9 @@ def can_i(
 
 @command("bundle")
 def bundle(app: App) -> None:
-    """Print the fabric's trust bundle, with which other clients verify the coordinators.
+    """Print the fabric's trust bundle.
+
+    Clients that use a token verify the coordinators with it.
 
     \b
     cloudlessctl auth bundle > ca.pem

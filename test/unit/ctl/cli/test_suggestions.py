@@ -293,8 +293,6 @@ def test_a_bare_dry_run_asks_nobody(ctl: Ctl, control: FakeControl, tmp_path: Pa
          "did you mean `cloudlessctl config set-namespace`?"),
         (["replace", "-f", "x.yaml"], "there is no command 'replace'", "did you mean `cloudlessctl apply`?"),
         (["expose", "deployment", "web"], "there is no command 'expose'", "apply a Service manifest"),
-        (["auth", "can-i", "get", "pods"], "there is no command 'auth can-i'",
-         "did you mean `cloudlessctl user whoami`?"),
         (["server", "members"], "there is no command 'server members'", "did you mean `cloudlessctl cluster status`?"),
         (["swarm", "join-token", "worker"], "there is no command 'swarm join-token'",
          "did you mean `cloudlessctl join`?"),

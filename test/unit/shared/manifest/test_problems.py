@@ -45,7 +45,8 @@ CASES: dict[str, tuple[str, str, int, str, str, str]] = {
         "", "  zzz: 1\n", 9, "spec.zzz", "unknown field 'zzz'",
         "it has type, replicas, priority, containers, placement, restartPolicy, rollout, disruption, termination, "
         "securityContext, schedule, completion, volumes, imagePullSecrets, egress, shmSize, initContainers, "
-        "ordinals, dependsOn, replicaLabels, replicaAnnotations, hostname, subdomain, domainname, hostAliases or dns",
+        "ordinals, dependsOn, replicaLabels, replicaAnnotations, hostname, subdomain, domainname, hostAliases, dns "
+        "or serviceAccount",
     ),
     "unknown field of Kubernetes": (
         "", "      livenessProbe: {tcpSocket: {port: 80}}\n", 9, "spec.containers[0].livenessProbe.tcpSocket",
@@ -537,13 +538,13 @@ CASES: dict[str, tuple[str, str, int, str, str, str]] = {
     # The header.
     "kind of a later version": (
         "kind: Workload", "kind: Bucket", 2, "kind", "the kind Bucket is not supported by this version",
-        "it reads kind Workload, Policy, Secret, Service, ConfigMap, Volume, NetworkPolicy, DisruptionBudget, "
-        "Autoscaler, Node and Namespace",
+        "it reads kind Workload, Policy, Quota, Secret, Service, ConfigMap, Volume, NetworkPolicy, DisruptionBudget, "
+        "ServiceAccount, Autoscaler, Node and Namespace",
     ),
     "kind of Kubernetes": (
         "kind: Workload", "kind: Deployment", 2, "kind", "the kind Deployment is not supported by this version",
-        "it reads kind Workload, Policy, Secret, Service, ConfigMap, Volume, NetworkPolicy, DisruptionBudget, "
-        "Autoscaler, Node and Namespace",
+        "it reads kind Workload, Policy, Quota, Secret, Service, ConfigMap, Volume, NetworkPolicy, DisruptionBudget, "
+        "ServiceAccount, Autoscaler, Node and Namespace",
     ),
     "unknown kind": (
         "kind: Workload", "kind: Workloads", 2, "kind", "unknown kind 'Workloads'", "did you mean 'Workload'?",
