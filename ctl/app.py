@@ -154,7 +154,8 @@ class App:
                 reason="BadContext",
                 remedy="import a complete context with `cloudlessctl config import FILE`",
             )
-        return self._client(context.coordinators, on_learnt=self._learn)
+        # The addresses of CLOUDLESS_API may be a relay, behind which the coordinators' own are unreachable.
+        return self._client(context.coordinators, on_learnt=None if context.name == "environment" else self._learn)
 
     @property
     def stale(self) -> bool:

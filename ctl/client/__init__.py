@@ -1,4 +1,4 @@
-"""The API client: deadlines, retries, failover between coordinators, watches and tracing.
+"""The CLI's use of `cloudless.client`'s transport: signals, concurrent calls, watches and tracing.
 
 May import: `terminal`.
 """

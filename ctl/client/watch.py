@@ -4,14 +4,11 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator
-from typing import Any, Final
+from typing import Any
 
+from cloudless.client._resuming import Cursor
 from cloudless.ctl.client.client import Client
-from cloudless.errors import Compacted, DeadlineExceeded, Unavailable, WatchLagged
-
-RECONNECT_MS_FIRST: Final = 200
-RECONNECT_MS_MAX: Final = 3_000
-RECONNECT_ATTEMPTS_MAX: Final = 20  # without any message in between
+from cloudless.errors import CloudlessError
 
 
 def follow(
@@ -33,35 +30,20 @@ def follow(
 
     `left_ms` bounds it all and raises DeadlineExceeded. Raises Unavailable when the coordinator stays away.
     """
-    revision, failures = from_revision, 0
-    heard = False  # whether a coordinator answered: where none does from the beginning, that is said at once
+    cursor = Cursor(from_revision, left_ms)
     while True:
-        if heard and not revision:
+        if cursor.starts_over:
             lists_anew()
-        timeout_ms = left_ms() if left_ms is not None else None
-        messages, cancel = client.stream(service, method, make_request(revision), timeout_ms=timeout_ms)
+        timeout_ms = cursor.timeout_ms()
+        messages, cancel = client.stream(service, method, make_request(cursor.revision), timeout_ms=timeout_ms)
+        error = None
         try:
             for message in messages:
-                failures, heard = 0, True
-                revision = max(revision, revision_of(message))
+                cursor.received(revision_of(message))
                 yield message
-            failures += 1  # ended in good order: the coordinator stops
-        except (Compacted, WatchLagged):
-            revision, heard = 0, True
-            failures += 1
-        except Unavailable:
-            failures += 1
-            if failures > RECONNECT_ATTEMPTS_MAX or not (revision or heard):
-                raise
-        except DeadlineExceeded:
-            if left_ms is not None:
-                left_ms()
-            failures += 1
+        except CloudlessError as raised:
+            error = raised
         finally:
             cancel()
-        if failures < len(client.addresses):
-            continue
-        delay_ms = min(RECONNECT_MS_FIRST * 2 ** min(failures, 8), RECONNECT_MS_MAX)
-        if left_ms is not None:
-            delay_ms = min(delay_ms, left_ms())
-        sleep(delay_ms / 1000)
+        if delay_ms := cursor.ended(error, coordinators=len(client.addresses)):
+            sleep(delay_ms / 1000)

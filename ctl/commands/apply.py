@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from itertools import groupby
 from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 
 import typer
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._manifests import workload_batches
 from cloudless.compose_settings import ComposeSettings
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
@@ -21,7 +22,6 @@ from cloudless.ctl.resources import manifests
 from cloudless.ctl.resources.namespace import manifests as namespaces
 from cloudless.ctl.resources.node import manifests as nodes
 from cloudless.ctl.resources.schema_check import check_coordinators
-from cloudless.ctl.resources.stub import fill_spec
 from cloudless.ctl.resources.workload import compose_projects, compose_updates, kubernetes_kinds
 from cloudless.ctl.resources.workload import status as verdicts
 from cloudless.ctl.resources.workload import wait as waiting
@@ -30,11 +30,8 @@ from cloudless.request_size import check_request_size
 from cloudless.resources import KINDS, NAMESPACE, WORKLOAD
 
 if TYPE_CHECKING:
-    from cloudless.manifest import Manifest
     from cloudless.resources.document import Document
 
-BATCH_MAX: Final = 500
-BATCH_BYTES_MAX: Final = 3 * 2**20  # below the transport's 4 MiB
 LINES_MAX: Final = 50  # above it a summary is shown instead of a line each
 _NOTHING: Final = "; nothing was applied"
 _WORDS: Final = {"created": "created", "updated": "configured", "unchanged": "unchanged"}
@@ -100,7 +97,7 @@ def apply(
         from cloudless.ctl.commands.image import compose_builds
 
         read = compose_builds.without_building(app, read) if no_build or server else compose_builds.build(app, read)
-    batches = list(_batches(read.manifests, dry_run=server))
+    batches = list(workload_batches(read.manifests, dry_run=server))
     for batch in batches:  # before the first write
         check_request_size(batch)
     compose_updates.check(app, read, consequence=_NOTHING)
@@ -231,23 +228,6 @@ def _data(outcome: Any) -> dict[str, Any]:
         published = {"published": outcome.published} if outcome.published else {}
         return {"kind": outcome.kind, **formats.plain(outcome.outcome), **published}
     return formats.plain(outcome)
-
-
-def _batches(parsed: Sequence[Manifest], *, dry_run: bool) -> Iterator[Any]:
-    """The requests that apply the workloads, in order."""
-    batch = control_pb2.ApplyWorkloadsRequest(dry_run=dry_run)
-    size = 0
-    for item in parsed:
-        message = control_pb2.WorkloadManifest()
-        fill_spec(item, message)
-        bytes_more = message.ByteSize()
-        if batch.workloads and (len(batch.workloads) >= BATCH_MAX or size + bytes_more > BATCH_BYTES_MAX):
-            yield batch
-            batch, size = control_pb2.ApplyWorkloadsRequest(dry_run=dry_run), 0
-        batch.workloads.append(message)
-        size += bytes_more
-    if batch.workloads:
-        yield batch
 
 
 def _report(app: App, outcomes: Sequence[Any], format: str, suffix: str) -> int:

@@ -10,19 +10,19 @@ from typing import Annotated, Any, Final
 import typer
 
 from cloudless.api.v1 import control_pb2, types_pb2
+from cloudless.client._resuming import RECONNECT_ATTEMPTS_MAX, log_may_return, reconnect_delay_ms
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
-from cloudless.ctl.client import watch
 from cloudless.ctl.commands.logs import merge
 from cloudless.ctl.commands.logs.resume import Tail
 from cloudless.ctl.resources.replica import lookup
 from cloudless.ctl.resources.replica.resource import REPLICA
 from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.ctl.terminal import terminal
-from cloudless.errors import CloudlessError, FailedPrecondition, NotFound, Unavailable
+from cloudless.errors import CloudlessError, NotFound
 
 REPLICAS_MAX: Final = 100  # logs that are followed or read at once
 _STOOD_MS: Final = 2_000  # a stream that lasted so long was opened, also where nothing was printed
@@ -202,12 +202,12 @@ class Reader:
             except CloudlessError as error:
                 stood = tail.begun or app.clock.monotonic_ms() - began_ms >= _STOOD_MS
                 failures += 1
-                if not (stood and _may_return(error)) or failures > watch.RECONNECT_ATTEMPTS_MAX:
+                if not (stood and log_may_return(error)) or failures > RECONNECT_ATTEMPTS_MAX:
                     raise
             if self._stopped:
                 return
             if failures > 1:
-                time.sleep(min(watch.RECONNECT_MS_FIRST * 2**failures, watch.RECONNECT_MS_MAX) / 1000)
+                time.sleep(reconnect_delay_ms(failures) / 1000)
             request = control_pb2.LogsRequest()
             request.CopyFrom(self._request)
             request.tail_lines = -1
@@ -222,13 +222,6 @@ class Reader:
         if self._stopped:
             self._cancel()
         return messages
-
-
-def _may_return(error: CloudlessError) -> bool:
-    """Whether it may be another moment's matter: a coordinator fell, or the node is on its way to another one."""
-    if isinstance(error, Unavailable):
-        return True
-    return isinstance(error, FailedPrecondition) and error.reason == "NodeNotConnected"
 
 
 def write(data: bytes) -> None:

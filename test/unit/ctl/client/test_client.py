@@ -13,9 +13,10 @@ from pathlib import Path
 import pytest
 
 from cloudless.api.v1 import control_pb2, types_pb2
+from cloudless.client._retries import Attempts
 from cloudless.clock import Clock, SystemClock
 from cloudless.ctl.client import watch
-from cloudless.ctl.client.client import Client, _Attempts, deadline, gather
+from cloudless.ctl.client.client import Client, deadline, gather
 from cloudless.ctl.main import run
 from cloudless.errors import (
     Compacted,
@@ -117,7 +118,7 @@ def test_a_repeat_says_how_old_the_request_is(control: FakeControl, asleep: bool
 def test_what_never_arrived_does_not_make_a_request_old() -> None:
     clock = Sleeper(1000, asleep=False)
     never = Unavailable("failed to connect to all addresses")
-    attempts = _Attempts("id", clock)
+    attempts = Attempts("id", clock)
     assert "cloudless-request-age" not in dict(attempts.metadata())
     clock.sleep(0)
     attempts.failed(never)

@@ -16,7 +16,7 @@ from cloudless import contexts
 from cloudless.api.v1 import control_pb2
 from cloudless.clock import SystemClock
 from cloudless.contexts import Context, Contexts
-from cloudless.ctl.client import hedging, watch
+from cloudless.ctl.client import watch
 from cloudless.ctl.client.client import Client
 from cloudless.errors import DeadlineExceeded, PermissionDenied, Unauthenticated, Unavailable
 from cloudless.identity.channel import CONSISTENCY_METADATA, STALE
@@ -80,8 +80,7 @@ def slow_hedging(monkeypatch: pytest.MonkeyPatch):
     """Once called, waiting for a coordinator costs so long that a busy machine cannot be mistaken for it."""
 
     def slow_down():
-        monkeypatch.setitem(hedging.first_answer.__kwdefaults__, "hedge_ms", 2 * NO_WAIT_S * 1000)
-        monkeypatch.setattr("cloudless.ctl.client.client.HEDGE_MS", 2 * NO_WAIT_S * 1000)
+        monkeypatch.setattr("cloudless.client._routing.HEDGE_MS", 2 * NO_WAIT_S * 1000)
 
     return slow_down
 
@@ -367,13 +366,14 @@ class HungUp(grpc.RpcError):
 class Ours:
     spiffe_id, trust_domain = "spiffe://test/user/admin", "test"
     not_before_ms, expires_at_ms = 1, 2**53
+    key_pem = b"key"
 
 
 def test_a_coordinator_that_ends_during_a_handshake_has_not_refused_the_certificate(clients) -> None:
     client = make(clients, REFUSING)
     client._credentials = Ours
     assert isinstance(client._failed(REFUSING, HungUp()), Unauthenticated)
-    client._succeeded("another:1", HungUp())  # of a call, all that counts is its trailers
+    client._succeeded("another:1", ())
     for address in ("another:1", REFUSING):  # also when that one is gone as well
         assert isinstance(client._failed(address, HungUp()), Unavailable)
 

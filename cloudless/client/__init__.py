@@ -1,0 +1,52 @@
+"""The Python client of a Cloudless fabric. docs/python-client.md is its manual.
+
+    with Client.from_context() as client:
+        for workload in client.workloads.list():
+            print(workload.metadata.name, workload.status.ready)
+
+The names in `__all__` are the public API; every module is private. `_routing`, `_retries` and `_resuming` decide where
+a call goes, whether it is retried and where a stream continues. `_transport` and `_async_transport` execute those
+decisions, and `cloudlessctl` uses the first. Each operation is written once, as a generator of `_steps`, which
+`_stream` and `_async_stream` run for `_client` and `_async_client`.
+"""
+
+from __future__ import annotations
+
+import importlib
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from cloudless.client._async_client import AsyncClient, AsyncResources
+    from cloudless.client._async_stream import AsyncStream
+    from cloudless.client._client import Client, Resources
+    from cloudless.client._results import Applied, Change, ExecResult
+    from cloudless.client._stream import Stream
+
+__all__ = [
+    "Applied",
+    "AsyncClient",
+    "AsyncResources",
+    "AsyncStream",
+    "Change",
+    "Client",
+    "ExecResult",
+    "Resources",
+    "Stream",
+]
+
+_MODULES = {
+    "_async_client": ("AsyncClient", "AsyncResources"),
+    "_async_stream": ("AsyncStream",),
+    "_client": ("Client", "Resources"),
+    "_results": ("Applied", "Change", "ExecResult"),
+    "_stream": ("Stream",),
+}
+
+if not TYPE_CHECKING:  # a type checker would accept any name
+
+    def __getattr__(name: str) -> object:
+        """Imports on first use, because `cloudlessctl` needs only the transport, and the domain model is slow to load."""
+        for module, names in _MODULES.items():
+            if name in names:
+                return getattr(importlib.import_module(f"{__name__}.{module}"), name)
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

@@ -1,0 +1,145 @@
+"""The asyncio transport: executes the decisions of `_routing` and `_retries` on grpc.aio channels."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import TYPE_CHECKING, Any
+
+import grpc
+
+from cloudless.client import _routing
+from cloudless.client._retries import Retries
+from cloudless.client._routing import HEALTH_CHECK, Round, Router, is_response
+from cloudless.errors import CloudlessError, DeadlineExceeded
+from cloudless.identity.channel import open_channel, write_to
+
+if TYPE_CHECKING:
+    from cloudless.identity.credentials import Credentials
+
+
+class AsyncTransport(Router):
+    """Belongs to the event loop of its first call."""
+
+    async def close(self) -> None:
+        for channel in self._take_channels():
+            await channel.close()
+
+    async def call(
+        self, service: str, method: str, request: Any, *, write: bool = False, at_most_once: bool = False
+    ) -> Any:
+        """As `Transport.call`."""
+        retries = self._retries(method, request, write=write, timeout_ms=None)
+        while True:
+            try:
+                return await self._ask(service, method, request, retries, at_most_once)
+            except CloudlessError as error:
+                delay_s = retries.delay_s(error)
+            await asyncio.sleep(delay_s)
+
+    async def _ask(self, service: str, method: str, request: Any, retries: Retries, at_most_once: bool) -> Any:
+        """Every coordinator once, until one answers. The other calls are cancelled."""
+        candidates = self._candidates()
+        if at_most_once:  # without hedging, a silent coordinator would use up the deadline
+            candidates.insert(0, await self._reachable(candidates))
+        round = Round(candidates, at_most_once=at_most_once)
+        ended: asyncio.Queue[Any] = asyncio.Queue()
+        running: dict[Any, str] = {}
+        try:
+            while True:
+                if (address := round.next()) is not None:
+                    invoke = getattr(self._stub(address, service), method)
+                    call = invoke(request, timeout=retries.left_s(), metadata=self._metadata(retries.attempts))
+                    running[call] = address
+                    call.add_done_callback(ended.put_nowait)
+                try:
+                    async with asyncio.timeout(round.patience_s(retries.left_ms())):
+                        call = await ended.get()
+                except TimeoutError:
+                    if retries.left_ms() <= 0:
+                        raise DeadlineExceeded("no coordinator answered in time") from None
+                    continue
+                address = running.pop(call)
+                try:
+                    response = await call
+                except grpc.RpcError as error:
+                    failure = self._failed(address, error)
+                    retries.attempts.heard(failure)
+                    round.failed(failure)
+                else:
+                    self._succeeded(address, await call.trailing_metadata())
+                    return response
+        finally:
+            for call in running:
+                call.cancel()
+
+    async def _reachable(self, waiting: list[str]) -> str:
+        """Takes the next coordinator that answers; the last one without a check."""
+        while len(waiting) > 1:
+            address = waiting.pop(0)
+            if address in self._answered or await self._answers(address):
+                return address
+            self._avoid(address)
+        return waiting.pop(0)
+
+    async def _answers(self, address: str) -> bool:
+        try:
+            await self._channel(address).unary_unary(HEALTH_CHECK)(b"", timeout=_routing.HEDGE_MS / 1000)
+        except grpc.RpcError as error:
+            return is_response(error)
+        return True
+
+    def _connect(self, address: str, credentials: Credentials) -> grpc.aio.Channel:
+        return open_channel(address, credentials)
+
+
+class OpenStream:
+    """A streaming call, which fails over as `Transport.stream` does. A list of requests is sent only once."""
+
+    def __init__(
+        self, transport: AsyncTransport, service: str, method: str, request: Any, *, timeout_ms: int | None
+    ) -> None:
+        self._transport = transport
+        self._service, self._method, self._request = service, method, request
+        self._options = {
+            "timeout": None if timeout_ms is None else max(timeout_ms, 1) / 1000,
+            "metadata": transport._stream_metadata(),
+        }
+        self._waiting = transport._candidates()
+        self._address = ""
+        self._call: Any = None
+        self._writer: asyncio.Task[None] | None = None
+        self._begun = self._cancelled = False
+
+    async def receive(self) -> Any | None:
+        """The next message; None at the end."""
+        once = isinstance(self._request, list)
+        while True:
+            if self._call is None:
+                self._address = await self._transport._reachable(self._waiting)
+                if self._cancelled:
+                    return None
+                invoke = getattr(self._transport._stub(self._address, self._service), self._method)
+                self._call = invoke(**self._options) if once else invoke(self._request, **self._options)
+                self._writer = asyncio.create_task(self._write()) if once else None
+            try:
+                message = await self._call.read()
+            except grpc.RpcError as error:
+                self._transport._stream_failed(
+                    self._address, error, begun=self._begun, once=once, waiting=self._waiting
+                )
+                self._call = None
+            else:
+                self._begun = True
+                return None if message is grpc.aio.EOF else message
+
+    def cancel(self) -> None:
+        self._cancelled = True
+        for running in (self._call, self._writer):
+            if running is not None:
+                running.cancel()
+
+    async def _write(self) -> None:
+        with contextlib.suppress(grpc.RpcError, asyncio.InvalidStateError):  # the reader gets the call's status
+            for request in self._request:
+                await write_to(self._call, request)

@@ -1,0 +1,105 @@
+"""Interprets a workload message's status: whether it is available, complete or failed."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from cloudless.api.v1 import spec_pb2, types_pb2
+from cloudless.errors import CloudlessError, FailedPrecondition
+
+
+def has_runs(workload: Any) -> bool:
+    """Whether it is of type job or cron."""
+    return workload.spec.type in (spec_pb2.WORKLOAD_TYPE_JOB, spec_pb2.WORKLOAD_TYPE_CRON)
+
+
+def can_complete(workload: Any) -> bool:
+    return has_runs(workload) or workload.spec.restart_policy.keep_finished
+
+
+def newest_run(workload: Any) -> Any | None:
+    """The newest run that was not left out."""
+    return next((run for run in reversed(workload.runs) if run.phase != types_pb2.RUN_PHASE_SKIPPED), None)
+
+
+def is_available(workload: Any) -> bool:
+    """Every replica that is wanted is of the present generation and ready, and none is left of an older one, or beyond
+    what is wanted. Of a job: its run succeeded. A cron is there to be due, whatever its runs do.
+
+    That is for the coordinator to say: its counts mix the generations, so that a ready replica of the old one could
+    stand for a new one that is not.
+    """
+    if workload.deleting:
+        return False
+    if workload.spec.type == spec_pb2.WORKLOAD_TYPE_CRON:
+        return True
+    surplus = not has_runs(workload) and workload.status.ready > workload.status.desired
+    return workload.status.phase == types_pb2.WORKLOAD_PHASE_AVAILABLE and not surplus
+
+
+def is_complete(workload: Any) -> bool:
+    """Whether the newest run of a job or cron succeeded, and none goes on; or every replica has exited with 0."""
+    if not has_runs(workload):
+        return 0 < workload.status.desired <= workload.status.completed and is_available(workload)
+    run = newest_run(workload)
+    return run is not None and run.phase == types_pb2.RUN_PHASE_SUCCEEDED and _stands(workload)
+
+
+def _stands(workload: Any) -> bool:
+    """Whether no run goes on or is to come for what was applied last."""
+    return workload.status.phase not in (
+        types_pb2.WORKLOAD_PHASE_PENDING,
+        types_pb2.WORKLOAD_PHASE_PROGRESSING,
+        types_pb2.WORKLOAD_PHASE_TERMINATING,
+    )
+
+
+def failure(workload: Any, *, since_generation: int = 0, of_runs: bool = False) -> CloudlessError | None:
+    """Why waiting for it makes no sense any more; None while it does.
+
+    `since_generation` is what it was when the waiting began: a generation that came later by itself took its place.
+    With `of_runs`, the failed run of a cron is one, too.
+    """
+    name = workload.metadata.name
+    if has_runs(workload):
+        run = newest_run(workload)
+        counts = of_runs or workload.spec.type == spec_pb2.WORKLOAD_TYPE_JOB
+        if run is not None and counts and run.phase == types_pb2.RUN_PHASE_FAILED and _stands(workload):
+            return FailedPrecondition(
+                f"workload/{name} failed: {workload.status.message or f'run {run.number} failed'}",
+                reason="RunFailed",
+                remedy=f"`cloudlessctl logs workload/{name}` shows its output; `cloudlessctl run {name}` tries it "
+                "again",
+            )
+        return None
+    if workload.status.failed and not workload.deleting:
+        return FailedPrecondition(
+            f"workload/{name} failed: {workload.status.message}",
+            reason="RunFailed",
+            remedy=f"`cloudlessctl logs workload/{name}` shows its output; `cloudlessctl rollout restart {name}` runs "
+            "it again",
+        )
+    return _rollout_failure(workload, since_generation)
+
+
+def _rollout_failure(workload: Any, since_generation: int) -> CloudlessError | None:
+    name, progress = workload.metadata.name, workload.rollout
+    if progress.generation != workload.generation:
+        return None  # of an earlier one: how this one goes is not known yet
+    why = f": {progress.message}" if progress.message else ""
+    if progress.phase == types_pb2.ROLLOUT_PHASE_FAILED:
+        return FailedPrecondition(
+            f"the rollout of workload/{name} failed{why}",
+            reason="RolloutFailed",
+            remedy=f"`cloudlessctl describe workload {name}` shows details; "
+            f"`cloudlessctl rollout undo {name}` rolls it back",
+        )
+    goes_on = progress.stable_generation != progress.generation
+    later = bool(since_generation) and workload.generation > since_generation
+    if progress.phase == types_pb2.ROLLOUT_PHASE_ROLLED_BACK and (goes_on or later):
+        return FailedPrecondition(
+            f"workload/{name} was rolled back{why}",
+            reason="RolledBack",
+            remedy=f"`cloudlessctl rollout history {name}` lists its generations",
+        )
+    return None

@@ -1,0 +1,89 @@
+"""Scales, restarts and waits for workloads."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from cloudless.client import _workload_status as status
+from cloudless.client._collection import REPLICA, Collection
+from cloudless.client._rpcs import call
+from cloudless.client._steps import Feed, Steps, time_limit
+from cloudless.core.model import Replica, Workload
+from cloudless.errors import DeadlineExceeded, InvalidArgument, NotFound
+
+
+def change(
+    workloads: Collection[Workload], method: str, name: str, namespace: str | None, **fields: Any
+) -> Steps[Workload]:
+    response = yield call(method, namespace=workloads.namespace_of(namespace), name=name, **fields)
+    return workloads.decode(response.workload)
+
+
+def wait(
+    workloads: Collection[Workload], name: str, namespace: str | None, until: str, timeout_s: float
+) -> Steps[Workload]:
+    condition = {"available": status.is_available, "complete": status.is_complete}.get(until)
+    if condition is None:
+        raise InvalidArgument(f"cannot wait until {until!r}", remedy="use 'available' or 'complete'")
+    feed = workloads.feed(namespace, False, "", time_limit(timeout_s), name=_required(name))
+    latest: Any = None
+    generation = 0  # when the waiting began
+    try:
+        while True:
+            message = yield from feed.next()
+            if message is None:
+                latest = None
+            elif message.HasField("workload"):
+                latest, generation = message.workload, generation or message.workload.generation
+                if failure := status.failure(latest, since_generation=generation, of_runs=until == "complete"):
+                    raise failure
+                if condition(latest):
+                    return workloads.decode(latest)
+                if until == "complete" and not status.can_complete(latest):
+                    raise InvalidArgument(f"workload/{name} never completes", remedy="wait until it is 'available'")
+            elif message.deleted_name == name or (message.synced and latest is None):
+                raise NotFound(f"workload/{name} does not exist")
+    except DeadlineExceeded:
+        state = f": {latest.status.ready} of {latest.status.desired} ready" if latest else ""
+        detail = f"; {latest.status.message}" if latest and latest.status.message else ""
+        raise DeadlineExceeded(
+            f"workload/{name} is not {until} after {timeout_s:g} s{state}{detail}",
+            reason="NotAvailable",
+            remedy=f"`cloudlessctl describe workload {name}` shows details; the coordinator keeps trying",
+        ) from None
+
+
+def wait_deleted(workloads: Collection[Workload], name: str, namespace: str | None, timeout_s: float) -> Steps[None]:
+    left_ms = time_limit(timeout_s)
+    replicas = Collection(REPLICA, Replica, workloads.namespace)
+    try:
+        yield from _until_empty(workloads.feed(namespace, False, "", left_ms, name=_required(name)), "workload")
+        yield from _until_empty(replicas.feed(namespace, False, "", left_ms, workload=name), "replica")
+    except DeadlineExceeded:
+        raise DeadlineExceeded(
+            f"workload/{name} is not gone after {timeout_s:g} s",
+            reason="NotGone",
+            remedy="check that it was deleted; an unreachable node removes its replicas when it reconnects",
+        ) from None
+
+
+def _until_empty(feed: Feed, field: str) -> Steps[None]:
+    present: set[str] = set()
+    synced = False
+    while present or not synced:
+        message = yield from feed.next()
+        if message is None:
+            present, synced = set(), False
+        elif message.synced:
+            synced = True
+        elif message.HasField(field):
+            present.add(message.replica.id if field == "replica" else message.workload.metadata.name)
+        else:
+            present.discard(message.deleted_id if field == "replica" else message.deleted_name)
+
+
+def _required(name: str) -> str:
+    """A watch without a name would match every workload."""
+    if not name:
+        raise InvalidArgument("the workload's name is empty")
+    return name
