@@ -45,7 +45,7 @@ _MODULES = {
 if not TYPE_CHECKING:  # a type checker would accept any name
 
     def __getattr__(name: str) -> object:
-        """Imports on first use, because `cloudlessctl` needs only the transport, and the domain model is slow to load."""
+        """Imports on first use: `cloudlessctl` needs only the transport, and the domain model is slow to load."""
         for module, names in _MODULES.items():
             if name in names:
                 return getattr(importlib.import_module(f"{__name__}.{module}"), name)

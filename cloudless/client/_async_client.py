@@ -24,7 +24,7 @@ M = TypeVar("M", bound=Message)
 
 
 class AsyncClient(Connection):
-    """A client of one fabric. The tasks of one event loop may share it. Every method raises `cloudless.errors.CloudlessError`."""
+    """A client of one fabric. The tasks of one event loop may share it. Methods raise CloudlessError."""
 
     def __init__(self, context: Context, *, namespace: str = "", timeout_s: float = TIMEOUT_S) -> None:
         super().__init__(context, namespace=namespace, timeout_s=timeout_s)

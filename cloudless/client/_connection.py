@@ -43,10 +43,7 @@ class Connection:
         """Uses the context that `cloudlessctl` would use, including its environment variables. In a replica with a
         service account, that is the account. Raises NotFound, InvalidArgument."""
         environment = os.environ
-        if config_file is None:
-            path = contexts.default_path(environment)
-        else:
-            path = Path(config_file).expanduser()
+        path = contexts.default_path(environment) if config_file is None else Path(config_file).expanduser()
         context = contexts.select(
             lambda: contexts.load(path),
             # A file that the program names is not overridden by another fabric's address and token.
