@@ -1,0 +1,63 @@
+"""The public state of the fabric's certificate authority (CA): its roots and the phase of a rotation.
+
+    stable --rotate--> preparing --a majority has the keys--> issuing --finish--> stable (new root)
+                           |                                     |
+                         abort --> stable (old root)           abort --> reverting --finish--> stable (old root)
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.core.quick import quick_frozen
+
+STABLE: Final = "stable"
+PREPARING: Final = "preparing"
+ISSUING: Final = "issuing"
+REVERTING: Final = "reverting"
+
+# Reported by agents that replace their certificate and trust bundle after missing a rotation.
+FEATURE: Final = "agent.ca-rotation"
+
+
+@quick_frozen
+class AuthorityRoot:
+    sha256: str = ""
+    root_pem: str = ""
+    issuing_pem: str = ""
+    cross_pem: str = ""  # this root signed by its predecessor, then the predecessor signed by its own
+
+
+@quick_frozen
+class Authority:
+    """Exists from the first rotation on. `signing` and `other` are hashes of `roots`."""
+
+    roots: tuple[AuthorityRoot, ...] = ()  # oldest first, retired ones included
+    phase: str = STABLE
+    signing: str = ""
+    other: str = ""  # preparing: the next root; issuing and reverting: the one to be retired; stable: empty
+    step: int = 0  # increases with each change of phase
+    changed_at_ms: int = 0
+    acknowledged: tuple[str, ...] = ()  # coordinators that have the keys and are in this phase
+    revision: int = 0
+
+    def root(self, sha256: str) -> AuthorityRoot:
+        return next(root for root in self.roots if root.sha256 == sha256)
+
+    def accepts(self, sha256: str) -> bool:
+        return sha256 in (self.signing, self.other) and bool(sha256)
+
+    @property
+    def trusted(self) -> tuple[AuthorityRoot, ...]:
+        """The trust bundle, oldest first. The next root is left out until it signs, so an early abort leaves no
+        trace on members."""
+        names = (self.signing,) if self.phase == PREPARING else (self.signing, self.other)
+        return tuple(root for root in self.roots if root.sha256 in names)
+
+    @property
+    def bundle_pem(self) -> str:
+        return "".join(root.root_pem for root in self.trusted)
+
+    @property
+    def history_pem(self) -> str:
+        return "".join(root.root_pem for root in self.roots)

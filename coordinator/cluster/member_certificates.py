@@ -1,0 +1,67 @@
+"""Records the keys and roots of members' certificates in the log.
+
+A rotation needs them to tell who depends on the old root, and to recognise a member that returns after it was retired.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from itertools import islice
+from typing import Final
+
+import structlog
+
+from cloudless.coordinator.core import versions
+from cloudless.coordinator.core.authority import SINCE, MemberCertificate, RecordCertificates, authority_of, is_news
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.store.store import Store
+from cloudless.errors import CloudlessError
+from cloudless.identity.ca import issued_at_ms
+from cloudless.identity.csr import CertificateInfo
+
+PENDING_MAX: Final = 50_000
+BATCH_MAX: Final = 1_000
+RECORD_TIMEOUT_S: Final = 1.0
+_ACTOR: Final = "system/authority"
+
+log = structlog.get_logger(__name__)
+
+
+def _record(certificate: CertificateInfo, root_sha256: str) -> MemberCertificate:
+    who, ends_ms = certificate.spiffe_id, certificate.expires_at_ms
+    ttl_ms = ends_ms - issued_at_ms(certificate)
+    return MemberCertificate(f"{who.kind}/{who.name}", certificate.public_key_sha256, root_sha256, ends_ms, ttl_ms)
+
+
+async def record_issued(store: Store[State], certificate: CertificateInfo, root_sha256: str) -> None:
+    """Records a user's key. The certificate is issued even if this fails, because renewal works without a leader."""
+    state, record = store.snapshot.state, _record(certificate, root_sha256)
+    if versions.schema_of_all(state) < SINCE or not is_news(state, record):
+        return
+    try:
+        async with asyncio.timeout(RECORD_TIMEOUT_S):
+            await store.propose(RecordCertificates((record,)), actor=_ACTOR)
+    except (CloudlessError, TimeoutError) as error:
+        log.info("authority.key_not_recorded", member=record.member, cause=str(error) or "timed out")
+
+
+class CertificateRecorder:
+    """Collects the certificates that callers present, from the first rotation on."""
+
+    def __init__(self, store: Store[State]) -> None:
+        self._store = store
+        self._pending: dict[MemberCertificate, None] = {}
+
+    def saw(self, certificate: CertificateInfo, root_sha256: str) -> None:
+        state = self._store.snapshot.state
+        if authority_of(state).step and len(self._pending) < PENDING_MAX:
+            record = _record(certificate, root_sha256)
+            if is_news(state, record):
+                self._pending[record] = None
+
+    async def flush(self) -> None:
+        """Raises what `Store.propose` raises; the certificates then stay pending."""
+        while batch := tuple(islice(self._pending, BATCH_MAX)):
+            await self._store.propose(RecordCertificates(batch), actor=_ACTOR)
+            for record in batch:
+                self._pending.pop(record, None)

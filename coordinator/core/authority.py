@@ -1,0 +1,162 @@
+"""The replicated state of CA rotation, and who depends on a root that is being replaced."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from cloudless.coordinator.core.commands import Command
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Key, Table
+from cloudless.core.authority import FEATURE, PREPARING, STABLE, Authority, AuthorityRoot
+from cloudless.core.model import Node, NodeState
+from cloudless.core.quick import quick_frozen
+from cloudless.core.spec import Metadata
+
+SINCE: Final = 15  # the log schema
+
+
+@quick_frozen
+class MemberCertificate:
+    """The newest known certificate for one key. A node has one record, and a user has one for each key."""
+
+    member: str = ""  # node/NAME or user/NAME
+    public_key_sha256: str = ""
+    root_sha256: str = ""
+    expires_at_ms: int = 0
+    ttl_ms: int = 0
+    reissuable: bool = False  # it was valid when its root was replaced
+    revision: int = 0
+
+
+@quick_frozen
+class StartAuthorityRotation(Command):
+    current: AuthorityRoot = AuthorityRoot()
+    next: AuthorityRoot = AuthorityRoot()
+    step: int = 0  # in each command: the step that the proposer saw
+
+
+@quick_frozen
+class AcknowledgeAuthority(Command):
+    coordinator_id: str = ""
+    step: int = 0
+
+
+@quick_frozen
+class FinishAuthorityRotation(Command):
+    step: int = 0
+
+
+@quick_frozen
+class AbortAuthorityRotation(Command):
+    step: int = 0
+
+
+@quick_frozen
+class RecordCertificates(Command):
+    certificates: tuple[MemberCertificate, ...] = ()
+
+
+def _key(member: str, public_key_sha256: str) -> Key:
+    return "", member if member.startswith("node/") else f"{member}/{public_key_sha256}"
+
+
+_NAME: Final = Metadata("ca", "")
+AUTHORITY: Final = Table(kind="authority", record=Authority, field="authorities", since=9, metadata=lambda _: _NAME)
+CERTIFICATES: Final = Table(
+    kind="membercertificate",
+    record=MemberCertificate,
+    field="member_certificates",
+    since=9,
+    metadata=lambda record: Metadata(_key(record.member, record.public_key_sha256)[1], ""),
+)
+_NEVER_ROTATED: Final = Authority()
+
+
+def authority_of(state: State) -> Authority:
+    """Before the first rotation: step 0, and no roots."""
+    return state.table(Authority).get(("", _NAME.name), _NEVER_ROTATED)
+
+
+def recorded(state: State, member: str, public_key_sha256: str) -> MemberCertificate | None:
+    """For a node, the record may be of another key."""
+    return state.table(MemberCertificate).get(_key(member, public_key_sha256))
+
+
+def is_member(state: State, certificate: MemberCertificate) -> bool:
+    """Whether the certificate belongs to a user that is not revoked, or to a node with that key."""
+    kind, _, name = certificate.member.partition("/")
+    if kind == "node":
+        return name in state.nodes and state.nodes[name].public_key_sha256 == certificate.public_key_sha256
+    return kind == "user" and name in state.users and not state.users[name].revoked
+
+
+def is_news(state: State, certificate: MemberCertificate) -> bool:
+    """Whether recording the certificate would change anything. A key never goes back to a root that does not sign."""
+    if not is_member(state, certificate):
+        return False
+    known = recorded(state, certificate.member, certificate.public_key_sha256)
+    if known is None or known.public_key_sha256 != certificate.public_key_sha256:
+        return True
+    if known.root_sha256 == certificate.root_sha256:
+        return certificate.member.startswith("user/") and certificate.expires_at_ms > known.expires_at_ms
+    return certificate.root_sha256 == authority_of(state).signing
+
+
+def reissuable(state: State, member: str, public_key_sha256: str) -> MemberCertificate | None:
+    """The record that entitles this key to a new certificate, until it is seen with one of the signing root."""
+    known = recorded(state, member, public_key_sha256)
+    if known is None or known.public_key_sha256 != public_key_sha256 or not known.reissuable:
+        return None
+    return known if known.root_sha256 != authority_of(state).signing and is_member(state, known) else None
+
+
+@dataclass(frozen=True, slots=True)
+class Dependent:
+    member: str
+    public_key_sha256: str
+    blocking: bool
+    detail: str
+
+
+def dependents(state: State) -> list[Dependent]:
+    """Who has not moved to the signing root. After a rotation: who may still return."""
+    authority = authority_of(state)
+    found = []
+    if authority.phase != STABLE:
+        detail = "has not confirmed the keys: start it, or remove it"
+        found += [
+            Dependent(f"coordinator/{name}", "", True, detail)
+            for name, record in state.coordinators.items()
+            if not record.removed and name not in authority.acknowledged
+        ]
+    if authority.phase != PREPARING:
+        found += _members(state, rotating=authority.phase != STABLE)
+    return sorted(found, key=lambda each: (each.member, each.public_key_sha256))
+
+
+def _members(state: State, *, rotating: bool) -> Iterator[Dependent]:
+    records = list(state.table(MemberCertificate).values())
+    for record in records:
+        if reissuable(state, record.member, record.public_key_sha256) is None:
+            continue
+        kind, _, name = record.member.partition("/")
+        if kind == "node":
+            blocking, detail = _of_node(state.nodes[name])
+        else:
+            blocking, detail = True, "renews at its next command; an older cloudlessctl needs a new context"
+        yield Dependent(record.member, record.public_key_sha256, blocking and rotating, detail)
+    if rotating:
+        known = {record.member for record in records}
+        for name, user in state.users.items():
+            if not user.revoked and f"user/{name}" not in known:
+                yield Dependent(f"user/{name}", "", True, "key unknown: must run a command, or get a new context later")
+
+
+def _of_node(node: Node) -> tuple[bool, str]:
+    if not any(feature.name == FEATURE and feature.available for feature in node.device.features):
+        return True, "older agent: upgrade it, or wait until it renews its certificate"
+    if node.state is NodeState.READY:
+        return True, "is renewing its certificate"
+    return False, "offline: renews its certificate when it returns"

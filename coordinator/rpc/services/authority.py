@@ -1,0 +1,206 @@
+"""AuthorityService: rotates the CA, and serves the members that follow or missed a rotation."""
+
+# ruff: noqa: N802 (gRPC names the handlers)
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+from typing import Any, Final
+
+import structlog
+from cryptography import x509
+
+from cloudless.api.v1 import authority_pb2 as pb
+from cloudless.coordinator.core.authority import (
+    AbortAuthorityRotation,
+    FinishAuthorityRotation,
+    StartAuthorityRotation,
+    authority_of,
+    dependents,
+    reissuable,
+)
+from cloudless.coordinator.core.commands import RenewCertificate
+from cloudless.coordinator.rpc.access import CERTIFIED_ADMIN, CLUSTER_ADMIN, LOGIN
+from cloudless.coordinator.rpc.backend import Backend, required
+from cloudless.coordinator.rpc.method import LOCAL, READ, WRITE, Method, Servicer
+from cloudless.coordinator.rpc.services.users import ISSUED
+from cloudless.core.authority import PREPARING, REVERTING, STABLE, Authority
+from cloudless.errors import Conflict, FailedPrecondition, Unauthenticated, Unavailable
+from cloudless.identity import ca_files
+from cloudless.identity.ca import IssuedCertificate
+from cloudless.identity.certificates import ends_at_ms
+from cloudless.identity.credentials import NEW_FOR_A_PERSON
+from cloudless.identity.csr import read_csr
+from cloudless.identity.spiffe import NODE
+
+_NAMED_MAX: Final = 10
+_STATUS: Final = "`cloudlessctl cluster ca status`"
+
+log = structlog.get_logger(__name__)
+
+
+class Authorities:
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+
+    async def GetAuthorityStatus(self, request: Any, context: Any) -> Any:
+        return pb.GetAuthorityStatusResponse(status=self._status())
+
+    async def RotateAuthority(self, request: Any, context: Any) -> Any:
+        backend, expected = self._backend, required(request.current_root_sha256, "current_root_sha256")
+        async with backend.authority.changing:
+            authority = await self._current()
+            if authority.phase == REVERTING:
+                raise FailedPrecondition(
+                    "an aborted rotation is not finished yet",
+                    reason="RotationInProgress",
+                    remedy="run `cloudlessctl cluster ca finish` first",
+                )
+            if authority.phase == STABLE and not backend.remembers():
+                _check_followed(backend)
+                if expected != authority.signing:
+                    raise Conflict("this is not the signing root", reason="RotationChanged", remedy=f"see {_STATUS}")
+                new = await asyncio.to_thread(backend.authority.next_root, holder=backend.config.id)
+                await backend.write(StartAuthorityRotation(backend.authority.public, new, authority.step))
+        return pb.RotateAuthorityResponse(status=self._status())
+
+    async def FinishAuthorityRotation(self, request: Any, context: Any) -> Any:
+        backend, authority = self._backend, await self._current()
+        if authority.phase == PREPARING:
+            raise FailedPrecondition(
+                "a majority of the coordinators does not have the new keys yet",
+                reason="RotationNotReady",
+                remedy=f"start the coordinators that {_STATUS} names, or run `cloudlessctl cluster ca abort`",
+            )
+        if authority.phase != STABLE and not backend.remembers():
+            _check_followed(backend)
+            self._check_nobody_is_cut_off(authority, force=request.force)
+            await backend.write(FinishAuthorityRotation(authority.step))
+        return pb.FinishAuthorityRotationResponse(status=self._status())
+
+    def _check_nobody_is_cut_off(self, authority: Authority, *, force: bool) -> None:
+        state = self._backend.state
+        members = {name for name, record in state.coordinators.items() if not record.removed}
+        if force and 2 * len(members.intersection(authority.acknowledged)) <= len(members):
+            raise FailedPrecondition(
+                "finishing now would cut off a majority of the coordinators",
+                reason="RotationNotReady",
+                remedy=f"start the coordinators that {_STATUS} names",
+            )
+        names = list(dict.fromkeys(each.member for each in dependents(state) if each.blocking))
+        if names and not force:
+            more = f" and {len(names) - _NAMED_MAX} more" if len(names) > _NAMED_MAX else ""
+            raise FailedPrecondition(
+                f"these members depend on root {authority.other[:16]}: {', '.join(names[:_NAMED_MAX])}{more}",
+                reason="RootInUse",
+                remedy=f"{_STATUS} shows what each one needs; --force finishes without them",
+            )
+
+    async def AbortAuthorityRotation(self, request: Any, context: Any) -> Any:
+        backend, authority = self._backend, await self._current()
+        if authority.phase != REVERTING and not backend.remembers():
+            if authority.phase == STABLE:
+                raise FailedPrecondition(
+                    "no CA rotation is in progress",
+                    reason="NoRotation",
+                    remedy="a finished rotation cannot be undone; `cloudlessctl cluster ca rotate` starts another",
+                )
+            await backend.write(AbortAuthorityRotation(authority.step))
+        return pb.AbortAuthorityRotationResponse(status=self._status())
+
+    async def GetTrustBundle(self, request: Any, context: Any) -> Any:
+        authority = await self._current()  # a stale answer would make the caller trust a retired root again
+        return pb.GetTrustBundleResponse(
+            trust_bundle_pem=authority.bundle_pem,
+            issuing_pem=authority.root(authority.signing).issuing_pem,
+            history_pem=authority.history_pem,
+        )
+
+    async def ReissueCertificate(self, request: Any, context: Any) -> Any:
+        read_csr(request.csr_der)  # before any work is done for an anonymous caller
+        await self._backend.store.read_barrier()
+        issued = await reissue(self._backend, request.csr_der)
+        if issued is None:
+            raise Unauthenticated(
+                "the CA was rotated, and this key is not entitled to a new certificate",
+                reason="NotReissuable",
+                remedy=f"for a node, run `cloudlessctl node approve NODE`; for a user, {NEW_FOR_A_PERSON}",
+            )
+        return pb.ReissueCertificateResponse(
+            certificate_chain_pem=issued.chain_pem.decode(), expires_at_ms=issued.expires_at_ms
+        )
+
+    async def _current(self) -> Authority:
+        await self._backend.store.read_barrier()
+        return self._known()
+
+    def _known(self) -> Authority:
+        authority, own = authority_of(self._backend.state), self._backend.authority.public
+        return authority if authority.step else Authority((own,), signing=own.sha256)
+
+    def _status(self) -> pb.AuthorityStatus:
+        authority = self._known()
+        roles = {authority.other: "next" if authority.phase == PREPARING else "trusted", authority.signing: "signing"}
+        roots = [
+            pb.RootStatus(
+                sha256=root.sha256,
+                role=roles.get(root.sha256, "retired"),
+                expires_at_ms=ends_at_ms(x509.load_pem_x509_certificate(root.root_pem.encode())),
+            )
+            for root in authority.roots
+        ]
+        return pb.AuthorityStatus(
+            phase=authority.phase,
+            changed_at_ms=authority.changed_at_ms,
+            roots=roots,
+            dependents=[pb.RootDependent(**dataclasses.asdict(each)) for each in dependents(self._backend.state)],
+        )
+
+
+def _check_followed(backend: Backend) -> None:
+    if ca_files.as_stored(authority_of(backend.state)) != backend.authority.rotation:
+        raise Unavailable(
+            f"coordinator {backend.config.id} has not reached the current phase of the CA rotation yet",
+            reason="AuthorityBehind",
+            remedy="repeat in a moment; if this persists, see authority.rotation_delayed in its log",
+        )
+
+
+async def reissue(backend: Backend, csr_der: bytes) -> IssuedCertificate | None:
+    """A certificate for a member whose own was valid when its root was replaced; None for anyone else. The request's
+    signature proves possession of the recorded key."""
+    request = read_csr(csr_der)
+    who = request.spiffe_id
+    member = f"{who.kind}/{who.name}"
+    record = reissuable(backend.state, member, request.public_key_sha256)
+    if record is None or who.trust_domain != backend.trust_domain:
+        return None
+    _check_followed(backend)
+    ttl_ms = backend.config.identity.node_certificate_ttl_ms if who.kind == NODE else record.ttl_ms
+    issued = backend.authority.sign_csr(csr_der, who, ttl_ms)
+    if who.kind == NODE:
+        renewal = RenewCertificate(
+            node_id=who.name,
+            public_key_sha256=issued.public_key_sha256,
+            certificate_serial=issued.serial,
+            certificate_expires_at_ms=issued.expires_at_ms,
+        )
+        await backend.store.propose(renewal, actor=member)
+    ISSUED.labels(who.kind).inc()
+    log.info("security.cert_reissued", member=member, serial=issued.serial, expires_at_ms=issued.expires_at_ms)
+    return issued
+
+
+SERVICER: Final = Servicer(
+    pb.DESCRIPTOR.services_by_name["AuthorityService"],
+    Authorities,
+    (
+        Method("GetAuthorityStatus", CLUSTER_ADMIN, READ, "GET /v1/cluster/ca"),
+        Method("RotateAuthority", CERTIFIED_ADMIN, WRITE, "POST /v1/cluster/ca:rotate"),
+        Method("FinishAuthorityRotation", CERTIFIED_ADMIN, WRITE, "POST /v1/cluster/ca:finish"),
+        Method("AbortAuthorityRotation", CERTIFIED_ADMIN, WRITE, "POST /v1/cluster/ca:abort"),
+        Method("GetTrustBundle", LOGIN, LOCAL, None),
+        Method("ReissueCertificate", LOGIN, LOCAL, None),
+    ),
+)

@@ -1,0 +1,119 @@
+"""`cluster ca`: rotates the fabric's root certificate."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any
+
+import typer
+
+from cloudless.api.v1 import authority_pb2 as pb
+from cloudless.ctl.app import App
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command, group
+from cloudless.ctl.output import formats, table
+from cloudless.ctl.output.times import instant
+from cloudless.ctl.resources.describe import pair
+
+ca = group("ca", "Rotate the root certificate and the issuing CA.")
+
+
+def _status(app: App) -> Any:
+    return app.client.call("Authority", "GetAuthorityStatus", pb.GetAuthorityStatusRequest()).status
+
+
+def _next_step(status: Any) -> str:
+    if status.phase == "stable":
+        return ""
+    if status.phase == "preparing":
+        return "the coordinators are fetching the new keys; check with `cloudlessctl cluster ca status`"
+    if any(dependent.blocking for dependent in status.dependents):
+        return "when no member blocks it, run `cloudlessctl cluster ca finish`"
+    return "run `cloudlessctl cluster ca finish`"
+
+
+def _show(app: App, status: Any, format: str) -> None:
+    if format != "table":
+        formats.print_data(app, format, formats.plain(status))
+        return
+    app.print(pair("Phase", status.phase + (f", since {instant(status.changed_at_ms)}" if status.changed_at_ms else "")))
+    if next_step := _next_step(status):
+        app.print(pair("Next", next_step))
+    app.print()
+    roots = [(root.sha256[:16], root.role, instant(root.expires_at_ms)) for root in status.roots]
+    table.show(app, ("ROOT", "ROLE", "EXPIRES"), roots)
+    if status.dependents:
+        app.print()
+        rows = [
+            (each.member, each.public_key_sha256[:12] or "-", "yes" if each.blocking else "no", each.detail)
+            for each in status.dependents
+        ]
+        table.show(app, ("WAITING FOR", "KEY", "BLOCKS FINISH", "DETAIL"), rows)
+
+
+@command("status")
+def status(app: App, *, format: options.DataOutput = "table") -> None:
+    """Show the roots, the phase of a rotation, and who still depends on the old root.
+
+    \b
+    cloudlessctl cluster ca status
+    """
+    formats.check_data(format)
+    _show(app, _status(app), format)
+
+
+@command("rotate")
+def rotate(app: App, *, format: options.DataOutput = "table") -> None:
+    """Create a new root and issuing CA, and move the fabric to them.
+
+    The coordinator that answers needs the current root key, ca/root.key, to cross-sign the new root. Both roots are
+    trusted until you run `cluster ca finish`. During a rotation, this command changes nothing.
+
+    \b
+    cloudlessctl cluster ca rotate
+    """
+    formats.check_data(format)
+    signing = next(root.sha256 for root in _status(app).roots if root.role == "signing")
+    request = pb.RotateAuthorityRequest(current_root_sha256=signing)
+    _show(app, app.client.call("Authority", "RotateAuthority", request).status, format)
+
+
+@command("finish")
+def finish(
+    app: App,
+    *,
+    force: Annotated[bool, typer.Option("--force", help="Finish although members depend on the old root.")] = False,
+    format: options.DataOutput = "table",
+) -> None:
+    """Stop trusting the old root, and delete its keys.
+
+    This cannot be undone. It is refused while `cluster ca status` lists a member that blocks it. After `cluster ca
+    abort`, it retires the new root instead.
+
+    \b
+    cloudlessctl cluster ca finish
+    """
+    from cloudless.ctl.renewal import follow_rotation
+
+    formats.check_data(format)
+    if _status(app).phase != "stable":
+        follow_rotation(app)  # so that the caller does not lock itself out
+    request = pb.FinishAuthorityRotationRequest(force=force)
+    _show(app, app.client.call("Authority", "FinishAuthorityRotation", request).status, format)
+
+
+@command("abort")
+def abort(app: App, *, format: options.DataOutput = "table") -> None:
+    """Go back to the old root.
+
+    If the new root has not signed anything, it is deleted. Otherwise members move back to the old root, and `cluster ca
+    finish` then retires the new one.
+
+    \b
+    cloudlessctl cluster ca abort
+    """
+    formats.check_data(format)
+    _show(app, app.client.call("Authority", "AbortAuthorityRotation", pb.AbortAuthorityRotationRequest()).status, format)
+
+
+for _command in (status, rotate, finish, abort):
+    ca.add_command(_command)
