@@ -38,7 +38,7 @@ class NodeNetwork:
         addresses: Callable[[], Sequence[str]],
     ) -> None:
         self._config = config
-        node_id, fabric = credentials.spiffe_id.name, fabric_of(credentials.bundle_pem)
+        node_id, fabric = credentials.spiffe_id.name, fabric_of(credentials.first_bundle_pem)
         mesh = config.mesh
         self.subnets = Subnets(config.runtime.subnet, mtu=mesh.mtu if mesh.listen else 0, ipv6=ipv6)
         self.membership = Membership(

@@ -175,7 +175,7 @@ def open_identity(config: CoordinatorConfig, clock: Clock) -> Identity:
         chain_pem=_sign_own(config, authority, make_csr(key, who))[0],
         bundle_pem=authority.trust_bundle_pem,
     )
-    return Identity(authority, signer, ServerCertificate(credentials))
+    return Identity(authority, signer, ServerCertificate(authority.with_trust(credentials)))
 
 
 def certificate_renewer(config: CoordinatorConfig, identity: Identity, clock: Clock) -> Renewer:

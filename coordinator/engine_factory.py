@@ -58,7 +58,7 @@ async def _etcd(wiring: Wiring) -> Prepared:
 
     authority = wiring.identity.authority
     fabric = Fabric(
-        name=f"{authority.trust_domain} {authority.root_sha256}",
+        name=f"{authority.trust_domain} {authority.first_root_sha256}",
         machine=FabricMachine(authority.trust_domain, member=wiring.config.id),
         begun=not wiring.begin or join.log_begun(wiring.config),
     )

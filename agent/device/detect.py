@@ -10,7 +10,8 @@ from cloudless.agent.device.system import System
 from cloudless.build import version
 from cloudless.clock import Clock, SystemClock
 from cloudless.config import AgentConfig
-from cloudless.core.model import DeviceClass, DeviceInfo, Feature, RuntimeInfo
+from cloudless.core import authority
+from cloudless.core.model import Feature, DeviceClass, DeviceInfo, Feature, RuntimeInfo
 from cloudless.core.spec_schema import SPEC_SCHEMA
 from cloudless.errors import InvalidArgument
 
@@ -71,6 +72,7 @@ def detect(
         features=features.combined(
             (features.consent(allow_privileged=config.owner.allow_privileged),),
             features.device_features(system),
+            (Feature(authority.FEATURE, available=True),),
             *(found for _, found in runtimes),
         ),
         addresses=network.addresses(system, bridge=config.runtime.bridge),

@@ -7,6 +7,7 @@ import json
 import re
 import socket
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -85,7 +86,7 @@ async def obtain(
         # Out for longer than the certificate lived. The token may be the old one: then it stays as it was. Nor does the
         # node's work wait for a coordinator: `renewal.Reentry` goes on trying.
         try:
-            return await _enroll(config, jitter=jitter, patient=False)
+            return await _enroll(config, jitter=jitter, patient=False, known=known)
         except CloudlessError as error:
             say_not_renewed(error)
     learnt = load_addresses(directory)
@@ -136,9 +137,10 @@ def read_token(config: AgentConfig) -> str:
 
 
 async def _enroll(
-    config: AgentConfig, *, jitter: Callable[[], float], patient: bool = True
+    config: AgentConfig, *, jitter: Callable[[], float], patient: bool = True, known: Credentials | None = None
 ) -> tuple[Credentials, tuple[str, ...]]:
-    """`patient`: goes on trying while no coordinator answers; else that is raised."""
+    """`patient`: goes on trying while no coordinator answers; else that is raised. `known`: the expired
+    credentials, whose trust bundle identifies the journal."""
     # Needed once in a node's life, and heavy.
     from cloudless.identity.enrollment import enroll
     from cloudless.identity.keys import ensure_private_key
@@ -166,6 +168,19 @@ async def _enroll(
         # First: credentials without an address would leave a node that can reach nobody, and a spent token.
         write_private(directory / ADDRESSES_FILE, json.dumps(done.coordinators).encode())
         write_private(directory / ENTRANCES_FILE, json.dumps(done.entrances).encode())
-        done.credentials.save(directory)
+        credentials = done.credentials
+        if known is not None and _is_same_fabric(known, credentials):
+            credentials = replace(credentials, former_bundles=known.trusting(credentials.bundle_pem).former_bundles)
+        credentials.save(directory)
         log.info("enrollment.done", node=name, expires_at_ms=done.credentials.expires_at_ms)
-        return done.credentials, done.coordinators
+        return credentials, done.coordinators
+
+
+def _is_same_fabric(known: Credentials, fresh: Credentials) -> bool:
+    """Whether the new chain leads to a root that was trusted before, as it does after a CA rotation."""
+    from cryptography import x509
+
+    from cloudless.identity.certificates import is_issued_by
+
+    roots = x509.load_pem_x509_certificates(known.bundle_pem)
+    return any(is_issued_by(each, root) for each in x509.load_pem_x509_certificates(fresh.chain_pem) for root in roots)

@@ -108,6 +108,7 @@ class LinkServices:
     network: Network | None = None
     learn_causes: Callable[[Mapping[str, str]], None] | None = None
     volumes: VolumeReports | None = None
+    learn_authority_step: Callable[[int], None] = lambda step: None
 
 
 class Link:
@@ -401,6 +402,7 @@ class Link:
             match message.WhichOneof("message"):
                 case "heartbeat_ack":
                     self._learn_leader(leaderless=message.heartbeat_ack.leaderless)
+                    self._services.learn_authority_step(message.heartbeat_ack.authority_step)
                     sent_s = self._beats_sent.pop(message.heartbeat_ack.sequence, None)
                     if sent_s is not None:
                         self._rtt_us = max(1, int((self._heard_s - sent_s) * 1e6))

@@ -55,7 +55,11 @@ class Grants:
 
     def __init__(self, bundle_pem: bytes, node: SpiffeId) -> None:
         self._node = node
-        self._verifier = Verifier(bundle_pem, node.trust_domain)
+        self.trust(bundle_pem)
+
+    def trust(self, bundle_pem: bytes) -> None:
+        """Replaces the root certificates."""
+        self._verifier = Verifier(bundle_pem, self._node.trust_domain)
 
     def renewal(self, message: pb.SignedLease) -> Renewal:
         """Raises Unauthenticated (see `identity.signing`; and `OtherNode`: it is not for this one), Corrupt

@@ -3,12 +3,13 @@
 Its directory (mode 0700) holds `root.key`, `root.pem`, `issuing.key` and `issuing.pem`. `root.key` is needed only to
 renew the intermediate, once in 16 months, and may be kept offline until then. Each coordinator has a copy of the
 directory. A renewed intermediate keeps its key and is sent with each certificate that it signed, so members accept
-certificates from every copy, renewed or not.
+certificates from every copy, renewed or not. `ca_files` describes the files that a rotation adds.
 """
 
 from __future__ import annotations
 
-import hashlib
+import asyncio
+import dataclasses
 import ipaddress
 import shutil
 from collections.abc import Sequence
@@ -17,24 +18,29 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature
-from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives import hashes
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from cloudless.clock import Clock
+from cloudless.core.authority import STABLE, Authority, AuthorityRoot
 from cloudless.errors import AlreadyExists, Corrupt, FailedPrecondition, InvalidArgument, NotFound
+from cloudless.identity import ca_files
 from cloudless.identity import csr as requests
 from cloudless.identity.certificates import (
     authority_certificate,
     authority_key_identifier,
     begins_at_ms,
+    cross_certificate,
     ends_at_ms,
+    is_issued_by,
     key_usage,
     load_certificate,
     moment,
+    sha256_of,
     to_pem,
     trust_domain_of,
 )
+from cloudless.identity.credentials import Credentials
 from cloudless.identity.files import PRIVATE_DIRECTORY, make_private_directory, sync_directory, write_private
 from cloudless.identity.keys import PrivateKey, key_pem, load_key_pem, new_private_key
 from cloudless.identity.spiffe import COORDINATOR, SpiffeId, is_trust_domain
@@ -43,12 +49,14 @@ _YEAR_MS = 365 * 24 * 3_600_000
 ROOT_TTL_MS = 10 * _YEAR_MS
 ISSUING_TTL_MS = 2 * _YEAR_MS
 BACKDATE_MS_MAX = 5 * 60_000
+_NEVER_ROTATED = Authority()
 _FILES = ("root.pem", "issuing.key", "issuing.pem")
 
 
 @dataclass(frozen=True, slots=True)
 class IssuedCertificate:
-    """A leaf and the intermediate that signed it (PEM, in this order). `serial` and `public_key_sha256` are hex."""
+    """A leaf, the intermediate that signed it, and any cross-signed roots (PEM, in this order). `serial` and
+    `public_key_sha256` are hex."""
 
     chain_pem: bytes
     serial: str
@@ -62,9 +70,16 @@ def backdate_ms(ttl_ms: int) -> int:
     return min(BACKDATE_MS_MAX, ttl_ms // 10)
 
 
+def issued_at_ms(certificate: requests.CertificateInfo) -> int:
+    """When the authority signed it: the inverse of `backdate_ms`."""
+    life_ms = certificate.expires_at_ms - certificate.not_before_ms
+    return certificate.not_before_ms + min(BACKDATE_MS_MAX, life_ms // 11)
+
+
 class CertificateAuthority:
-    """Signs certificates for the members of one trust domain. Safe to use from several threads: all that changes is
-    the issuing certificate, in one step."""
+    """Signs certificates for the members of one trust domain. Safe to use from several threads, except for `take`.
+
+    `root_sha256` is the root under which it signs. Hold `changing` to change the files of a rotation."""
 
     def __init__(
         self,
@@ -74,15 +89,86 @@ class CertificateAuthority:
         issuing: x509.Certificate,
         issuing_key: PrivateKey,
         clock: Clock,
+        rotation: Authority = _NEVER_ROTATED,
     ) -> None:
         self._directory = directory
-        self._root = root
-        self._issuing = issuing
-        self._issuing_key = issuing_key
         self._clock = clock
-        self.trust_bundle_pem: bytes = to_pem(root)
-        self.root_sha256: str = hashlib.sha256(root.public_bytes(serialization.Encoding.DER)).hexdigest()
         self.trust_domain: str = trust_domain_of(root)
+        self.changing = asyncio.Lock()
+        self._use(root, issuing, issuing_key, rotation)
+
+    def _use(self, root: x509.Certificate, issuing: x509.Certificate, key: PrivateKey, rotation: Authority) -> None:
+        self._root, self._issuing, self._issuing_key = root, issuing, key
+        self.rotation: Authority = rotation
+        self.root_sha256: str = sha256_of(root)
+        self.trust_bundle_pem: bytes = rotation.bundle_pem.encode() or to_pem(root)
+        # Every root that the fabric has had, for verifying old signatures.
+        self.history_pem: bytes = rotation.history_pem.encode() or to_pem(root)
+        self._cross_pem = rotation.root(self.root_sha256).cross_pem.encode() if rotation.step else b""
+
+    def take(self, other: CertificateAuthority) -> None:
+        """Continues as `other`, which was loaded from the same directory after a step of a rotation."""
+        self._use(other._root, other._issuing, other._issuing_key, other.rotation)
+
+    @property
+    def public(self) -> AuthorityRoot:
+        """The certificates under which it signs."""
+        pems = to_pem(self._root), to_pem(self._issuing), self._cross_pem
+        return AuthorityRoot(self.root_sha256, *(pem.decode() for pem in pems))
+
+    @property
+    def first_root_sha256(self) -> str:
+        """Identifies the fabric across rotations."""
+        return self.rotation.roots[0].sha256 if self.rotation.step else self.root_sha256
+
+    @property
+    def pinned_root_sha256(self) -> str:
+        """The root that new join tokens pin: the oldest trusted one, which every coordinator can present."""
+        return self.rotation.trusted[0].sha256 if self.rotation.step else self.root_sha256
+
+    def with_trust(self, credentials: Credentials) -> Credentials:
+        """The credentials with the current trust bundle, and the retired roots as their former bundles."""
+        rotation = self.rotation
+        retired = tuple(root.root_pem.encode() for root in rotation.roots if not rotation.accepts(root.sha256))
+        return dataclasses.replace(credentials, bundle_pem=self.trust_bundle_pem, former_bundles=retired)
+
+    def root_of(self, chain_pem: bytes) -> str:
+        """The hash of the root whose issuing CA signed this certificate, which TLS has verified; "" if none did."""
+        if not self.rotation.step:
+            return self.root_sha256
+        leaf = x509.load_pem_x509_certificate(chain_pem)
+        for root in reversed(self.rotation.roots):
+            if is_issued_by(leaf, x509.load_pem_x509_certificate(root.issuing_pem.encode())):
+                return root.sha256
+        return ""
+
+    def next_root(self, *, holder: str) -> AuthorityRoot:
+        """Creates the root that replaces this one, and stores its keys. `holder` is this coordinator's id. Blocks.
+
+        Raises FailedPrecondition with reason `RootKeyNeeded` or `RootKeyUnreadable`, Corrupt, OSError."""
+        path = self._directory / "root.key"
+        signer = ca_files.read_key(path)
+        if signer is None or signer.public_key() != self._root.public_key():
+            raise FailedPrecondition(
+                f"coordinator {holder} does not have the key of root {self.root_sha256[:16]}, which must cross-sign "
+                "the new root",
+                reason="RootKeyNeeded",
+                remedy=f"copy root.key to {path} on {holder}, owned by the coordinator's user, and repeat the command; "
+                "the key is needed for this step only",
+            )
+        root_key, issuing_key = ca_files.next_keys(self._directory)
+        now_ms, domain = self._clock.now_ms(), self.trust_domain
+        begin_ms = now_ms - BACKDATE_MS_MAX
+        root = authority_certificate(
+            root_key, root_key, None, trust_domain=domain, begin_ms=begin_ms, end_ms=now_ms + ROOT_TTL_MS
+        )
+        issuing = authority_certificate(
+            issuing_key, root_key, root, trust_domain=domain, begin_ms=begin_ms, end_ms=now_ms + ISSUING_TTL_MS
+        )
+        # Two at most, because older agents accept no chain of more than four certificates on their assignments.
+        crossings = [cross_certificate(root, issuer=self._root, signer=signer), *_certificates(self._cross_pem)[:1]]
+        cross_pem = b"".join(map(to_pem, crossings))
+        return AuthorityRoot(sha256_of(root), to_pem(root).decode(), to_pem(issuing).decode(), cross_pem.decode())
 
     @property
     def issuing_expires_at_ms(self) -> int:
@@ -137,7 +223,17 @@ class CertificateAuthority:
         if len(present) != len(_FILES):
             missing = ", ".join(sorted(set(_FILES) - set(present)))
             raise Corrupt(f"the CA in {directory} lacks {missing}", reason="CaDamaged", remedy="restore the directory")
+        rotation = ca_files.read_rotation(directory)
+        if rotation.step:
+            if renew:
+                ca_files.promote(directory, rotation)
+            signing, key = rotation.root(rotation.signing), ca_files.read_key(directory / ca_files.NEXT_ISSUING_KEY)
+            if key is not None and ca_files.is_key_of(key, signing.issuing_pem):
+                root, issuing = _certificates((signing.root_pem + signing.issuing_pem).encode())
+                return cls(directory, root=root, issuing=issuing, issuing_key=key, clock=clock, rotation=rotation)
         root = load_certificate(directory / "root.pem")
+        if sha256_of(root) != rotation.signing:
+            rotation = _NEVER_ROTATED  # the signing key is missing, and is fetched once the log is replayed
         issuing = load_certificate(directory / "issuing.pem")
         issuing_key = load_key_pem((directory / "issuing.key").read_bytes(), source=str(directory / "issuing.key"))
         try:
@@ -146,7 +242,7 @@ class CertificateAuthority:
             raise Corrupt(f"{directory}: issuing.pem was not signed by root.pem", reason="CaDamaged") from error
         if issuing.public_key() != issuing_key.public_key():
             raise Corrupt(f"{directory}: issuing.key does not belong to issuing.pem", reason="CaDamaged")
-        authority = cls(directory, root=root, issuing=issuing, issuing_key=issuing_key, clock=clock)
+        authority = cls(directory, root=root, issuing=issuing, issuing_key=issuing_key, clock=clock, rotation=rotation)
         if renew:
             # A key that cannot be read or a full disk is no reason to sign nothing; whoever keeps it fresh tells of it.
             with suppress(FailedPrecondition, OSError):
@@ -155,7 +251,9 @@ class CertificateAuthority:
 
     def issuing_is_due(self) -> bool:
         """Whether the intermediate should be renewed: two thirds of its life are over. Never when it ends with the
-        root, for a new one would live no longer."""
+        root, for a new one would live no longer, and never during a rotation."""
+        if self.rotation.phase != STABLE:
+            return False
         end_ms = self.issuing_expires_at_ms
         return self._clock.now_ms() >= end_ms - ISSUING_TTL_MS // 3 and end_ms < ends_at_ms(self._root)
 
@@ -167,17 +265,9 @@ class CertificateAuthority:
         if not self.issuing_is_due():
             return False
         path = self._directory / "root.key"
-        try:
-            data = path.read_bytes()
-        except FileNotFoundError:
+        root_key = ca_files.read_key(path)
+        if root_key is None:
             return False
-        except OSError as error:
-            raise FailedPrecondition(
-                f"cannot read {path}: {error.strerror}",
-                reason="RootKeyUnreadable",
-                remedy="make the coordinator's user the owner of the file",
-            ) from None
-        root_key = load_key_pem(data, source=str(path))
         if root_key.public_key() != self._root.public_key():
             raise Corrupt(f"{self._directory}: root.key does not belong to root.pem", reason="CaDamaged")
         self._replace_issuing(
@@ -198,7 +288,7 @@ class CertificateAuthority:
         from anybody: it counts only if the root signed it for the issuing key. Returns whether it did. Blocks. Raises
         OSError."""
         for candidate in _certificates(chain_pem):
-            ours = _is_issued_by(candidate, self._root) and candidate.public_key() == self._issuing.public_key()
+            ours = is_issued_by(candidate, self._root) and candidate.public_key() == self._issuing.public_key()
             if ours and ends_at_ms(candidate) > self.issuing_expires_at_ms:
                 self._replace_issuing(candidate)
                 return True
@@ -275,7 +365,7 @@ class CertificateAuthority:
             .sign(self._issuing_key, hashes.SHA256())
         )
         return IssuedCertificate(
-            chain_pem=to_pem(leaf) + to_pem(issuing),
+            chain_pem=to_pem(leaf) + to_pem(issuing) + self._cross_pem,
             serial=f"{serial:x}",
             expires_at_ms=expires_at_ms,
             public_key_sha256=info.public_key_sha256,
@@ -288,11 +378,3 @@ def _certificates(pem: bytes) -> list[x509.Certificate]:
         return x509.load_pem_x509_certificates(pem)
     except ValueError:
         return []
-
-
-def _is_issued_by(certificate: x509.Certificate, root: x509.Certificate) -> bool:
-    try:
-        certificate.verify_directly_issued_by(root)
-    except (ValueError, TypeError, InvalidSignature):
-        return False
-    return True

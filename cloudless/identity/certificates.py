@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import datetime
+import hashlib
 from pathlib import Path
 
 from cryptography import x509
+from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
@@ -47,6 +49,38 @@ def authority_certificate(
         .add_extension(authority_key_identifier(signer), critical=False)
         .sign(signer, hashes.SHA256())
     )
+
+
+def cross_certificate(root: x509.Certificate, *, issuer: x509.Certificate, signer: PrivateKey) -> x509.Certificate:
+    """A new root's name and key, signed by the root before it. All roots have one name, so the result is self-issued
+    and does not count towards the old root's path length (RFC 5280, 4.2.1.9)."""
+    builder = (
+        x509.CertificateBuilder()
+        .subject_name(root.subject)
+        .issuer_name(issuer.subject)
+        .public_key(root.public_key())
+        .serial_number(x509.random_serial_number())
+        .not_valid_before(root.not_valid_before_utc)
+        .not_valid_after(root.not_valid_after_utc)
+        .add_extension(authority_key_identifier(signer), critical=False)
+    )
+    for extension in root.extensions:
+        if not isinstance(extension.value, x509.AuthorityKeyIdentifier):
+            builder = builder.add_extension(extension.value, critical=extension.critical)
+    return builder.sign(signer, hashes.SHA256())
+
+
+def is_issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
+    try:
+        certificate.verify_directly_issued_by(issuer)
+    except (ValueError, TypeError, InvalidSignature):
+        return False
+    return True
+
+
+def sha256_of(certificate: x509.Certificate) -> str:
+    """Of its DER form, in hex."""
+    return hashlib.sha256(certificate.public_bytes(serialization.Encoding.DER)).hexdigest()
 
 
 def key_usage(*, sign_certificates: bool) -> x509.KeyUsage:

@@ -52,8 +52,13 @@ STALE = "stale"
 # where that is not what they are: the addresses, with commas between.
 COORDINATORS_METADATA = "cloudless-coordinators"
 COORDINATORS_NOW_TRAILER = "cloudless-coordinators-now"
+# Of an answer, once the CA was rotated: the `bundle_digest` of the current trust bundle, then " renew" if the caller's
+# certificate is not of the signing root.
+TRUST_TRAILER = "cloudless-trust"
 
 _STATUS_TIMEOUT_S = 1.0
+_BEGIN = b"-----BEGIN"
+_RETIRED_ROOTS_SENT = 4
 
 Option = tuple[str, Any]
 
@@ -153,6 +158,17 @@ class ServerCertificate:
         self.current = credentials
 
 
+def _pinnable_roots(credentials: Credentials) -> bytes:
+    """The roots that a join token may pin. Older agents check only the last one, so that is the one of new tokens."""
+    trusted = [_BEGIN + part for part in credentials.bundle_pem.split(_BEGIN)[1:]]
+    return b"".join((*credentials.former_bundles[-_RETIRED_ROOTS_SENT:], *reversed(trusted)))
+
+
+def bundle_digest(bundle_pem: bytes) -> str:
+    """Stands for a trust bundle in `TRUST_TRAILER`."""
+    return hashlib.sha256(b"".join(bundle_pem.split())).hexdigest()[:16]
+
+
 def server_credentials(certificate: ServerCertificate, *, require_client: bool) -> grpc.ServerCredentials:
     """Credentials of a listener that follow `certificate` live.
 
@@ -162,7 +178,7 @@ def server_credentials(certificate: ServerCertificate, *, require_client: bool) 
     """
 
     def configuration(credentials: Credentials) -> grpc.ServerCertificateConfiguration:
-        chain = credentials.chain_pem if require_client else credentials.chain_pem + credentials.bundle_pem
+        chain = credentials.chain_pem if require_client else credentials.chain_pem + _pinnable_roots(credentials)
         return grpc.ssl_server_certificate_configuration(
             [(credentials.key_pem, chain)], root_certificates=credentials.bundle_pem if require_client else None
         )

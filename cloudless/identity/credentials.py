@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from cloudless.errors import Corrupt, NotFound
@@ -34,7 +34,8 @@ def renew_at_ms(*, not_before_ms: int, expires_at_ms: int) -> int:
 class Credentials:
     """PEM texts of one member. `chain_pem` is the leaf, then the intermediate. Times are wall clock ms; both 0 when
     not known (credentials read from a context file). A client with a `token` has no key and no chain; the function is
-    called for each RPC, so that a renewed token file takes effect."""
+    called for each RPC, so that a renewed token file takes effect. `former_bundles` are the trust bundles from
+    before CA rotations, oldest first; they verify stored signatures, never connections."""
 
     trust_domain: str
     spiffe_id: SpiffeId
@@ -44,6 +45,7 @@ class Credentials:
     expires_at_ms: int = 0
     not_before_ms: int = 0
     token: Callable[[], str] | None = field(default=None, compare=False)
+    former_bundles: tuple[bytes, ...] = ()
 
     def __repr__(self) -> str:
         return f"Credentials({self.spiffe_id}, expires_at_ms={self.expires_at_ms})"  # never the key
@@ -52,6 +54,23 @@ class Credentials:
     def renew_at_ms(self) -> int:
         """Wall clock ms at which it should be renewed: two thirds of its life."""
         return renew_at_ms(not_before_ms=self.not_before_ms, expires_at_ms=self.expires_at_ms)
+
+    @property
+    def first_bundle_pem(self) -> bytes:
+        """Identifies the fabric across CA rotations."""
+        return (*self.former_bundles, self.bundle_pem)[0]
+
+    @property
+    def history_pem(self) -> bytes:
+        """Every root that this member has trusted."""
+        return b"".join((*self.former_bundles, self.bundle_pem))
+
+    def trusting(self, bundle_pem: bytes) -> Credentials:
+        """With this trust bundle; the same object if it has it already."""
+        if bundle_pem.strip() == self.bundle_pem.strip():
+            return self
+        former = tuple(dict.fromkeys((*self.former_bundles, self.bundle_pem)))
+        return replace(self, bundle_pem=bundle_pem, former_bundles=former)
 
     @classmethod
     def from_pem(cls, *, key_pem: bytes, chain_pem: bytes, bundle_pem: bytes) -> Credentials:
@@ -87,7 +106,7 @@ class Credentials:
                 f"the renewed certificate is for {fresh.spiffe_id}, not for {self.spiffe_id}",
                 reason="CertificateInvalid",
             )
-        return fresh
+        return replace(fresh, former_bundles=self.former_bundles)
 
     def save(self, directory: Path) -> None:
         """Writes `credentials.json` (mode 0600) in one durable step; makes the directory (0700). Raises OSError."""
@@ -100,6 +119,8 @@ class Credentials:
             "trust_bundle": self.bundle_pem.decode("ascii"),
             "key": self.key_pem.decode("ascii"),
         }
+        if self.former_bundles:
+            document["former_trust_bundles"] = [bundle.decode("ascii") for bundle in self.former_bundles]
         write_private(directory / FILE_NAME, (json.dumps(document, indent=2) + "\n").encode())
 
 
@@ -133,6 +154,7 @@ def decode(data: bytes, *, source: str) -> Credentials:
             bundle_pem=document["trust_bundle"].encode("ascii"),
             expires_at_ms=times[0],
             not_before_ms=times[1],
+            former_bundles=tuple(bundle.encode("ascii") for bundle in document.get("former_trust_bundles", ())),
         )
     except Exception as error:
         # Any shape of JSON may stand here, and each wrong one fails in its own way.

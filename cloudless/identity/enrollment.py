@@ -152,14 +152,18 @@ async def ask_endpoints(
     raise failure
 
 
-def check_pin(root_pem: bytes, claims: TokenClaims, *, address: str) -> None:
-    """Raises Unauthenticated with reason `RootPinMismatch` when the root is not the one that the token names."""
+def _is_pinned(root_pem: bytes, claims: TokenClaims) -> bool:
     try:
         root = crypto.load_certificate(crypto.FILETYPE_PEM, root_pem)
         digest = hashlib.sha256(crypto.dump_certificate(crypto.FILETYPE_ASN1, root)).hexdigest()
     except (crypto.Error, ValueError):
-        digest = ""
-    if not secrets.compare_digest(digest.encode(), claims.root_sha256.lower().encode()):
+        return False
+    return secrets.compare_digest(digest.encode(), claims.root_sha256.lower().encode())
+
+
+def check_pin(root_pem: bytes, claims: TokenClaims, *, address: str) -> None:
+    """Raises Unauthenticated with reason `RootPinMismatch` when the root is not the one that the token names."""
+    if not _is_pinned(root_pem, claims):
         raise Unauthenticated(
             f"the server at {address} does not have the root certificate that the join token pins",
             reason="RootPinMismatch",
@@ -168,8 +172,9 @@ def check_pin(root_pem: bytes, claims: TokenClaims, *, address: str) -> None:
 
 
 def fetch_root(address: str, claims: TokenClaims) -> bytes:
-    """The last certificate (PEM) of the chain presented at `host:port`, trusted by nobody yet. As `fetch_chain`."""
-    return fetch_chain(address, claims.trust_domain)[-1]
+    """The certificate (PEM) presented at `host:port` that the token pins, else the last one. As `fetch_chain`."""
+    chain = fetch_chain(address, claims.trust_domain)
+    return next((pem for pem in chain if _is_pinned(pem, claims)), chain[-1])
 
 
 def fetch_chain(address: str, trust_domain: str) -> list[bytes]:

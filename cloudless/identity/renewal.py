@@ -128,6 +128,18 @@ class Renewer:
         self._take(fresh)
         return fresh
 
+    async def adopt(self, fresh: Credentials) -> None:
+        """Saves and uses credentials that were obtained elsewhere, after a CA rotation. Raises what `save` raises."""
+        if fresh == self.credentials:
+            return
+        await asyncio.to_thread(self._save, fresh)
+        self._unsaved = None
+        if fresh.chain_pem != self.credentials.chain_pem:
+            self._take(fresh)
+        else:
+            self.credentials = fresh
+            self._on_renewed(fresh)
+
     async def _renew_at_least_here(self) -> None:
         try:
             await self.renew_now()

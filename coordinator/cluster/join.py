@@ -36,6 +36,7 @@ from cloudless.clock import Clock
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition, InvalidArgument, NotFound, Unavailable
+from cloudless.identity import ca_files
 from cloudless.identity import credentials as stored
 from cloudless.identity.ca import CertificateAuthority
 from cloudless.identity.channel import error_from_rpc, open_channel
@@ -50,14 +51,19 @@ from cloudless.identity.tokens import TokenClaims, TokenSigner, peek
 
 DONE_FILE: Final = "bootstrap.done"
 AUTHORITY: Final = "ca"
+# Read first: `ca_files.promote` copies them over the others, and removes them afterwards.
+_OF_ROTATION: Final = tuple(
+    f"{AUTHORITY}/{name}" for name in (ca_files.NEXT_ROOT_KEY, ca_files.NEXT_ISSUING_KEY, ca_files.ROTATION)
+)
 IDENTITY_FILES: Final = (
+    *_OF_ROTATION,
     f"{AUTHORITY}/root.key",
     f"{AUTHORITY}/root.pem",
     f"{AUTHORITY}/issuing.key",
     f"{AUTHORITY}/issuing.pem",
     TOKEN_KEY_FILE,
 )
-IDENTITY_OPTIONAL: Final = frozenset({f"{AUTHORITY}/root.key"})  # may have been taken offline
+IDENTITY_OPTIONAL: Final = frozenset({f"{AUTHORITY}/root.key", *_OF_ROTATION})  # the root key may be offline
 
 _ID_FILE: Final = "id"
 _KEY_FILE: Final = "key.pem"
@@ -338,7 +344,7 @@ def _store_identity(config: CoordinatorConfig, plan: Joining, files: dict[str, b
         if name.startswith(AUTHORITY) and name in files:
             write_private(draft / Path(name).name, files[name])
     authority = CertificateAuthority.load(draft, clock)
-    if authority.root_sha256 != plan.root_sha256:
+    if plan.root_sha256 not in (authority.root_sha256, *(root.sha256 for root in authority.rotation.roots)):
         raise Corrupt("the fetched CA does not match the join token", reason="CaDamaged")
     shutil.rmtree(data / AUTHORITY, ignore_errors=True)  # of a try that was cut off
     draft.rename(data / AUTHORITY)

@@ -1,4 +1,4 @@
-"""Sends the current coordinator addresses in a call's trailers if the client's list is out of date."""
+"""Tells a client in a call's trailers that its list of coordinators, trust bundle or certificate is out of date."""
 
 from __future__ import annotations
 
@@ -7,14 +7,23 @@ from typing import Any
 
 from cloudless.coordinator.rpc.call import Call, Signature
 from cloudless.coordinator.rpc.pipeline import Proceed
-from cloudless.identity.channel import COORDINATORS_METADATA, COORDINATORS_NOW_TRAILER, addresses_digest
+from cloudless.identity.ca import CertificateAuthority
+from cloudless.identity.channel import COORDINATORS_METADATA, COORDINATORS_NOW_TRAILER, TRUST_TRAILER, addresses_digest, bundle_digest
 
 
 class Learning:
     """Tells a caller that says which addresses it knows those that are, where they differ. `addresses` gives the same
-    object for as long as they stay the same."""
+    object for as long as they stay the same. `root_of` gives the root of a call's certificate, or "" if it has none."""
 
-    def __init__(self, addresses: Callable[[], tuple[str, ...]]) -> None:
+    def __init__(
+        self,
+        addresses: Callable[[], tuple[str, ...]],
+        authority: CertificateAuthority | None = None,
+        root_of: Callable[[Any], str] = lambda context: "",
+    ) -> None:
+        self._authority = authority
+        self._root_of = root_of
+        self._bundle = (b"", "")  # and its digest
         self._addresses = addresses
         self._seen: tuple[str, ...] | None = None
         self._digest = ""
@@ -25,11 +34,20 @@ class Learning:
             known = call.metadata.get(COORDINATORS_METADATA)
             if known is not None:
                 self._look()
-                if known != self._digest and self._trailer:
-                    call.context.set_trailing_metadata(self._trailer)  # a refusal's own trailers take its place
+                trailers = self._trailer if known != self._digest else ()
+                if self._authority is not None and self._authority.rotation.step:
+                    trailers = (*trailers, (TRUST_TRAILER, self._trust(self._authority, call.context)))
+                if trailers:
+                    call.context.set_trailing_metadata(trailers)  # a refusal's own trailers take its place
             return proceed(call, request)
 
         return tell
+
+    def _trust(self, authority: CertificateAuthority, context: Any) -> str:
+        if self._bundle[0] is not authority.trust_bundle_pem:
+            self._bundle = authority.trust_bundle_pem, bundle_digest(authority.trust_bundle_pem)
+        current = self._root_of(context) in ("", authority.root_sha256)
+        return self._bundle[1] if current else f"{self._bundle[1]} renew"
 
     def _look(self) -> None:
         addresses = self._addresses()

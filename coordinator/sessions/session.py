@@ -20,6 +20,7 @@ from cloudless.api.v1 import session_pb2, types_pb2
 from cloudless.api.v1.convert import fill, from_proto
 from cloudless.clock import Clock
 from cloudless.config import SessionConfig
+from cloudless.coordinator.core.authority import authority_of
 from cloudless.coordinator.core.assignments import assignments_for
 from cloudless.coordinator.core.health.liveness import LEFT
 from cloudless.coordinator.core.volumes.inventory import assigned_volumes
@@ -339,7 +340,8 @@ class AgentSession:
                 await self._send_network()
             if (sequence := self._heartbeat_ack) is not None:
                 self._heartbeat_ack = None
-                ack = session_pb2.HeartbeatAck(sequence=sequence, leaderless=self._leaderless())
+                step = authority_of(self._store.snapshot.state).step
+                ack = session_pb2.HeartbeatAck(sequence=sequence, leaderless=self._leaderless(), authority_step=step)
                 await self._send(heartbeat_ack=ack)
                 if self._granting is not None and self._granting.renewal_due() and not ack.leaderless:
                     await self._send(lease_renewal=self._granting.renewal())

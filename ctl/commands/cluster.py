@@ -13,6 +13,7 @@ from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands.admin_context import admin_context
 from cloudless.ctl.commands.backup import backup, recover, restore
+from cloudless.ctl.commands.ca import ca
 from cloudless.ctl.commands.doctor.command import of_coordinators
 from cloudless.ctl.output import formats, table
 from cloudless.ctl.output.times import instant, span
@@ -197,5 +198,6 @@ for _command in (
     recover,
     admin_context,
     of_coordinators,
+    ca,
 ):
     cluster.add_command(_command)

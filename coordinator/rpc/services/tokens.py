@@ -50,7 +50,7 @@ class Tokens:
         jwt = backend.signer.sign(
             stored,
             trust_domain=backend.trust_domain,
-            root_sha256=backend.authority.root_sha256,
+            root_sha256=backend.authority.pinned_root_sha256,
             endpoints=backend.enroll_addresses,
         )
         return control_pb2.CreateTokenResponse(token=to_proto(stored, types_pb2.JoinToken), jwt=jwt)
