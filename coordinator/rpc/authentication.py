@@ -16,8 +16,8 @@ from cloudless.coordinator.rpc.call import ANONYMOUS, Call, Principal, Signature
 from cloudless.coordinator.rpc.failure_limit import FailureLimit
 from cloudless.coordinator.rpc.pipeline import Proceed
 from cloudless.core.model import Node, RoleBinding
-from cloudless.errors import CloudlessError, Unauthenticated
-from cloudless.identity.ca import BACKDATE_MS_MAX
+from cloudless.errors import CloudlessError, Unauthenticated, Unavailable
+from cloudless.identity.ca import CertificateAuthority, issued_at_ms
 from cloudless.identity.credentials import NEW_FOR_A_PERSON
 from cloudless.identity.csr import CertificateInfo, read_certificate
 from cloudless.identity.spiffe import COORDINATOR, NODE, USER
@@ -33,9 +33,10 @@ _ROUNDING_MS = 2000
 class _Known:
     """A certificate that was read. `principal`: the person that it stood for while the state had these `users`."""
 
-    __slots__ = ("certificate", "principal", "users")
+    __slots__ = ("certificate", "principal", "root_sha256", "users")
 
-    def __init__(self, certificate: CertificateInfo) -> None:
+    def __init__(self, certificate: CertificateInfo, root_sha256: str) -> None:
+        self.root_sha256 = root_sha256
         self.certificate = certificate
         self.principal: Principal | None = None
         self.users: Any = None
@@ -46,6 +47,9 @@ class Authentication:
     CertificateExpired (TLS checks it at the handshake only), WrongTrustDomain, UserRevoked, UserUnknown,
     NodeRemoved, CertificateSuperseded, CoordinatorRemoved; or that of a token's verifier. A token takes precedence over
     a certificate. `admit` is called with the peer of each valid token. The methods in `login` need no credential.
+
+    After a CA rotation, a certificate of a retired root is refused (CertificateRetired) on open connections too. `saw`
+    is called with each accepted certificate and its root.
 
     Certificates are parsed once: what each said is kept by its bytes, and with it the person that it stood for, who is
     looked at anew once anything about people has changed.
@@ -60,7 +64,11 @@ class Authentication:
         verifiers: Sequence[bearer.Verifier] = (),
         login: Collection[str] = (),
         admit: Callable[[str], None] = lambda peer: None,
+        authority: CertificateAuthority | None = None,
+        saw: Callable[[CertificateInfo, str], None] = lambda certificate, root_sha256: None,
     ) -> None:
+        self._authority = authority
+        self._saw = saw
         self._verifiers = verifiers
         self._login = login
         self._admit = admit
@@ -105,19 +113,29 @@ class Authentication:
         if known.users is users and known.certificate.expires_at_ms > self._clock.now_ms():
             assert known.principal is not None
             return known.principal
-        principal = self.principal(known.certificate)
+        principal = self.principal(known.certificate, known.root_sha256)
+        self._saw(known.certificate, known.root_sha256)
         if principal.kind == USER:
             known.principal, known.users = principal, users
         return principal
+
+    def root_of(self, context: Any) -> str:
+        """The root of a call's certificate; "" if it has none."""
+        pems = context.auth_context().get("x509_pem_cert")
+        return (self._known.get(pems[0]) or self._read(pems[0])).root_sha256 if pems else ""
+
+    def forget(self) -> None:
+        """Makes it check each certificate again, after a step of a CA rotation."""
+        self._known.clear()
 
     def bearer_now(self, context: Any) -> Principal:
         """The caller of an open stream that was authenticated by a token. Raises Unauthenticated."""
         return bearer.verify(bearer.presented(context) or "", self._verifiers)
 
-    def principal(self, certificate: CertificateInfo) -> Principal:
+    def principal(self, certificate: CertificateInfo, root_sha256: str = "") -> Principal:
         """The caller that a verified certificate stands for, at this moment."""
         try:
-            return self._principal(certificate)
+            return self._principal(certificate, root_sha256)
         except CloudlessError as error:
             REFUSED.labels(error.reason).inc()
             raise
@@ -126,6 +144,8 @@ class Authentication:
         """Until when a stream that `principal` opened may go on, as things stand now: a node's certificate may
         have been renewed since. Raises Unauthenticated when it may not go on at all."""
         state = self._state()
+        if principal.root_sha256:
+            self._check_root(principal.root_sha256)
         if principal.kind == NODE:
             node = _node(state, principal)
             return max(principal.certificate_expires_at_ms, node.certificate_expires_at_ms)
@@ -142,7 +162,8 @@ class Authentication:
         return dataclasses.replace(principal, bindings=self._user_bindings(self._state(), principal.name))
 
     def _read(self, pem: bytes) -> _Known:
-        known = self._known[pem] = _Known(read_certificate(pem))
+        certificate = read_certificate(pem)
+        known = self._known[pem] = _Known(certificate, self._authority.root_of(pem) if self._authority else "")
         if len(self._known) >= self._look_through_at:
             self._forget_expired()
         if len(self._known) > _CACHE_SIZE:
@@ -157,7 +178,19 @@ class Authentication:
                 del self._known[pem]
         self._look_through_at = max(_LOOKED_THROUGH_MIN, 2 * len(self._known))
 
-    def _principal(self, certificate: CertificateInfo) -> Principal:
+    def _check_root(self, root_sha256: str) -> None:
+        if self._authority is None or not (rotation := self._authority.rotation).step or rotation.accepts(root_sha256):
+            return
+        if not root_sha256:  # this coordinator may be behind, so the caller should try another
+            raise Unavailable("this coordinator does not know the CA that issued the certificate", reason="UnknownIssuer")
+        raise Unauthenticated(
+            "the client certificate was issued under a root that has been retired",
+            reason="CertificateRetired",
+            remedy="reconnect with the new certificate; a current agent or cloudlessctl obtains it automatically",
+        )
+
+    def _principal(self, certificate: CertificateInfo, root_sha256: str) -> Principal:
+        self._check_root(root_sha256)
         who = certificate.spiffe_id
         if certificate.expires_at_ms <= self._clock.now_ms():
             raise expired(who.kind)
@@ -179,6 +212,7 @@ class Authentication:
             bindings=bindings,
             public_key_sha256=certificate.public_key_sha256,
             issued_at_ms=issued_at_ms(certificate),
+            root_sha256=root_sha256,
         )
         if who.kind == NODE:
             _node(self._state(), principal)
@@ -194,12 +228,6 @@ class Authentication:
         if user.revoked:
             raise Unauthenticated(f"user {name} has been revoked", reason="UserRevoked", remedy="ask an administrator")
         return user.bindings
-
-
-def issued_at_ms(certificate: CertificateInfo) -> int:
-    """When the authority signed it: it dates certificates back by a tenth of their life, at most five minutes."""
-    life_ms = certificate.expires_at_ms - certificate.not_before_ms
-    return certificate.not_before_ms + min(BACKDATE_MS_MAX, life_ms // 11)
 
 
 def expired(kind: str) -> Unauthenticated:

@@ -30,6 +30,7 @@ class Principal:
     issued_at_ms: int = 0
     token_id: str = ""  # names the bearer token, and is not secret; empty for a certificate
     actor: str = ""  # as log entries and events name it; by default `kind/name`
+    root_sha256: str = ""  # the root under which the certificate was issued
     claims: Any = None  # what a verifier passes on to the handlers of its own RPCs
 
     def __post_init__(self) -> None:
