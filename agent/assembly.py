@@ -18,6 +18,7 @@ from cloudless.agent import malloc_tuning
 from cloudless.agent.channels.image_blobs import BlobServer, unwilling
 from cloudless.agent.channels.server import ChannelServer
 from cloudless.agent.identity import enrollment, renewal
+from cloudless.agent.identity.trust import TrustFollower
 from cloudless.agent.images.archive_import import empty_spool
 from cloudless.agent.images.credentials import SECRETS_AWAY
 from cloudless.agent.images.peers import Neighbours
@@ -152,8 +153,8 @@ class Agent:
 
         config, clock, jitter, device = self._config, self._clock, self._random.random, self._device
         router = runtimes.router
-        grants = Grants(credentials.bundle_pem, credentials.spiffe_id)
-        journal = Journal(config.data_dir / "journal", fabric=fabric_of(credentials.bundle_pem), grants=grants)
+        grants = Grants(credentials.history_pem, credentials.spiffe_id)
+        journal = Journal(config.data_dir / "journal", fabric=fabric_of(credentials.first_bundle_pem), grants=grants)
         prober = NetworkProber(router)
         tenure = Tenure(clock, boottime=boottime_ms, boot_id=_boot_id())
         kept = KeptLogs(
@@ -265,6 +266,7 @@ class Agent:
         async def connect(address: str) -> GrpcStream:  # type: ignore[type-arg]
             return Connection(address, holder.credentials, clock).connect()
 
+        trust = TrustFollower()
         link_services = LinkServices(
             node=supervisor,
             clock=clock,
@@ -280,6 +282,7 @@ class Agent:
             network=network.membership if network.overlay is not None else None,
             learn_causes=supervisor.causes.learn if tracing.on() else None,
             volumes=supervisor.volumes,
+            learn_authority_step=trust.learn,
         )
         session = self._session = Session(connect, link_services, addresses=addresses, jitter=jitter)
         network.membership.tell_with(session.endpoints_changed)
@@ -315,6 +318,7 @@ class Agent:
 
         def renewed(fresh: Credentials) -> None:
             holder.credentials = fresh
+            grants.trust(fresh.history_pem)
             session.rotate()
             if network.overlay is not None:
                 network.overlay.renewed()
@@ -342,6 +346,7 @@ class Agent:
             supervisor.run(),
             session.run(),
             renewer.run(),
+            trust.run(renewer, addresses=addresses, connected=lambda: session.connected, jitter=jitter),
             renewal.keep_young(renewer, clock, connected=lambda: session.connected, jitter=jitter),
             watcher.run(),
             logbook.prune(),

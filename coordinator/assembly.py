@@ -25,6 +25,7 @@ from cloudless.coordinator.bootstrap import Identity
 from cloudless.coordinator.cluster import clone_detection, join, membership
 from cloudless.coordinator.cluster.addresses import Directory
 from cloudless.coordinator.cluster.ca_renewal import IssuingKeeper
+from cloudless.coordinator.cluster.ca_rotation import RotationFollower
 from cloudless.coordinator.cluster.readiness import Presence
 from cloudless.coordinator.cluster.rejected_peers import MemberRefusals
 from cloudless.coordinator.cluster.trust_domain import with_trust_domain
@@ -186,6 +187,17 @@ class Coordinator:
             identity.authority, others=directory.others_enroll, on_renewed=renewer.renew_soon, clock=clock
         )
         self._run(keeper.run(), "issuing-certificate")
+        rotation = RotationFollower(
+            config,
+            identity.authority,
+            store,
+            directory,
+            clock,
+            renewer=renewer,
+            recorder=self.rpc.recorder,
+            on_changed=self.rpc.roots_changed,
+        )
+        self._run(rotation.run(), "ca-rotation")
         self._run(self._fail_with_store(), "store-watchdog")
         self._run(AutoscalerLoop(backend).run(), "autoscalers")
         self._run(recorder.run(), "audit-records")

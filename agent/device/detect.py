@@ -11,7 +11,7 @@ from cloudless.build import version
 from cloudless.clock import Clock, SystemClock
 from cloudless.config import AgentConfig
 from cloudless.core import authority
-from cloudless.core.model import Feature, DeviceClass, DeviceInfo, Feature, RuntimeInfo
+from cloudless.core.model import DeviceClass, DeviceInfo, Feature, RuntimeInfo
 from cloudless.core.spec_schema import SPEC_SCHEMA
 from cloudless.errors import InvalidArgument
 

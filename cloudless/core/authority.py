@@ -1,8 +1,8 @@
 """The public state of the fabric's certificate authority (CA): its roots and the phase of a rotation.
 
-    stable --rotate--> preparing --a majority has the keys--> issuing --finish--> stable (new root)
-                           |                                     |
-                         abort --> stable (old root)           abort --> reverting --finish--> stable (old root)
+stable --rotate--> preparing --a majority has the keys--> issuing --finish--> stable (new root)
+                       |                                     |
+                     abort --> stable (old root)           abort --> reverting --finish--> stable (old root)
 """
 
 from __future__ import annotations

@@ -11,6 +11,7 @@ from cloudless.coordinator.core.disk_table import DiskTable
 from cloudless.coordinator.core.table import Table
 from cloudless.coordinator.fsm.apply import (
     audit,
+    authority,
     coordinators,
     network,
     nodes,
@@ -26,6 +27,7 @@ from cloudless.coordinator.fsm.apply import (
 from cloudless.resources import KINDS
 
 _BUILT_IN: Final = (
+    authority,
     audit,
     coordinators,
     network,
@@ -46,8 +48,9 @@ COMMANDS: Final[Mapping[type[Command], CommandType[Any]]] = {NoOp: _NO_OP} | {
     declared.cls: declared for module in (*_BUILT_IN, *_OF_KINDS) for declared in module.COMMANDS
 }
 # `MORE_TABLES`: those of records that belong to a kind and are no resources themselves.
-TABLES: Final[tuple[Table[Any], ...]] = tuple(
-    table for module in _OF_KINDS for table in (module.TABLE, *getattr(module, "MORE_TABLES", ()))
+TABLES: Final[tuple[Table[Any], ...]] = (
+    tuple(table for module in _OF_KINDS for table in (module.TABLE, *getattr(module, "MORE_TABLES", ())))
+    + authority.TABLES
 )
 DISK_TABLES: Final[tuple[DiskTable, ...]] = tuple(
     table for module in (*_BUILT_IN, *_OF_KINDS) for table in getattr(module, "DISK_TABLES", ())

@@ -182,7 +182,9 @@ class Authentication:
         if self._authority is None or not (rotation := self._authority.rotation).step or rotation.accepts(root_sha256):
             return
         if not root_sha256:  # this coordinator may be behind, so the caller should try another
-            raise Unavailable("this coordinator does not know the CA that issued the certificate", reason="UnknownIssuer")
+            raise Unavailable(
+                "this coordinator does not know the CA that issued the certificate", reason="UnknownIssuer"
+            )
         raise Unauthenticated(
             "the client certificate was issued under a root that has been retired",
             reason="CertificateRetired",

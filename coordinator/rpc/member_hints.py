@@ -8,7 +8,13 @@ from typing import Any
 from cloudless.coordinator.rpc.call import Call, Signature
 from cloudless.coordinator.rpc.pipeline import Proceed
 from cloudless.identity.ca import CertificateAuthority
-from cloudless.identity.channel import COORDINATORS_METADATA, COORDINATORS_NOW_TRAILER, TRUST_TRAILER, addresses_digest, bundle_digest
+from cloudless.identity.channel import (
+    COORDINATORS_METADATA,
+    COORDINATORS_NOW_TRAILER,
+    TRUST_TRAILER,
+    addresses_digest,
+    bundle_digest,
+)
 
 
 class Learning:

@@ -13,6 +13,7 @@ from cloudless.coordinator.rpc import access
 from cloudless.coordinator.rpc.method import LOCAL, Method, Servicer
 from cloudless.coordinator.rpc.services import (
     audit,
+    authority,
     can_i,
     cluster,
     enrollment,
@@ -28,7 +29,19 @@ from cloudless.coordinator.rpc.services import (
 )
 from cloudless.resources import KINDS
 
-_BUILT_IN: Final = (sessions, tokens, nodes, workload_service, planning, images, users, events, cluster, members)
+_BUILT_IN: Final = (
+    authority,
+    sessions,
+    tokens,
+    nodes,
+    workload_service,
+    planning,
+    images,
+    users,
+    events,
+    cluster,
+    members,
+)
 _OF_KINDS: Final = tuple(kind.load("cloudless.coordinator.resources", "api") for kind in KINDS)
 
 HEALTH: Final = Servicer(

@@ -14,6 +14,7 @@ import structlog
 from grpc_health.v1 import health_pb2
 
 from cloudless.coordinator.cluster.addresses import Directory
+from cloudless.coordinator.cluster.member_certificates import CertificateRecorder
 from cloudless.coordinator.rpc import addresses, registry
 from cloudless.coordinator.rpc.access import API, LOGIN
 from cloudless.coordinator.rpc.audit import Auditing
@@ -81,6 +82,7 @@ class RpcServer:
         self._health: Any = registry.HEALTH.create(backend)
         store, clock = backend.store, backend.clock
         state = partial(attrgetter("snapshot.state"), store)
+        self.recorder = CertificateRecorder(store)
         self._probation = Probation()
         authentication = Authentication(
             trust_domain=backend.trust_domain,
@@ -89,6 +91,8 @@ class RpcServer:
             verifiers=[servicer.verifier(backend) for servicer in registry.SERVICERS if servicer.verifier],
             login={path for path, method in registry.METHODS.items() if method.access is LOGIN},
             admit=self._probation.admit,
+            authority=backend.authority,
+            saw=self.recorder.saw,
         )
         self._authorization = Authorization(registry.METHODS, authentication, state=state, clock=clock)
         observation = Observation()
@@ -97,7 +101,7 @@ class RpcServer:
             observation,
             auditing,
             Deadlines(),
-            Learning(backend.directory.api_addresses),
+            Learning(backend.directory.api_addresses, backend.authority, authentication.root_of),
             authentication.failures,
             Consistency(registry.METHODS, store, authentication.caller),
             authentication,
@@ -151,6 +155,11 @@ class RpcServer:
         status = health_pb2.HealthCheckResponse.SERVING if serving else health_pb2.HealthCheckResponse.NOT_SERVING
         for service in ("", *_HEALTH_CHECKED):
             await self._health.set(service, status)
+
+    def roots_changed(self) -> None:
+        """Ends the streams whose certificates are no longer accepted."""
+        self._authentication.forget()
+        self._authorization.check_streams()
 
     async def stop(self, *, grace_s: float) -> None:
         """Takes no new calls, ends open streams at once (their clients go elsewhere or come back), gives other calls

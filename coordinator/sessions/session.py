@@ -20,8 +20,8 @@ from cloudless.api.v1 import session_pb2, types_pb2
 from cloudless.api.v1.convert import fill, from_proto
 from cloudless.clock import Clock
 from cloudless.config import SessionConfig
-from cloudless.coordinator.core.authority import authority_of
 from cloudless.coordinator.core.assignments import assignments_for
+from cloudless.coordinator.core.authority import authority_of
 from cloudless.coordinator.core.health.liveness import LEFT
 from cloudless.coordinator.core.volumes.inventory import assigned_volumes
 from cloudless.coordinator.sessions.assignment_signer import Granting

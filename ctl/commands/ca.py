@@ -35,7 +35,9 @@ def _show(app: App, status: Any, format: str) -> None:
     if format != "table":
         formats.print_data(app, format, formats.plain(status))
         return
-    app.print(pair("Phase", status.phase + (f", since {instant(status.changed_at_ms)}" if status.changed_at_ms else "")))
+    app.print(
+        pair("Phase", status.phase + (f", since {instant(status.changed_at_ms)}" if status.changed_at_ms else ""))
+    )
     if next_step := _next_step(status):
         app.print(pair("Next", next_step))
     app.print()
@@ -112,7 +114,9 @@ def abort(app: App, *, format: options.DataOutput = "table") -> None:
     cloudlessctl cluster ca abort
     """
     formats.check_data(format)
-    _show(app, app.client.call("Authority", "AbortAuthorityRotation", pb.AbortAuthorityRotationRequest()).status, format)
+    _show(
+        app, app.client.call("Authority", "AbortAuthorityRotation", pb.AbortAuthorityRotationRequest()).status, format
+    )
 
 
 for _command in (status, rotate, finish, abort):

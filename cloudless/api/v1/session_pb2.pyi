@@ -215,12 +215,14 @@ class Heartbeat(_message.Message):
     def __init__(self, sequence: _Optional[int] = ..., usage: _Optional[_Union[_types_pb2.NodeUsage, _Mapping]] = ..., wall_clock_ms: _Optional[int] = ...) -> None: ...
 
 class HeartbeatAck(_message.Message):
-    __slots__ = ("sequence", "leaderless")
+    __slots__ = ("sequence", "leaderless", "authority_step")
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     LEADERLESS_FIELD_NUMBER: _ClassVar[int]
+    AUTHORITY_STEP_FIELD_NUMBER: _ClassVar[int]
     sequence: int
     leaderless: bool
-    def __init__(self, sequence: _Optional[int] = ..., leaderless: bool = ...) -> None: ...
+    authority_step: int
+    def __init__(self, sequence: _Optional[int] = ..., leaderless: bool = ..., authority_step: _Optional[int] = ...) -> None: ...
 
 class ReplicaReport(_message.Message):
     __slots__ = ("sequence", "full", "replicas")

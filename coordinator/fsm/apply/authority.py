@@ -88,7 +88,9 @@ def record(t: Transition, command: RecordCertificates) -> ApplyResult:
 def _make_room(t: Transition, member: str) -> None:
     own = [each for each in t.state.table(MemberCertificate).values() if each.member == member]
     if len(own) >= KEYS_PER_USER_MAX:
-        t.remove(CERTIFICATES, CERTIFICATES.key(min(own, key=lambda each: (each.expires_at_ms, each.public_key_sha256))))
+        t.remove(
+            CERTIFICATES, CERTIFICATES.key(min(own, key=lambda each: (each.expires_at_ms, each.public_key_sha256)))
+        )
 
 
 def _expect(t: Transition, step: int, *phases: str) -> Authority:

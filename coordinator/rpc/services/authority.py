@@ -23,7 +23,8 @@ from cloudless.coordinator.core.authority import (
 from cloudless.coordinator.core.commands import RenewCertificate
 from cloudless.coordinator.rpc.access import CERTIFIED_ADMIN, CLUSTER_ADMIN, LOGIN
 from cloudless.coordinator.rpc.backend import Backend, required
-from cloudless.coordinator.rpc.method import LOCAL, READ, WRITE, Method, Servicer
+from cloudless.coordinator.rpc.call import note_for_audit
+from cloudless.coordinator.rpc.method import LOCAL, READ, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.rpc.services.users import ISSUED
 from cloudless.core.authority import PREPARING, REVERTING, STABLE, Authority
 from cloudless.errors import Conflict, FailedPrecondition, Unauthenticated, Unavailable
@@ -176,6 +177,7 @@ async def reissue(backend: Backend, csr_der: bytes) -> IssuedCertificate | None:
     record = reissuable(backend.state, member, request.public_key_sha256)
     if record is None or who.trust_domain != backend.trust_domain:
         return None
+    note_for_audit(actor=member)
     _check_followed(backend)
     ttl_ms = backend.config.identity.node_certificate_ttl_ms if who.kind == NODE else record.ttl_ms
     issued = backend.authority.sign_csr(csr_der, who, ttl_ms)
@@ -201,6 +203,6 @@ SERVICER: Final = Servicer(
         Method("FinishAuthorityRotation", CERTIFIED_ADMIN, WRITE, "POST /v1/cluster/ca:finish"),
         Method("AbortAuthorityRotation", CERTIFIED_ADMIN, WRITE, "POST /v1/cluster/ca:abort"),
         Method("GetTrustBundle", LOGIN, LOCAL, None),
-        Method("ReissueCertificate", LOGIN, LOCAL, None),
+        Method("ReissueCertificate", LOGIN, LOCAL, None, audit=Audit.CALLS),
     ),
 )

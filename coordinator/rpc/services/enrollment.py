@@ -23,6 +23,7 @@ from cloudless.coordinator.rpc.authentication import REFUSED
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import note_for_audit
 from cloudless.coordinator.rpc.method import WRITE, Method, Servicer
+from cloudless.coordinator.rpc.services.authority import reissue
 from cloudless.coordinator.rpc.services.users import ISSUED
 from cloudless.core.model import JoinToken, Node, NodeState, Severity
 from cloudless.errors import CloudlessError, FailedPrecondition, PermissionDenied, TokenRefused, Unauthenticated
@@ -120,6 +121,10 @@ class Enrollment:
                 "no node has this name and key",
                 reason="NodeUnknown",
                 remedy="enrol the device with a new join token",
+            )
+        if read_csr(request.csr_der).spiffe_id.kind == NODE and (again := await reissue(backend, request.csr_der)):
+            return control_pb2.ReadmitResponse(
+                certificate_chain_pem=again.chain_pem.decode(), expires_at_ms=again.expires_at_ms
             )
         token = self._approval(node)
         if token is None:

@@ -11,6 +11,7 @@ from prometheus_client import Counter
 
 from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
+from cloudless.coordinator.cluster.member_certificates import record_issued
 from cloudless.coordinator.core.commands import PutUser, RevokeUser
 from cloudless.coordinator.rpc.access import ANY_USER, CERTIFIED_ADMIN, CERTIFIED_USER, CLUSTER_ADMIN
 from cloudless.coordinator.rpc.backend import Backend, refuse_violations, required
@@ -20,6 +21,7 @@ from cloudless.coordinator.rpc.validation import user_violations
 from cloudless.core.model import RoleBinding, User
 from cloudless.core.validation import validate_name
 from cloudless.identity.ca import IssuedCertificate
+from cloudless.identity.csr import read_certificate
 from cloudless.identity.spiffe import COORDINATOR, NODE, USER, SpiffeId
 from cloudless.observe.counters import from_zero
 
@@ -39,7 +41,7 @@ class Users:
         bindings = tuple(from_proto(binding, RoleBinding) for binding in request.bindings)
         user = User(name=request.name, bindings=bindings, created_at_ms=backend.clock.now_ms())
         refuse_violations(user_violations(user, ttl_ms=request.ttl_ms))
-        issued = None
+        issued, root_sha256 = None, backend.authority.root_sha256
         if request.csr_der:
             # Signed before it is proposed, so that a bad request changes nothing; given out only afterwards.
             issued = self._sign(request.csr_der, request.name, request.ttl_ms)
@@ -50,6 +52,7 @@ class Users:
         )
         if issued is not None:
             _log_issued(issued, request.name)
+            await record_issued(backend.store, read_certificate(issued.chain_pem), root_sha256)
             response.certificate_chain_pem = issued.chain_pem.decode()
             response.expires_at_ms = issued.expires_at_ms
         return response
@@ -79,6 +82,8 @@ class Users:
         name = current().caller.name
         issued = self._sign(request.csr_der, name, current().caller.certificate_ttl_ms)
         _log_issued(issued, name)
+        # Under the caller's present root, because this answer may be lost.
+        await record_issued(self._backend.store, read_certificate(issued.chain_pem), current().caller.root_sha256)
         return control_pb2.RenewUserCertificateResponse(
             certificate_chain_pem=issued.chain_pem.decode(), expires_at_ms=issued.expires_at_ms
         )

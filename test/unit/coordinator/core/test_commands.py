@@ -36,6 +36,8 @@ def test_tags_are_permanent():
         "create_access_token": 80, "use_access_token": 81, "revoke_access_tokens": 82,
         "create_api_token": 95, "revoke_api_token": 96, "put_service_account": 97, "delete_service_account": 98,
         "put_quota": 105, "delete_quota": 106,
+        "start_authority_rotation": 115, "acknowledge_authority": 116, "finish_authority_rotation": 117,
+        "abort_authority_rotation": 118, "record_certificates": 119,
     }  # fmt: skip
 
 
