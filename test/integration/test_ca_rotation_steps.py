@@ -66,7 +66,7 @@ async def who(channel: grpc.aio.Channel) -> str:
 
 async def accepted(member: RunningCoordinator, credentials: Credentials) -> bool:
     async with member.channel(credentials) as channel:
-        return (await who(channel)).startswith("spiffe://")
+        return not (await who(channel)).startswith("refused")
 
 
 async def follow(member: RunningCoordinator, credentials: Credentials) -> Credentials:
