@@ -15,7 +15,7 @@ from cloudless.config import EtcdConfig, StoreConfig
 from cloudless.coordinator.core.commands import PutUser
 from cloudless.coordinator.etcd.client import EtcdClient
 from cloudless.coordinator.etcd.engine import open_etcd
-from cloudless.coordinator.etcd.layout import decode_entries, encode_entries
+from cloudless.coordinator.etcd.layout import ENTRY_BYTES_MAX, decode_entries, encode_entries
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.model import Role, RoleBinding, User
@@ -347,8 +347,10 @@ async def test_a_missing_etcd_is_said_at_once_and_too_large_an_entry_is_refused(
     assert "127.0.0.1:1" in missing.value.message
     assert missing.value.remedy
     store = await stores("c2")
+    # The largest entry, which a secret of 1 MiB with all its keys and metadata comes close to.
+    assert (await store.propose(user("large", "x" * (ENTRY_BYTES_MAX - 200)), actor="user/test")).accepted
     with pytest.raises(InvalidArgument) as large:
-        await store.propose(user("big", "x" * 1_100_000), actor="user/test")
+        await store.propose(user("big", "x" * ENTRY_BYTES_MAX), actor="user/test")
     assert large.value.reason == "TooLarge"
 
 

@@ -54,7 +54,7 @@ def _mount(mounter: Mounter, mount: Mount, definition: Reader, project: Project)
     if files:
         files = [replace(each, mode=mount.mode or each.mode, is_secret=is_secret or each.is_secret) for each in files]
         if not uploads.fits(files):
-            what = "it is too large: a secret holds 64 KiB, and a config 700 KiB in 256 files"
+            what = "it is too large: an upload holds 700 KiB in 256 files"
             definition.translation.report(definition.at, definition.path, what, "bind it under volumes instead")
             return
         volume, _ = uploads.packed(mounter, project, name, files, definition.at)

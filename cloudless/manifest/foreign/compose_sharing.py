@@ -9,6 +9,7 @@ from typing import Final
 from cloudless.manifest.foreign.compose_dependencies import Need
 from cloudless.manifest.foreign.compose_mounts import Mount
 from cloudless.manifest.foreign.compose_origins import At
+from cloudless.manifest.foreign.compose_uploads import RESTART_ON_CHANGE
 from cloudless.manifest.foreign.compose_values import append, as_list, at_of, put, set_entry, strings, written
 from cloudless.manifest.foreign.reading import Reader, Translation, Writer, word
 from cloudless.manifest.loader import Mapping as MappingNode
@@ -61,7 +62,8 @@ def join(translation: Translation, guest: Writer, host: Writer, at: At) -> None:
             host.put(f"spec.{key}", own)
         elif own is not None and _plain(own) != _plain(shared):
             translation.warn(at, "", f"the service joins another's replica, whose {name} applies to both")
-    host.put("spec.ordinals", written(guest, "spec.ordinals"))
+    for path in ("spec.ordinals", RESTART_ON_CHANGE):
+        host.put(path, written(guest, path))
     taken = {word(volume, "name") for volume in as_list(written(host, "spec.volumes"))}
     for key in _JOINED:
         for item in as_list(written(guest, f"spec.{key}")):

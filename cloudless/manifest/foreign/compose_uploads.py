@@ -7,10 +7,8 @@ import hashlib
 import re
 import stat
 from dataclasses import dataclass, field
-from functools import lru_cache
 from typing import Any, Final
 
-from cloudless.core import secret_rules
 from cloudless.core.labels import COMPOSE_UPLOAD
 from cloudless.manifest.foreign.compose_mounts import Mounter
 from cloudless.manifest.foreign.compose_origins import At
@@ -20,6 +18,7 @@ from cloudless.manifest.foreign.reading import word
 
 FILES_MAX: Final = 256  # of one upload; each is listed in the workload
 BYTES_MAX: Final = 700 * 2**10  # in base64 it still fits an entry of etcd
+RESTART_ON_CHANGE: Final = "spec.rollout.restartOnSecretChange"
 
 _CONTENT: Final = ".compose.cloudless.dev/"  # between a kind and a name: an annotation that changes with the content
 _SECRET_NAME: Final = re.compile(
@@ -27,7 +26,6 @@ _SECRET_NAME: Final = re.compile(
     r"|passw|secret|credential|token|^acme\.json$",
     re.IGNORECASE,
 )
-_FINGERPRINT_ROUNDS: Final = 20_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,9 +43,8 @@ def local_file(path: str, data: bytes, mode: int) -> File:
 
 
 def fits(files: list[File]) -> bool:
-    secret_bytes = sum(len(each.data) + len(_key(each.path)) for each in files if each.is_secret)
     total_bytes = sum(len(each.data) for each in files)
-    return len(files) <= FILES_MAX and total_bytes <= BYTES_MAX and secret_bytes <= secret_rules.DATA_BYTES_MAX
+    return len(files) <= FILES_MAX and total_bytes <= BYTES_MAX
 
 
 def runs_as_other_user(mounter: Mounter) -> bool:
@@ -67,7 +64,7 @@ def packed(
     for kind, key, is_secret in (("ConfigMap", "configMaps", False), ("Secret", "secrets", True)):
         if not (part := [each for each in files if each.is_secret is is_secret]):
             continue
-        version = _fingerprint(name, part)
+        version = "" if is_secret else _fingerprint(part)  # viewers could test guesses against a secret's
         is_immutable = versioned and not is_secret
         own = f"{name}-{version}" if is_immutable else name
         if (kind, own) not in project.documents:
@@ -75,6 +72,8 @@ def packed(
         if is_immutable:
             put(project.documents[kind, own], "spec.immutable", is_immutable, at)
             set_entry(project.documents[kind, own], "metadata.labels", COMPOSE_UPLOAD, name, at)
+        elif is_secret:
+            put(mounter.target, RESTART_ON_CHANGE, is_secret, at)
         else:
             set_entry(mounter.target, "spec.replicaAnnotations", f"{kind.lower()}{_CONTENT}{name}", version, at)
         project.translation.count(at, *(each.path for each in part), values=4 * len(part))
@@ -105,14 +104,5 @@ def _key(path: str) -> str:
     return path if re.fullmatch(r"\.?[-\w][-.\w]{0,99}", path, re.ASCII) else dns_label(path, unique_by=path)
 
 
-def _fingerprint(name: str, files: list[File]) -> str:
-    """Everyone who may read workloads sees it. That of a secret is slow to compute and too short to confirm a guess."""
-    whole = " ".join(f"{digest(each.path, 16)} {hashlib.sha256(each.data).hexdigest()}" for each in files)
-    if files[0].is_secret:
-        return _slow_digest(whole, salt=name)
-    return digest(whole, 10)
-
-
-@lru_cache(maxsize=256)
-def _slow_digest(text: str, *, salt: str) -> str:
-    return hashlib.pbkdf2_hmac("sha256", text.encode(), salt.encode(), _FINGERPRINT_ROUNDS).hex()[:4]
+def _fingerprint(files: list[File]) -> str:
+    return digest(" ".join(f"{digest(each.path, 16)} {hashlib.sha256(each.data).hexdigest()}" for each in files), 10)

@@ -32,9 +32,12 @@ def _frame(kind: int, flags: int, stream: int, payload: bytes = b"") -> bytes:
 
 
 def _literal(name: bytes, value: bytes, *, name_index: int = 0) -> bytes:
-    """With incremental indexing; texts shorter than 127 bytes, no Huffman coding (RFC 7541 §6.2.1)."""
+    """With incremental indexing; names shorter than 127 bytes, no Huffman coding (RFC 7541 §6.2.1)."""
     head = bytes([0x40 | name_index]) if name_index else b"\x40" + bytes([len(name)]) + name
-    return head + bytes([len(value)]) + value
+    if len(value) < 127:
+        return head + bytes([len(value)]) + value
+    high, low = divmod(len(value) - 127, 128)  # RFC 7541 §5.1, for lengths below 16 KiB
+    return head + bytes([127, 0x80 | low, high] if high else [127, low]) + value
 
 
 class CallFailed(Exception):
@@ -44,7 +47,7 @@ class CallFailed(Exception):
 class UnaryLoad(asyncio.Protocol):
     """Made by `connect`. `call` may be used for up to a hundred calls at once."""
 
-    def __init__(self, path: str, authority: str) -> None:
+    def __init__(self, path: str, authority: str, token: str = "") -> None:
         post, https = b"\x83", b"\x87"  # of the static table
         self._headers = (
             post
@@ -53,8 +56,9 @@ class UnaryLoad(asyncio.Protocol):
             + _literal(b"", authority.encode(), name_index=1)
             + _literal(b"", b"application/grpc", name_index=31)
             + _literal(b"te", b"trailers")
+            + (_literal(b"authorization", f"Bearer {token}".encode()) if token else b"")
         )
-        self._next_headers = post + https + bytes([0x80 | 65, 0x80 | 64, 0x80 | 63, 0x80 | 62])
+        self._next_headers = post + https + bytes(0x80 | index for index in range(66 if token else 65, 61, -1))
         self._stream = 1
         self._waiting: dict[int, Callable[[BaseException | None], None]] = {}
         self._answered: set[int] = set()
@@ -65,14 +69,14 @@ class UnaryLoad(asyncio.Protocol):
         self._transport: asyncio.Transport
 
     @classmethod
-    async def connect(cls, address: str, credentials: Credentials, path: str) -> UnaryLoad:
-        """`path` is /package.Service/Method. The first call has to end before others begin."""
+    async def connect(cls, address: str, credentials: Credentials, path: str, *, token: str = "") -> UnaryLoad:
+        """`path` is /package.Service/Method, `token` a bearer token. The first call has to end before others begin."""
         host, _, port = address.rpartition(":")
         context = MutualTls.of(credentials).dialling
         context.set_alpn_protocols(["h2"])
         name = server_name(credentials.trust_domain)
         _, made = await asyncio.get_running_loop().create_connection(
-            lambda: cls(path, name), host, int(port), ssl=context, server_hostname=name
+            lambda: cls(path, name, token), host, int(port), ssl=context, server_hostname=name
         )
         return made
 

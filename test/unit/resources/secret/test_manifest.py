@@ -62,3 +62,26 @@ def test_problems_say_where_and_never_what(text: str, problem: str) -> None:
     assert str(found).startswith(problem)
     assert "hunter2" not in str(found)
     assert "12345678" not in str(found)
+
+
+def test_audiences_immutability_and_expiry() -> None:
+    secret = read(GOOD + "audiences: [billing]\nimmutable: true\nexpiresAt: 2030-01-01T01:00:00+01:00\n")
+    assert (secret.audiences, secret.immutable, secret.expires_at_ms) == (("billing",), True, 1_893_456_000_000)
+    assert (secret.schema(), read(GOOD).schema()) == (15, 0)
+
+
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [
+        ("audiences: billing", "expected a list of names"),
+        ("audiences: [[billing]]", "expected a list of names"),
+        ("audiences: ['bill*']", "is not a valid audience"),
+        ("immutable: 'true'", "expected true or false"),
+        ("expiresAt: 2030-01-01T00:00:00", "expected a time with its offset"),
+        ("expiresAt: {}", "expected a time with its offset"),
+    ],
+)
+def test_a_restriction_that_cannot_be_read_is_a_problem(line: str, message: str) -> None:
+    [problem] = parse([Source("s.yaml", f"{GOOD}{line}\n")], namespace="team").problems
+    assert (problem.line, problem.path) == (6, line.partition(":")[0])
+    assert message in problem.message
