@@ -159,6 +159,13 @@ def test_a_workload_outside_the_audiences_waits_beside_one_within(fabric):
     put(fabric, "limited", "four", "--audience", "billing", "--audience", "shop")
     assert printed(fabric, "shop")[0] == "ZEISIG-FOUR"
 
+    def audited():
+        records = json.loads(fabric.ctl("audit", "list", "-o", "json").stdout)["items"]
+        mine = (each for each in records if (each["actor"], each["resource"]) == ("node/n1", "secret/limited"))
+        return {(each["outcome"], each["detail"].rpartition(" ")[2]) for each in mine}
+
+    fabric.wait_for(lambda: audited() >= {("ok", "billing"), ("denied", "shop")}, what="audit records", timeout_s=90)
+
     # Under load the time may have passed when the request arrives, which is refused.
     expire = ("secret", "update", "limited", "--expires", "1s")
     fabric.wait_for(lambda: fabric.ctl(*expire, check=False).returncode == 0, what="an expiry", timeout_s=90)

@@ -36,6 +36,10 @@ def bearer(token):
     return (("authorization", f"Bearer {token}"),)
 
 
+def token_id(token):
+    return jwt.decode(token, options={"verify_signature": False})["jti"]
+
+
 def anonymous(coordinator):
     return contexts.load(coordinator.admin_context).get().anonymous_credentials()
 
@@ -126,6 +130,21 @@ async def test_bad_tokens_are_refused_and_audited(tmp_path):
         assert await reason(api.stranger.GetSecret(named, metadata=bearer(good))) == "NotForThisCaller"
         assert await reason(api.admin.GetSecretValue(pb.GetSecretValueRequest(name="db"))) == "NotForThisCaller"
         assert PASSWORD not in (await api.admin.GetSecret(named)).SerializeToString()
+
+        # Repeated denials and reads are counted in one record, which may come later.
+        async with asyncio.timeout(60):
+            while True:
+                log = (await in_thread(c.admin_context, "audit", "list", "-A", "-o", "json")).out
+                records = [each for each in json.loads(log)["items"] if each["action"] == "GetSecretValue"]
+                if {each["reason"] for each in records if each["outcome"] == "denied"} >= set(refused):
+                    break
+                await asyncio.sleep(0.1)
+        by_reason = {each["reason"]: each for each in records}
+        assert by_reason["TokenRevoked"]["tokenId"] == revoked.record.id
+        assert {each["tokenId"] for each in records if each["outcome"] == "ok"} >= {token_id(good), token_id(once)}
+        assert by_reason["TokenExpired"]["tokenId"] == token_id(brief)
+        assert PASSWORD.decode() not in log
+        assert signature not in log
 
 
 async def test_a_single_use_token_is_honoured_once_and_a_revocation_holds_everywhere(tmp_path):

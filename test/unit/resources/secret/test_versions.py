@@ -142,7 +142,7 @@ def test_each_version_starts_one_rollout_of_the_consumers_that_ask():
         assert fabric.apply(change, request_id=request_id).result.accepted
     assert put(fabric, b"two", labels={"a": "b"}) == "updated"
     assert generations() == [2, 1, 1, 1]
-    assert fabric.state.workloads[NAMESPACE, "asks"].history[-1].cause == "secret db has version 2"
+    assert fabric.state.workloads[NAMESPACE, "asks"].history[-1].change_cause == "secret db has version 2"
     put(fabric, b"three", audiences=["silent"])
     assert generations() == [2, 1, 1, 1]
 

@@ -307,10 +307,16 @@ def test_keys_are_uploaded_as_secrets_and_modes_are_kept(home):
     assert "c/link is left out" in texts(parsed.warnings)
 
 
-@pytest.mark.parametrize("mount", ["./c:/c:ro", "./c:/c", "./c/a.conf:/a.conf", "./c/a.key:/a.key"])
+@pytest.mark.parametrize("mount", ["./c:/c:ro", "./c:/c", "./c/a.conf:/a.conf"])
 def test_a_change_of_an_uploaded_file_changes_the_workload(home, mount):
     specs = [binds(home, {"c/a.conf": text, "c/a.key": text}, mount)[0].manifests[0].spec for text in "112"]
     assert specs[0] == specs[1] != specs[2]
+
+
+def test_a_workload_rolls_on_a_changed_secret_file_and_reveals_nothing_of_it(home):
+    first, second = (binds(home, {"c/a.key": text}, "./c/a.key:/a.key")[0].manifests[0].spec for text in "12")
+    assert first == second
+    assert first.rollout.restart_on_secret_change
 
 
 def test_a_writable_directory_is_the_same_volume_whatever_it_holds(home):
