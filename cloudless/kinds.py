@@ -8,6 +8,7 @@ from __future__ import annotations
 import ipaddress
 import math
 import re
+import shlex
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
@@ -147,6 +148,18 @@ def _is_registry(text: str) -> bool:
     return (_is_host(text) and ":" not in text) or _is_host_port(text, lowest=1)
 
 
+def _key_source(text: str) -> None:
+    """Its errors do not repeat the text, which may be a key."""
+    kind, _, place = text.partition(":")
+    if kind in ("env", "passphrase-env"):
+        if not re.fullmatch(r"[A-Za-z_][A-Za-z0-9_]{0,62}", place):
+            raise ValueError(f"{kind}: must be followed by the name of a variable")
+    elif text and not (kind in ("file", "passphrase-file", "command") and place.strip() and "\0" not in place):
+        raise ValueError("use file:PATH, env:NAME, passphrase-file:PATH, passphrase-env:NAME or command:PROGRAM")
+    if kind == "command":
+        shlex.split(place)
+
+
 def at_least(lowest: int) -> Kind:
     return Kind("NUMBER", lambda value: _require(value >= lowest, value, f"{lowest} or more"))
 
@@ -178,6 +191,7 @@ SIZE: Final = Kind("SIZE", lambda size: _require(size > 0, size, "more than 0 by
 SIZE_OR_NONE: Final = Kind("SIZE", _accept)
 CPUS: Final = Kind("CPUS", _accept)
 FILE: Final = Kind("FILE", _accept)
+KEY_SOURCE: Final = Kind("SOURCE", _key_source)
 FOLDER: Final = Kind("DIR", _accept)
 LISTENER: Final = Kind("HOST:PORT", _listener)
 OPTIONAL_LISTENER: Final = Kind("HOST:PORT", lambda text: _listener(text) if text else None)

@@ -26,6 +26,7 @@ from cloudless.coordinator.cluster import clone_detection, join, membership
 from cloudless.coordinator.cluster.addresses import Directory
 from cloudless.coordinator.cluster.ca_renewal import IssuingKeeper
 from cloudless.coordinator.cluster.ca_rotation import RotationFollower
+from cloudless.coordinator.cluster.keyring import Keyring
 from cloudless.coordinator.cluster.readiness import Presence
 from cloudless.coordinator.cluster.rejected_peers import MemberRefusals
 from cloudless.coordinator.cluster.trust_domain import with_trust_domain
@@ -36,6 +37,8 @@ from cloudless.coordinator.engine_factory import Prepared, Wiring
 from cloudless.coordinator.metrics import collector, endpoint
 from cloudless.coordinator.relay import RelayPort
 from cloudless.coordinator.resources.autoscaler.controller import AutoscalerLoop
+from cloudless.coordinator.resources.secret import key_api
+from cloudless.coordinator.resources.secret.key_controller import KeyController
 from cloudless.coordinator.rpc import audit
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.peers import GrpcPeers
@@ -72,6 +75,7 @@ class Coordinator:
         self.store: Store[State]
         self.hub: SessionHub
         self.directory: Directory
+        self.keyring: Keyring
         self.rpc: RpcServer
         self.presence: Presence
         self._grace_s = STOP_GRACE_S
@@ -141,6 +145,8 @@ class Coordinator:
         recorder = Recorder(store, clock, coordinator_id=config.id)
         stack.push_async_callback(recorder.close)
         checkpoints = Checkpoints(store, Signer(identity.certificate), config.audit, coordinator_id=config.id)
+        self.keyring = keyring = Keyring(config, lambda: store.snapshot.state, identity.signer.derive)
+        await keyring.refresh()
         backend = Backend(
             config,
             store,
@@ -149,6 +155,7 @@ class Coordinator:
             identity.signer,
             clock,
             directory,
+            keyring,
             cluster_id=self.engine.cluster_id,
             backups=lambda: backups.status,
             audit_recorder=recorder,
@@ -242,8 +249,12 @@ class Coordinator:
         if restored is not None:
             self._run(self._after_restore(restored), "restore")
         self._run(self._back_up(backups), "scheduled-backups")
+        self._run(keyring.run(), "keyring")
+        self._run(KeyController(backend, backups).run(self.presence.wait_ready), "master-key")
         if self._alone():
             await self._until_ready()
+        if config.master_key.source and self.new_admin_context is not None and restored is None:
+            await key_api.adopt_at_first_start(backend)
 
     async def _serve_metrics(self, config: MetricsConfig, guard: metrics.Guard | None = None) -> str:
         served = await metrics.serve(config, health=self.healthy, prepare=self._count, guard=guard)

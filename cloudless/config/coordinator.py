@@ -124,6 +124,23 @@ class AuditConfig:
 
 
 @dataclasses.dataclass(frozen=True)
+class MasterKeyConfig:
+    """The key that protects secrets."""
+
+    source: str = setting(
+        "",
+        "External key: file:PATH, env:NAME, passphrase-file:PATH, passphrase-env:NAME or command:PROGRAM; empty: "
+        "derived from DATA_DIR/tokens.key. An existing fabric adopts it with `cloudlessctl secret migrate-master-key`.",
+        kinds.KEY_SOURCE,
+    )
+    previous_source: str = setting("", "The former external key, while migrating to another.", kinds.KEY_SOURCE)
+    timeout_ms: int = setting(10_000, "Time limit for reading a key source.")
+    rotation_interval_ms: int = setting(
+        0, "Interval between automatic rotations of the master key; 0: none.", kinds.DURATION_OR_NONE
+    )
+
+
+@dataclasses.dataclass(frozen=True)
 class SessionConfig:
     heartbeat_interval_ms: int = setting(1000, "Interval between an agent's heartbeats.")
     heartbeat_misses: int = setting(
@@ -214,3 +231,4 @@ class CoordinatorConfig:
     metrics: CoordinatorMetricsConfig = CoordinatorMetricsConfig()
     tracing: TracingConfig = TracingConfig()
     audit: AuditConfig = AuditConfig()
+    master_key: MasterKeyConfig = MasterKeyConfig()

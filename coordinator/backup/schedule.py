@@ -17,6 +17,7 @@ from prometheus_client import Counter, Gauge
 
 from cloudless.clock import Clock
 from cloudless.config import CoordinatorConfig
+from cloudless.coordinator.backup import purge
 from cloudless.coordinator.backup.create import Contents, ReadIdentity, read_contents
 from cloudless.coordinator.backup.directory import BackupFolder, holds
 from cloudless.coordinator.core.state import State
@@ -61,6 +62,8 @@ class ScheduledBackups:
         directory = settings.directory if settings.directory != Path() else config.data_dir / FOLDER
         self._folder = BackupFolder(directory, config.id, keep=settings.keep, ahead_ms=settings.interval_ms)
         self._interval_ms = settings.interval_ms
+        self._data_dir = config.data_dir
+        self._writing = asyncio.Lock()
         self._store = store
         self._read_identity = read_identity
         self._clock = clock
@@ -85,11 +88,30 @@ class ScheduledBackups:
                 await asyncio.sleep(min(delay_ms, _LOOK_INTERVAL_MS) / 1000)
                 continue
             try:
-                await self._make()
+                async with self._writing:
+                    await self._make()
             except Exception as error:
                 self._failed(error)
             else:
                 self._failure, self._failures = "", 0
+
+    async def purge(self, index: int) -> list[str]:
+        """Deletes the backups in the data directory that were taken up to this entry, after writing a new one. Returns
+        the copies that are left for the operator to delete, in words. Raises CloudlessError, OSError."""
+        async with self._writing:
+            default, own = (self._data_dir / FOLDER).resolve(), self._folder.directory.resolve()
+            inside = {default, own} if own.is_relative_to(self._data_dir.resolve()) else {default}
+            old = [path for each in inside for path in await asyncio.to_thread(purge.backups_up_to, each, index)]
+            elsewhere = own not in inside and await asyncio.to_thread(purge.backups_up_to, own, index)
+            if old or elsewhere:
+                # A file's name has its second, and must not be that of one to be deleted.
+                now_ms = max(self._clock.now_ms(), await self._newest_at_ms() + 1000)
+                async with read_contents(self._store, self._read_identity, self._clock) as made:
+                    await self._write(made, now_ms)
+            for path in old:
+                path.unlink(missing_ok=True)
+            left = [str(path) for path in await asyncio.to_thread(purge.recoveries_up_to, self._data_dir, index)]
+            return [*left, f"the earlier backups in {own}"] if elsewhere else left
 
     async def _newest_at_ms(self) -> int:
         try:

@@ -19,7 +19,7 @@ from cloudless.coordinator.wal.files import Filesystem
 from cloudless.coordinator.wal.record import LogEntry
 from cloudless.coordinator.wal.snapshots import StoredSnapshot
 from cloudless.core.quick import quick_frozen
-from cloudless.errors import CloudlessError, FailedPrecondition
+from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
 
 RunBlocking = Callable[[Callable[[], Any]], Awaitable[Any]]
 """Runs a function that may block, outside the event loop, and returns its result."""
@@ -166,6 +166,24 @@ class Engine(Protocol):
     async def close(self) -> None:
         """Takes no more proposals, finishes those it can, hands leadership over if it has it, releases everything."""
         ...
+
+
+@runtime_checkable
+class Purging(Protocol):
+    """An engine that can remove old entries and snapshots ahead of time. `Store.purge` drives it."""
+
+    def begin_purge(self) -> None:
+        """Keeps the entries from now on apart from the earlier ones."""
+        ...
+
+    async def finish_purge(self, index: int) -> tuple[str, ...]:
+        """Removes all that the stored snapshots make superfluous. Returns the copies that it cannot remove, in words.
+        Raises Unavailable (PurgeIncomplete) if entries up to `index`, or earlier snapshots, remain."""
+        ...
+
+
+def purge_incomplete(index: int) -> Unavailable:
+    return Unavailable(f"entries or snapshots up to index {index} are still stored", reason="PurgeIncomplete")
 
 
 @runtime_checkable

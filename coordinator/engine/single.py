@@ -10,7 +10,14 @@ from dataclasses import dataclass
 import structlog
 from prometheus_client import Counter, Gauge
 
-from cloudless.coordinator.engine.interface import Committed, EngineParts, EngineStatus, MemberStatus, StateHost
+from cloudless.coordinator.engine.interface import (
+    Committed,
+    EngineParts,
+    EngineStatus,
+    MemberStatus,
+    StateHost,
+    purge_incomplete,
+)
 from cloudless.coordinator.engine.members import one_of_several, other_members
 from cloudless.coordinator.engine.storage import Storage
 from cloudless.coordinator.wal import record
@@ -188,6 +195,14 @@ class SingleEngine:
             self._check_usable()
             saved: tuple[int, int] = await self._run_blocking(lambda: self._storage.save_snapshot(snapshot))
             return saved
+
+    def begin_purge(self) -> None:
+        self._wal.end_segment()
+
+    async def finish_purge(self, index: int) -> tuple[str, ...]:
+        if not await self._run_blocking(lambda: self._storage.is_rid_of(index)):  # each snapshot compacts all it can
+            raise purge_incomplete(index)
+        return ()
 
     async def close(self) -> None:
         """Finishes the proposals and the snapshot under way, and closes the files; safe to repeat."""

@@ -85,6 +85,10 @@ class Storage:
         size = self.snapshots.save(snapshot)
         return size, self.wal.compact(self.snapshots.compactable_index())
 
+    def is_rid_of(self, index: int) -> bool:
+        """Whether no file holds an entry up to this one, or an earlier state. Blocks."""
+        return self.wal.is_rid_of(index) and min(self.snapshots.indexes(), default=0) >= index
+
     def incoming(self, index: int, total_bytes: int) -> Incoming:
         """To receive a snapshot from another member. Raises DiskFull, OSError."""
         return Incoming(self.snapshots, index, total_bytes)

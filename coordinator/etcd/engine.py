@@ -16,19 +16,26 @@ from typing import Any, Final
 
 import structlog
 
-from cloudless.coordinator.engine.interface import Committed, EngineParts, EngineStatus, MemberStatus, StateHost
+from cloudless.coordinator.engine.interface import (
+    Committed,
+    EngineParts,
+    EngineStatus,
+    MemberStatus,
+    StateHost,
+    purge_incomplete,
+)
 from cloudless.coordinator.engine.single import COMMIT_SECONDS, STATE
 from cloudless.coordinator.etcd.appender import Appender, no_longer_leads, store_closed
 from cloudless.coordinator.etcd.client import EtcdClient
 from cloudless.coordinator.etcd.compaction import Compactor
 from cloudless.coordinator.etcd.consistency_check import Fabric, Note, settle
-from cloudless.coordinator.etcd.layout import ENTRY_BYTES_MAX, Head, Keys
+from cloudless.coordinator.etcd.layout import ENTRY_BYTES_MAX, Head, Keys, SnapshotPointer
 from cloudless.coordinator.etcd.leadership import Leadership
 from cloudless.coordinator.etcd.replica import Replica
 from cloudless.coordinator.etcd.snapshots import store_snapshot
 from cloudless.coordinator.etcd.table_parts import TableParts
 from cloudless.coordinator.wal.snapshots import StoredSnapshot
-from cloudless.errors import CloudlessError, Internal, InvalidArgument
+from cloudless.errors import CloudlessError, Compacted, Internal, InvalidArgument, PermissionDenied
 from cloudless.waiting import outcome
 
 log = structlog.get_logger(__name__)
@@ -97,6 +104,7 @@ class EtcdEngine:
         self._tasks: list[asyncio.Task[None]] = []
         self._campaign: asyncio.Task[None] | None = None
         self._compactor = Compactor(client)
+        self._purging = False
         self._closed = False
         self._failure: CloudlessError | None = None
         self._show_role()
@@ -273,9 +281,32 @@ class EtcdEngine:
             term=term,
             crc32=checksum,
             nonce=f"{self._parts.random_bits(32):08x}",
-            trailing=TRAILING_ENTRIES,
+            trailing=0 if self._purging else TRAILING_ENTRIES,
             tables=TableParts.of(self._parts),
         )
         if revision and self._parts.config.etcd.compact:
             self._compactor.replaced(revision)
         return size, removed
+
+    def begin_purge(self) -> None:
+        self._purging = True
+
+    async def finish_purge(self, index: int) -> tuple[str, ...]:
+        """Only the leader's snapshots remove anything; every member verifies the result."""
+        self._purging = False
+        client, keys = self._client, self._keys
+        stored = (await client.range(keys.snapshot)).kvs
+        pointer = SnapshotPointer.decode(stored[0].value) if stored else None
+        if pointer is None or pointer.index < index:
+            raise purge_incomplete(index)
+        parts = await client.range(keys.snapshots, keys.parts(pointer), limit=1)
+        entries = await client.range(keys.log, keys.entries(index + 1), limit=1)
+        if parts.kvs or entries.kvs:
+            raise purge_incomplete(index)
+        revision = entries.header.revision
+        with contextlib.suppress(PermissionDenied):
+            if self._parts.config.etcd.compact:
+                with contextlib.suppress(Compacted):
+                    await client.compact(revision)
+                return ("etcd's own files (run `etcdctl defrag`; its write-ahead log expires by itself)",)
+        return (f"etcd's history and files (run `etcdctl compact {revision}` and `etcdctl defrag`)",)

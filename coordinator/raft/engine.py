@@ -19,7 +19,14 @@ from typing import Final
 
 import structlog
 
-from cloudless.coordinator.engine.interface import Committed, EngineParts, EngineStatus, MemberStatus, StateHost
+from cloudless.coordinator.engine.interface import (
+    Committed,
+    EngineParts,
+    EngineStatus,
+    MemberStatus,
+    StateHost,
+    purge_incomplete,
+)
 from cloudless.coordinator.engine.storage import Storage
 from cloudless.coordinator.raft.core.events import Compacted
 from cloudless.coordinator.raft.core.model import Role, State, encode_configuration
@@ -206,6 +213,21 @@ class RaftEngine:
             if driver.failure is None:
                 driver.feed(Compacted(storage.wal.first_index, snapshot.index, snapshot.term))
             return size, removed
+
+    def begin_purge(self) -> None:
+        self._storage.wal.end_segment()
+
+    async def finish_purge(self, index: int) -> tuple[str, ...]:
+        """Keeps no entries for members that lag: they get a snapshot."""
+        async with self._saving:
+            self._check_usable()
+            driver, storage = self._driver, self._storage
+            await self._parts.run_blocking(lambda: self._compact(storage.snapshots.compactable_index()))
+            if driver.failure is None:
+                driver.feed(Compacted(storage.wal.first_index, 0, 0))
+            if not await self._parts.run_blocking(lambda: storage.is_rid_of(index)):
+                raise purge_incomplete(index)
+            return ()
 
     def _compact(self, to_index: int) -> int:
         with self._driver.compacting:

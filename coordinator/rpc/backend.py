@@ -13,6 +13,7 @@ from cloudless.coordinator.audit.checkpoints import Checkpoints
 from cloudless.coordinator.audit.recorder import Recorder
 from cloudless.coordinator.backup.schedule import BackupStatus
 from cloudless.coordinator.cluster.addresses import Directory
+from cloudless.coordinator.cluster.keyring import Keyring
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
@@ -39,6 +40,7 @@ class Backend:
     signer: TokenSigner
     clock: Clock
     directory: Directory
+    keyring: Keyring
     cluster_id: Callable[[], str] = lambda: ""
     backups: Callable[[], BackupStatus] = BackupStatus
     audit_recorder: Recorder = field(kw_only=True)

@@ -80,6 +80,16 @@ class SnapshotWriter(Generic[S]):
         self.stored_index = index
         self._due_index = index + self._entries
 
+    async def write_now(self) -> None:
+        """Writes the newest state although it is not due. A failure is logged, as always."""
+        if self.task is not None:
+            await asyncio.wait([self.task])
+        if (index := self._newest().index) > self.stored_index:
+            self._due_index = min(self._due_index, index)
+            self._write_when_due()
+        if self.task is not None:
+            await asyncio.wait([self.task])
+
     @contextmanager
     def paused(self) -> Iterator[None]:
         """None is begun inside. May be nested."""

@@ -31,6 +31,7 @@ from prometheus_client import Gauge
 
 from cloudless.clock import Clock
 from cloudless.config import StoreConfig
+from cloudless.coordinator.core.commands import NoOp
 from cloudless.coordinator.core.dedup_horizon import Reached
 from cloudless.coordinator.core.fabric_time import FabricTime, Steadiness, is_leaders
 from cloudless.coordinator.core.outcome import ApplyResult
@@ -41,6 +42,7 @@ from cloudless.coordinator.engine.interface import (
     Membership,
     NotReplicated,
     OpenEngine,
+    Purging,
     RunBlocking,
 )
 from cloudless.coordinator.engine.single import open_single
@@ -51,7 +53,7 @@ from cloudless.coordinator.tables import errors as table_errors
 from cloudless.coordinator.tables.database import OsDatabase
 from cloudless.coordinator.tables.file import TableFile
 from cloudless.coordinator.tables.tables import Tables
-from cloudless.coordinator.wal import gc_tuning
+from cloudless.coordinator.wal import gc_tuning, snapshots
 from cloudless.coordinator.wal.files import DirectoryLock, Filesystem, OsFilesystem
 from cloudless.coordinator.wal.machine import Machine, S, TableMachine
 from cloudless.coordinator.wal.record import LogEntry, is_internal
@@ -342,6 +344,17 @@ class Store(Generic[S]):
             if not result.accepted:
                 raise from_code(result.code, result.message, reason=result.reason, remedy=result.remedy)
             return result
+
+    async def purge(self, index: int) -> tuple[str, ...]:
+        """Removes this member's entries up to `index`, which is applied, and its earlier snapshots. Returns the copies
+        that remain beyond its reach, in words. Raises Unavailable: try again."""
+        engine = self._running
+        assert isinstance(engine, Purging), "every real engine can purge"
+        engine.begin_purge()
+        for _ in range(snapshots.KEEP):  # each needs an index of its own
+            await self.propose(NoOp(), actor="system/purge")
+            await self._snapshot_writer.write_now()
+        return await engine.finish_purge(index)
 
     # Of the engine
 

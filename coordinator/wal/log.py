@@ -69,6 +69,7 @@ class Log:
         self._filesystem = filesystem
         self._directory = directory
         self._segment_bytes = segment_bytes
+        self._roll_bytes = segment_bytes  # the size from which an append starts the next segment
         self._salt = salt
         self._seconds = seconds
         self._guard = threading.Lock()
@@ -254,7 +255,7 @@ class Log:
             term, number, payload = entry.term, entry.index, entry.data
             if number != index.last_index + 1 or term < index.last_term or len(payload) > record.PAYLOAD_BYTES_MAX:
                 self._check_continues(entries, [term], [len(payload)])
-            if self._size >= self._segment_bytes:
+            if self._size >= self._roll_bytes:
                 self._roll()
             at, synced, salt = self._size, self._synced, self._salts[self._sequence]
             self._write(record.encode(Kind.ENTRY, term=term, index=number, payload=payload, synced=synced, salt=salt))
@@ -270,7 +271,7 @@ class Log:
         terms = [entry.term for entry in entries]
         sizes = [len(entry.data) for entry in entries]
         self._check_continues(entries, terms, sizes)
-        if self._size >= self._segment_bytes:
+        if self._size >= self._roll_bytes:
             self._roll()
         salt, synced, at = self._salts[self._sequence], self._synced, self._size
         parts: list[bytes] = []
@@ -366,6 +367,14 @@ class Log:
                 self._index.drop_up_to(last_in_it)
                 del self._salts[oldest]
             self._void.append(oldest)
+
+    def end_segment(self) -> None:
+        """Makes the next append start a new segment, so that `compact` can remove the present one. Any thread."""
+        self._roll_bytes = 0
+
+    def is_rid_of(self, index: int) -> bool:
+        """Whether no file holds an entry up to this one."""
+        return self.base_index >= index and not self._void
 
     def reset(self, index: int, term: int) -> None:
         """Drops every entry: the log goes on behind (`index`, `term`), which a durable snapshot covers. The hard
@@ -490,7 +499,7 @@ class Log:
             raise self._fail("start a segment of", error) from error
         if self._file is not None:
             self._file.close()
-        self._file = file
+        self._file, self._roll_bytes = file, self._segment_bytes
         with self._guard:
             self._salts[head.sequence] = head.salt
             self._sequence = head.sequence

@@ -125,6 +125,7 @@ def restore(
             f"--identity-trust-domain {info.trust_domain}"
         )
         app.print("or, as a service: set id in its settings, then `systemctl start cloudless-coordinator`")
+        app.print("if the fabric has an external master key, set master_key.source too: no backup contains that key")
 
 
 @command("recover")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from typing import Annotated, Any, Final
 
 import typer
@@ -63,6 +64,8 @@ def status(app: App, *, format: options.DataOutput = "table") -> None:
         ("Clock", instant(answer.wall_clock_ms)),
     ):
         app.print(pair(label, text))
+    if answer.master_key_source:
+        app.print(pair("Master key", answer.master_key_problem or answer.master_key_notice or answer.master_key_source))
     if answer.coordinators:
         app.print()
         rows = [_row(view, answer) for view in answer.coordinators]
@@ -127,6 +130,10 @@ def add(
         return
     app.note(f"# token {answer.token.id}: admits coordinator {id}, once, until {instant(answer.token.expires_at_ms)}")
     app.note(f"# on its machine: deployments/install --role coordinator --name {id} --join-token-file FILE")
+    with contextlib.suppress(CloudlessError):  # the token must be printed in any case
+        source = app.client.call("Cluster", "GetStatus", control_pb2.GetStatusRequest()).master_key_source
+        if source not in ("", "derived"):
+            app.note(f"# to serve secrets, it needs the fabric's external master key ({source}) in master_key.source")
     app.print(answer.jwt)
 
 

@@ -98,6 +98,14 @@ groups:
           summary: "Scheduled backups are failing on {{ $labels.instance }}"
           description: "Several backups failed in the last three hours, or the newest has been out of date for three days."
           runbook_url: docs/alerts.md#cloudlessbackupfailing
+      - alert: CloudlessMasterKeyUnavailable
+        expr: cloudless_master_key_available == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} lacks the master key of secrets"
+          description: "Its external key is missing or wrong. Replicas that need a secret may be unable to start."
+          runbook_url: docs/alerts.md#cloudlessmasterkeyunavailable
       - alert: CloudlessCallsFailing
         expr: fabric:cloudless_grpc_failed:ratio_rate5m > 0.05
         for: 10m

@@ -16,6 +16,7 @@ tests:
       - {series: 'cloudless_raft_fsync_duration_seconds_bucket{instance="c1", le="+Inf"}', values: 0+100x60}
       - {series: 'cloudless_raft_disk_free_bytes{instance="c1"}', values: 8e10x60}
       - {series: 'cloudless_etcd_no_space_total{instance="c1"}', values: 7x60}
+      - {series: 'cloudless_master_key_available{instance="c1"}', values: 1x60}
       - {series: 'cloudless_backup_scheduled_total{instance="c1", result="failed"}', values: 0x20 2x40}
       - {series: 'cloudless_grpc_requests_total{instance="c1", code="OK", method="m"}', values: 0+100x60}
       - {series: 'cloudless_grpc_requests_total{instance="c1", code="NOT_FOUND", method="m"}', values: 0+100x60}
@@ -61,6 +62,7 @@ tests:
       - {series: 'cloudless_event_loop_lateness_seconds_bucket{instance="c1", le="+Inf"}', values: 0+100x60}
       - {series: 'cloudless_raft_disk_free_bytes{instance="c1"}', values: 1e9x60}
       - {series: 'cloudless_etcd_no_space_total{instance="c1"}', values: 0+1x60}
+      - {series: 'cloudless_master_key_available{instance="c1"}', values: 0x60}
       - {series: 'cloudless_raft_snapshot_total{instance="c1", result="failed"}', values: 0x50 1x10}
       - {series: 'cloudless_backup_scheduled_total{instance="c1", result="failed"}', values: 0x20 5x40}
       - {series: 'cloudless_grpc_requests_total{instance="c1", code="OK", method="m"}', values: 0+90x60}
@@ -101,6 +103,7 @@ tests:
           - {labels: '{alertname="CloudlessSnapshotFailing"}', value: 1}
           - {labels: '{alertname="CloudlessEtcdFull"}', value: 1}
           - {labels: '{alertname="CloudlessBackupFailing"}', value: 1}
+          - {labels: '{alertname="CloudlessMasterKeyUnavailable"}', value: 1}
           - {labels: '{alertname="CloudlessCallsFailing"}', value: 1}
           - {labels: '{alertname="CloudlessCertificateExpiring"}', value: 1}
           - {labels: '{alertname="CloudlessAuthorityExpiring"}', value: 1}

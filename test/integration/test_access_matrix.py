@@ -42,14 +42,18 @@ EXPECTED = {
         PutSecret GetSecret ListSecrets DeleteSecret CreateSecret UpdateSecret RollbackSecret ListSecretVersions
         GenerateAccessToken ListAccessTokens RevokeAccessToken
     """,
-    "admin": "PutPolicy DeletePolicy",
+    "admin": "PutPolicy DeletePolicy ListAuditRecords",
     "viewer*": "GetNode ListNodes WatchNodes GetPath Ping DiagnoseNetwork Simulate ListImages",
     "operator*": "ImportImage PullImage PruneImages",
     "admin*": """
         ListTokens RevokeToken UpdateNode RemoveNode ListUsers RevokeUser RemoveCoordinator PromoteCoordinator
         TransferLeadership RotateMasterKey
+        GetMasterKeyInfo MigrateMasterKey GetAuthorityStatus ExportAuditLog
     """,
-    "admin* certificate": "CreateToken PutUser AddCoordinator Backup",
+    "admin* certificate": """
+        CreateToken PutUser AddCoordinator Backup RotateAuthority FinishAuthorityRotation AbortAuthorityRotation
+        ResetAuditLog
+    """,
     "user": "WhoAmI CanI ListApiTokens RevokeApiToken GetStatus ServerReflectionInfo",
     "user certificate": "RenewUserCertificate CreateApiToken",
     "user node": "ListCoordinators Check Watch",
@@ -58,7 +62,7 @@ EXPECTED = {
     """,
     "coordinator": "FetchIdentity AddLearner Observe RelayChannel",
     "secret-token": "ValidateAccessToken GetSecretValue",
-    "anyone": "",
+    "anyone": "GetTrustBundle ReissueCertificate",
 }
 NEEDS = {name: set(needs.split()) for needs, names in EXPECTED.items() for name in names.split()}
 INCLUDES = {"viewer": {"viewer"}, "operator": {"viewer", "operator"}, "admin": {"viewer", "operator", "admin"}}

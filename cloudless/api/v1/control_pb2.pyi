@@ -962,7 +962,7 @@ class CoordinatorView(_message.Message):
     def __init__(self, coordinator: _Optional[_Union[_types_pb2.Coordinator, _Mapping]] = ..., role: _Optional[str] = ..., match_index: _Optional[int] = ..., contact_age_ms: _Optional[int] = ..., asked: bool = ..., round_trip_us: _Optional[int] = ...) -> None: ...
 
 class GetStatusResponse(_message.Message):
-    __slots__ = ("version", "coordinator_id", "trust_domain", "commit_index", "applied_index", "term", "state_hash", "nodes_ready", "nodes_total", "workloads", "replicas_ready", "replicas_desired", "score_weights", "store_engine", "wall_clock_ms", "role", "leader_id", "coordinators", "first_index", "last_index", "data_free_bytes", "data_total_bytes", "backup_interval_ms", "last_backup_at_ms", "backup_failure", "authority_expires_at_ms")
+    __slots__ = ("version", "coordinator_id", "trust_domain", "commit_index", "applied_index", "term", "state_hash", "nodes_ready", "nodes_total", "workloads", "replicas_ready", "replicas_desired", "score_weights", "store_engine", "wall_clock_ms", "role", "leader_id", "coordinators", "first_index", "last_index", "data_free_bytes", "data_total_bytes", "backup_interval_ms", "last_backup_at_ms", "backup_failure", "authority_expires_at_ms", "master_key_source", "master_key_problem", "master_key_notice")
     class ScoreWeightsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -996,6 +996,9 @@ class GetStatusResponse(_message.Message):
     LAST_BACKUP_AT_MS_FIELD_NUMBER: _ClassVar[int]
     BACKUP_FAILURE_FIELD_NUMBER: _ClassVar[int]
     AUTHORITY_EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    MASTER_KEY_SOURCE_FIELD_NUMBER: _ClassVar[int]
+    MASTER_KEY_PROBLEM_FIELD_NUMBER: _ClassVar[int]
+    MASTER_KEY_NOTICE_FIELD_NUMBER: _ClassVar[int]
     version: str
     coordinator_id: str
     trust_domain: str
@@ -1022,7 +1025,10 @@ class GetStatusResponse(_message.Message):
     last_backup_at_ms: int
     backup_failure: str
     authority_expires_at_ms: int
-    def __init__(self, version: _Optional[str] = ..., coordinator_id: _Optional[str] = ..., trust_domain: _Optional[str] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., term: _Optional[int] = ..., state_hash: _Optional[str] = ..., nodes_ready: _Optional[int] = ..., nodes_total: _Optional[int] = ..., workloads: _Optional[int] = ..., replicas_ready: _Optional[int] = ..., replicas_desired: _Optional[int] = ..., score_weights: _Optional[_Mapping[str, float]] = ..., store_engine: _Optional[str] = ..., wall_clock_ms: _Optional[int] = ..., role: _Optional[str] = ..., leader_id: _Optional[str] = ..., coordinators: _Optional[_Iterable[_Union[CoordinatorView, _Mapping]]] = ..., first_index: _Optional[int] = ..., last_index: _Optional[int] = ..., data_free_bytes: _Optional[int] = ..., data_total_bytes: _Optional[int] = ..., backup_interval_ms: _Optional[int] = ..., last_backup_at_ms: _Optional[int] = ..., backup_failure: _Optional[str] = ..., authority_expires_at_ms: _Optional[int] = ...) -> None: ...
+    master_key_source: str
+    master_key_problem: str
+    master_key_notice: str
+    def __init__(self, version: _Optional[str] = ..., coordinator_id: _Optional[str] = ..., trust_domain: _Optional[str] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., term: _Optional[int] = ..., state_hash: _Optional[str] = ..., nodes_ready: _Optional[int] = ..., nodes_total: _Optional[int] = ..., workloads: _Optional[int] = ..., replicas_ready: _Optional[int] = ..., replicas_desired: _Optional[int] = ..., score_weights: _Optional[_Mapping[str, float]] = ..., store_engine: _Optional[str] = ..., wall_clock_ms: _Optional[int] = ..., role: _Optional[str] = ..., leader_id: _Optional[str] = ..., coordinators: _Optional[_Iterable[_Union[CoordinatorView, _Mapping]]] = ..., first_index: _Optional[int] = ..., last_index: _Optional[int] = ..., data_free_bytes: _Optional[int] = ..., data_total_bytes: _Optional[int] = ..., backup_interval_ms: _Optional[int] = ..., last_backup_at_ms: _Optional[int] = ..., backup_failure: _Optional[str] = ..., authority_expires_at_ms: _Optional[int] = ..., master_key_source: _Optional[str] = ..., master_key_problem: _Optional[str] = ..., master_key_notice: _Optional[str] = ...) -> None: ...
 
 class ListCoordinatorsRequest(_message.Message):
     __slots__ = ()

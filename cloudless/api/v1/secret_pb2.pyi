@@ -360,6 +360,52 @@ class RotateMasterKeyResponse(_message.Message):
     secrets: int
     def __init__(self, master_key: _Optional[int] = ..., secrets: _Optional[int] = ...) -> None: ...
 
+class GetMasterKeyInfoRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class GetMasterKeyInfoResponse(_message.Message):
+    __slots__ = ("master_key", "source", "key_id", "rotated_at_ms", "rotation_interval_ms", "secrets", "versions", "stale_versions", "rotating", "migrating", "unpurged_coordinators", "remaining_copies", "problem", "notice")
+    MASTER_KEY_FIELD_NUMBER: _ClassVar[int]
+    SOURCE_FIELD_NUMBER: _ClassVar[int]
+    KEY_ID_FIELD_NUMBER: _ClassVar[int]
+    ROTATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    ROTATION_INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
+    SECRETS_FIELD_NUMBER: _ClassVar[int]
+    VERSIONS_FIELD_NUMBER: _ClassVar[int]
+    STALE_VERSIONS_FIELD_NUMBER: _ClassVar[int]
+    ROTATING_FIELD_NUMBER: _ClassVar[int]
+    MIGRATING_FIELD_NUMBER: _ClassVar[int]
+    UNPURGED_COORDINATORS_FIELD_NUMBER: _ClassVar[int]
+    REMAINING_COPIES_FIELD_NUMBER: _ClassVar[int]
+    PROBLEM_FIELD_NUMBER: _ClassVar[int]
+    NOTICE_FIELD_NUMBER: _ClassVar[int]
+    master_key: int
+    source: str
+    key_id: str
+    rotated_at_ms: int
+    rotation_interval_ms: int
+    secrets: int
+    versions: int
+    stale_versions: int
+    rotating: bool
+    migrating: bool
+    unpurged_coordinators: _containers.RepeatedScalarFieldContainer[str]
+    remaining_copies: _containers.RepeatedScalarFieldContainer[str]
+    problem: str
+    notice: str
+    def __init__(self, master_key: _Optional[int] = ..., source: _Optional[str] = ..., key_id: _Optional[str] = ..., rotated_at_ms: _Optional[int] = ..., rotation_interval_ms: _Optional[int] = ..., secrets: _Optional[int] = ..., versions: _Optional[int] = ..., stale_versions: _Optional[int] = ..., rotating: bool = ..., migrating: bool = ..., unpurged_coordinators: _Optional[_Iterable[str]] = ..., remaining_copies: _Optional[_Iterable[str]] = ..., problem: _Optional[str] = ..., notice: _Optional[str] = ...) -> None: ...
+
+class MigrateMasterKeyRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class MigrateMasterKeyResponse(_message.Message):
+    __slots__ = ("begun",)
+    BEGUN_FIELD_NUMBER: _ClassVar[int]
+    begun: bool
+    def __init__(self, begun: bool = ...) -> None: ...
+
 class SecretData(_message.Message):
     __slots__ = ("entries",)
     class EntriesEntry(_message.Message):

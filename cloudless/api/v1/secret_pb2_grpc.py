@@ -104,6 +104,16 @@ class SecretServiceStub(object):
                 request_serializer=cloudless_dot_api_dot_v1_dot_secret__pb2.RotateMasterKeyRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_secret__pb2.RotateMasterKeyResponse.FromString,
                 _registered_method=True)
+        self.GetMasterKeyInfo = channel.unary_unary(
+                '/cloudless.api.v1.SecretService/GetMasterKeyInfo',
+                request_serializer=cloudless_dot_api_dot_v1_dot_secret__pb2.GetMasterKeyInfoRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_secret__pb2.GetMasterKeyInfoResponse.FromString,
+                _registered_method=True)
+        self.MigrateMasterKey = channel.unary_unary(
+                '/cloudless.api.v1.SecretService/MigrateMasterKey',
+                request_serializer=cloudless_dot_api_dot_v1_dot_secret__pb2.MigrateMasterKeyRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_secret__pb2.MigrateMasterKeyResponse.FromString,
+                _registered_method=True)
 
 
 class SecretServiceServicer(object):
@@ -202,6 +212,20 @@ class SecretServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetMasterKeyInfo(self, request, context):
+        """Describes the master key, and the progress of a rotation or migration.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def MigrateMasterKey(self, request, context):
+        """Begins to re-encrypt all secrets under the key in master_key.source, if every coordinator has that key.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_SecretServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -274,6 +298,16 @@ def add_SecretServiceServicer_to_server(servicer, server):
                     servicer.RotateMasterKey,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_secret__pb2.RotateMasterKeyRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_secret__pb2.RotateMasterKeyResponse.SerializeToString,
+            ),
+            'GetMasterKeyInfo': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetMasterKeyInfo,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_secret__pb2.GetMasterKeyInfoRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_secret__pb2.GetMasterKeyInfoResponse.SerializeToString,
+            ),
+            'MigrateMasterKey': grpc.unary_unary_rpc_method_handler(
+                    servicer.MigrateMasterKey,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_secret__pb2.MigrateMasterKeyRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_secret__pb2.MigrateMasterKeyResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -654,6 +688,60 @@ class SecretService(object):
             '/cloudless.api.v1.SecretService/RotateMasterKey',
             cloudless_dot_api_dot_v1_dot_secret__pb2.RotateMasterKeyRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_secret__pb2.RotateMasterKeyResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetMasterKeyInfo(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.SecretService/GetMasterKeyInfo',
+            cloudless_dot_api_dot_v1_dot_secret__pb2.GetMasterKeyInfoRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_secret__pb2.GetMasterKeyInfoResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def MigrateMasterKey(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.SecretService/MigrateMasterKey',
+            cloudless_dot_api_dot_v1_dot_secret__pb2.MigrateMasterKeyRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_secret__pb2.MigrateMasterKeyResponse.FromString,
             options,
             channel_credentials,
             insecure,

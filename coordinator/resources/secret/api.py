@@ -7,21 +7,18 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final
 
-import structlog
-
 from cloudless.api.v1 import secret_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.core.commands import NoOp
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.preconditions import DECIDED_BEFORE, expect_revision
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.resources.secret import delivery, proposals, token_api
+from cloudless.coordinator.resources.secret import delivery, key_api, master_keys, proposals, token_api
 from cloudless.coordinator.resources.secret.encryption import Envelope
 from cloudless.coordinator.resources.secret.state import DeleteSecret, PutSecret
-from cloudless.coordinator.resources.secret.table import TABLE, master_key_of
+from cloudless.coordinator.resources.secret.table import TABLE
 from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import (
-    CLUSTER_ADMIN,
     in_filter,
     in_metadata,
     in_namespace,
@@ -44,8 +41,6 @@ from cloudless.core.validation import validate_metadata
 from cloudless.core.violations import Violation
 from cloudless.errors import Conflict, NotFound
 
-log = structlog.get_logger(__name__)
-
 _ATTEMPTS: Final = 5
 _SECRETS: Final = Collection.of(TABLE)
 
@@ -53,7 +48,7 @@ _SECRETS: Final = Collection.of(TABLE)
 class Secrets:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
-        self._envelope = Envelope(backend.signer.derive)
+        self._envelope = Envelope.of(backend.keyring)
 
     async def PutSecret(self, request: Any, context: Any) -> Any:
         wanted, data = _wanted(request, request.type), dict(request.data)
@@ -150,15 +145,11 @@ class Secrets:
         await self._backend.write(DeleteSecret(namespace, name))
         return secret_pb2.DeleteSecretResponse()
 
-    async def RotateMasterKey(self, request: Any, context: Any) -> Any:
-        await self._write(proposals.rotate_master_key)
-        state = self._backend.state
-        master_key, secrets = master_key_of(state), len(state.table(SecretRecord))
-        log.warning("security.master_key_rotated", master_key=master_key, secrets=secrets)
-        return secret_pb2.RotateMasterKeyResponse(master_key=master_key, secrets=secrets)
-
     async def _write(self, seal: Callable[[State, Envelope], Any]) -> Any:
         """Proposes the command that `seal` makes of the present state; where that has changed meanwhile, again."""
+        if master_keys.keys_of(self._backend.state).candidate is not None:
+            # A migration may have begun. Even a rejected entry would leave values under the former key in the log.
+            await self._backend.store.read_barrier()
         for attempt in range(_ATTEMPTS):
             state, suffix = self._backend.state, f"#{attempt}" if attempt else ""
             # A retry gets its first answer, and must not be judged by the state that it produced.
@@ -265,9 +256,9 @@ SERVICERS: Final = (
             Method("GetSecret", operate(in_namespace), READ, "GET /v1/secrets/{name}"),
             Method("ListSecrets", operate_visible(in_filter), READ, "GET /v1/secrets"),
             Method("DeleteSecret", operate(in_namespace), WRITE, "DELETE /v1/secrets/{name}"),
-            Method("RotateMasterKey", CLUSTER_ADMIN, WRITE, "POST /v1/secrets:rotate-master-key"),
         ),
     ),
     delivery.SERVICER,
+    key_api.SERVICER,
     token_api.SERVICER,
 )

@@ -33,7 +33,7 @@ log = structlog.get_logger(__name__)
 class Delivery:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
-        self._envelope = Envelope(backend.signer.derive)
+        self._envelope = Envelope.of(backend.keyring)
 
     async def GetPullCredentials(self, request: Any, context: Any) -> Any:
         """Serves only secrets that a replica assigned to the calling node lists in `imagePullSecrets`. Raises

@@ -1,7 +1,7 @@
 """Envelope encryption of secrets: AES-256-GCM with one data key per version, wrapped by a master key.
 
-Master keys are derived (HKDF, RFC 5869) from the join token signing key, which every coordinator has and the log does
-not contain. A coordinator that joins or is restored from a backup can therefore derive them without asking another.
+Master keys are derived (HKDF, RFC 5869) from a root key that every coordinator has and the log does not contain: the
+join token signing key, or an external one (`cluster.keyring`).
 The replicated state holds the number of the current master key. Each ciphertext is bound to one version of one secret.
 """
 
@@ -16,6 +16,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from google.protobuf.message import DecodeError
 
 from cloudless.api.v1 import secret_pb2
+from cloudless.coordinator.cluster.keyring import Keyring
 from cloudless.core.secret import SealedData, Secret, SecretRecord
 from cloudless.errors import Corrupt
 
@@ -27,7 +28,14 @@ class Envelope:
     """`derive` gives 32 bytes for a purpose, always the same for the same one."""
 
     def __init__(self, derive: Callable[[str], bytes]) -> None:
-        self._derive = derive
+        self._derive: Callable[[str, int], bytes] = lambda purpose, number: derive(purpose)
+
+    @classmethod
+    def of(cls, keyring: Keyring) -> Envelope:
+        """With the root key of each master key. Its methods also raise Unavailable (MasterKeyUnavailable)."""
+        self = cls(keyring.derive)
+        self._derive = keyring.derive
+        return self
 
     def seal(self, secret: Secret, data: Mapping[str, bytes], *, master_key: int) -> SealedData:
         """The data of this version of the secret, under a new data key and the master key of this number."""
@@ -38,7 +46,7 @@ class Envelope:
 
     def open(self, record: SecretRecord) -> Mapping[str, bytes]:
         """The data. Raises Corrupt (SecretUnreadable), which says nothing of it."""
-        plain = _decrypt(self._data_key(record), record.sealed.data, record.secret, "data")
+        plain = _decrypt(self.data_key(record), record.sealed.data, record.secret, "data")
         try:
             return dict(secret_pb2.SecretData.FromString(plain).entries)
         except DecodeError:
@@ -46,17 +54,18 @@ class Envelope:
 
     def rewrapped(self, record: SecretRecord, *, master_key: int) -> bytes:
         """The record's data key under another master key; its data stays as it is. Raises as `open`."""
-        return self._wrap(record.secret, self._data_key(record), master_key)
+        return self._wrap(record.secret, self.data_key(record), master_key)
 
     def _wrap(self, secret: Secret, data_key: bytes, number: int) -> bytes:
         return _encrypt(self._master_key(number), data_key, _context(secret, f"key/{number}"))
 
-    def _data_key(self, record: SecretRecord) -> bytes:
+    def data_key(self, record: SecretRecord) -> bytes:
+        """Raises as `open`."""
         sealed = record.sealed
         return _decrypt(self._master_key(sealed.master_key), sealed.data_key, record.secret, f"key/{sealed.master_key}")
 
     def _master_key(self, number: int) -> bytes:
-        return self._derive(f"cloudless secrets, master key {number}")
+        return self._derive(f"cloudless secrets, master key {number}", number)
 
 
 def _context(secret: Secret, part: str) -> bytes:

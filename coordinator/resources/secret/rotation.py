@@ -1,4 +1,4 @@
-"""The commands that rotate the master key. Pure."""
+"""The command that rotates the master key in one entry, before log schema 15 (see `master_keys`). Pure."""
 
 from __future__ import annotations
 

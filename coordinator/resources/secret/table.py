@@ -9,7 +9,7 @@ from cloudless.coordinator.core.preconditions import DECIDED_BEFORE
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key, Table
 from cloudless.core.replacing import replace
-from cloudless.core.secret import Secret, SecretRecord
+from cloudless.core.secret import Secret, SecretRecord, kept_versions
 from cloudless.errors import Conflict
 
 
@@ -19,8 +19,8 @@ def has_fields_of_15(secret: Secret) -> bool:
 
 def _invariants(secrets: Map[Key, SecretRecord], master_key: int) -> None:
     for key, record in secrets.items():
-        number = record.sealed.master_key
-        assert number == master_key, f"the data key of {key} is under master key {number}"
+        number = max(version.sealed.master_key for version in kept_versions(record))
+        assert number <= master_key, f"a data key of {key} is under master key {number}"
 
 
 TABLE: Final[Table[SecretRecord]] = Table(
@@ -37,7 +37,7 @@ TABLE: Final[Table[SecretRecord]] = Table(
 
 
 def master_key_of(state: State) -> int:
-    """The number of the master key that wraps the data keys of all secrets."""
+    """The number of the master key for new versions. During a rotation, stored ones may be under earlier keys."""
     return state.epoch(SecretRecord)
 
 

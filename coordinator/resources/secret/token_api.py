@@ -34,7 +34,7 @@ _BEARER: Final = Rule(frozenset({CALLER_KIND}))
 class AccessTokens:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
-        self._envelope = Envelope(backend.signer.derive)
+        self._envelope = Envelope.of(backend.keyring)
         self._signer = _signer(backend)
 
     async def GenerateAccessToken(self, request: Any, context: Any) -> Any:
@@ -45,6 +45,7 @@ class AccessTokens:
             raise InvalidArgument("an access token lives from 1s to 24h", reason="BadTtl", remedy="change its TTL")
         if request.max_uses < 0:
             raise InvalidArgument("the use limit cannot be negative", reason="BadMaxUses", remedy="0 means no limit")
+        self._signer.key()  # before a token is recorded that could not be signed
         token_id = derived_id("sat", length=20)
         note_for_audit(detail=f"token {token_id} for audience {audience}")
         expires_at_ms, caller = self._backend.clock.now_ms() + ttl_ms, current().caller
@@ -144,7 +145,7 @@ def _to_proto(token: AccessToken) -> Any:
 
 
 def _signer(backend: Backend) -> AccessTokenSigner:
-    return AccessTokenSigner(backend.signer.derive, trust_domain=backend.trust_domain, clock=backend.clock)
+    return AccessTokenSigner(backend.keyring.derive, trust_domain=backend.trust_domain, clock=backend.clock)
 
 
 def _verifier(backend: Backend) -> Verifier:

@@ -15,7 +15,7 @@ import jwt
 from cloudless.clock import Clock
 from cloudless.coordinator.rpc.call import Principal, note_for_audit
 from cloudless.core.secret import AccessToken
-from cloudless.errors import Unauthenticated
+from cloudless.errors import Unauthenticated, Unavailable
 from cloudless.identity.tokens import issuer_of
 
 CALLER_KIND: Final = "secrettoken"
@@ -35,14 +35,25 @@ class Claims(NamedTuple):
 
 
 class AccessTokenSigner:
-    """`derive` gives 32 bytes for a purpose, the same on every coordinator."""
+    """`derive` gives 32 bytes for a purpose, the same on every coordinator until the root key changes."""
 
     def __init__(self, derive: Callable[[str], bytes], *, trust_domain: str, clock: Clock) -> None:
-        self._key = derive("cloudless secrets, access tokens")
+        self._derive = derive
         self._issuer = issuer_of(trust_domain)
         self._clock = clock
         self._verified: dict[bytes, Principal] = {}  # by the token's digest, so that a lookup reveals no prefix
-        self.prefix = self._encode({}).partition(".")[0] + "."  # the header, which all access tokens share
+        self.prefix = self._encode({}, bytes(32)).partition(".")[0] + "."  # the header, which all access tokens share
+
+    def key(self) -> bytes:
+        """Raises Unavailable (MasterKeyUnavailable), without details: the caller may be anybody."""
+        try:
+            return self._derive("cloudless secrets, access tokens")
+        except Unavailable as error:
+            raise Unavailable(
+                "this coordinator lacks the master key of secrets",
+                reason=error.reason,
+                remedy="`cloudlessctl cluster doctor` gives the cause",
+            ) from None
 
     def sign(self, token: AccessToken, *, namespace: str, secret: str) -> str:
         return self._encode(
@@ -53,13 +64,14 @@ class AccessTokenSigner:
                 "jti": token.id,
                 "iat": token.created_at_ms // 1000,
                 "exp": token.expires_at_ms / 1000,
-            }
+            },
+            self.key(),
         )
 
     def verify(self, text: str) -> Principal:
         """The token's bearer, with `Claims`. Whether the token is revoked or used up is not checked here. Raises
         Unauthenticated (TokenAltered, TokenExpired)."""
-        digest = hashlib.sha256(text.encode()).digest()
+        digest = hashlib.sha256(self.key() + text.encode()).digest()
         principal = self._verified.get(digest)
         if principal is None:
             principal = self._decode(text)
@@ -75,16 +87,16 @@ class AccessTokenSigner:
             )
         return principal
 
-    def _encode(self, payload: dict[str, Any]) -> str:
-        return jwt.encode(payload, self._key, algorithm=_ALGORITHM, headers=_HEADERS)
+    def _encode(self, payload: dict[str, Any], key: bytes) -> str:
+        return jwt.encode(payload, key, algorithm=_ALGORITHM, headers=_HEADERS)
 
     def _decode(self, text: str) -> Principal:
         try:
-            payload = jwt.decode(text, self._key, algorithms=[_ALGORITHM], issuer=self._issuer, options=_CHECKS)
+            payload = jwt.decode(text, self.key(), algorithms=[_ALGORITHM], issuer=self._issuer, options=_CHECKS)
         except (jwt.PyJWTError, ValueError, RecursionError):
             raise _altered() from None
         # Base64 has several spellings of one signature.
-        if not hmac.compare_digest(self._encode(payload).encode(), text.encode()):
+        if not hmac.compare_digest(self._encode(payload, self.key()).encode(), text.encode()):
             raise _altered()
         namespace, _, secret = payload["sub"].partition("/")
         claims = Claims(namespace, secret, payload["aud"].removeprefix(_AUDIENCE), round(payload["exp"] * 1000))
@@ -93,7 +105,8 @@ class AccessTokenSigner:
 
 def _altered() -> Unauthenticated:
     return Unauthenticated(
-        "the access token's signature is not valid: it was altered or truncated, or is for another fabric",
+        "the access token's signature is not valid: it was altered or truncated, is for another fabric, "
+        "or predates a migration of the master key",
         reason="TokenAltered",
         remedy="copy the whole token, or create another with `cloudlessctl secret token`",
     )

@@ -120,6 +120,9 @@ class Cluster:
             backup_interval_ms=backups.interval_ms,
             last_backup_at_ms=backups.last_at_ms,
             backup_failure=backups.failure,
+            master_key_source=backend.keyring.source,
+            master_key_problem=backend.keyring.problem,
+            master_key_notice=backend.keyring.notice,
             authority_expires_at_ms=backend.authority.issuing_expires_at_ms,
         )
 
@@ -158,7 +161,7 @@ class Cluster:
         jwt = backend.signer.sign(
             stored,
             trust_domain=backend.trust_domain,
-            root_sha256=backend.authority.root_sha256,
+            root_sha256=backend.authority.pinned_root_sha256,
             endpoints=backend.enroll_addresses,
         )
         return control_pb2.AddCoordinatorResponse(token=to_proto(stored, types_pb2.JoinToken), jwt=jwt)

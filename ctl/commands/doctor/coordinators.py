@@ -1,4 +1,4 @@
-"""Doctor checks of coordinator disks, backups, the CA, and coordinators that never finished joining.
+"""Doctor checks of coordinator disks, backups, the CA, the master key, and coordinators that never finished joining.
 
 The checks use each coordinator's own status report. A version that does not report a value causes no finding.
 """
@@ -20,7 +20,7 @@ JOIN_TIME_MS: Final = 10 * 60_000  # by then, a new coordinator votes, or someth
 
 def of_all(statuses: Sequence[Any]) -> list[Finding]:
     """`statuses`: a GetStatusResponse of each that answers, at least one."""
-    return [*members(statuses), *_disks(statuses), *_backups(statuses), *_authority(statuses)]
+    return [*members(statuses), *_disks(statuses), *_backups(statuses), *_authority(statuses), *_master_key(statuses)]
 
 
 def members(statuses: Sequence[Any]) -> list[Finding]:
@@ -101,6 +101,21 @@ def _authority(statuses: Sequence[Any]) -> list[Finding]:
         return [Finding(PROBLEM, "authority", text, remedy)]
     text = f"the issuing certificate of {first.coordinator_id} expires in {span(left_ms)}; no certificate outlives it"
     return [Finding(WARNING, "authority", text, remedy)]
+
+
+def _master_key(statuses: Sequence[Any]) -> list[Finding]:
+    found = []
+    for status in statuses:
+        if status.master_key_problem:
+            remedy = "give it the fabric's key in master_key.source; until then it serves no secret's values"
+            found.append(Finding(PROBLEM, "master key", status.master_key_problem, remedy))
+        elif status.master_key_notice:
+            found.append(
+                Finding(WARNING, "master key", status.master_key_notice, "cloudlessctl secret migrate-master-key")
+            )
+    if not found and all(status.master_key_source not in ("", "derived") for status in statuses):
+        return [Finding(OK, "master key", "every coordinator that answers has the external key")]
+    return found
 
 
 def _size(size_bytes: int) -> str:

@@ -9,7 +9,6 @@ from typing import Annotated
 
 import typer
 
-from cloudless.api.v1 import secret_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import pairs, usage
 from cloudless.ctl.cli import options
@@ -17,7 +16,7 @@ from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands import delete as delete_
 from cloudless.ctl.commands import describe as describe_
 from cloudless.ctl.commands import get as get_
-from cloudless.ctl.commands.secret import access, versions
+from cloudless.ctl.commands.secret import access, master_key, versions
 from cloudless.ctl.commands.secret.versions import Expires, Immutable
 from cloudless.ctl.resources.secret.resource import STUB
 from cloudless.errors import InvalidArgument
@@ -187,24 +186,11 @@ def delete(app: App, *, names: _Names, ignore_not_found: options.IgnoreNotFound 
     return delete_.run(app, tuple(f"secret/{name}" for name in names), ignore_not_found=ignore_not_found)
 
 
-@command("rotate-master-key")
-def rotate_master_key(app: App) -> None:
-    """Protect all secrets with a new master key.
-
-    The data keys of all secrets are rewrapped in one atomic write. The data itself is not re-encrypted.
-
-    \b
-    cloudlessctl secret rotate-master-key
-    """
-    answer = app.client.call("Secret", "RotateMasterKey", secret_pb2.RotateMasterKeyRequest(), write=True)
-    app.print(f"master key {answer.master_key} protects {answer.secrets} secrets")
-
-
 for _made in (generic, registry, tls):
     create.add_command(_made)
-for _command in (create, get_.lister("secrets"), describe, delete, rotate_master_key):
+for _command in (create, get_.lister("secrets"), describe, delete):
     secret.add_command(_command)
-for _command in (*versions.COMMANDS, *access.COMMANDS):
+for _command in (*versions.COMMANDS, *access.COMMANDS, *master_key.COMMANDS):
     secret.add_command(_command)
 
 

@@ -1,0 +1,102 @@
+from cloudless.api.v1 import spec_pb2 as _spec_pb2
+from google.protobuf.internal import containers as _containers
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+
+DESCRIPTOR: _descriptor.FileDescriptor
+
+class ExternalKey(_message.Message):
+    __slots__ = ("source", "salt", "check", "first_master_key")
+    SOURCE_FIELD_NUMBER: _ClassVar[int]
+    SALT_FIELD_NUMBER: _ClassVar[int]
+    CHECK_FIELD_NUMBER: _ClassVar[int]
+    FIRST_MASTER_KEY_FIELD_NUMBER: _ClassVar[int]
+    source: str
+    salt: bytes
+    check: bytes
+    first_master_key: int
+    def __init__(self, source: _Optional[str] = ..., salt: _Optional[bytes] = ..., check: _Optional[bytes] = ..., first_master_key: _Optional[int] = ...) -> None: ...
+
+class CoordinatorReport(_message.Message):
+    __slots__ = ("coordinator_id", "text")
+    COORDINATOR_ID_FIELD_NUMBER: _ClassVar[int]
+    TEXT_FIELD_NUMBER: _ClassVar[int]
+    coordinator_id: str
+    text: str
+    def __init__(self, coordinator_id: _Optional[str] = ..., text: _Optional[str] = ...) -> None: ...
+
+class MasterKeys(_message.Message):
+    __slots__ = ("metadata", "revision", "external", "rotating", "migrating", "rotated_at_ms", "candidate", "answers", "purge_index", "purged")
+    METADATA_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    EXTERNAL_FIELD_NUMBER: _ClassVar[int]
+    ROTATING_FIELD_NUMBER: _ClassVar[int]
+    MIGRATING_FIELD_NUMBER: _ClassVar[int]
+    ROTATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    CANDIDATE_FIELD_NUMBER: _ClassVar[int]
+    ANSWERS_FIELD_NUMBER: _ClassVar[int]
+    PURGE_INDEX_FIELD_NUMBER: _ClassVar[int]
+    PURGED_FIELD_NUMBER: _ClassVar[int]
+    metadata: _spec_pb2.Metadata
+    revision: int
+    external: _containers.RepeatedCompositeFieldContainer[ExternalKey]
+    rotating: bool
+    migrating: bool
+    rotated_at_ms: int
+    candidate: ExternalKey
+    answers: _containers.RepeatedCompositeFieldContainer[CoordinatorReport]
+    purge_index: int
+    purged: _containers.RepeatedCompositeFieldContainer[CoordinatorReport]
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., revision: _Optional[int] = ..., external: _Optional[_Iterable[_Union[ExternalKey, _Mapping]]] = ..., rotating: bool = ..., migrating: bool = ..., rotated_at_ms: _Optional[int] = ..., candidate: _Optional[_Union[ExternalKey, _Mapping]] = ..., answers: _Optional[_Iterable[_Union[CoordinatorReport, _Mapping]]] = ..., purge_index: _Optional[int] = ..., purged: _Optional[_Iterable[_Union[CoordinatorReport, _Mapping]]] = ...) -> None: ...
+
+class OfferExternalKey(_message.Message):
+    __slots__ = ("key",)
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    key: ExternalKey
+    def __init__(self, key: _Optional[_Union[ExternalKey, _Mapping]] = ...) -> None: ...
+
+class ReportMasterKey(_message.Message):
+    __slots__ = ("report", "check", "purge_index")
+    REPORT_FIELD_NUMBER: _ClassVar[int]
+    CHECK_FIELD_NUMBER: _ClassVar[int]
+    PURGE_INDEX_FIELD_NUMBER: _ClassVar[int]
+    report: CoordinatorReport
+    check: bytes
+    purge_index: int
+    def __init__(self, report: _Optional[_Union[CoordinatorReport, _Mapping]] = ..., check: _Optional[bytes] = ..., purge_index: _Optional[int] = ...) -> None: ...
+
+class BeginRotation(_message.Message):
+    __slots__ = ("check",)
+    CHECK_FIELD_NUMBER: _ClassVar[int]
+    check: bytes
+    def __init__(self, check: _Optional[bytes] = ...) -> None: ...
+
+class ResealedVersion(_message.Message):
+    __slots__ = ("namespace", "name", "nonce", "data_key", "data")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    NONCE_FIELD_NUMBER: _ClassVar[int]
+    DATA_KEY_FIELD_NUMBER: _ClassVar[int]
+    DATA_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    nonce: bytes
+    data_key: bytes
+    data: bytes
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., nonce: _Optional[bytes] = ..., data_key: _Optional[bytes] = ..., data: _Optional[bytes] = ...) -> None: ...
+
+class ResealSecrets(_message.Message):
+    __slots__ = ("master_key", "versions")
+    MASTER_KEY_FIELD_NUMBER: _ClassVar[int]
+    VERSIONS_FIELD_NUMBER: _ClassVar[int]
+    master_key: int
+    versions: _containers.RepeatedCompositeFieldContainer[ResealedVersion]
+    def __init__(self, master_key: _Optional[int] = ..., versions: _Optional[_Iterable[_Union[ResealedVersion, _Mapping]]] = ...) -> None: ...
+
+class FinishRotation(_message.Message):
+    __slots__ = ("master_key",)
+    MASTER_KEY_FIELD_NUMBER: _ClassVar[int]
+    master_key: int
+    def __init__(self, master_key: _Optional[int] = ...) -> None: ...

@@ -1,0 +1,47 @@
+"""The replicated record of the fabric's master keys. It holds no key.
+
+Master keys are numbered, and each is derived from a root key: the join token key, or an external one. The classes
+mirror `proto/cloudless/api/v1/master_key.proto` field for field.
+"""
+
+from __future__ import annotations
+
+from cloudless.core.quick import quick_frozen
+from cloudless.core.spec import Metadata
+
+
+@quick_frozen
+class ExternalKey:
+    """Identifies a root key that is kept outside the fabric."""
+
+    source: str = ""  # the kind of source that it first came from
+    salt: bytes = b""
+    check: bytes = b""  # derived from the root key, to recognise it
+    first_master_key: int = 0  # master keys from this number on derive from it
+
+
+@quick_frozen
+class CoordinatorReport:
+    coordinator_id: str = ""
+    text: str = ""
+
+
+@quick_frozen
+class MasterKeys:
+    """There is at most one record; a fabric without it has the default one."""
+
+    metadata: Metadata = Metadata("master-keys", "")
+    revision: int = 0
+    external: tuple[ExternalKey, ...] = ()  # oldest first; two only during a migration
+    rotating: bool = False  # versions may still be under earlier master keys
+    migrating: bool = False  # the rotation also changes the root key
+    rotated_at_ms: int = 0
+    candidate: ExternalKey | None = None  # the key that a migration would adopt
+    answers: tuple[CoordinatorReport, ...] = ()  # on the candidate; an empty text confirms it
+    purge_index: int = 0  # entries up to here may hold data under a former root key; 0: none do
+    purged: tuple[CoordinatorReport, ...] = ()  # the text names copies that the operator must remove
+
+
+def external_key_of(keys: MasterKeys, master_key: int) -> ExternalKey | None:
+    """None: this master key derives from the join token key."""
+    return next((each for each in reversed(keys.external) if each.first_master_key <= master_key), None)

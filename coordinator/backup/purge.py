@@ -1,0 +1,26 @@
+"""Finds the copies of an earlier state that a coordinator keeps beside its log. Every function blocks."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from cloudless import backup
+from cloudless.errors import Corrupt
+
+
+def backups_up_to(directory: Path, index: int) -> list[Path]:
+    """The scheduled backups, of any coordinator, that are damaged or were taken at or before this entry."""
+    return [path for path in sorted(directory.glob("fabric-*.backup")) if _index_of(path) <= index]
+
+
+def recoveries_up_to(data_dir: Path, index: int) -> list[Path]:
+    """The directories that `quorum_recovery` set aside at or before this entry."""
+    found = ((path, path.name.rpartition("-")[2]) for path in sorted(data_dir.glob("before-recovery-*")))
+    return [path for path, number in found if not number.isdecimal() or int(number) <= index]
+
+
+def _index_of(path: Path) -> int:
+    try:
+        return backup.verify(path).index
+    except Corrupt:
+        return 0
