@@ -25,6 +25,7 @@ In = TypeVar("In")
 
 _CLOSE_TIMEOUT_S = 2.0
 _RENEWAL_TIMEOUT_S = 15.0
+_SECRET_DATA_TIMEOUT_S = 20.0  # 1 MiB over a slow link
 _SECRETS_TIMEOUT_S = 4.0  # less than a start from the cache waits for its registry
 
 
@@ -76,7 +77,7 @@ class Connection:
     async def secret_data(self, namespace: str, name: str, replica_id: str) -> Mapping[str, bytes]:
         """What a secret holds, by key. Raises as `pull_credentials` does."""
         request = pb.GetSecretDataRequest(namespace=namespace, name=name, replica_id=replica_id)
-        answer = await self._ask(self._stub.GetSecretData, request)
+        answer = await self._ask(self._stub.GetSecretData, request, timeout_s=_SECRET_DATA_TIMEOUT_S)
         return dict(answer.data)
 
     async def replica_token(self, replica_id: str) -> tuple[str, int]:

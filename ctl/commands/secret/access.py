@@ -135,7 +135,7 @@ def get(
         raise usage("no key was given", "give --key, or -o json for all values")
     request = secret_pb2.GetSecretValueRequest(namespace=app.explicit_namespace, name=name, audience=audience, key=key)
     try:
-        answer = app.client.call("Secret", "GetSecretValue", request)
+        answer = app.client.call("Secret", "GetSecretValue", request, at_most_once=True)
     except PermissionDenied as error:
         raise _token_required(name) if error.reason == "NotForThisCaller" else error from None
     if format:
