@@ -276,7 +276,7 @@ class Connection(asyncio.Protocol):
             # In the clear. To close while the peer still speaks would take from it what it has not read yet; TLS waits
             # for the peer's farewell by itself.
             self._transport.write_eof()
-        else:
+        elif not self._transport.is_closing():  # in Python 3.11, a second close of TLS breaks a later abort
             self._transport.close()
 
     def check(self) -> None:
