@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from cloudless.contexts import Context, Contexts
     from cloudless.ctl.client.client import Client
     from cloudless.ctl.client.tracing import Trace
+    from cloudless.identity.credentials import Credentials
 
 REQUEST_TIMEOUT_MS: Final = 30_000
 COMPLETION_VARIABLE: Final = "_CLOUDLESSCTL_COMPLETE"
@@ -165,6 +166,11 @@ class App:
     def _learn(self, addresses: tuple[str, ...]) -> None:
         self.learnt = addresses
 
+    def _rotated(self, credentials: Credentials) -> None:
+        from cloudless.ctl.renewal import save_rotated
+
+        save_rotated(self, credentials)
+
     def client_at(self, addresses: Sequence[str], *, timeout_ms: int | None = None) -> Client:
         """A client of the chosen context for these coordinators only; close it."""
         return self._client(addresses, timeout_ms=timeout_ms)
@@ -189,6 +195,7 @@ class App:
             new_request_id=lambda: str(uuid.uuid4()),
             consistency=STALE if self.stale else LINEARIZABLE,
             on_learnt=on_learnt,
+            on_rotated=self._rotated,
             traceparent=self.trace.traceparent if self.trace else None,
         )
 

@@ -18,6 +18,7 @@ from cloudless.errors import CloudlessError
 
 if TYPE_CHECKING:
     from cloudless.contexts import Context, Contexts
+    from cloudless.identity.credentials import Credentials
 
 TIMEOUT_MS: Final = 2_000
 
@@ -80,6 +81,37 @@ def save_learnt(app: App) -> None:
     except (CloudlessError, OSError, ValueError) as error:
         if app.settings.verbose:
             app.note(f"# the coordinators' addresses were not saved: {error}")
+
+
+def save_rotated(app: App, fresh: Credentials) -> None:
+    """Keeps the trust bundle and the certificate that the client obtained after a CA rotation. Under the same
+    conditions as a renewal; fails as silently."""
+    from cloudless import contexts
+
+    used = app.context
+
+    def updated(context: Context) -> Context:
+        context = replace(context, bundle=fresh.bundle_pem.decode())
+        if not fresh.chain_pem or context.key != used.key:
+            return context
+        return replace(
+            context,
+            certificate=fresh.chain_pem.decode(),
+            not_before_ms=fresh.not_before_ms,
+            expires_at_ms=fresh.expires_at_ms,
+        )
+
+    def change(latest: Contexts) -> Contexts | None:
+        present = latest.get(used.name)
+        return latest.merge(updated(present)) if present.bundle == used.bundle else None
+
+    app.context = updated(used)
+    try:
+        if _is_ours(app):
+            contexts.update(app.config_path, change)
+    except (CloudlessError, OSError, ValueError) as error:
+        if app.settings.verbose:
+            app.note(f"# the new trust bundle was not saved: {error}")
 
 
 def _is_ours(app: App) -> bool:

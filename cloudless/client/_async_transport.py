@@ -31,11 +31,20 @@ class AsyncTransport(Router):
         """As `Transport.call`."""
         retries = self._retries(method, request, write=write, timeout_ms=None)
         while True:
+            used = self._credentials
             try:
-                return await self._ask(service, method, request, retries, at_most_once)
+                answer = await self._ask(service, method, request, retries, at_most_once)
             except CloudlessError as error:
-                delay_s = retries.delay_s(error)
-            await asyncio.sleep(delay_s)
+                await self._follow_if_outdated()
+                if not self._may_repeat(error, used, at_most_once=at_most_once):
+                    await asyncio.sleep(retries.delay_s(error))
+            else:
+                await self._follow_if_outdated()
+                return answer
+
+    async def _follow_if_outdated(self) -> None:
+        if self._outdated or self._following.locked():
+            await asyncio.to_thread(self._follow_rotation)
 
     async def _ask(self, service: str, method: str, request: Any, retries: Retries, at_most_once: bool) -> Any:
         """Every coordinator once, until one answers. The other calls are cancelled."""
@@ -115,6 +124,7 @@ class OpenStream:
         """The next message; None at the end."""
         once = isinstance(self._request, list)
         while True:
+            used = self._transport._credentials
             if self._call is None:
                 self._address = await self._transport._reachable(self._waiting)
                 if self._cancelled:
@@ -125,9 +135,15 @@ class OpenStream:
             try:
                 message = await self._call.read()
             except grpc.RpcError as error:
-                self._transport._stream_failed(
-                    self._address, error, begun=self._begun, once=once, waiting=self._waiting
-                )
+                try:
+                    self._transport._stream_failed(
+                        self._address, error, begun=self._begun, once=once, waiting=self._waiting
+                    )
+                except CloudlessError:
+                    await self._transport._follow_if_outdated()
+                    if self._begun or once or self._transport._credentials is used:
+                        raise
+                    self._waiting = self._transport._candidates()
                 self._call = None
             else:
                 self._begun = True

@@ -6,6 +6,7 @@ well. The first response wins. All attempts of a write carry the same request ID
 
 from __future__ import annotations
 
+import contextlib
 import importlib
 import threading
 import uuid
@@ -25,7 +26,9 @@ from cloudless.identity.channel import (
     COORDINATORS_NOW_TRAILER,
     ERROR_TRAILER,
     LINEARIZABLE,
+    TRUST_TRAILER,
     addresses_digest,
+    bundle_digest,
     error_from_rpc,
 )
 from cloudless.request_size import check_request_size
@@ -41,6 +44,9 @@ HEALTH_CHECK: Final = "/grpc.health.v1.Health/Check"
 
 # What a broken handshake may mean while a coordinator comes up or goes down: another one is asked before it is said.
 _OF_ONE: Final = frozenset({"CoordinatorNotTrusted", "CertificateRefused"})
+# Refusals that a missed CA rotation can cause.
+_OF_ROTATION: Final = frozenset({HUNG_UP, "CertificateExpired", "CertificateRetired"})
+FOLLOW_INTERVAL_MS: Final = 2_000  # at least, between attempts to follow a rotation that changed nothing
 # Reasons of errors that no coordinator gave.
 _OF_THE_WAY: Final = ("CoordinatorUnreachable", "Unavailable")
 
@@ -113,6 +119,8 @@ class Router:
     told the coordinators' addresses when they are others than `addresses`, the one that answered first, and the client
     goes on with those; without it, it asks nobody but `addresses`. `traceparent` (W3C Trace Context) goes along with
     each call; empty: they shall be in no trace; None: as the coordinators like.
+
+    The client follows a CA rotation by itself, and passes the new credentials to `on_rotated`.
     """
 
     timeout_hint = "a larger timeout_s gives it more time"
@@ -130,6 +138,7 @@ class Router:
         consistency: str = LINEARIZABLE,
         on_learnt: Callable[[tuple[str, ...]], None] | None = None,
         traceparent: str | None = None,
+        on_rotated: Callable[[Credentials], None] = lambda credentials: None,
     ) -> None:
         self.addresses = tuple(addresses)
         self.timeout_ms = timeout_ms
@@ -149,6 +158,11 @@ class Router:
         self._accepted = False  # this certificate, by any coordinator, ever
         self._avoided_until_ms: dict[str, int] = {}
         self._digest = addresses_digest(self.addresses)
+        self._on_rotated = on_rotated
+        self._following = threading.Lock()
+        self._outdated = False  # the credentials may be of an earlier CA
+        self._follow_at_ms: int | None = None  # monotonic
+        self._replaced: list[Any] = []  # channels with earlier credentials, on which calls may still run
 
     @property
     def answering(self) -> str:
@@ -189,6 +203,30 @@ class Router:
         for key, value in trailers or ():
             if key == COORDINATORS_NOW_TRAILER and self._on_learnt is not None:
                 self._learn(address, tuple(part for part in str(value).split(",") if part))
+            elif key == TRUST_TRAILER and self._credentials is not None:
+                self._outdated = self._outdated or value != bundle_digest(self._credentials.bundle_pem)
+
+    def _follow_rotation(self) -> None:
+        """Replaces outdated credentials. Blocks. A failure changes nothing, so the call's own outcome stands."""
+        from cloudless.identity import trust
+
+        with self._following, contextlib.suppress(CloudlessError):
+            now_ms, used = self._clock.monotonic_ms(), self._credentials
+            if used is None or not self._outdated or (self._follow_at_ms is not None and now_ms < self._follow_at_ms):
+                return
+            self._outdated, self._follow_at_ms = False, now_ms + FOLLOW_INTERVAL_MS
+            fresh = trust.follow(used, self._candidates(), timeout_s=min(trust.CALL_TIMEOUT_S, self.timeout_ms / 1000))
+            if fresh is not used:
+                with self._lock:
+                    self._credentials, self._follow_at_ms = fresh, None
+                    self._replaced += self._channels.values()
+                    self._channels = {}
+                    self._avoided_until_ms.clear()
+                self._on_rotated(fresh)
+
+    def _may_repeat(self, error: CloudlessError, used: Credentials | None, *, at_most_once: bool) -> bool:
+        """Whether a call that failed with these credentials is repeated at once with new ones."""
+        return self._credentials is not used and (not at_most_once or isinstance(error, Unauthenticated))
 
     def _learn(self, answered: str, now: tuple[str, ...]) -> None:
         """Takes over the coordinators' addresses as they are now. One that answers at an address that they do not know
@@ -216,6 +254,7 @@ class Router:
             raised = Unavailable(f"the coordinator at {address} ended the call", reason="CoordinatorUnreachable")
         if moves_on(raised) and not _is_named(error):
             self._avoid(address)
+        self._outdated = self._outdated or raised.reason in _OF_ROTATION
         if raised.reason == HUNG_UP and self._accepted:
             # With this certificate others answered: it was a coordinator that ended during the handshake.
             return Unavailable(f"the coordinator at {address} hung up", reason="CoordinatorUnreachable")
@@ -257,8 +296,9 @@ class Router:
 
     def _take_channels(self) -> list[Any]:
         with self._lock:
-            channels, self._channels = self._channels, {}
-        return list(channels.values())
+            channels = [*self._replaced, *self._channels.values()]
+            self._replaced, self._channels = [], {}
+        return channels
 
     def _stream_metadata(self) -> Metadata:
         return self._metadata(Attempts(self._new_request_id(), self._clock))
@@ -268,6 +308,8 @@ class Router:
     ) -> None:
         """Raises what the failure means, unless the stream can be opened with one of the `waiting` coordinators."""
         raised = self._failed(address, error)
+        if raised.reason == "CertificateRetired":  # a watch resumes with the new certificate
+            raised = Unavailable(raised.message, reason=raised.reason, remedy=raised.remedy)
         if begun or once or not waiting or not moves_on(raised):
             raise self._broke(raised, address, begun=begun, once=once) from None
 

@@ -50,11 +50,20 @@ class Transport(Router):
         coordinators do not deduplicate. Raises CloudlessError."""
         retries = self._retries(method, request, write=write, timeout_ms=timeout_ms)
         while True:
+            used = self._credentials
             try:
-                return self._ask(service, method, request, retries, at_most_once)
+                answer = self._ask(service, method, request, retries, at_most_once)
             except CloudlessError as error:
-                delay_s = retries.delay_s(error)
-            self._sleep(delay_s)
+                self._follow_if_outdated()
+                if not self._may_repeat(error, used, at_most_once=at_most_once):
+                    self._sleep(retries.delay_s(error))
+            else:
+                self._follow_if_outdated()
+                return answer
+
+    def _follow_if_outdated(self) -> None:
+        if self._outdated or self._following.locked():
+            self._follow_rotation()
 
     def _ask(self, service: str, method: str, request: Any, retries: Retries, at_most_once: bool) -> Any:
         """Every coordinator once, until one answers."""
@@ -130,6 +139,7 @@ class Transport(Router):
 
         While nothing came yet, a coordinator that fails is replaced by the next, unless `request` is an iterator, which
         cannot be had twice. A stream that breaks later is not resumed here: its reader knows from where."""
+        self._follow_if_outdated()
         once = isinstance(request, Iterator)
         metadata = self._stream_metadata()
         timeout_s = None if timeout_ms is None else max(timeout_ms, 1) / 1000
@@ -152,7 +162,7 @@ class Transport(Router):
         def messages(address: str) -> Iterator[Any]:
             begun = False
             while True:
-                started_ms = self._clock.monotonic_ms()
+                started_ms, used = self._clock.monotonic_ms(), self._credentials
                 try:
                     for message in running[0]:
                         begun = True
@@ -161,7 +171,13 @@ class Transport(Router):
                 except grpc.RpcError as error:
                     if ended.is_set():
                         return
-                    self._stream_failed(address, error, begun=begun, once=once, waiting=waiting)
+                    try:
+                        self._stream_failed(address, error, begun=begun, once=once, waiting=waiting)
+                    except CloudlessError:
+                        self._follow_if_outdated()
+                        if begun or once or self._credentials is used:
+                            raise
+                        waiting[:] = self._candidates()
                 finally:
                     self._log(f"{service}.{method} {address} stream", started_ms)
                 address = begin()

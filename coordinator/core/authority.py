@@ -112,6 +112,14 @@ def reissuable(state: State, member: str, public_key_sha256: str) -> MemberCerti
     return known if known.root_sha256 != authority_of(state).signing and is_member(state, known) else None
 
 
+def is_certified(state: State, member: str, public_key_sha256: str, *, now_ms: int) -> bool:
+    """Whether a user's key has a valid certificate of the signing root. Other copies of its context may not have it."""
+    known = recorded(state, member, public_key_sha256) if member.startswith("user/") else None
+    if known is None or known.root_sha256 != authority_of(state).signing:
+        return False
+    return now_ms < known.expires_at_ms and is_member(state, known)
+
+
 @dataclass(frozen=True, slots=True)
 class Dependent:
     member: str

@@ -94,11 +94,8 @@ def finish(
     \b
     cloudlessctl cluster ca finish
     """
-    from cloudless.ctl.renewal import follow_rotation
-
     formats.check_data(format)
-    if _status(app).phase != "stable":
-        follow_rotation(app)  # so that the caller does not lock itself out
+    _status(app)  # any call moves this context to the signing root, so that the caller does not block the step
     request = pb.FinishAuthorityRotationRequest(force=force)
     _show(app, app.client.call("Authority", "FinishAuthorityRotation", request).status, format)
 

@@ -182,7 +182,7 @@ async def test_the_old_root_works_until_finish_and_absent_members_return(cluster
     async with asyncio.timeout(30):
         while await is_listed():
             await asyncio.sleep(0.02)
-    assert (await refusal(follow(c1, absent))).reason == "NotReissuable"  # it has returned
+    assert await accepted(c1, await follow(c1, absent))  # another copy of the context
 
 
 async def test_a_member_returns_after_two_rotations_and_a_restart(cluster):

@@ -18,12 +18,14 @@ from cloudless.coordinator.core.authority import (
     StartAuthorityRotation,
     authority_of,
     dependents,
+    is_certified,
+    recorded,
     reissuable,
 )
 from cloudless.coordinator.core.commands import RenewCertificate
 from cloudless.coordinator.rpc.access import CERTIFIED_ADMIN, CLUSTER_ADMIN, LOGIN
 from cloudless.coordinator.rpc.backend import Backend, required
-from cloudless.coordinator.rpc.call import note_for_audit
+from cloudless.coordinator.rpc.call import current, note_for_audit
 from cloudless.coordinator.rpc.method import LOCAL, READ, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.rpc.services.users import ISSUED
 from cloudless.core.authority import PREPARING, REVERTING, STABLE, Authority
@@ -89,7 +91,10 @@ class Authorities:
                 reason="RotationNotReady",
                 remedy=f"start the coordinators that {_STATUS} names",
             )
-        names = list(dict.fromkeys(each.member for each in dependents(state) if each.blocking))
+        caller = current().caller  # its new certificate may not be recorded yet
+        moved = caller.public_key_sha256 if caller.root_sha256 == authority.signing else None
+        blocking = (each.member for each in dependents(state) if each.blocking and each.public_key_sha256 != moved)
+        names = list(dict.fromkeys(blocking))
         if names and not force:
             more = f" and {len(names) - _NAMED_MAX} more" if len(names) > _NAMED_MAX else ""
             raise FailedPrecondition(
@@ -169,12 +174,15 @@ def _check_followed(backend: Backend) -> None:
 
 
 async def reissue(backend: Backend, csr_der: bytes) -> IssuedCertificate | None:
-    """A certificate for a member whose own was valid when its root was replaced; None for anyone else. The request's
-    signature proves possession of the recorded key."""
+    """A certificate for a member whose own was valid when its root was replaced, or for a copy of a user's context;
+    None for anyone else. The request's signature proves possession of the recorded key."""
     request = read_csr(csr_der)
     who = request.spiffe_id
     member = f"{who.kind}/{who.name}"
-    record = reissuable(backend.state, member, request.public_key_sha256)
+    state, key = backend.state, request.public_key_sha256
+    record = reissuable(state, member, key)
+    if is_certified(state, member, key, now_ms=backend.clock.now_ms()):
+        record = recorded(state, member, key)
     if record is None or who.trust_domain != backend.trust_domain:
         return None
     note_for_audit(actor=member)
