@@ -25,7 +25,8 @@ class AuthorityRoot:
     sha256: str = ""
     root_pem: str = ""
     issuing_pem: str = ""
-    cross_pem: str = ""  # this root signed by its predecessor, then the predecessor signed by its own
+    # This root signed by its predecessor, the predecessor signed by its own, and the issuing key by the predecessor.
+    cross_pem: str = ""
 
 
 @quick_frozen

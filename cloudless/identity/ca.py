@@ -165,8 +165,14 @@ class CertificateAuthority:
         issuing = authority_certificate(
             issuing_key, root_key, root, trust_domain=domain, begin_ms=begin_ms, end_ms=now_ms + ISSUING_TTL_MS
         )
-        # Two at most, because older agents accept no chain of more than four certificates on their assignments.
+        # Each is sent in every handshake, so the chain leads to two earlier roots at most.
         crossings = [cross_certificate(root, issuer=self._root, signer=signer), *_certificates(self._cross_pem)[:1]]
+        # `signing.Verifier` and Go count a cross-signed root towards the path length, so they need a direct path.
+        crossings.append(
+            authority_certificate(
+                issuing_key, signer, self._root, trust_domain=domain, begin_ms=begin_ms, end_ms=now_ms + ROOT_TTL_MS
+            )
+        )
         cross_pem = b"".join(map(to_pem, crossings))
         return AuthorityRoot(sha256_of(root), to_pem(root).decode(), to_pem(issuing).decode(), cross_pem.decode())
 

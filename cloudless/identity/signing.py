@@ -67,7 +67,8 @@ class Signer:
         current = self._certificate.current
         if current is not self._loaded:
             self._key = load_key_pem(current.key_pem)
-            chain = x509.load_pem_x509_certificates(current.chain_pem)
+            # Without cross-signed roots: `Verifier` cannot use them.
+            chain = [each for each in x509.load_pem_x509_certificates(current.chain_pem) if each.subject != each.issuer]
             self._chain = tuple(each.public_bytes(serialization.Encoding.DER) for each in chain)
             self._loaded = current
         return Signature(self._key.sign(context + data, _ALGORITHM), self._chain)

@@ -141,6 +141,12 @@ def dependents(state: State) -> list[Dependent]:
         ]
     if authority.phase != PREPARING:
         found += _members(state, rotating=authority.phase != STABLE)
+    named = {each.member for each in found}
+    found += [
+        Dependent(f"node/{name}", "", False, "older agent: still trusts the old root; upgrade it")
+        for name in stuck_agents(state)
+        if f"node/{name}" not in named
+    ]
     return sorted(found, key=lambda each: (each.member, each.public_key_sha256))
 
 
@@ -162,8 +168,20 @@ def _members(state: State, *, rotating: bool) -> Iterator[Dependent]:
                 yield Dependent(f"user/{name}", "", True, "key unknown: must run a command, or get a new context later")
 
 
+def stuck_agents(state: State) -> list[str]:
+    """Nodes whose agent cannot replace its trust bundle, in a fabric whose first root no longer signs."""
+    authority = authority_of(state)
+    if not authority.step or authority.signing == authority.roots[0].sha256:
+        return []
+    return sorted(name for name, node in state.nodes.items() if not _follows(node))
+
+
+def _follows(node: Node) -> bool:
+    return any(feature.name == FEATURE and feature.available for feature in node.device.features)
+
+
 def _of_node(node: Node) -> tuple[bool, str]:
-    if not any(feature.name == FEATURE and feature.available for feature in node.device.features):
+    if not _follows(node):
         return True, "older agent: upgrade it, or wait until it renews its certificate"
     if node.state is NodeState.READY:
         return True, "is renewing its certificate"

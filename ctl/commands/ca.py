@@ -64,7 +64,12 @@ def status(app: App, *, format: options.DataOutput = "table") -> None:
 
 
 @command("rotate")
-def rotate(app: App, *, format: options.DataOutput = "table") -> None:
+def rotate(
+    app: App,
+    *,
+    force: Annotated[bool, typer.Option("--force", help="Rotate although older agents would be cut off.")] = False,
+    format: options.DataOutput = "table",
+) -> None:
     """Create a new root and issuing CA, and move the fabric to them.
 
     The coordinator that answers needs the current root key, ca/root.key, to cross-sign the new root. Both roots are
@@ -75,7 +80,7 @@ def rotate(app: App, *, format: options.DataOutput = "table") -> None:
     """
     formats.check_data(format)
     signing = next(root.sha256 for root in _status(app).roots if root.role == "signing")
-    request = pb.RotateAuthorityRequest(current_root_sha256=signing)
+    request = pb.RotateAuthorityRequest(current_root_sha256=signing, force=force)
     _show(app, app.client.call("Authority", "RotateAuthority", request).status, format)
 
 

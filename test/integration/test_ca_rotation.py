@@ -50,7 +50,7 @@ def identity(fabric: LocalFabric, node: str) -> stored.Credentials:
 def calling(fabric: LocalFabric) -> Iterator[None]:
     """A client with a certificate and one with a token read and write until the block ends. No call may fail."""
     context = contexts.load(fabric.context_file).get()
-    token = fabric.ctl("auth", "token", "create", "--role", "admin", "-n", "*").stdout.strip()
+    token = fabric.ctl("auth", "token", "create", "--role", "admin").stdout.strip()
     stop, failures, counts = threading.Event(), [], [0, 0]
 
     def run(index: int, used: contexts.Context) -> None:

@@ -159,6 +159,11 @@ async def test_the_old_root_works_until_finish_and_absent_members_return(cluster
     assert await curl_succeeds(c1, tmp_path, c1.admin, new_root)
     assert await curl_succeeds(c1, tmp_path, c1.admin, old_root)
 
+    signature = Signer(c1.coordinator.identity.certificate).sign(ASSIGNMENT_LEASE, b"x")
+    for roots in (old_root, new_root):  # an older agent keeps the old one
+        verifier, now_ms = Verifier(roots, c1.trust_domain), SystemClock().now_ms()
+        assert verifier.verify(ASSIGNMENT_LEASE, b"x", signature, kind="coordinator", at_ms=now_ms).name == "c1"
+
     thief = forged(stolen, "absent")
     assert not await accepted(c1, thief)
     assert not await curl_succeeds(c1, tmp_path, thief, new_root)
@@ -183,6 +188,7 @@ async def test_the_old_root_works_until_finish_and_absent_members_return(cluster
         while await is_listed():
             await asyncio.sleep(0.02)
     assert await accepted(c1, await follow(c1, absent))  # another copy of the context
+    assert (await refusal(start_rotation(c1))).reason == "RootInUse"  # these nodes never reported a current agent
 
 
 async def test_a_member_returns_after_two_rotations_and_a_restart(cluster):
@@ -195,10 +201,6 @@ async def test_a_member_returns_after_two_rotations_and_a_restart(cluster):
     await cluster.stop("c1")
     c1 = await cluster.start("c1")
     assert await accepted(c1, await follow(c1, absent))
-    signer = Signer(c1.coordinator.identity.certificate)
-    verifier, now_ms = Verifier(absent.bundle_pem, c1.trust_domain), SystemClock().now_ms()
-    signature = signer.sign(ASSIGNMENT_LEASE, b"x")
-    assert verifier.verify(ASSIGNMENT_LEASE, b"x", signature, kind="coordinator", at_ms=now_ms).name == "c1"
 
 
 async def test_abort_returns_to_the_old_root_and_an_offline_key_is_named(cluster, tmp_path):

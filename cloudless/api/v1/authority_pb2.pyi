@@ -137,10 +137,12 @@ class GetAuthorityStatusResponse(_message.Message):
     def __init__(self, status: _Optional[_Union[AuthorityStatus, _Mapping]] = ...) -> None: ...
 
 class RotateAuthorityRequest(_message.Message):
-    __slots__ = ("current_root_sha256",)
+    __slots__ = ("current_root_sha256", "force")
     CURRENT_ROOT_SHA256_FIELD_NUMBER: _ClassVar[int]
+    FORCE_FIELD_NUMBER: _ClassVar[int]
     current_root_sha256: str
-    def __init__(self, current_root_sha256: _Optional[str] = ...) -> None: ...
+    force: bool
+    def __init__(self, current_root_sha256: _Optional[str] = ..., force: bool = ...) -> None: ...
 
 class RotateAuthorityResponse(_message.Message):
     __slots__ = ("status",)

@@ -21,6 +21,7 @@ from cloudless.coordinator.core.authority import (
     is_certified,
     recorded,
     reissuable,
+    stuck_agents,
 )
 from cloudless.coordinator.core.commands import RenewCertificate
 from cloudless.coordinator.rpc.access import CERTIFIED_ADMIN, CLUSTER_ADMIN, LOGIN
@@ -64,6 +65,12 @@ class Authorities:
                 _check_followed(backend)
                 if expected != authority.signing:
                     raise Conflict("this is not the signing root", reason="RotationChanged", remedy=f"see {_STATUS}")
+                if (stuck := stuck_agents(backend.state)) and not request.force:
+                    raise FailedPrecondition(
+                        f"older agents may trust only an earlier root, and would refuse assignments: {_listed(stuck)}",
+                        reason="RootInUse",
+                        remedy="upgrade or remove them; --force rotates without them",
+                    )
                 new = await asyncio.to_thread(backend.authority.next_root, holder=backend.config.id)
                 await backend.write(StartAuthorityRotation(backend.authority.public, new, authority.step))
         return pb.RotateAuthorityResponse(status=self._status())
@@ -96,9 +103,8 @@ class Authorities:
         blocking = (each.member for each in dependents(state) if each.blocking and each.public_key_sha256 != moved)
         names = list(dict.fromkeys(blocking))
         if names and not force:
-            more = f" and {len(names) - _NAMED_MAX} more" if len(names) > _NAMED_MAX else ""
             raise FailedPrecondition(
-                f"these members depend on root {authority.other[:16]}: {', '.join(names[:_NAMED_MAX])}{more}",
+                f"these members depend on root {authority.other[:16]}: {_listed(names)}",
                 reason="RootInUse",
                 remedy=f"{_STATUS} shows what each one needs; --force finishes without them",
             )
@@ -162,6 +168,10 @@ class Authorities:
             roots=roots,
             dependents=[pb.RootDependent(**dataclasses.asdict(each)) for each in dependents(self._backend.state)],
         )
+
+
+def _listed(names: list[str]) -> str:
+    return ", ".join(names[:_NAMED_MAX]) + (f" and {len(names) - _NAMED_MAX} more" if len(names) > _NAMED_MAX else "")
 
 
 def _check_followed(backend: Backend) -> None:
