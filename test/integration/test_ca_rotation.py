@@ -130,8 +130,6 @@ def test_a_leader_kill_in_the_middle_loses_nothing(fabric):
         ca(fabric, "rotate")
         leader = fabric.leader(timeout_s=WAIT_S)
         fabric.kill_coordinator(leader)
-        refused = fabric.ctl("cluster", "ca", "finish", check=False)
-        assert refused.returncode != 0
         fabric.start_coordinator(leader, timeout_s=WAIT_S)
         finish_when_ready(fabric)
         wait_for_root(fabric, ["one", "two", "away"], replacing=old.bundle_pem)

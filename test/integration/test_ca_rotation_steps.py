@@ -11,11 +11,13 @@ from typing import Any
 import grpc
 import pytest
 
-from cloudless import contexts
+from cloudless import backup, contexts
 from cloudless.api.v1 import authority_pb2 as pb
 from cloudless.api.v1 import authority_pb2_grpc, control_pb2, control_pb2_grpc
 from cloudless.clock import SystemClock
+from cloudless.coordinator.backup.create import Backups
 from cloudless.coordinator.cluster import ca_rotation
+from cloudless.coordinator.cluster.join import read_identity
 from cloudless.coordinator.core.authority import authority_of
 from cloudless.core.model import Role
 from cloudless.errors import CloudlessError
@@ -36,7 +38,7 @@ VIEWER = (Role.VIEWER, "*")
 @pytest.fixture
 async def cluster(tmp_path, monkeypatch):
     monkeypatch.setattr(ca_rotation, "LOOK_INTERVAL_S", 0.02)
-    made = Cluster(tmp_path, listen__http="127.0.0.1:0")
+    made = Cluster(tmp_path, listen__http="127.0.0.1:0", metrics__listen_tls="127.0.0.1:0")
     await made.start("c1")
     yield made
     await made.close()
@@ -116,11 +118,15 @@ def openssl_verifies(directory: Path, credentials: Credentials, roots: bytes) ->
 
 
 async def curl_succeeds(member: RunningCoordinator, directory: Path, credentials: Credentials, roots: bytes) -> bool:
+    """At the HTTP and the metrics listener, which must agree."""
     client, ca = files(directory, credentials, roots)
-    url = f"https://{member.coordinator.rpc.http_address}/v1/whoami"
-    command = ["curl", "-fsS", "--noproxy", "*", "--cacert", ca, "--cert", client, url]
-    done = await asyncio.to_thread(subprocess.run, command, capture_output=True, check=False)
-    return done.returncode == 0 and b"spiffe://" in done.stdout
+    coordinator, outcomes = member.coordinator, set()
+    for url in (f"{coordinator.rpc.http_address}/v1/whoami", f"{coordinator.metrics_tls_address}/metrics"):
+        command = ["curl", "-fsS", "--noproxy", "*", "--cacert", ca, "--cert", client, f"https://{url}"]
+        done = await asyncio.to_thread(subprocess.run, command, capture_output=True, check=False)
+        outcomes.add(done.returncode == 0)
+    (outcome,) = outcomes
+    return outcome
 
 
 def forged(stolen: CertificateAuthority, name: str) -> Credentials:
@@ -250,3 +256,49 @@ async def test_a_rotation_survives_a_leader_kill_and_waits_for_the_coordinator_t
     logged = b"".join(path.read_bytes() for path in (tmp_path / other / "log").rglob("*") if path.is_file())
     assert b"BEGIN CERTIFICATE" in logged
     assert b"PRIVATE KEY" not in logged
+
+
+class Ahead(SystemClock):
+    """By less than the five minutes by which certificates are backdated, so TLS still accepts new ones."""
+
+    ahead_ms = 100_000
+
+    def now_ms(self) -> int:
+        return super().now_ms() + self.ahead_ms
+
+
+async def test_a_member_returns_after_its_certificate_expired_unless_that_was_before_the_rotation(cluster):
+    await cluster.stop("c1")
+    c1 = await cluster.start("c1", identity__node_certificate_ttl_ms=280_000)
+    absent, lapsed = await c1.user("absent", VIEWER, ttl_ms=280_000), await c1.user("lapsed", VIEWER, ttl_ms=60_000)
+    node = (await enroll(await join_token(c1, "away"), "away")).credentials
+    await cluster.stop("c1")
+    cluster.clock = clock = Ahead()
+    c1 = await cluster.start("c1")
+    await start_rotation(c1)
+    await settled(cluster, "issuing")
+    await finish(cluster, c1)
+    clock.ahead_ms = 290_000
+    assert max(absent.expires_at_ms, node.expires_at_ms) < clock.now_ms()
+    for member in (absent, node):
+        assert (await follow(c1, member)).expires_at_ms > clock.now_ms()
+    assert (await refusal(follow(c1, lapsed))).reason == "NotReissuable"
+
+
+async def test_a_backup_from_the_middle_of_a_rotation_is_restored_and_finished(cluster, tmp_path):
+    c1 = cluster.members["c1"]
+    await start_rotation(c1)
+    await settled(cluster, "issuing")
+    new_root = c1.coordinator.identity.authority.public.root_pem
+    async with Backups(c1.store, lambda: read_identity(tmp_path / "c1"), SystemClock()).take() as made:
+        with backup.BackupWriter(tmp_path / "taken.backup") as writer:
+            async for piece in made.pieces:
+                writer.write(piece)
+            writer.finish()
+    await cluster.stop("c1")
+    shutil.rmtree(tmp_path / "c1")
+    backup.place(tmp_path / "taken.backup", tmp_path / "c1")
+    c1 = await cluster.start("c1")
+    await settled(cluster, "issuing")
+    await finish(cluster, c1)
+    assert c1.admin.bundle_pem.decode() == new_root == (tmp_path / "c1/ca/root.pem").read_text()
