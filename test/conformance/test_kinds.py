@@ -36,6 +36,7 @@ from cloudless.testing.ctl import here
 
 SAMPLES = Path(__file__).parents[1] / "unit" / "resources"
 # Released without a watch RPC. The store's watch, which such an RPC would read, is tested for every kind.
+MORE_GOLDEN_LOGS = {"Secret": ("secret_versions", "master_keys")}
 WITHOUT_WATCH_RPC = {"Policy", "Secret"}
 
 
@@ -121,7 +122,8 @@ def test_declarations(subject: Subject) -> None:
         assert subject.methods[subject.rpc(verb).name][1].consistency is consistency, verb
     has_watch = f"Watch{subject.kind.plural_name}" in subject.methods
     assert has_watch is (subject.kind.name not in WITHOUT_WATCH_RPC)
-    golden = importlib.import_module(f"cloudless.testing.golden_{subject.kind.plural}").commands()
+    logs = (subject.kind.plural, *MORE_GOLDEN_LOGS.get(subject.kind.name, ()))
+    golden = [each for log in logs for each in importlib.import_module(f"cloudless.testing.golden_{log}").commands()]
     assert {type(command) for _, command in golden} >= {declared.cls for declared in subject.declared.COMMANDS}
 
 

@@ -20,7 +20,6 @@ from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current, note_for_audit
 from cloudless.coordinator.rpc.method import LOCAL, Audit, Method, Servicer
 from cloudless.core import registry_credentials
-from cloudless.core.labels import is_dns_name
 from cloudless.core.references import secret_names
 from cloudless.core.secret import REGISTRY, Secret, SecretRecord
 from cloudless.errors import FailedPrecondition, NotFound, PermissionDenied
@@ -41,8 +40,6 @@ class Delivery:
         (SecretExpired), Corrupt (SecretUnreadable)."""
         backend, node = self._backend, current().caller.name
         state, namespace, names = backend.state, request.namespace, tuple(request.secrets)
-        if names and all(map(is_dns_name, names)):
-            note_for_audit(resource=f"secret/{names[0]}", detail=f"pull secrets {', '.join(names)}")
         if not may_have_secrets(state, node, namespace=namespace, names=names):
             GIVEN.labels("denied").inc()
             raise PermissionDenied(f"no replica assigned to node {node} uses these secrets", reason="SecretNotAssigned")
@@ -83,7 +80,6 @@ class Delivery:
         Raises as `GetPullCredentials` does."""
         backend, node = self._backend, current().caller.name
         state, namespace, name = backend.state, request.namespace, request.name
-        note_for_audit(resource=f"secret/{name}" if is_dns_name(name) else "")
         if not may_have_data(state, node, namespace=namespace, name=name, replica_id=request.replica_id):
             GIVEN.labels("denied").inc()
             raise PermissionDenied(f"no replica assigned to node {node} uses this secret", reason="SecretNotAssigned")

@@ -14,6 +14,7 @@ from cloudless.coordinator.resources.secret import access_tokens
 from cloudless.coordinator.resources.secret.access_tokens import CreateAccessToken, RevokeAccessTokens, UseAccessToken
 from cloudless.coordinator.resources.secret.encryption import Envelope
 from cloudless.coordinator.resources.secret.token_signing import CALLER_KIND, AccessTokenSigner, Claims
+from cloudless.coordinator.resources.secret.value_cache import ValueCache
 from cloudless.coordinator.rpc.access import Rule, in_namespace, namespace_or_default, operate
 from cloudless.coordinator.rpc.backend import Backend, derived_id, refuse_violations, required
 from cloudless.coordinator.rpc.bearer import Verifier
@@ -34,7 +35,7 @@ _BEARER: Final = Rule(frozenset({CALLER_KIND}))
 class AccessTokens:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
-        self._envelope = Envelope.of(backend.keyring)
+        self._cache = ValueCache(Envelope.of(backend.keyring))
         self._signer = _signer(backend)
 
     async def GenerateAccessToken(self, request: Any, context: Any) -> Any:
@@ -121,7 +122,7 @@ class AccessTokens:
         return token, record
 
     def _values(self, record: SecretRecord, key: str) -> Mapping[str, bytes]:
-        data = self._envelope.open(record)
+        data = self._cache.open(record)
         if not key:
             return data
         if key not in data:
