@@ -6,7 +6,8 @@ from collections.abc import Iterable
 
 from cloudless.coordinator.wal.record import LogEntry
 
-CACHE_BYTES_MAX = 32 * 2**20
+# Twice what a follower may have waiting (`replication`); one that is further behind is served from the log.
+CACHE_BYTES_MAX = 16 * 2**20
 # What an entry costs beside its data, about: two Python objects and a place in the list.
 ENTRY_OVERHEAD_BYTES = 160
 # Places of dropped entries are given back when there are so many of them.
