@@ -1,0 +1,111 @@
+"""`login` and `logout`."""
+
+from __future__ import annotations
+
+import dataclasses
+from typing import Annotated, Any
+
+import typer
+
+from cloudless.api.v1 import auth_pb2
+from cloudless.contexts import Context, Contexts
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands.config import change_contexts
+from cloudless.ctl.commands.login import flows, trust
+from cloudless.ctl.output.times import instant
+from cloudless.ctl.resources.user.resource import roles
+from cloudless.errors import FailedPrecondition, NotFound, Unauthenticated
+
+
+@command("login")
+def login(
+    app: App,
+    *,
+    address: Annotated[str, typer.Argument(metavar="[HOST[:PORT]]", show_default=False)] = "",
+    ca_file: Annotated[str, typer.Option("--ca-file", metavar="FILE", help="The fabric's trust bundle.")] = "",
+    ca_hash: Annotated[
+        str, typer.Option("--ca-hash", metavar="sha256:HEX", help="Hash of the fabric's root certificate.")
+    ] = "",
+    browser: Annotated[
+        bool, typer.Option("--browser", help="Log in with a browser on this machine instead of a device code.")
+    ] = False,
+    port: Annotated[
+        int, typer.Option("--port", min=0, max=65535, help="Local port for the redirect of --browser; 0: any.")
+    ] = 0,
+) -> None:
+    """Log in through the fabric's identity provider.
+
+    Prints a link and a code to confirm in a browser on any device. It then stores an expiring token in a context, and
+    selects that context. The first login needs a coordinator's address and --ca-file or --ca-hash; later ones use the
+    current context. A context with a certificate is never replaced.
+
+    \b
+    cloudlessctl login fabric.example.com --ca-file ca.pem
+    cloudlessctl login
+    cloudlessctl login --browser
+    """
+    if not address and (ca_file or ca_hash or not app.contexts.contexts):
+        raise usage("the fabric's address is missing", "run `cloudlessctl login HOST[:PORT] --ca-file FILE`")
+    fabric = trust.first_contact(address, ca_file=ca_file, ca_hash=ca_hash) if address else _stored(app)
+    app.contexts  # noqa: B018 (an unreadable file should fail before the user logs in)
+    result = flows.by_browser(app, fabric, port=port) if browser else flows.by_device_code(app, fabric)
+    context = _context_of(fabric, result)
+
+    def store(contexts: Contexts) -> Contexts:
+        nonlocal context
+        earlier = [known for known in contexts.contexts if known.is_replaced_by(context)]
+        if earlier:
+            known = next((each for each in earlier if each.name == fabric.name), earlier[0])
+            context = dataclasses.replace(context, name=known.name, namespace=known.namespace)
+        return contexts.add(context := dataclasses.replace(context, name=contexts.name_for(context)), make_current=True)
+
+    change_contexts(app, store)
+    token = result.token
+    app.print(f"Logged in as {token.owner} ({roles(token.bindings)}) until {instant(token.expires_at_ms)}.")
+    app.print(f"The current context is {context.name}.")
+
+
+@command("logout")
+def logout(app: App) -> None:
+    """Revoke the token of a login, and remove it from its context.
+
+    The context remains for the next `cloudlessctl login`. Your session at the identity provider is not ended.
+
+    \b
+    cloudlessctl logout
+    """
+    context = app.context = _stored(app)  # not a token from the environment
+    if not context.is_from_login:
+        raise FailedPrecondition(
+            f"context {context.name!r} is not from a login",
+            reason="NotLoggedIn",
+            remedy="select another one with --context, or remove it with `cloudlessctl config delete-context`",
+        )
+    if context.token:
+        request = auth_pb2.RevokeApiTokenRequest(id=context.token.partition("_")[2].partition("_")[0])
+        try:
+            app.client.call("ApiToken", "RevokeApiToken", request, write=True)
+        except (Unauthenticated, NotFound) as error:
+            if error.reason not in ("TokenUnknown", "TokenExpired", "ApiTokenNotFound"):
+                raise
+        change_contexts(app, lambda contexts: contexts.merge(contexts.get(context.name).with_token("")))
+    app.print(f"Logged out of {context.name}.")
+
+
+def _stored(app: App) -> Context:
+    return app.contexts.get(app.settings.text("context", "CLOUDLESS_CONTEXT"))
+
+
+def _context_of(fabric: Context, result: Any) -> Context:
+    owner, namespaces = result.token.owner, [binding.namespace for binding in result.token.bindings]
+    return Context(
+        name=owner.partition("/")[2],
+        coordinators=tuple(dict.fromkeys((*fabric.coordinators, *result.coordinators))),
+        trust_domain=fabric.trust_domain,
+        namespace="default" if {"*", "default"} & set(namespaces) else namespaces[0],
+        user=owner,
+        bundle=result.trust_bundle_pem,
+        token=result.bearer_token,
+    )

@@ -1,0 +1,110 @@
+"""The client's side of the two logins. Each returns the coordinator's `LoginResult`."""
+
+from __future__ import annotations
+
+import time
+import webbrowser
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from typing import Any, Final
+from urllib.parse import parse_qsl, urlsplit
+
+import grpc
+
+from cloudless.api.v1 import login_pb2, login_pb2_grpc
+from cloudless.contexts import Context
+from cloudless.ctl.app import App
+from cloudless.errors import DeadlineExceeded, FailedPrecondition, ResourceExhausted, Unauthenticated, Unavailable
+from cloudless.identity.channel import error_from_rpc, explain_distrust, open_sync_channel
+
+_SLOW_DOWN_MS: Final = 5_000  # RFC 8628, section 3.5
+_FAILURES_MAX: Final = 5  # of polls in a row
+
+
+def by_device_code(app: App, context: Context) -> Any:
+    started = _call(app, context, "StartDeviceLogin", login_pb2.StartDeviceLoginRequest())
+    link = started.verification_uri_complete or started.verification_uri
+    app.note(f"Open {link} in a browser, and confirm the code {started.user_code}")
+    poll, interval_ms, failures = login_pb2.PollDeviceLoginRequest(login=started.login), started.interval_ms, 0
+    while True:  # until the coordinator reports that the login has expired
+        time.sleep(interval_ms / 1000)
+        try:
+            answer = _call(app, context, "PollDeviceLogin", poll)
+        except (Unavailable, DeadlineExceeded, ResourceExhausted):
+            failures += 1
+            if failures == _FAILURES_MAX:
+                raise
+            continue
+        if answer.HasField("result"):
+            return answer.result
+        interval_ms, failures = interval_ms + answer.slow_down * _SLOW_DOWN_MS, 0
+
+
+def by_browser(app: App, context: Context, *, port: int) -> Any:
+    try:
+        listener = _Listener(("127.0.0.1", port), _Redirect)
+    except OSError as error:
+        raise FailedPrecondition(
+            f"cannot listen on 127.0.0.1:{port}: {error.strerror}", remedy="choose another --port"
+        ) from None
+    with listener:
+        request = login_pb2.StartBrowserLoginRequest(redirect_uri=f"http://127.0.0.1:{listener.server_port}/callback")
+        started = _call(app, context, "StartBrowserLogin", request)
+        listener.state = started.state
+        app.note(f"Open {started.authorization_url} in a browser on this machine")
+        # Without a display, Python would run a text browser in the foreground, and nothing would take its redirect.
+        if started.authorization_url.startswith("http") and _has_display(app):
+            webbrowser.open(started.authorization_url)
+        deadline_ms = app.clock.monotonic_ms() + started.expires_in_ms
+        while not listener.received:
+            if app.clock.monotonic_ms() >= deadline_ms:
+                raise Unauthenticated("the login was not completed in time", reason="LoginExpired")
+            listener.handle_request()
+    if error_code := listener.received.get("error"):
+        raise Unauthenticated(f"the identity provider answered {error_code[:80]!r}", reason="LoginDeclined")
+    given = {name: listener.received.get(name, "") for name in ("code", "state", "iss")}
+    finish = login_pb2.FinishBrowserLoginRequest(login=started.login, **given)
+    return _call(app, context, "FinishBrowserLogin", finish).result
+
+
+def _has_display(app: App) -> bool:
+    return any(app.environment.get(name) for name in ("DISPLAY", "WAYLAND_DISPLAY", "TERM_PROGRAM"))
+
+
+class _Listener(HTTPServer):
+    timeout = 1
+    state = ""
+    received: dict[str, str] | None = None  # the parameters of this login's redirect
+
+
+class _Redirect(BaseHTTPRequestHandler):
+    server: _Listener
+    timeout = 2  # browsers open spare connections, on which they send nothing
+
+    def do_GET(self) -> None:
+        url = urlsplit(self.path)
+        parameters = dict(parse_qsl(url.query))
+        if url.path != "/callback" or parameters.get("state") != self.server.state:
+            self.send_error(404)
+            return
+        self.server.received = parameters
+        self.send_response(200)
+        self.send_header("Content-Type", "text/plain")
+        self.end_headers()
+        self.wfile.write(b"You can close this page and return to cloudlessctl.\n")
+
+    def log_message(self, format: str, *args: Any) -> None:
+        """The request line contains the code."""
+
+
+def _call(app: App, context: Context, method: str, request: Any) -> Any:
+    """Asks one coordinator at a time. `app.client` may ask two at once, and a code can be used only once."""
+    for position, address in enumerate(context.coordinators, 1):
+        try:
+            with open_sync_channel(address, context.anonymous_credentials()) as channel:
+                rpc = getattr(login_pb2_grpc.LoginServiceStub(channel), method)
+                return rpc(request, timeout=app.settings.request_timeout_ms / 1000)
+        except grpc.RpcError as failure:
+            error = explain_distrust(failure, context.trust_domain) or error_from_rpc(failure)
+            if position == len(context.coordinators) or not isinstance(error, Unavailable | DeadlineExceeded):
+                raise error from None
+    raise FailedPrecondition(f"context {context.name!r} lists no coordinators", reason="BadContext")
