@@ -74,6 +74,11 @@ class Context:
     def has_token(self) -> bool:
         return bool(self.token or self.token_file)
 
+    @property
+    def is_from_login(self) -> bool:
+        """Whether `cloudlessctl login` wrote it. The name of a certificate's user has no slash."""
+        return self.user.startswith("oidc/")
+
     def bearer_token(self) -> str:
         """The token, read from its file on each call. Raises InvalidArgument with reason `BadToken`."""
         if self.token_file:
@@ -100,6 +105,10 @@ class Context:
         if self.has_token:
             self.bearer_token()
             return dataclasses.replace(self.anonymous_credentials(), token=self.bearer_token)
+        if self.is_from_login:
+            raise InvalidArgument(
+                f"context {self.name!r} is logged out", reason="BadContext", remedy="run `cloudlessctl login`"
+            )
         for what, value in (("certificate", self.certificate), ("key", self.key), ("bundle", self.bundle)):
             if not value.startswith("-----BEGIN ") or not value.isascii():
                 raise _bad(f"context {self.name!r}: its {what} is not in PEM format")

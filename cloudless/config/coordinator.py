@@ -8,6 +8,7 @@ from pathlib import Path
 from cloudless import kinds
 from cloudless.config.fields import setting
 from cloudless.config.observe import LogConfig, MetricsConfig, TracingConfig
+from cloudless.config.oidc import OidcConfig
 
 
 @dataclasses.dataclass(frozen=True)
@@ -232,3 +233,4 @@ class CoordinatorConfig:
     tracing: TracingConfig = TracingConfig()
     audit: AuditConfig = AuditConfig()
     master_key: MasterKeyConfig = MasterKeyConfig()
+    oidc: OidcConfig = OidcConfig()

@@ -54,6 +54,8 @@ TOP: Final[Mapping[str, tuple[str, str]]] = {
     "dev": ("dev:dev", "Run a local fabric for development."),
     "join": ("join:join", "Print a command that joins a machine as a node."),
     "token": ("token:token", "Create, list and revoke join tokens."),
+    "login": ("login.command:login", "Log in through the fabric's identity provider."),
+    "logout": ("login.command:logout", "Revoke the token of a login."),
     "auth": ("auth:auth", "Check your access, and manage API tokens."),
     "audit": ("audit.command:audit", "List, verify and export the audit log."),
     "user": ("user:user", "Manage users and role bindings."),

@@ -24,7 +24,7 @@ config = group("config", "Manage contexts: fabric addresses and credentials.")
 _Name = Annotated[str, typer.Argument(metavar="NAME", autocompletion=options.complete_contexts)]
 
 
-def _change(app: App, change: Callable[[Any], Any]) -> None:
+def change_contexts(app: App, change: Callable[[Any], Any]) -> None:
     """Changes the contexts that the file holds at this moment: another command may be writing to it as well."""
     from cloudless import contexts
     from cloudless.identity.files import make_private_directory
@@ -90,7 +90,7 @@ def use_context(app: App, *, name: _Name) -> None:
     \b
     cloudlessctl config use-context home
     """
-    _change(app, lambda known: known.use(name))
+    change_contexts(app, lambda known: known.use(name))
     app.print(f"now using context {name!r}")
 
 
@@ -106,7 +106,7 @@ def set_namespace(app: App, *, name: Annotated[str, typer.Argument(metavar="NAME
     for violation in validate_name(name, "namespace"):
         raise InvalidArgument(violation.message, remedy=violation.remedy)
     chosen = app.context.name
-    _change(app, lambda known: known.merge(replace(known.get(chosen), namespace=name)))
+    change_contexts(app, lambda known: known.merge(replace(known.get(chosen), namespace=name)))
     app.print(f"context {chosen!r} now uses namespace {name!r}")
 
 
@@ -117,7 +117,7 @@ def delete_context(app: App, *, name: _Name) -> None:
     \b
     cloudlessctl config delete-context old
     """
-    _change(app, lambda known: known.delete(name))
+    change_contexts(app, lambda known: known.delete(name))
     app.print(f"context {name!r} deleted")
 
 
@@ -128,7 +128,7 @@ def rename_context(app: App, *, name: _Name, new_name: Annotated[str, typer.Argu
     \b
     cloudlessctl config rename-context cloudless.local home
     """
-    _change(app, lambda known: known.rename(name, new_name))
+    change_contexts(app, lambda known: known.rename(name, new_name))
     app.print(f"context {name!r} is now {new_name!r}")
 
 
@@ -219,7 +219,7 @@ def import_(
             known = _added(known, own, make_current=make_current, alone=len(taken.contexts) == 1)
         return known
 
-    _change(app, added)
+    change_contexts(app, added)
     for context in taken.contexts:
         app.print(f"context {name or context.name!r} imported")
 

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from cloudless.api.v1 import auth_pb2 as cloudless_dot_api_dot_v1_dot_auth__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x63loudless/api/v1/login.proto\x12\x10\x63loudless.api.v1\x1a\x1b\x63loudless/api/v1/auth.proto\"d\n\x0bLoginResult\x12)\n\x05token\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.ApiToken\x12\x14\n\x0c\x62\x65\x61rer_token\x18\x02 \x01(\t\x12\x14\n\x0c\x63oordinators\x18\x03 \x03(\t\"\x19\n\x17StartDeviceLoginRequest\"\xa5\x01\n\x18StartDeviceLoginResponse\x12\r\n\x05login\x18\x01 \x01(\t\x12\x11\n\tuser_code\x18\x02 \x01(\t\x12\x18\n\x10verification_uri\x18\x03 \x01(\t\x12!\n\x19verification_uri_complete\x18\x04 \x01(\t\x12\x13\n\x0binterval_ms\x18\x05 \x01(\x03\x12\x15\n\rexpires_in_ms\x18\x06 \x01(\x03\"\'\n\x16PollDeviceLoginRequest\x12\r\n\x05login\x18\x01 \x01(\t\"[\n\x17PollDeviceLoginResponse\x12-\n\x06result\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.LoginResult\x12\x11\n\tslow_down\x18\x02 \x01(\x08\"0\n\x18StartBrowserLoginRequest\x12\x14\n\x0credirect_uri\x18\x01 \x01(\t\"k\n\x19StartBrowserLoginResponse\x12\r\n\x05login\x18\x01 \x01(\t\x12\x19\n\x11\x61uthorization_url\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x15\n\rexpires_in_ms\x18\x04 \x01(\x03\"T\n\x19\x46inishBrowserLoginRequest\x12\r\n\x05login\x18\x01 \x01(\t\x12\x0c\n\x04\x63ode\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x0b\n\x03iss\x18\x04 \x01(\t\"K\n\x1a\x46inishBrowserLoginResponse\x12-\n\x06result\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.LoginResult2\xc0\x03\n\x0cLoginService\x12i\n\x10StartDeviceLogin\x12).cloudless.api.v1.StartDeviceLoginRequest\x1a*.cloudless.api.v1.StartDeviceLoginResponse\x12\x66\n\x0fPollDeviceLogin\x12(.cloudless.api.v1.PollDeviceLoginRequest\x1a).cloudless.api.v1.PollDeviceLoginResponse\x12l\n\x11StartBrowserLogin\x12*.cloudless.api.v1.StartBrowserLoginRequest\x1a+.cloudless.api.v1.StartBrowserLoginResponse\x12o\n\x12\x46inishBrowserLogin\x12+.cloudless.api.v1.FinishBrowserLoginRequest\x1a,.cloudless.api.v1.FinishBrowserLoginResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x63loudless/api/v1/login.proto\x12\x10\x63loudless.api.v1\x1a\x1b\x63loudless/api/v1/auth.proto\"~\n\x0bLoginResult\x12)\n\x05token\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.ApiToken\x12\x14\n\x0c\x62\x65\x61rer_token\x18\x02 \x01(\t\x12\x14\n\x0c\x63oordinators\x18\x03 \x03(\t\x12\x18\n\x10trust_bundle_pem\x18\x04 \x01(\t\"\x19\n\x17StartDeviceLoginRequest\"\xa5\x01\n\x18StartDeviceLoginResponse\x12\r\n\x05login\x18\x01 \x01(\t\x12\x11\n\tuser_code\x18\x02 \x01(\t\x12\x18\n\x10verification_uri\x18\x03 \x01(\t\x12!\n\x19verification_uri_complete\x18\x04 \x01(\t\x12\x13\n\x0binterval_ms\x18\x05 \x01(\x03\x12\x15\n\rexpires_in_ms\x18\x06 \x01(\x03\"\'\n\x16PollDeviceLoginRequest\x12\r\n\x05login\x18\x01 \x01(\t\"[\n\x17PollDeviceLoginResponse\x12-\n\x06result\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.LoginResult\x12\x11\n\tslow_down\x18\x02 \x01(\x08\"0\n\x18StartBrowserLoginRequest\x12\x14\n\x0credirect_uri\x18\x01 \x01(\t\"k\n\x19StartBrowserLoginResponse\x12\r\n\x05login\x18\x01 \x01(\t\x12\x19\n\x11\x61uthorization_url\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x15\n\rexpires_in_ms\x18\x04 \x01(\x03\"T\n\x19\x46inishBrowserLoginRequest\x12\r\n\x05login\x18\x01 \x01(\t\x12\x0c\n\x04\x63ode\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x0b\n\x03iss\x18\x04 \x01(\t\"K\n\x1a\x46inishBrowserLoginResponse\x12-\n\x06result\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.LoginResult2\xc0\x03\n\x0cLoginService\x12i\n\x10StartDeviceLogin\x12).cloudless.api.v1.StartDeviceLoginRequest\x1a*.cloudless.api.v1.StartDeviceLoginResponse\x12\x66\n\x0fPollDeviceLogin\x12(.cloudless.api.v1.PollDeviceLoginRequest\x1a).cloudless.api.v1.PollDeviceLoginResponse\x12l\n\x11StartBrowserLogin\x12*.cloudless.api.v1.StartBrowserLoginRequest\x1a+.cloudless.api.v1.StartBrowserLoginResponse\x12o\n\x12\x46inishBrowserLogin\x12+.cloudless.api.v1.FinishBrowserLoginRequest\x1a,.cloudless.api.v1.FinishBrowserLoginResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,23 +33,23 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.api.v1.login_pb2'
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_LOGINRESULT']._serialized_start=79
-  _globals['_LOGINRESULT']._serialized_end=179
-  _globals['_STARTDEVICELOGINREQUEST']._serialized_start=181
-  _globals['_STARTDEVICELOGINREQUEST']._serialized_end=206
-  _globals['_STARTDEVICELOGINRESPONSE']._serialized_start=209
-  _globals['_STARTDEVICELOGINRESPONSE']._serialized_end=374
-  _globals['_POLLDEVICELOGINREQUEST']._serialized_start=376
-  _globals['_POLLDEVICELOGINREQUEST']._serialized_end=415
-  _globals['_POLLDEVICELOGINRESPONSE']._serialized_start=417
-  _globals['_POLLDEVICELOGINRESPONSE']._serialized_end=508
-  _globals['_STARTBROWSERLOGINREQUEST']._serialized_start=510
-  _globals['_STARTBROWSERLOGINREQUEST']._serialized_end=558
-  _globals['_STARTBROWSERLOGINRESPONSE']._serialized_start=560
-  _globals['_STARTBROWSERLOGINRESPONSE']._serialized_end=667
-  _globals['_FINISHBROWSERLOGINREQUEST']._serialized_start=669
-  _globals['_FINISHBROWSERLOGINREQUEST']._serialized_end=753
-  _globals['_FINISHBROWSERLOGINRESPONSE']._serialized_start=755
-  _globals['_FINISHBROWSERLOGINRESPONSE']._serialized_end=830
-  _globals['_LOGINSERVICE']._serialized_start=833
-  _globals['_LOGINSERVICE']._serialized_end=1281
+  _globals['_LOGINRESULT']._serialized_end=205
+  _globals['_STARTDEVICELOGINREQUEST']._serialized_start=207
+  _globals['_STARTDEVICELOGINREQUEST']._serialized_end=232
+  _globals['_STARTDEVICELOGINRESPONSE']._serialized_start=235
+  _globals['_STARTDEVICELOGINRESPONSE']._serialized_end=400
+  _globals['_POLLDEVICELOGINREQUEST']._serialized_start=402
+  _globals['_POLLDEVICELOGINREQUEST']._serialized_end=441
+  _globals['_POLLDEVICELOGINRESPONSE']._serialized_start=443
+  _globals['_POLLDEVICELOGINRESPONSE']._serialized_end=534
+  _globals['_STARTBROWSERLOGINREQUEST']._serialized_start=536
+  _globals['_STARTBROWSERLOGINREQUEST']._serialized_end=584
+  _globals['_STARTBROWSERLOGINRESPONSE']._serialized_start=586
+  _globals['_STARTBROWSERLOGINRESPONSE']._serialized_end=693
+  _globals['_FINISHBROWSERLOGINREQUEST']._serialized_start=695
+  _globals['_FINISHBROWSERLOGINREQUEST']._serialized_end=779
+  _globals['_FINISHBROWSERLOGINRESPONSE']._serialized_start=781
+  _globals['_FINISHBROWSERLOGINRESPONSE']._serialized_end=856
+  _globals['_LOGINSERVICE']._serialized_start=859
+  _globals['_LOGINSERVICE']._serialized_end=1307
 # @@protoc_insertion_point(module_scope)

@@ -8,14 +8,16 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class LoginResult(_message.Message):
-    __slots__ = ("token", "bearer_token", "coordinators")
+    __slots__ = ("token", "bearer_token", "coordinators", "trust_bundle_pem")
     TOKEN_FIELD_NUMBER: _ClassVar[int]
     BEARER_TOKEN_FIELD_NUMBER: _ClassVar[int]
     COORDINATORS_FIELD_NUMBER: _ClassVar[int]
+    TRUST_BUNDLE_PEM_FIELD_NUMBER: _ClassVar[int]
     token: _auth_pb2.ApiToken
     bearer_token: str
     coordinators: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, token: _Optional[_Union[_auth_pb2.ApiToken, _Mapping]] = ..., bearer_token: _Optional[str] = ..., coordinators: _Optional[_Iterable[str]] = ...) -> None: ...
+    trust_bundle_pem: str
+    def __init__(self, token: _Optional[_Union[_auth_pb2.ApiToken, _Mapping]] = ..., bearer_token: _Optional[str] = ..., coordinators: _Optional[_Iterable[str]] = ..., trust_bundle_pem: _Optional[str] = ...) -> None: ...
 
 class StartDeviceLoginRequest(_message.Message):
     __slots__ = ()

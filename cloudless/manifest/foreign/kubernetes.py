@@ -10,7 +10,13 @@ from typing import Final
 
 from cloudless.core.labels import NAME_LENGTH_MAX
 from cloudless.manifest import schema
-from cloudless.manifest.foreign import kubernetes_data, kubernetes_policies, kubernetes_services, workloads
+from cloudless.manifest.foreign import (
+    kubernetes_data,
+    kubernetes_policies,
+    kubernetes_quotas,
+    kubernetes_services,
+    workloads,
+)
 from cloudless.manifest.foreign.containers import ConfigMaps
 from cloudless.manifest.foreign.field_table import Treatment
 from cloudless.manifest.foreign.kubernetes_fields import KINDS, OTHER_KINDS
@@ -167,6 +173,7 @@ _CREATED: Final[Mapping[str, Make]] = {
     "NetworkPolicy": kubernetes_policies.network_policy,
     "PodDisruptionBudget": kubernetes_policies.disruption_budget,
     "HorizontalPodAutoscaler": kubernetes_policies.autoscaler,
+    "ResourceQuota": kubernetes_quotas.resource_quota,
     "Namespace": _namespace,
 }
 _KINDS: Final[Mapping[str, Make]] = {

@@ -1,6 +1,6 @@
 """Login through an OpenID Connect provider, which ends in an API token.
 
-The coordinator is the provider's client: `provider` makes its requests, `id_tokens` validates the answer, and `identity`
-maps the claims to a name and roles. A login in progress is stored nowhere; `tickets` seals it for the caller to keep.
-`limits` bounds the work that unauthenticated callers cause, and `api` serves the RPCs.
+The coordinator is the provider's client: `provider` makes its requests, `id_tokens` validates the answer, and
+`identity` maps the claims to a name and roles. A login in progress is stored nowhere; `tickets` seals it for the caller
+to keep. `limits` bounds the work that unauthenticated callers cause, and `api` serves the RPCs.
 """

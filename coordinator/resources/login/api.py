@@ -23,7 +23,7 @@ from cloudless.coordinator.resources.login.provider import Provider, misconfigur
 from cloudless.coordinator.rpc.access import LOGIN
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import note_for_audit
-from cloudless.coordinator.rpc.method import LOCAL, READ, Method, Servicer
+from cloudless.coordinator.rpc.method import LOCAL, READ, Audit, Method, Servicer
 from cloudless.coordinator.rpc.sources import source_of
 from cloudless.core.replacing import replace
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, Unauthenticated
@@ -198,7 +198,7 @@ SERVICER: Final = Servicer(
         Method("StartDeviceLogin", LOGIN, LOCAL, "POST /v1/login/device"),
         Method("StartBrowserLogin", LOGIN, LOCAL, "POST /v1/login/browser"),
         # READ: a code can be used once, so it is not spent while there is no leader to store the token.
-        Method("PollDeviceLogin", LOGIN, READ, "POST /v1/login/device:poll"),
-        Method("FinishBrowserLogin", LOGIN, READ, "POST /v1/login/browser:finish"),
+        Method("PollDeviceLogin", LOGIN, READ, "POST /v1/login/device:poll", audit=Audit.CALLS),
+        Method("FinishBrowserLogin", LOGIN, READ, "POST /v1/login/browser:finish", audit=Audit.CALLS),
     ),
 )

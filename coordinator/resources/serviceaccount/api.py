@@ -10,6 +10,7 @@ from typing import Any, Final
 from cloudless.api.v1 import serviceaccount_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.resources.apitoken import api as api_tokens
+from cloudless.coordinator.resources.login import api as login
 from cloudless.coordinator.resources.serviceaccount import tokens
 from cloudless.coordinator.resources.serviceaccount.state import TABLE, DeleteServiceAccount, PutServiceAccount
 from cloudless.coordinator.rpc import listing, watching
@@ -132,4 +133,5 @@ SERVICERS: Final = (
     ),
     tokens.SERVICER,
     api_tokens.SERVICER,
+    login.SERVICER,
 )

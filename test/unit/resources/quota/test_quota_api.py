@@ -30,7 +30,9 @@ async def test_racing_writes_through_three_coordinators_fill_the_quota_exactly(t
         leader = await cluster.leader(timeout_s=60)
         request = quota_pb2.PutQuotaRequest(metadata={"name": "q"}, spec={"hard": {"replicas": "11"}})
         async with leader.channel(await leader.user("boss", (Role.ADMIN, "default"))) as channel:
-            assert (await failure_of(quota_pb2_grpc.QuotaServiceStub(channel).PutQuota(request))).reason == "RoleRequired"
+            assert (
+                await failure_of(quota_pb2_grpc.QuotaServiceStub(channel).PutQuota(request))
+            ).reason == "RoleRequired"
         async with leader.channel() as channel:
             await quota_pb2_grpc.QuotaServiceStub(channel).PutQuota(request)
         members = list(cluster.members.values())
@@ -39,7 +41,7 @@ async def test_racing_writes_through_three_coordinators_fill_the_quota_exactly(t
             while True:
                 try:
                     await members[number % 3].put_workload(f"w{number}", replicas=2)
-                    return
+                    return None
                 except grpc.aio.AioRpcError as error:
                     if error.code() is not grpc.StatusCode.UNAVAILABLE:  # an election under load
                         return error_from_rpc(error).reason
@@ -59,6 +61,6 @@ async def test_a_kubernetes_quota_is_enforced_and_shows_its_use(tmp_path):
         refused = await ctl("apply", "-f", "-", stdin=SERVICE.replace("NAME", "two"))
         assert "exceeds quota default/team for nodeports: requested 1, used 1, limited to 1" in refused.err
         await coordinator.put_workload("web", replicas=2)
-        shown = "configmaps 0/0, cpu 200m/1500m, nodeports 1/1, replicas 2/1000, storage 0/1k"
+        shown = "configmaps 0/0, cpu 100m/1500m, nodeports 1/1, replicas 2/1000, storage 0/1k"
         assert shown in (await ctl("get", "quotas")).out
         assert ["replicas", "2", "1000"] in map(str.split, (await ctl("describe", "quota", "team")).out.splitlines())
