@@ -7,10 +7,14 @@ import ssl
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from typing import Final
 
 from cloudless import linux
 from cloudless.identity.credentials import Credentials
+
+# A client that asks for this server name (SNI) also gets the roots, to compare them with a hash that it knows.
+WITH_ROOTS: Final = "roots.cloudless.invalid"
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,12 +58,17 @@ def accepting(
 
     shown = credentials()
     latest = first = made(shown)
+    with_roots: ssl.SSLContext | None = None
 
-    def follow(connection: ssl.SSLSocket | ssl.SSLObject, _name: str | None, _context: ssl.SSLContext) -> None:
-        nonlocal shown, latest
+    def follow(connection: ssl.SSLSocket | ssl.SSLObject, name: str | None, _context: ssl.SSLContext) -> None:
+        nonlocal shown, latest, with_roots
         if (current := credentials()) is not shown:
-            shown, latest = current, made(current)
-        connection.context = latest
+            shown, latest, with_roots = current, made(current), None
+        if name == WITH_ROOTS:
+            with_roots = with_roots or made(replace(current, chain_pem=current.chain_pem + current.bundle_pem))
+            connection.context = with_roots
+        else:
+            connection.context = latest
 
     first.sni_callback = follow  # called for clients that name nobody as well
     return first

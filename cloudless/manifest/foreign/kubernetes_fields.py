@@ -233,37 +233,10 @@ _BUDGET: Final = table(
     unhealthyPodEvictionPolicy=ignored("a replica that is not ready can always be evicted", unless=("AlwaysAllow",)),
 )
 
-# The quota resource for each key of a ResourceQuota.
-QUOTA_RESOURCES: Final[Mapping[str, str]] = {
-    **{key: name for name in ("cpu", "memory", "ephemeral-storage") for key in (name, f"requests.{name}")},
-    **{key: key for key in ("limits.cpu", "limits.memory")},
-    **{key: name for name in ("services", "secrets", "configmaps") for key in (name, f"count/{name}")},
-    **dict.fromkeys(("pods", "count/pods"), "replicas"),
-    **dict.fromkeys(("persistentvolumeclaims", "count/persistentvolumeclaims"), "volumes"),
-    "requests.storage": "storage",
-    "services.nodeports": "nodeports",
-    "count/serviceaccounts": "serviceaccounts",
-    "count/networkpolicies.networking.k8s.io": "networkpolicies",
-    "count/poddisruptionbudgets.policy": "disruptionbudgets",
-    "count/horizontalpodautoscalers.autoscaling": "autoscalers",
-}
-_WORKLOAD_COUNTS: Final = (
-    *("replicationcontrollers", "count/replicationcontrollers", "count/jobs.batch", "count/cronjobs.batch"),
-    *(f"count/{plural}.apps" for plural in ("deployments", "replicasets", "statefulsets", "daemonsets")),
-)
-_QUOTA_AMOUNTS: Final[Mapping[str, Field]] = {
-    **{key: honoured(f"`{name}`") for key, name in QUOTA_RESOURCES.items()},
-    **dict.fromkeys(
-        _WORKLOAD_COUNTS, refused("workloads are not counted by type", "limit workloads in a cloudless.dev/v1 Quota")
-    ),
-    "services.loadbalancers": refused("load balancers are not counted", "limit services.nodeports"),
-    "limits.ephemeral-storage": refused("only its requests are counted", "limit requests.ephemeral-storage"),
-    "resourcequotas": satisfied("only administrators of all namespaces create quotas"),
-}
 _WHOLE_NAMESPACE: Final = refused("a quota covers its whole namespace", "put these workloads into another namespace")
 _QUOTA: Final = table(
     "ResourceQuotaSpec",
-    hard=honoured(of=table("Resources of a ResourceQuota", **_QUOTA_AMOUNTS)),
+    hard=honoured("CPU, memory, storage and counts, except those by storage class or by type of workload"),
     scopes=_WHOLE_NAMESPACE,
     scopeSelector=_WHOLE_NAMESPACE,
 )

@@ -16,6 +16,7 @@ from cloudless.contexts import MAX_BYTES, Context
 from cloudless.ctl.arguments import usage
 from cloudless.errors import CloudlessError, Unauthenticated, Unavailable
 from cloudless.identity.certificates import to_pem, trust_domain_of
+from cloudless.identity.tls import WITH_ROOTS
 
 API_PORT: Final = 8443
 _CONNECT_TIMEOUT_S: Final = 10
@@ -81,7 +82,10 @@ def _presented(host: str, port: int) -> list[bytes]:
     tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
     tls.set_alpn_protocols(["h2"])
     try:
-        with socket.create_connection((host, port), _CONNECT_TIMEOUT_S) as raw, tls.wrap_socket(raw) as secured:
+        with (
+            socket.create_connection((host, port), _CONNECT_TIMEOUT_S) as raw,
+            tls.wrap_socket(raw, server_hostname=WITH_ROOTS) as secured,
+        ):
             connection: Any = secured
             if hasattr(connection, "get_unverified_chain"):
                 return list(connection.get_unverified_chain())

@@ -20,7 +20,7 @@ from cloudless.manifest.loader import load
 Model = tuple[str, str]  # a module of lightkube-models, which is generated from Kubernetes' OpenAPI document; a class
 MODULES = {
     "core_v1": "Pod ReplicationController Service Endpoints ConfigMap Secret PersistentVolumeClaim PersistentVolume "
-    "ServiceAccount Namespace",
+    "ServiceAccount Namespace ResourceQuota",
     "apps_v1": "Deployment ReplicaSet StatefulSet DaemonSet",
     "batch_v1": "Job CronJob",
     "discovery_v1": "EndpointSlice",
