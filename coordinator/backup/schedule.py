@@ -102,7 +102,7 @@ class ScheduledBackups:
             default, own = (self._data_dir / FOLDER).resolve(), self._folder.directory.resolve()
             inside = {default, own} if own.is_relative_to(self._data_dir.resolve()) else {default}
             old = [path for each in inside for path in await asyncio.to_thread(purge.backups_up_to, each, index)]
-            elsewhere = own not in inside and await asyncio.to_thread(purge.backups_up_to, own, index)
+            elsewhere = [] if own in inside else await asyncio.to_thread(purge.backups_up_to, own, index)
             if old or elsewhere:
                 # A file's name has its second, and must not be that of one to be deleted.
                 now_ms = max(self._clock.now_ms(), await self._newest_at_ms() + 1000)

@@ -5,9 +5,11 @@ from __future__ import annotations
 import asyncio
 import base64
 import contextlib
+import json
 import os
 import re
 import shutil
+import sys
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
@@ -19,6 +21,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cloudless import backup
 from cloudless.api.v1 import control_pb2, control_pb2_grpc, secret_pb2, secret_pb2_grpc
 from cloudless.clock import SystemClock
+from cloudless.coordinator.core import versions
 from cloudless.coordinator.resources.secret import key_controller, resealing
 from cloudless.coordinator.resources.secret.encryption import Envelope
 from cloudless.coordinator.resources.secret.master_keys import keys_of, silent_coordinators, stale_versions
@@ -70,8 +73,8 @@ async def status(member: RunningCoordinator) -> Any:
 
 def readable(member: RunningCoordinator) -> dict[tuple[str, int], bytes]:
     envelope = Envelope.of(member.coordinator.keyring)
-    versions = [each for record in member.state.table(SecretRecord).values() for each in kept_versions(record)]
-    return {(each.secret.metadata.name, each.secret.version): envelope.open(each)["k"] for each in versions}
+    kept = [each for record in member.state.table(SecretRecord).values() for each in kept_versions(record)]
+    return {(each.secret.metadata.name, each.secret.version): envelope.open(each)["k"] for each in kept}
 
 
 async def settled(*members: RunningCoordinator) -> None:
@@ -225,12 +228,25 @@ async def test_a_restore_needs_the_key_and_the_key_can_be_changed(tmp_path: Path
     (tmp_path / "phrase").write_text("correct horse battery staple\n")
     changed = {"id": "c2", "master_key__source": f"passphrase-file:{tmp_path / 'phrase'}", **engine}
     async with running_coordinator(tmp_path / "new", master_key__previous_source=source, **changed) as new:
-        assert (await call(new, "MigrateMasterKey")).begun
-        await settled(new)
+        process = await asyncio.create_subprocess_exec(
+            Path(sys.executable).with_name("cloudlessctl"),
+            *("secret", "migrate-master-key", "-o", "json"),
+            env={**os.environ, "CLOUDLESS_CONFIG": str(new.admin_context)},
+            stdout=asyncio.subprocess.PIPE,
+        )
+        assert json.loads((await process.communicate())[0])["source"] == "passphrase-file"
     async with running_coordinator(tmp_path / "new", master_key__rotation_interval_ms=1, **changed) as new:
         assert readable(new) == VALUES
         await eventually(lambda: new.state.epoch(SecretRecord) > 3, what="rotations", timeout_s=PATIENCE_S)
         assert readable(new) == VALUES
+
+
+async def test_during_an_upgrade_a_rotation_is_one_old_entry(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async with running_coordinator(tmp_path) as member:
+        monkeypatch.setattr(versions, "schema_of_all", lambda state, known=0: 14)
+        await call(member, "PutSecret", metadata={"name": "db"}, type="Opaque", data={"k": b"1"})
+        assert (await call(member, "RotateMasterKey")).master_key == 1
+        assert (readable(member), keys_of(member.state).revision) == ({("db", 1): b"1"}, 0)
 
 
 async def test_a_migration_leaves_nothing_in_the_history_of_etcd(tmp_path: Path) -> None:

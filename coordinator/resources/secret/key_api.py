@@ -31,7 +31,7 @@ from cloudless.coordinator.rpc.backend import Backend, write_id
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.core.secret import SecretRecord
-from cloudless.errors import CloudlessError, Conflict, DeadlineExceeded, FailedPrecondition
+from cloudless.errors import CloudlessError, Conflict, DeadlineExceeded, FailedPrecondition, Unavailable
 
 ANSWER_MARGIN_MS: Final = 15_000  # beyond the timeout of the source
 ROTATION_WAIT_MS: Final = 120_000
@@ -110,7 +110,11 @@ async def migrate(backend: Backend, *, actor: str) -> bool:
     key = await backend.keyring.candidate()
     if key in keys_of(backend.state).external:
         return False
-    await _check_readable(backend)
+    try:
+        await _check_readable(backend)
+    except Unavailable as error:  # the client would retry that until its long deadline
+        remedy = "name the fabric's present key in master_key.previous_source on every coordinator"
+        raise FailedPrecondition(error.message, reason=error.reason, remedy=remedy) from None
     await store.propose(OfferExternalKey(key), actor=actor)
 
     def decided(state: State) -> bool:
