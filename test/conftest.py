@@ -74,6 +74,7 @@ IN_MEMORY = {
     "integration/test_access_matrix.py",
     "integration/test_agent_enrolling.py",
     "integration/test_api_tokens.py",
+    "integration/test_audit_log.py",
     "integration/test_authz.py",
     "integration/test_cluster_rpc.py",
     "integration/test_delete_replica.py",

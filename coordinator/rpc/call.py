@@ -116,9 +116,11 @@ def current_or_none() -> Call | None:
     return call
 
 
-def note_for_audit(*, actor: str = "", token_id: str = "", resource: str = "", detail: str = "") -> None:
+def note_for_audit(
+    *, actor: str = "", token_id: str = "", namespace: str = "", resource: str = "", detail: str = ""
+) -> None:
     """Adds what the request does not show to the current call's audit records; call it before a write. Pass only
     verified identities, and never a secret. `resource` has the form `kind/name`. Does nothing outside a call."""
     if (call := current_or_none()) is not None:
-        given = {"actor": actor, "token_id": token_id, "resource": resource, "detail": detail}
+        given = {"actor": actor, "token_id": token_id, "namespace": namespace, "resource": resource, "detail": detail}
         call.audit_notes = (call.audit_notes or {}) | {name: text for name, text in given.items() if text}

@@ -114,7 +114,9 @@ def main() -> None:
     cost = statistics.median(costs)
     cpu_cost = statistics.median(1 - plain["server_ms"] / audited["server_ms"] for audited, plain in pairs)
     verdict = "met" if cost <= COST_MAX else "missed"
-    print(f"cost: {cost:.1%} of the throughput ({min(costs):.0%} to {max(costs):.0%}); target {COST_MAX:.0%}: {verdict}")
+    print(
+        f"cost: {cost:.1%} of the throughput ({min(costs):.0%} to {max(costs):.0%}); target {COST_MAX:.0%}: {verdict}"
+    )
     print(f"the audit log's share of the server's CPU time: {cpu_cost:.1%}")
     OUT.write_text(json.dumps({"cost": cost, "cpu_cost": cpu_cost, "turns": rows}, indent=2))
 

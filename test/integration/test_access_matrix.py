@@ -42,7 +42,7 @@ EXPECTED = {
         PutSecret GetSecret ListSecrets DeleteSecret CreateSecret UpdateSecret RollbackSecret ListSecretVersions
         GenerateAccessToken ListAccessTokens RevokeAccessToken
     """,
-    "admin": "PutPolicy DeletePolicy ListAuditRecords",
+    "admin": "PutPolicy DeletePolicy ListAuditRecords GetSecretAuditLog",
     "viewer*": "GetNode ListNodes WatchNodes GetPath Ping DiagnoseNetwork Simulate ListImages",
     "operator*": "ImportImage PullImage PruneImages",
     "admin*": """

@@ -80,7 +80,9 @@ async def scale(c: RunningCoordinator, by: Credentials | None, name: str, reques
 async def secret_token(c: RunningCoordinator, **fields: Any) -> Any:
     async with c.channel() as channel:
         stub = secret_pb2_grpc.SecretServiceStub(channel)
-        put = secret_pb2.PutSecretRequest(metadata={"name": "db"}, type=OPAQUE, data={"password": CANARY.encode()}, audiences=["a"])
+        put = secret_pb2.PutSecretRequest(
+            metadata={"name": "db"}, type=OPAQUE, data={"password": CANARY.encode()}, audiences=["a"]
+        )
         await stub.PutSecret(put)
         return await stub.GenerateAccessToken(secret_pb2.GenerateAccessTokenRequest(name="db", audience="a", **fields))
 

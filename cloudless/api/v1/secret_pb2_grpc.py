@@ -3,6 +3,7 @@
 import grpc
 import warnings
 
+from cloudless.api.v1 import audit_pb2 as cloudless_dot_api_dot_v1_dot_audit__pb2
 from cloudless.api.v1 import secret_pb2 as cloudless_dot_api_dot_v1_dot_secret__pb2
 
 GRPC_GENERATED_VERSION = '1.80.0'
@@ -98,6 +99,11 @@ class SecretServiceStub(object):
                 '/cloudless.api.v1.SecretService/GetSecretValue',
                 request_serializer=cloudless_dot_api_dot_v1_dot_secret__pb2.GetSecretValueRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_secret__pb2.GetSecretValueResponse.FromString,
+                _registered_method=True)
+        self.GetSecretAuditLog = channel.unary_unary(
+                '/cloudless.api.v1.SecretService/GetSecretAuditLog',
+                request_serializer=cloudless_dot_api_dot_v1_dot_audit__pb2.GetSecretAuditLogRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_audit__pb2.GetSecretAuditLogResponse.FromString,
                 _registered_method=True)
         self.RotateMasterKey = channel.unary_unary(
                 '/cloudless.api.v1.SecretService/RotateMasterKey',
@@ -205,6 +211,13 @@ class SecretServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetSecretAuditLog(self, request, context):
+        """Lists the audit records of one secret, newest first: its writes, reads and denials.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def RotateMasterKey(self, request, context):
         """Wraps the data keys of all secrets with a new master key. The values are not re-encrypted.
         """
@@ -293,6 +306,11 @@ def add_SecretServiceServicer_to_server(servicer, server):
                     servicer.GetSecretValue,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_secret__pb2.GetSecretValueRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_secret__pb2.GetSecretValueResponse.SerializeToString,
+            ),
+            'GetSecretAuditLog': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetSecretAuditLog,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_audit__pb2.GetSecretAuditLogRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_audit__pb2.GetSecretAuditLogResponse.SerializeToString,
             ),
             'RotateMasterKey': grpc.unary_unary_rpc_method_handler(
                     servicer.RotateMasterKey,
@@ -661,6 +679,33 @@ class SecretService(object):
             '/cloudless.api.v1.SecretService/GetSecretValue',
             cloudless_dot_api_dot_v1_dot_secret__pb2.GetSecretValueRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_secret__pb2.GetSecretValueResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetSecretAuditLog(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.SecretService/GetSecretAuditLog',
+            cloudless_dot_api_dot_v1_dot_audit__pb2.GetSecretAuditLogRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_audit__pb2.GetSecretAuditLogResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -13,7 +13,7 @@ from cloudless.coordinator.core.commands import NoOp
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.preconditions import DECIDED_BEFORE, expect_revision
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.resources.secret import delivery, key_api, master_keys, proposals, token_api
+from cloudless.coordinator.resources.secret import audit_api, delivery, key_api, master_keys, proposals, token_api
 from cloudless.coordinator.resources.secret.encryption import Envelope
 from cloudless.coordinator.resources.secret.state import DeleteSecret, PutSecret
 from cloudless.coordinator.resources.secret.table import TABLE
@@ -258,6 +258,7 @@ SERVICERS: Final = (
             Method("DeleteSecret", operate(in_namespace), WRITE, "DELETE /v1/secrets/{name}"),
         ),
     ),
+    audit_api.SERVICER,
     delivery.SERVICER,
     key_api.SERVICER,
     token_api.SERVICER,

@@ -79,7 +79,7 @@ class AccessTokenSigner:
                 self._verified.clear()
             self._verified[digest] = principal
         if self._clock.now_ms() >= principal.certificate_expires_at_ms:
-            note_for_audit(actor=principal.actor, token_id=principal.token_id)
+            note_for_audit(actor=principal.actor, token_id=principal.token_id, namespace=principal.claims.namespace)
             raise Unauthenticated(
                 f"the access token {principal.token_id} has expired",
                 reason="TokenExpired",
