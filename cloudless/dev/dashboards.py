@@ -390,6 +390,8 @@ RUNTIME: Final = Dashboard(
                 width=12,
             ),
             Panel("Certificates issued", _rates("cloudless_certificates_issued_total", "kind"), "ops", width=12),
+            Panel("Audit records", {"{{instance}}": "cloudless_audit_records"}, width=12),
+            Panel("Audit records waiting", {"{{instance}}": "cloudless_audit_queued_records"}, width=12),
         ],
         "Processes": [
             Panel("CPU", {"{{instance}}": f'rate(process_cpu_seconds_total{{job="cloudless"}}{_RATE})'}, "percentunit"),

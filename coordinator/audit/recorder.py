@@ -120,7 +120,8 @@ class Recorder:
 
     def _collect(self, *, everything: bool = False) -> None:
         now_ms = self._clock.monotonic_ms()
-        for counted in (self._reads, *self._failures.values()):
+        counters: tuple[Repeats | Failures, ...] = (self._reads, *self._failures.values())
+        for counted in counters:
             for record in counted.due(now_ms, everything=everything):
                 self.add(record)
 

@@ -60,39 +60,39 @@ class Auditing:
             for path, method in servicer.by_path.items()
         }
 
-    def __call__(self, signature: Signature, proceed: Proceed) -> Proceed:
-        method = self._methods.get(signature.name, _UNKNOWN)
+    def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
+        declared = self._methods.get(method.name, _UNKNOWN)
 
         async def denials(call: Call, request: Any) -> Any:
             try:
                 return await proceed(call, request)
             except CloudlessError as error:
                 if _outcome(error) == DENIED:
-                    self._unsuccessful(call, method, _subject(call, method, request), error)
+                    self._unsuccessful(call, declared, _subject(call, declared, request), error)
                 raise
 
         async def calls(call: Call, request: Any) -> Any:
-            call.audit = audited = _Audited(self, method)
+            call.audit = audited = _Audited(self, declared)
             try:
                 response = await proceed(call, request)
             except (Exception, asyncio.CancelledError) as error:
-                if not (signature.streaming and isinstance(error, asyncio.CancelledError)):
-                    self.failed(call, _subject(call, method, request), error)
+                if not (method.streaming and isinstance(error, asyncio.CancelledError)):
+                    self.failed(call, _subject(call, declared, request), error)
                 raise
             finally:
                 call.audit = None  # a task that the handler started may outlive the call
-            if not signature.streaming and (not audited.entries or audited.repeated):
-                self._succeeded(call, method, repeated=audited.repeated)
+            if not method.streaming and (not audited.entries or audited.repeated):
+                self._succeeded(call, declared, repeated=audited.repeated)
             return response
 
-        return denials if method.audit is Audit.DENIALS else calls
+        return denials if declared.audit is Audit.DENIALS else calls
 
-    def authorized(self, signature: Signature, proceed: Proceed) -> Proceed:
-        method = self._methods.get(signature.name, _UNKNOWN)
+    def authorized(self, method: Signature, proceed: Proceed) -> Proceed:
+        declared = self._methods.get(method.name, _UNKNOWN)
 
         def unary(call: Call, request: Any) -> Awaitable[Any]:
             call.request = request
-            if method.audit is Audit.SECRET and call.caller.kind != NODE and self._recorder.stalled:
+            if declared.audit is Audit.SECRET and call.caller.kind != NODE and self._recorder.stalled:
                 raise Unavailable(
                     "secret values are withheld because the audit log cannot be written",
                     reason="AuditUnavailable",
@@ -101,16 +101,16 @@ class Auditing:
             return proceed(call, request)
 
         async def stream(call: Call, request: Any) -> Any:
-            if not signature.request_streaming:
+            if not method.request_streaming:
                 call.request = request
             elif call.request is None:
                 call.request = await request.peek()
-            subject = _subject(call, method, None)
-            self._recorder.add(self._now(self._record(call, method, subject), STARTED))
+            subject = _subject(call, declared, None)
+            self._recorder.add(self._now(self._record(call, declared, subject), STARTED))
             await self._recorder.commit()
             return await proceed(call, request)
 
-        return proceed if method.audit is Audit.DENIALS else stream if signature.streaming else unary
+        return proceed if declared.audit is Audit.DENIALS else stream if method.streaming else unary
 
     def denied_early(self, context: Any, error: CloudlessError) -> None:
         """Records the denial of an HTTP request that never reached the pipeline."""

@@ -242,6 +242,20 @@ groups:
           summary: "{{ $labels.instance }} received an altered image"
           description: "A blob from another node did not match its digest. It was not used."
           runbook_url: docs/alerts.md#cloudlessimagealtered
+      - alert: CloudlessAuditRecordsDropped
+        expr: increase(cloudless_audit_dropped_calls_total[15m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} dropped audit records"
+          description: "It could not write them, and its queue is full."
+          runbook_url: docs/alerts.md#cloudlessauditrecordsdropped
+      - alert: CloudlessAuditLogAltered
+        expr: cloudless_audit_chain_broken > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} found its audit log altered"
+          description: "It does not sign or prune the affected records."
+          runbook_url: docs/alerts.md#cloudlessauditlogaltered
       - alert: CloudlessCallersRefused
         expr: sum by (reason) (increase(cloudless_auth_failed_total[15m])) > 100
         labels: {severity: warning}

@@ -85,6 +85,8 @@ tests:
       - {series: 'cloudless_replicas_lease_expired{instance="pi-1"}', values: 2x60}
       - {series: 'cloudless_identity_conflicts_total{instance="c1"}', values: 0x50 1x10}
       - {series: 'cloudless_assignments_refused_total{instance="pi-1", reason="r"}', values: 0x50 1x10}
+      - {series: 'cloudless_audit_dropped_calls_total{instance="c1"}', values: 0x50 1x10}
+      - {series: 'cloudless_audit_chain_broken{instance="c1"}', values: 0x50 1x10}
       - {series: 'cloudless_image_altered_blobs_total{instance="pi-1"}', values: 0x50 1x10}
       - {series: 'cloudless_auth_failed_total{instance="c1", reason="CertificateExpired"}', values: 0+10x60}
     promql_expr_test:
@@ -120,6 +122,8 @@ tests:
           - {labels: '{alertname="CloudlessIdentityConflict"}', value: 1}
           - {labels: '{alertname="CloudlessAssignmentsRefused"}', value: 1}
           - {labels: '{alertname="CloudlessImageAltered"}', value: 1}
+          - {labels: '{alertname="CloudlessAuditRecordsDropped"}', value: 1}
+          - {labels: '{alertname="CloudlessAuditLogAltered"}', value: 1}
           - {labels: '{alertname="CloudlessCallersRefused"}', value: 1}
 
   - name: backups that neither succeed nor fail raise an alert after three days
