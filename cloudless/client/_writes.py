@@ -105,6 +105,8 @@ def put_document(collection: Collection[T], document: Document, *, revision: int
 
 def _content(manifests: Manifests, number: int) -> tuple[str, str | bytes]:
     name = f"<manifest {number}>"
+    if isinstance(manifests, str) and manifests.endswith((".yaml", ".yml", ".json")) and ":" not in manifests:
+        raise InvalidArgument(f"{name} is a file name, but a string is read as YAML", remedy="pass a pathlib.Path")
     if isinstance(manifests, str | bytes):
         return name, manifests
     if isinstance(manifests, Mapping):
