@@ -268,7 +268,7 @@ class AsyncSecrets:
 
 
 class AsyncEvents:
-    """`type_prefix` matches the event's type. `resource` is exact, or a prefix that ends in `/`."""
+    """`type_prefix` matches the event's type. `resource` is as in `workload/shop/web`, or ends in `/` as a prefix."""
 
     def __init__(self, transport: AsyncTransport, namespace: str) -> None:
         self._transport = transport

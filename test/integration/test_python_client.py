@@ -40,7 +40,8 @@ from cloudless.testing.fabric import running_fabric
 pytestmark = [pytest.mark.xdist_group("python-client"), pytest.mark.timeout(300)]
 
 MANUAL = Path(__file__).parents[2] / "docs" / "python-client.md"
-PATIENCE_S = 90
+PATIENCE_S = 60
+AGENT = AgentPlan("n1", 1, runtimes=("process",))
 
 
 @pytest.fixture(scope="module")
@@ -48,7 +49,7 @@ def fabric(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalFabric]:
     with running_fabric(
         tmp_path_factory.mktemp("client"),
         tag="pyc",
-        agents=[AgentPlan("n1", 1, runtimes=("process",))],
+        agents=[AGENT],
         subnet_prefix="10.248",
         with_containerd=False,
         coordinators=3,
@@ -56,6 +57,8 @@ def fabric(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalFabric]:
     ) as running:
         running.refresh_context()
         yield running
+        running.stop(f"agent-{AGENT.name}")
+        running.purge_agent(AGENT)
 
 
 @pytest.fixture(autouse=True)
@@ -243,10 +246,13 @@ def test_the_leader_is_killed(
 
     changes = muted.workloads.watch(selector="group=w", timeout_s=2 * PATIENCE_S)
     seen = {each.object.metadata.name: each.object for each in (next(changes) for _ in names)}
+    direct.workloads.restart("w-7")
+    while next(changes).object.generation != 2:  # by now it has a revision to resume from
+        pass
     events = muted.events.watch(type_prefix="workload.", timeout_s=2 * PATIENCE_S)
     heard = [next(events)]
     direct.apply(workload("other"))
-    while heard[-1].resource != "workload/other":  # by now it reads from its stream, not from its list
+    while not heard[-1].resource.endswith("/other"):  # by now it reads from its stream, not from its list
         heard.append(next(events))
     chunks = muted.replicas.logs(replica, follow=True)
     log = next(chunks)
@@ -278,7 +284,7 @@ def test_the_leader_is_killed(
 
     direct.apply(workload("w-9"))
     membership = []
-    while "w-9" not in seen:
+    while len(membership) < 3:
         change = next(changes)
         seen[change.object.metadata.name] = change.object
         if change.type != "modified":

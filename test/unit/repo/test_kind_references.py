@@ -77,6 +77,7 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         "processes and modules receive secrets": "agent/runtime/process/replica_secrets.py",
         "a section of Compose files": "cloudless/manifest/compose_files.py",
         PUBLIC: "cloudless/core/{secret,secret_rules}.py cloudless/manifest/{documents,secrets}.py",
+        "the Python client reads and writes values": "cloudless/client/{_async_client,_client,_secrets}.py",
         "workloads mount secrets as volumes": (
             "agent/runtime/containerd/storage.py cloudless/core/{policy_rules,volume_rules}.py "
             "cloudless/manifest/docs.py"
@@ -107,7 +108,7 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         ),
         HOMONYM: (  # a gRPC service, a workload type, a Compose service, a registry's token service
             "agent/images/login.py cloudless/core/spec.py cloudless/manifest/docs.py "
-            "ctl/{cli/suggestions,client/client,resources/stub}.py"
+            "cloudless/client/{_routing,_rpcs,_writes}.py ctl/{cli/suggestions,resources/stub}.py"
         ),
     },
     "Policy": {

@@ -63,6 +63,7 @@ def test_mypy_accepts_the_manual_and_rejects_wrong_use(tmp_path: Path) -> None:
     # As for an installed package: its types are used, and its own errors are not reported.
     (tmp_path / "mypy.ini").write_text(
         f"[mypy]\nstrict = True\nmypy_path = {ROOT}\nfollow_imports = silent\nno_site_packages = True\n"
+        "follow_imports_for_stubs = True\n"
     )
     done = subprocess.run([sys.executable, "-m", "mypy", *scripts], cwd=tmp_path, capture_output=True, text=True)
     found = set(re.findall(r"^(\S+):(\d+): error: .*\[(\S+)\]$", done.stdout, re.MULTILINE))
