@@ -91,7 +91,9 @@ def revoke(
     token_id: Annotated[str, typer.Argument(metavar="[ID]", show_default=False)] = "",
     every: Annotated[bool, typer.Option("--all", help="Revoke all tokens of the secret.")] = False,
 ) -> None:
-    """Revoke access tokens of a secret. `secret tokens` lists their ids.
+    """Revoke access tokens of a secret.
+
+    `secret tokens` lists their ids.
 
     \b
     cloudlessctl secret revoke db sat-5f0c2a9e41d7b3886c10
