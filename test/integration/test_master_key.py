@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import contextlib
+import dataclasses
 import json
 import os
 import re
@@ -18,7 +19,7 @@ import pytest
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from cloudless import backup
+from cloudless import backup, contexts
 from cloudless.api.v1 import control_pb2, control_pb2_grpc, secret_pb2, secret_pb2_grpc
 from cloudless.clock import SystemClock
 from cloudless.coordinator.core import versions
@@ -228,10 +229,12 @@ async def test_a_restore_needs_the_key_and_the_key_can_be_changed(tmp_path: Path
     (tmp_path / "phrase").write_text("correct horse battery staple\n")
     changed = {"id": "c2", "master_key__source": f"passphrase-file:{tmp_path / 'phrase'}", **engine}
     async with running_coordinator(tmp_path / "new", master_key__previous_source=source, **changed) as new:
+        context = dataclasses.replace(contexts.load(new.admin_context).get(), coordinators=(new.api_address,))
+        contexts.Contexts().merge(context).save(tmp_path / "contexts.yaml")  # the port has changed
         process = await asyncio.create_subprocess_exec(
             Path(sys.executable).with_name("cloudlessctl"),
             *("secret", "migrate-master-key", "-o", "json"),
-            env={**os.environ, "CLOUDLESS_CONFIG": str(new.admin_context)},
+            env={**os.environ, "CLOUDLESS_CONFIG": str(tmp_path / "contexts.yaml")},
             stdout=asyncio.subprocess.PIPE,
         )
         assert json.loads((await process.communicate())[0])["source"] == "passphrase-file"

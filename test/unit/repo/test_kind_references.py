@@ -74,6 +74,7 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         ),
     },
     "Secret": {
+        "every coordinator runs the controller of the master key": "coordinator/assembly.py",
         "processes and modules receive secrets": "agent/runtime/process/replica_secrets.py",
         "a section of Compose files": "cloudless/manifest/compose_files.py",
         PUBLIC: "cloudless/core/{secret,secret_rules}.py cloudless/manifest/{documents,secrets}.py",
