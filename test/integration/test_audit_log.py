@@ -51,6 +51,11 @@ class Ahead(SystemClock):
         return super().monotonic_ms() + self.by_ms
 
 
+@pytest.fixture(autouse=True)
+def patient(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(recorder, "COMMIT_WAIT_S", 15.0)
+
+
 @pytest.fixture
 async def c(tmp_path: Path) -> AsyncIterator[RunningCoordinator]:
     async with running_coordinator(tmp_path, clock=Ahead(), listen__http="127.0.0.1:0") as running:

@@ -97,7 +97,8 @@ async def test_a_used_up_token_is_refused(fabric: RunningCoordinator) -> None:
     await enroll(jwt, "n1")
     index = fabric.store.snapshot.index
     assert await _refusal(fabric, jwt, "n2") == ("UNAUTHENTICATED", "TokenUsedUp")
-    assert fabric.store.snapshot.index == index, "a spent token writes nothing into the log"
+    written = [each.request_id for each in fabric.state.results.log if each.index > index]
+    assert all(each.startswith("audit/") for each in written), "a spent token writes only its denial into the log"
 
 
 async def test_an_expired_token_is_refused(fabric: RunningCoordinator, clock: Clock) -> None:

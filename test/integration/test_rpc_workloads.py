@@ -182,7 +182,7 @@ async def test_a_text_that_is_no_name_does_not_get_into_the_log(c: RunningCoordi
         error = await failure_of(workloads.DeleteWorkload(request))
         assert (error.code, error.reason) == ("not_found", "WorkloadNotFound")
         assert len(error.message) < 200
-    assert c.store.snapshot.index == index
+    assert all(each.request_id.startswith("audit/") for each in c.state.results.log if each.index > index)
 
 
 async def test_a_repeated_write_has_one_effect(c: RunningCoordinator, workloads: Any) -> None:

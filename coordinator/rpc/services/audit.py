@@ -137,6 +137,6 @@ SERVICER: Final = Servicer(
             "ListAuditRecords", Rule(frozenset({USER}), Role.ADMIN, Scope.VISIBLE, in_filter), READ, "GET /v1/audit"
         ),
         Method("ExportAuditLog", CLUSTER_ADMIN, READ, "GET /v1/audit:export", audit=Audit.CALLS),
-        Method("ResetAuditLog", CERTIFIED_ADMIN, WRITE, None),
+        Method("ResetAuditLog", CERTIFIED_ADMIN, WRITE, "POST /v1/audit:reset"),
     ),
 )
