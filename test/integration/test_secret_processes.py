@@ -57,6 +57,9 @@ def fabric(tmp_path_factory):
     directory = tmp_path_factory.mktemp("secrets")
     with running_fabric(directory, tag="tsecp", agents=[AGENT], with_containerd=False, in_process_ctl=True) as local:
         yield local
+        # Processes and their memory directories outlive the agent.
+        if left := [f"workload/{each['metadata']['name']}" for each in items(local, "workloads")]:
+            local.ctl("delete", *left, "--ignore-not-found", "--wait", "--timeout", "90s")
 
 
 def put(fabric, name, word, *flags):
