@@ -77,6 +77,7 @@ class App:
         self.clock: Clock = clock or SystemClock()
         self._open_channel = open_channel
         self.command = "cloudlessctl"  # with the names of the subcommands, once they are known
+        self.rotated: Credentials | None = None  # what the client obtained after a CA rotation
         self.learnt: tuple[str, ...] = ()  # the coordinators' addresses, where they are others than the context's
 
     # output
@@ -167,9 +168,7 @@ class App:
         self.learnt = addresses
 
     def _rotated(self, credentials: Credentials) -> None:
-        from cloudless.ctl.renewal import save_rotated
-
-        save_rotated(self, credentials)
+        self.rotated = credentials
 
     def client_at(self, addresses: Sequence[str], *, timeout_ms: int | None = None) -> Client:
         """A client of the chosen context for these coordinators only; close it."""

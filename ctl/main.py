@@ -39,8 +39,9 @@ def run(arguments: Sequence[str] | None = None, app: App | None = None) -> int:
         code = answer if isinstance(answer, int) else 0
         streams.flush()
         if code == 0 and app.has_called and not app.completes and not signals.has_begun():
-            from cloudless.ctl.renewal import renew_if_due, save_learnt
+            from cloudless.ctl.renewal import renew_if_due, save_learnt, save_rotated
 
+            save_rotated(app)
             renew_if_due(app)
             save_learnt(app)
     except CloudlessError as error:

@@ -18,7 +18,6 @@ from cloudless.errors import CloudlessError
 
 if TYPE_CHECKING:
     from cloudless.contexts import Context, Contexts
-    from cloudless.identity.credentials import Credentials
 
 TIMEOUT_MS: Final = 2_000
 
@@ -83,12 +82,14 @@ def save_learnt(app: App) -> None:
             app.note(f"# the coordinators' addresses were not saved: {error}")
 
 
-def save_rotated(app: App, fresh: Credentials) -> None:
+def save_rotated(app: App) -> None:
     """Keeps the trust bundle and the certificate that the client obtained after a CA rotation. Under the same
     conditions as a renewal; fails as silently."""
+    if app.rotated is None:
+        return
     from cloudless import contexts
 
-    used = app.context
+    used, fresh = app.context, app.rotated
 
     def updated(context: Context) -> Context:
         context = replace(context, bundle=fresh.bundle_pem.decode())

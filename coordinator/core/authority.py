@@ -133,7 +133,7 @@ def dependents(state: State) -> list[Dependent]:
     authority = authority_of(state)
     found = []
     if authority.phase != STABLE:
-        detail = "has not confirmed the keys: start it, or remove it"
+        detail = "has not confirmed the keys yet; if it is down, start or remove it"
         found += [
             Dependent(f"coordinator/{name}", "", True, detail)
             for name, record in state.coordinators.items()

@@ -14,6 +14,7 @@ import pytest
 from cloudless import backup, contexts
 from cloudless.api.v1 import authority_pb2 as pb
 from cloudless.api.v1 import authority_pb2_grpc, control_pb2, control_pb2_grpc
+from cloudless.client._async_transport import AsyncTransport, OpenStream
 from cloudless.clock import SystemClock
 from cloudless.coordinator.backup.create import Backups
 from cloudless.coordinator.cluster import ca_rotation
@@ -26,8 +27,8 @@ from cloudless.identity.ca import CertificateAuthority
 from cloudless.identity.channel import error_from_rpc
 from cloudless.identity.credentials import Credentials
 from cloudless.identity.csr import make_csr
-from cloudless.identity.enrollment import enroll
-from cloudless.identity.keys import key_pem, new_private_key
+from cloudless.identity.enrollment import enroll, readmit
+from cloudless.identity.keys import key_pem, load_key_pem, new_private_key
 from cloudless.identity.signing import ASSIGNMENT_LEASE, Signer, Verifier
 from cloudless.identity.spiffe import SpiffeId
 from cloudless.testing.coordinator import Cluster, RunningCoordinator, eventually
@@ -206,7 +207,14 @@ async def test_a_member_returns_after_two_rotations_and_a_restart(cluster):
         await finish(cluster, c1)
     await cluster.stop("c1")
     c1 = await cluster.start("c1")
-    assert await accepted(c1, await follow(c1, absent))
+    unary, streaming = (
+        AsyncTransport([c1.api_address], credentials=absent, clock=SystemClock(), timeout_ms=60_000) for _ in range(2)
+    )
+    assert (await unary.call("User", "WhoAmI", control_pb2.WhoAmIRequest())).id.endswith("/absent")
+    events = OpenStream(streaming, "Node", "WatchNodes", control_pb2.WatchNodesRequest(), timeout_ms=60_000)
+    assert await events.receive() is not None
+    events.cancel()
+    await asyncio.gather(unary.close(), streaming.close())
 
 
 async def test_abort_returns_to_the_old_root_and_an_offline_key_is_named(cluster, tmp_path):
@@ -282,6 +290,8 @@ async def test_a_member_returns_after_its_certificate_expired_unless_that_was_be
     assert max(absent.expires_at_ms, node.expires_at_ms) < clock.now_ms()
     for member in (absent, node):
         assert (await follow(c1, member)).expires_at_ms > clock.now_ms()
+    csr_der = make_csr(load_key_pem(node.key_pem), node.spiffe_id)
+    assert (await readmit([c1.enroll_address], node, csr_der))[1] > clock.now_ms()  # as an older agent returns
     assert (await refusal(follow(c1, lapsed))).reason == "NotReissuable"
 
 
