@@ -22,7 +22,7 @@ _POLL_S: Final = 0.3
 
 @command("master-key")
 def show(app: App, *, format: options.DataOutput = "table") -> None:
-    """Show where the master key comes from, and the progress of a rotation or migration.
+    """Show the master key's source and rotation.
 
     \b
     cloudlessctl secret master-key
@@ -69,7 +69,9 @@ def migrate(
     wait: Annotated[str, typer.Option("--wait", metavar="DURATION", help="How long to wait for the end.")] = "10m",
     format: options.DataOutput = "table",
 ) -> None:
-    """Re-encrypt all secrets under the key that the coordinators have in master_key.source.
+    """Move secrets to an external master key.
+
+    All kept versions are re-encrypted under the key that the coordinators have in master_key.source.
 
     Nothing changes unless every coordinator confirms the same key. Each then deletes its older log, snapshots and the
     scheduled backups in its data directory, and writes a new backup. Access tokens of secrets become invalid. Keep a
