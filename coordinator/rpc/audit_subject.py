@@ -50,7 +50,7 @@ class Subjects:
     def __init__(self, rpc: MethodDescriptor, rule: Rule) -> None:
         start = rpc.input_type.fields_by_name.get("start")
         fields = (rpc.input_type if start is None else start.message_type).fields_by_name
-        service = rpc.containing_service.name.removesuffix("Service")
+        service = re.sub(r"Service$", "", rpc.containing_service.name)
         candidates = ("Replica" if rpc.name.endswith("Replica") else "", service, rpc.name)
         noun = next((noun for text in candidates for noun in _NOUNS if noun in text), "")
         self.kind = noun.lower()

@@ -37,7 +37,7 @@ class Audit(enum.Enum):
 
     DENIALS = "denials"  # only those that fail authentication or authorization
     CALLS = "calls"  # every call
-    SECRET = "secret"  # noqa: S105  every call; only nodes get a response while the audit log cannot be written
+    SECRET = "values"  # noqa: S105  every call; only nodes get a response while the audit log cannot be written
 
 
 @dataclass(frozen=True, slots=True)

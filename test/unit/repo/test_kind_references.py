@@ -52,6 +52,7 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         "hints for the commands of other tools": "ctl/cli/suggestions.py",
     },
     "Volume": {
+        "audit records name the target of a request": "coordinator/rpc/audit_subject.py",
         "quotas limit their size": "coordinator/core/quotas/usage.py",
         "the leader exports the size and use of volumes": "coordinator/metrics/collector.py",
         "placing a replica binds and attaches its volumes, and nodes report them": (
@@ -74,6 +75,7 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         ),
     },
     "Secret": {
+        "audit records name the target of a request": "coordinator/rpc/audit_subject.py",
         "every coordinator runs the controller of the master key": "coordinator/assembly.py",
         "processes and modules receive secrets": "agent/runtime/process/replica_secrets.py",
         "a section of Compose files": "cloudless/manifest/compose_files.py",
