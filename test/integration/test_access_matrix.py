@@ -33,6 +33,7 @@ EXPECTED = {
         WatchServices GetConfigMap ListConfigMaps WatchConfigMaps GetVolume ListVolumes WatchVolumes GetNetworkPolicy
         ListNetworkPolicies WatchNetworkPolicies GetDisruptionBudget ListDisruptionBudgets WatchDisruptionBudgets
         GetAutoscaler ListAutoscalers WatchAutoscalers GetServiceAccount ListServiceAccounts WatchServiceAccounts
+        GetQuota ListQuotas WatchQuotas
     """,
     "operator": """
         CreateWorkload UpdateWorkload ApplyWorkloads DeleteWorkload ScaleWorkload RestartWorkload ControlRollout
@@ -47,8 +48,8 @@ EXPECTED = {
     "operator*": "ImportImage PullImage PruneImages",
     "admin*": """
         ListTokens RevokeToken UpdateNode RemoveNode ListUsers RevokeUser RemoveCoordinator PromoteCoordinator
-        TransferLeadership RotateMasterKey
-        GetMasterKeyInfo MigrateMasterKey GetAuthorityStatus ExportAuditLog
+        TransferLeadership RotateMasterKey GetMasterKeyInfo MigrateMasterKey GetAuthorityStatus ExportAuditLog
+        PutQuota DeleteQuota
     """,
     "admin* certificate": """
         CreateToken PutUser AddCoordinator Backup RotateAuthority FinishAuthorityRotation AbortAuthorityRotation
@@ -62,9 +63,13 @@ EXPECTED = {
     """,
     "coordinator": "FetchIdentity AddLearner Observe RelayChannel",
     "secret-token": "ValidateAccessToken GetSecretValue",
-    "anyone": "GetTrustBundle ReissueCertificate",
+    "anyone": """
+        GetTrustBundle ReissueCertificate StartDeviceLogin PollDeviceLogin StartBrowserLogin FinishBrowserLogin
+    """,
 }
 NEEDS = {name: set(needs.split()) for needs, names in EXPECTED.items() for name in names.split()}
+# An empty request starts a CA rotation, which must not affect the other calls.
+PATHS = sorted(METHODS, key=lambda path: path.endswith("/RotateAuthority"))
 INCLUDES = {"viewer": {"viewer"}, "operator": {"viewer", "operator"}, "admin": {"viewer", "operator", "admin"}}
 DENIALS = {"NotForThisCaller", "RoleRequired", "CertificateRequired"}
 OWN, FOREIGN = "own", "foreign"
@@ -154,7 +159,7 @@ async def _mismatches(c: RunningCoordinator, caller: Caller) -> list[str]:
     wrong = []
     async with c.channel(credentials) as channel:
         can_i = auth_pb2_grpc.AccessServiceStub(channel).CanI
-        for path, namespace in product(METHODS, (OWN, FOREIGN) if caller.role else (OWN,)):
+        for path, namespace in product(PATHS, (OWN, FOREIGN) if caller.role else (OWN,)):
             expected = caller.expects(_name(path), namespace)
             if (found := await _outcome(channel, path, namespace, metadata)) != expected:
                 wrong.append(f"{caller}: {path} in {namespace}: {found}, not {expected}")
@@ -175,8 +180,10 @@ async def test_every_rpc_admits_exactly_the_expected_callers(tmp_path: Path, mon
     monkeypatch.setattr(failure_limit, "BURST", 10_000)
     callers = [Caller(*each) for each in product(("certificate", "token"), INCLUDES, (OWN, "*"))]
     callers += map(Caller, ("node", "secret-token", "none"))
+    rotates = Caller("certificate", "admin", "*")
     async with running_coordinator(tmp_path) as c:
         for namespace in (OWN, FOREIGN):
             await c.put_workload("web", namespace=namespace, replicas=0)
-        found = await asyncio.gather(*(_mismatches(c, each) for each in callers))
+        found = await asyncio.gather(*(_mismatches(c, each) for each in callers if each != rotates))
+        found.append(await _mismatches(c, rotates))
     assert [line for lines in found for line in lines] == []
