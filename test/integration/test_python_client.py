@@ -341,7 +341,7 @@ def test_a_secret_is_read_once(fabric: LocalFabric, connect: Callable[..., Any],
 
 def test_closing_ends_what_waits(connect: Callable[..., Any]) -> None:
     client = connect()
-    with ThreadPoolExecutor(8) as pool:
+    with ThreadPoolExecutor(8) as pool, contextlib.closing(client):
         assert len(list(pool.map(lambda number: client.apply(workload(f"t-{number}")), range(8)))) == 8
         first, second = client.workloads.watch(), client.workloads.watch()
         for stream in (first, second):
