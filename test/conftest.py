@@ -57,6 +57,7 @@ SLOW = {
     "integration/test_persistent_volumes.py",
     "integration/test_planning.py",
     "integration/test_proot.py",
+    "integration/test_python_client.py",
     "integration/test_secret_canary.py",
     "integration/test_secret_processes.py",
     "integration/test_service_fabric.py",

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import weakref
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 import grpc
@@ -21,7 +23,13 @@ if TYPE_CHECKING:
 class AsyncTransport(Router):
     """Belongs to the event loop of its first call."""
 
+    def __init__(self, addresses: Sequence[str], **options: Any) -> None:
+        super().__init__(addresses, **options)
+        self._calls: weakref.WeakSet[Any] = weakref.WeakSet()
+
     async def close(self) -> None:
+        for call in list(self._calls):  # closing a channel does not wake the readers of its streams
+            call.cancel()
         for channel in self._take_channels():
             await channel.close()
 
@@ -60,6 +68,7 @@ class AsyncTransport(Router):
                     invoke = getattr(self._stub(address, service), method)
                     call = invoke(request, timeout=retries.left_s(), metadata=self._metadata(retries.attempts))
                     running[call] = address
+                    self._calls.add(call)
                     call.add_done_callback(ended.put_nowait)
                 try:
                     async with asyncio.timeout(round.patience_s(retries.left_ms())):
@@ -131,6 +140,7 @@ class OpenStream:
                     return None
                 invoke = getattr(self._transport._stub(self._address, self._service), self._method)
                 self._call = invoke(**self._options) if once else invoke(self._request, **self._options)
+                self._transport._calls.add(self._call)
                 self._writer = asyncio.create_task(self._write()) if once else None
             try:
                 message = await self._call.read()

@@ -343,7 +343,7 @@ def test_closing_ends_what_waits(connect: Callable[..., Any]) -> None:
     client = connect()
     with ThreadPoolExecutor(8) as pool, contextlib.closing(client):
         assert len(list(pool.map(lambda number: client.apply(workload(f"t-{number}")), range(8)))) == 8
-        first, second = client.workloads.watch(), client.workloads.watch()
+        first, second = (client.workloads.watch(timeout_s=PATIENCE_S) for _ in range(2))
         for stream in (first, second):
             assert len({next(stream).object.metadata.name for _ in range(8)}) == 8
         closed, orphaned = pool.submit(list, first), pool.submit(list, second)
