@@ -184,6 +184,7 @@ def test_every_get_list_and_watch_is_declared_as_a_read() -> None:
     silent = {method for method in ours if method.rpartition("/")[2].startswith(("Get", "List", "Watch"))} - READS
     # Answered without a leader: they say how it stands with the coordinators, or let a node go on with its work.
     assert silent == {
+        "/cloudless.api.v1.AuthorityService/GetTrustBundle",
         "/cloudless.api.v1.ClusterService/GetStatus",
         "/cloudless.api.v1.ClusterService/ListCoordinators",
         "/cloudless.api.v1.SessionService/GetPullCredentials",
