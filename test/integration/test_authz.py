@@ -24,6 +24,7 @@ from cloudless.api.v1 import (
 )
 from cloudless.clock import SystemClock
 from cloudless.coordinator.rpc import authorization
+from cloudless.coordinator.rpc.call import ANONYMOUS
 from cloudless.coordinator.rpc.registry import METHODS, OPEN_METHODS
 from cloudless.core.model import Role
 from cloudless.errors import CloudlessError, Unauthenticated
@@ -151,7 +152,7 @@ async def test_a_node_speaks_for_itself_on_its_session_only(c: RunningCoordinato
     await c.node("n2")
     async with c.channel(one) as channel:
         for method in METHODS:
-            if "/cloudless." in method and NODE not in METHODS[method].access.kinds:
+            if "/cloudless." in method and METHODS[method].access.kinds.isdisjoint({NODE, ANONYMOUS.kind}):
                 assert _status(await _call(channel, method)) == ("PERMISSION_DENIED", "NotForThisCaller"), method
         other = make_csr(new_private_key(), SpiffeId(TRUST_DOMAIN, NODE, "n2"))
         with pytest.raises(grpc.aio.AioRpcError) as caught:
