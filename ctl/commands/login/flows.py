@@ -101,7 +101,7 @@ def _call(app: App, context: Context, method: str, request: Any) -> Any:
     for position, address in enumerate(context.coordinators, 1):
         try:
             with open_sync_channel(address, context.anonymous_credentials()) as channel:
-                rpc = getattr(login_pb2_grpc.LoginServiceStub(channel), method)
+                rpc = getattr(login_pb2_grpc.LoginServiceStub(channel), method)  # type: ignore[no-untyped-call]
                 return rpc(request, timeout=app.settings.request_timeout_ms / 1000)
         except grpc.RpcError as failure:
             error = explain_distrust(failure, context.trust_domain) or error_from_rpc(failure)
