@@ -91,7 +91,11 @@ class Checkpoints:
         excess = min(most, checkpoint.sequence - self._config.max_records)
         cutoff_ms = self._store.now_ms() - self._config.retention_ms
         last, previous_hash = await self._follow(start, checkpoint.previous_hash, max(start, excess))
-        last, previous_hash = await self._follow(last, previous_hash, most, before_ms=cutoff_ms)
+        # One record first: mostly none has expired, and a whole batch would be read in vain.
+        for limit in (min(last + 1, most), most):
+            last, previous_hash = await self._follow(last, previous_hash, limit, before_ms=cutoff_ms)
+            if last < limit:
+                break
         return replace(checkpoint, first_sequence=last + 1, previous_hash=previous_hash)
 
     async def _follow(self, sequence: int, digest: str, last: int, *, before_ms: int | None = None) -> tuple[int, str]:

@@ -5,7 +5,7 @@ product; the other has the audit interceptor removed, for which the product has 
 second, so that their cost is included. `server ms` is CPU time per write in all threads, including the work that is
 finished after a turn. Rows are medians, and the cost is the median over pairs of neighbouring turns.
 
-    .venv/bin/python test/bench/bench_audit.py [--seconds 1.5] [--turns 9]
+    .venv/bin/python test/bench/bench_audit.py [--seconds 1.5] [--turns 7]
 """
 
 from __future__ import annotations
@@ -97,7 +97,7 @@ async def measure(directory: Path, pids: dict[str, int], seconds: float, turns: 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--seconds", type=float, default=1.5)
-    parser.add_argument("--turns", type=int, default=9)
+    parser.add_argument("--turns", type=int, default=7)
     options = parser.parse_args()
     OUT.parent.mkdir(parents=True, exist_ok=True)
     with ExitStack() as stack:
