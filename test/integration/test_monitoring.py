@@ -26,6 +26,7 @@ EMPTY = {
     "Authentication failures": "nobody was refused",
     "Sessions ended": "all agents are connected",
     "Pull traffic by source": "there is no registry: images are imported",
+    "Volume use": "no workload has a persistent volume",
 }
 MANIFEST = f"""
 apiVersion: cloudless.dev/v1
