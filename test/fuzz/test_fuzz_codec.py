@@ -2,6 +2,7 @@
 
 import pytest
 from google.protobuf.message import DecodeError
+from google.protobuf.message_factory import GetMessageClass
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
@@ -17,9 +18,10 @@ FUZZ = settings(
     deadline=None,
     suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large, HealthCheck.large_base_example],
 )
+MESSAGES = {each.message_type.name: each.message_type for each in log_pb2.RaftEntry.DESCRIPTOR.oneofs[0].fields}
 TYPES = [
     (log_entry.Entry, log_pb2.RaftEntry),
-    *((cls, getattr(log_pb2, cls.__name__)) for cls in COMMANDS),
+    *((cls, GetMessageClass(MESSAGES[cls.__name__])) for cls in COMMANDS),
 ]
 LOG = golden_log.entries()
 

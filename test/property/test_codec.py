@@ -30,8 +30,9 @@ RECORDS = {
     "coordinators": model.Coordinator,
     **{table.field: table.record for table in TABLES},
 }
+MESSAGES = {each.message_type.name: each.message_type for each in log_pb2.RaftEntry.DESCRIPTOR.oneofs[0].fields}
 TYPES = [
-    *((cls, getattr(log_pb2, cls.__name__)) for cls in COMMANDS),
+    *((cls, GetMessageClass(MESSAGES[cls.__name__])) for cls in COMMANDS),
     *((cls, GetMessageClass(SNAPSHOT.fields_by_name[name].message_type)) for name, cls in RECORDS.items()),
     (model.Assignment, session_pb2.Assignment),
 ]

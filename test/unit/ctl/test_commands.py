@@ -762,7 +762,7 @@ def test_explain(ctl: Ctl) -> None:
             Time between probes.
     """)
     assert "<service | system | job | cron>" in ctl("explain", "spec.type").out
-    assert "configMapKeyRef  (not supported by this version)" in ctl("explain", "spec.containers.env.valueFrom").out
+    assert "unschedulable  (not supported by this version)" in ctl("explain", "node.spec").out
     assert ctl("explain", "spec.containers[0].resources.limits.memory").out.splitlines()[0].endswith("default: 128Mi")
     wrong = ctl("explain", "spec.contaners")
     assert (wrong.code, wrong.err) == (3, "error: spec has no field 'contaners'\nhint: did you mean 'containers'?\n")

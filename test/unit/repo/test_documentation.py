@@ -127,6 +127,8 @@ def test_every_field_of_the_manifest_exists():
     wrong = [
         f"{document}: {name}"
         for document, name in claims
-        if not _is_file(name) and not exists(name.removeprefix("spec.").split("."))
+        if name != "spec.nodeName"  # a path of the downward API
+        and not _is_file(name)
+        and not exists(name.removeprefix("spec.").split("."))
     ]
     assert not wrong
