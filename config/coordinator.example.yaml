@@ -36,6 +36,8 @@ identity:
   user_certificate_ttl: 720h
   # Default lifetime of a join token.
   token_ttl: 24h
+  # Lifetime of a replica's service account token; the agent renews it after half of that.
+  service_account_token_ttl: 1h
 
 store:
   # Replication engine: raft (1, 3 or 5 coordinators), single (this coordinator only) or etcd (an external etcd).
@@ -70,6 +72,8 @@ store:
     lease_ttl: 3s
     # Compact etcd's history after a snapshot; set to false if other clients need that history.
     compact: true
+    # Size up to which the on-disk tables are stored with each snapshot; etcd holds up to five copies.
+    tables_limit: 256Mi
 
 backup:
   # Interval between scheduled backups; 0: no scheduled backups.
@@ -136,3 +140,43 @@ tracing:
   sample_ratio: 1.0
   # Spans per second above which this process starts no new traces, to limit overhead; 0: no limit.
   spans_per_s: 20
+
+audit:
+  # How long audit records are kept.
+  retention: 2160h
+  # Number of audit records to keep at most; the oldest are deleted first.
+  max_records: 5000000
+  # Interval at which the audit log is signed and pruned.
+  checkpoint_interval: 1m
+
+master_key:
+  # External key: file:PATH, env:NAME, passphrase-file:PATH, passphrase-env:NAME or command:PROGRAM; empty: derived from DATA_DIR/tokens.key. An existing fabric adopts it with `cloudlessctl secret migrate-master-key`.
+  source: ""
+  # The former external key, while migrating to another.
+  previous_source: ""
+  # Time limit for reading a key source.
+  timeout: 10s
+  # Interval between automatic rotations of the master key; 0: none.
+  rotation_interval: 0s
+
+oidc:
+  # Issuer URL of the OpenID Connect provider, exactly as in its ID tokens; empty: no login.
+  issuer: ""
+  # The fabric's client id at the provider.
+  client_id: ""
+  # File that contains the client secret; empty: a public client.
+  client_secret_file: ""
+  # CA certificates of the provider (PEM); empty: those of the system.
+  ca_file: ""
+  # Scopes to request besides openid.
+  scopes: [email,profile]
+  # ID token claim with the user's name; an email must be verified.
+  user_claim: email
+  # ID token claim with the user's groups.
+  groups_claim: groups
+  # Roles of each group, such as dev=operator@shop viewer; a role without a namespace applies to all.
+  roles: {}
+  # Redirect URIs of web applications that may log users in.
+  redirect_uris: []
+  # Lifetime of the API token that a login yields.
+  token_ttl: 12h
