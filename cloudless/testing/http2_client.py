@@ -118,6 +118,9 @@ class Socket(asyncio.Transport):
     def can_write_eof(self) -> bool:
         return False  # as under TLS
 
+    def is_closing(self) -> bool:
+        return bool(self.closed)
+
     def close(self) -> None:
         self.closed = self.closed or "closed"
 

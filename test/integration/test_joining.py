@@ -75,7 +75,9 @@ async def _refusal(first: RunningCoordinator, config: Any) -> CloudlessError:
 async def test_a_join_brings_the_whole_identity(first: RunningCoordinator, tmp_path: Path) -> None:
     config = _config(tmp_path, await _token(first, tmp_path))
     assert await _join(first, config)
-    for name in join.IDENTITY_FILES:
+    identity_files = join.read_identity(first.config.data_dir)
+    assert {*join.IDENTITY_FILES} - join.IDENTITY_OPTIONAL | {"ca/root.key"} <= {*identity_files}
+    for name in identity_files:
         assert (config.data_dir / name).read_bytes() == (first.config.data_dir / name).read_bytes()
         assert stat.S_IMODE((config.data_dir / name).stat().st_mode) == 0o600
     assert stat.S_IMODE((config.data_dir / "ca").stat().st_mode) == 0o700

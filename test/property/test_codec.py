@@ -13,7 +13,7 @@ from cloudless.api.v1 import by_field, convert, log_pb2, service_pb2, session_pb
 from cloudless.coordinator.core import commands, outcome
 from cloudless.coordinator.fsm import log_entry, snapshot
 from cloudless.coordinator.fsm.registry import COMMANDS, TABLES
-from cloudless.core import model, service, spec
+from cloudless.core import audit, model, service, spec
 from cloudless.findings import Finding
 from cloudless.testing.missing import missing
 from cloudless.testing.strategies import instances
@@ -28,6 +28,7 @@ RECORDS = {
     "events": model.Event,
     "results": outcome.RememberedResult,
     "coordinators": model.Coordinator,
+    "audit_checkpoint": audit.AuditCheckpoint,
     **{table.field: table.record for table in TABLES},
 }
 MESSAGES = {each.message_type.name: each.message_type for each in log_pb2.RaftEntry.DESCRIPTOR.oneofs[0].fields}
@@ -44,6 +45,7 @@ entries = st.builds(
     actor=st.text(max_size=9),
     command=st.sampled_from(list(COMMANDS)).flatmap(instances),
     since_index=st.integers(0, 2**63 - 1),
+    audit=st.none() | instances(audit.AuditRecord),
 )
 
 
