@@ -23,7 +23,7 @@ def test_every_call_for_people_has_a_route_unless_the_caller_streams():
     wanted = {
         name.removeprefix(access.API)
         for name, method in METHODS.items()
-        if name.startswith(access.API) and {USER, "secrettoken"} & method.access.kinds
+        if name.startswith(access.API) and ({USER, "secrettoken"} & method.access.kinds or "LoginService/" in name)
     }
     assert {route.method.removeprefix(access.API) for route in ROUTES} == wanted - BOTH_WAYS
 
