@@ -234,7 +234,13 @@ async def test_a_containerd_killed_under_checked_replicas_stops_none_of_them(mac
     results: list[tuple[str, bool | None]] = []
     prober = NetworkProber(node.runtime)
 
+    # A check that is under way waits for containerd's return, and all four may be. So one is held until it is gone.
+    hold, held, killed = asyncio.Event(), asyncio.Event(), asyncio.Event()
+
     async def probe(replica_id, assigned, asked):
+        if replica_id == "web-0" and hold.is_set():
+            held.set()
+            await killed.wait()
         ok, detail = await prober(replica_id, assigned, asked)
         results.append((replica_id, ok))
         return ok, detail
@@ -247,8 +253,11 @@ async def test_a_containerd_killed_under_checked_replicas_stops_none_of_them(mac
         await node.until(checked)
         running = {view.replica_id: view.containers for view in await node.runtime.list()}
         since = {each.replica_id: node.status(each.replica_id).since_ms for each in wanted}
+        hold.set()
+        await node.until(held.is_set)
         results.clear()
         machine.daemon.kill()
+        killed.set()
         await node.until(lambda: any(ok is None for _, ok in results))
         results.clear()
         await asyncio.to_thread(machine.daemon.start)
