@@ -203,7 +203,7 @@ def test_fs_group_copy_from_sub_path_and_read_only(fabric: LocalFabric) -> None:
 
 def test_owners_are_the_same_with_a_user_namespace(fabric: LocalFabric, tmp_path: Path) -> None:
     if why := idmap.why_not(tmp_path, state=Path(fabric.containerd_address).parent):
-        pytest.skip(why)
+        missing(f"user namespaces: {why}")
     apply(fabric, manifest("mapped", securityContext={"hostUsers": False}))
     assert shell(fabric, "mapped", "echo rows >/data/rows; stat -c %u /data/seed /data/rows") == "1000\n1000"
     volume = fabric.directory / "agents/n1/persistent" / status(fabric, "mapped")["uid"]

@@ -14,8 +14,13 @@ from cloudless.agent.runtime.containerd.rootfs import RootFilesystem
 from cloudless.agent.volumes import fs_group
 from cloudless.agent.volumes.copy_from import copy_changed
 from cloudless.agent.volumes.store import NEW_ROOT_MODE
+from cloudless.testing.missing import missing
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="changes the owners of files")
+
+@pytest.fixture(autouse=True)
+def root_user():
+    if os.geteuid() != 0:
+        missing("root, to change the owners of files")
 
 
 def write(root: Path, files: dict[str, str]) -> Path:
