@@ -62,6 +62,7 @@ KINDS: Final[tuple[Kind, ...]] = (
     Kind("DisruptionBudget", "disruptionbudgets", 38, ("pdb",)),
     Kind("ServiceAccount", "serviceaccounts", 31, ("sa",)),
     Kind("Autoscaler", "autoscalers", 110, ("hpa",)),
+    Kind("Bucket", "buckets", 33, command_help="Manage buckets, their objects and access keys."),
 )
 
 # These have manifests but no entry in KINDS: the scheduler depends on how nodes and workloads are stored, and

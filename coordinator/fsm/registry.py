@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
+from cloudless.coordinator.core import subsystems
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command, NoOp
 from cloudless.coordinator.core.disk_table import DiskTable
@@ -42,18 +43,20 @@ _BUILT_IN: Final = (
     workloads,
 )
 _OF_KINDS: Final = tuple(kind.load("cloudless.coordinator.resources", "state") for kind in KINDS)
+_OF_SUBSYSTEMS: Final = subsystems.load("state")
 _NO_OP: Final = CommandType(NoOp, lambda t, command: t.accepted("unchanged"), since=1)
 
 COMMANDS: Final[Mapping[type[Command], CommandType[Any]]] = {NoOp: _NO_OP} | {
-    declared.cls: declared for module in (*_BUILT_IN, *_OF_KINDS) for declared in module.COMMANDS
+    declared.cls: declared for module in (*_BUILT_IN, *_OF_KINDS, *_OF_SUBSYSTEMS) for declared in module.COMMANDS
 }
 # `MORE_TABLES`: those of records that belong to a kind and are no resources themselves.
 TABLES: Final[tuple[Table[Any], ...]] = (
     tuple(table for module in _OF_KINDS for table in (module.TABLE, *getattr(module, "MORE_TABLES", ())))
     + authority.TABLES
+    + tuple(table for module in _OF_SUBSYSTEMS for table in module.TABLES)
 )
 DISK_TABLES: Final[tuple[DiskTable, ...]] = tuple(
-    table for module in (*_BUILT_IN, *_OF_KINDS) for table in getattr(module, "DISK_TABLES", ())
+    table for module in (*_BUILT_IN, *_OF_KINDS, *_OF_SUBSYSTEMS) for table in getattr(module, "DISK_TABLES", ())
 )
 
 

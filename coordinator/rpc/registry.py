@@ -9,6 +9,7 @@ from grpc_health.v1 import health_pb2
 from grpc_health.v1.health import aio as health
 from grpc_reflection.v1alpha import reflection, reflection_pb2
 
+from cloudless.coordinator.core import subsystems
 from cloudless.coordinator.rpc import access
 from cloudless.coordinator.rpc.method import LOCAL, Method, Servicer
 from cloudless.coordinator.rpc.services import (
@@ -58,7 +59,7 @@ _REFLECTION: Final[Servicer] = Servicer(
 # On the API listener, which requires a client certificate or a bearer token, except for `access.LOGIN`.
 SERVICERS: Final[tuple[Servicer, ...]] = (
     *(module.SERVICER for module in _BUILT_IN),
-    *(servicer for module in _OF_KINDS for servicer in module.SERVICERS),
+    *(servicer for module in (*_OF_KINDS, *subsystems.load("api")) for servicer in module.SERVICERS),
     can_i.servicer(lambda: METHODS),
     audit.SERVICER,
     HEALTH,

@@ -1,0 +1,1 @@
+"""Volume snapshots on a node: capturing them into an S3 bucket, and restoring them."""

@@ -1,0 +1,117 @@
+"""Reads ranges of objects from their chunks. Nothing is returned that was not verified."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+from typing import Final
+
+from cloudless.agent.storage.chunks import erasure
+from cloudless.agent.storage.chunks.cipher import ChunkCipher
+from cloudless.agent.storage.chunks.tasks import cancel_all, compute
+from cloudless.agent.storage.interfaces import Holders, StorageView
+from cloudless.api.v1.object_pb2 import Extent
+from cloudless.errors import CloudlessError, Unavailable
+
+READ_AHEAD: Final = 4  # chunks for each download; bounds its memory
+SPARE_AFTER_S: Final = 2.0  # without an answer for so long, one more holder is asked
+
+# The `ListExtents` call of one object: (start, stop) -> the first extents that overlap the range.
+ExtentSource = Callable[[int, int], Awaitable[Sequence[Extent]]]
+
+
+class ChunkReader:
+    def __init__(self, view: StorageView, holders: Holders) -> None:
+        self._view, self._holders = view, holders
+
+    async def read(
+        self, cipher: ChunkCipher, first: Sequence[Extent], more: ExtentSource, start: int, stop: int
+    ) -> AsyncGenerator[bytes, None]:
+        """The bytes from `start` to `stop`, which lie within the object. `first` are the extents that came with its
+        record. Close the generator if it is not read to its end. Raises Unavailable or Corrupt."""
+        known = deque(extent for extent in first if extent.offset + extent.size > start)
+        if known and known[0].offset > start:
+            known.clear()
+        reading: deque[asyncio.Task[bytes]] = deque()
+        position = start
+        try:
+            while position < stop or reading:
+                while position < stop and len(reading) < READ_AHEAD:
+                    known = known or deque(await more(position, stop))
+                    extent = known.popleft()
+                    end = min(stop, extent.offset + extent.size)
+                    part = self._part(cipher, extent, more, position - extent.offset, end - extent.offset)
+                    position = end
+                    if position == stop and not reading:
+                        yield await part
+                    else:
+                        reading.append(asyncio.create_task(part))
+                if reading:
+                    yield await reading.popleft()
+        finally:
+            await cancel_all(reading)
+
+    async def fetch(self, extent: Extent) -> bytes:
+        """The encrypted chunk, from one copy or else from four shards. Raises Unavailable or Corrupt."""
+        errors: dict[str, str] = {}
+        if copies := await self._gather([(0, extent.chunk, node_id) for node_id in extent.holders], 1, errors):
+            return copies[0]
+        sources = [(shard.position, shard.chunk, node_id) for shard in extent.shards for node_id in shard.holders]
+        shards = await self._gather(sources, erasure.DATA_SHARDS, errors)
+        if len(shards) >= erasure.DATA_SHARDS:
+            return await compute(extent.size, erasure.decode, extent.chunk, shards)
+        causes = "; ".join(f"{node_id}: {cause}" for node_id, cause in sorted(errors.items())) or "it has no copy"
+        raise Unavailable(
+            f"chunk {extent.chunk.hex()[:16]} cannot be read ({causes})",
+            reason="ChunkUnavailable",
+            remedy="see `cloudlessctl storage status`",
+        )
+
+    async def _part(self, cipher: ChunkCipher, extent: Extent, more: ExtentSource, start: int, stop: int) -> bytes:
+        try:
+            chunk = extent.inline or await self.fetch(extent)
+        except Unavailable:
+            # Repair may have moved or recoded the chunk since its holders were listed.
+            current = (await more(extent.offset, extent.offset + 1))[0]
+            if current == extent:
+                raise
+            chunk = await self.fetch(current)
+        data = await compute(extent.size, cipher.decrypt, chunk, extent.size)
+        return data[start:stop]
+
+    async def _gather(self, sources: list[tuple[int, bytes, str]], needed: int, errors: dict[str, str]) -> list[bytes]:
+        """Pieces of `needed` different positions, or fewer. A source is a position, a name and a node."""
+        spare = deque(sorted(sources, key=self._cost))
+        pieces: dict[int, bytes] = {}
+        asking: dict[asyncio.Task[bytes], tuple[int, str]] = {}
+        extra = 0
+        try:
+            while len(pieces) < needed:
+                while spare and len(pieces) + len(asking) < needed + extra:
+                    position, name, node_id = spare.popleft()
+                    if position not in pieces:
+                        asking[asyncio.create_task(self._holders.get(node_id, name))] = position, node_id
+                if not asking:
+                    break
+                timeout = SPARE_AFTER_S if spare else None
+                done, _ = await asyncio.wait(asking, timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
+                extra += not done
+                for task in [each for each in asking if each in done]:
+                    position, node_id = asking.pop(task)
+                    try:
+                        pieces[position] = task.result()
+                    except CloudlessError as error:
+                        errors[node_id] = error.message
+        finally:
+            await cancel_all(asking)
+        return list(pieces.values())
+
+    def _cost(self, source: tuple[int, bytes, str]) -> tuple[bool, ...]:
+        """An offline holder is tried last, but tried: it may only have lost its coordinator."""
+        node_id, holders = source[2], self._view.holders
+        holder, own = holders.get(node_id), holders.get(self._view.node_id)
+        if holder is None:
+            return (True, True, True, True)
+        remote = node_id != self._view.node_id
+        return (remote, not holder.online, holder.metered, own is not None and holder.zone != own.zone)

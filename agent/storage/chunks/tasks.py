@@ -1,0 +1,25 @@
+"""Task helpers of the reader and the writer."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable
+from typing import Any, Final, TypeVar
+
+T = TypeVar("T")
+
+_THREAD_FROM_BYTES: Final = 64 << 10  # below this, handing over to a thread costs more than the work
+
+
+async def compute(size: int, function: Callable[..., T], *arguments: Any) -> T:
+    """Runs CPU work on `size` bytes without stalling the event loop."""
+    if size < _THREAD_FROM_BYTES:
+        return function(*arguments)
+    return await asyncio.get_running_loop().run_in_executor(None, function, *arguments)
+
+
+async def cancel_all(tasks: Iterable[asyncio.Task[Any]]) -> None:
+    if pending := list(tasks):
+        for task in pending:
+            task.cancel()
+        await asyncio.gather(*pending, return_exceptions=True)

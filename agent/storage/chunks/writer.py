@@ -1,0 +1,205 @@
+"""Stores bodies as chunks on holders, and commits them.
+
+A body is acknowledged only if every chunk has a quorum of synced copies, each stamped with the upload's ticket. The
+stamp keeps a concurrent sweep from deleting the copy, and the coordinator refuses a ticket that a sweep has passed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from dataclasses import dataclass
+from typing import Final, TypeVar
+
+from cloudless.agent.storage.chunks.cipher import CHUNK_BYTES, ChunkCipher, name_of
+from cloudless.agent.storage.chunks.reader import ChunkReader
+from cloudless.agent.storage.chunks.tasks import cancel_all, compute
+from cloudless.agent.storage.interfaces import Holders, StorageView
+from cloudless.api.v1.object_pb2 import Blob, Extent
+from cloudless.core.chunk_placement import ranked, wanted_copies, write_quorum
+from cloudless.errors import CloudlessError, DiskFull, Unavailable
+
+T = TypeVar("T")
+
+CHUNKS_IN_FLIGHT: Final = 4  # for each upload; bounds its memory
+STRAGGLER_S: Final = 2.0  # how long the remaining copies may take after the quorum; repair adds those that miss it
+SPARE_AFTER_S: Final = 5.0  # without an answer for so long, one more holder is asked
+_CONFIRM_BATCH: Final = 256
+_COMMIT_ATTEMPTS: Final = 4
+
+
+@dataclass(frozen=True, slots=True)
+class WriteTarget:
+    """What writing needs to know of a bucket."""
+
+    cipher: ChunkCipher
+    replication_factor: int
+
+
+class BlobWriter:
+    def __init__(self, view: StorageView, holders: Holders, reader: ChunkReader) -> None:
+        self._view, self._holders, self._reader = view, holders, reader
+
+    async def write(self, target: WriteTarget, body: AsyncIterable[bytes]) -> Blob:
+        """Stores a body that arrives in pieces of any size. Raises DiskFull, Unavailable, or what `body` raises."""
+        blob = Blob(ticket=self._view.ticket)
+        slow: set[str] = set()
+        storing: deque[asyncio.Task[Extent]] = deque()
+        try:
+            async for data in _chunked(body):
+                if blob.size == 0 and len(data) <= self._view.inline_max_bytes:
+                    blob.extents.add(size=len(data), inline=target.cipher.encrypt(data))
+                else:
+                    if len(storing) == CHUNKS_IN_FLIGHT:
+                        blob.extents.append(await storing.popleft())
+                    storing.append(asyncio.create_task(self._store(target, blob.size, data, blob.ticket, slow)))
+                blob.size += len(data)
+            while storing:
+                blob.extents.append(await storing.popleft())
+        finally:
+            await cancel_all(storing)
+        return blob
+
+    async def copy(self, target: WriteTarget, extents: Iterable[Extent]) -> Blob:
+        """A blob of whole chunks that are stored already under the target's key. Their copies are stamped with a new
+        ticket; only a chunk that has too few is read and stored again."""
+        blob = Blob(ticket=self._view.ticket, extents=extents)
+        slow: set[str] = set()
+        confirmed = await self._confirm(blob.extents, blob.ticket)
+        for extent in blob.extents:
+            extent.offset, blob.size = blob.size, blob.size + extent.size
+            if extent.inline:
+                continue
+            holders = [node_id for node_id in extent.holders if (node_id, extent.chunk) in confirmed]
+            if len(holders) < write_quorum(target.replication_factor, self._view.holders.values()):
+                chunk = await self._reader.fetch(extent)
+                holders = await self._replicate(target, extent.chunk, chunk, blob.ticket, slow)
+            extent.holders[:] = holders
+            del extent.shards[:]
+        return blob
+
+    async def commit(self, target: WriteTarget, blob: Blob, send: Callable[[Blob], Awaitable[T]]) -> T:
+        """Calls `send`, which makes the committing RPC, until the coordinator takes the blob's ticket and form."""
+        for _ in range(_COMMIT_ATTEMPTS - 1):
+            try:
+                return await send(blob)
+            except CloudlessError as error:
+                if error.reason == "TicketExpired":
+                    await self._view.wait_for_ticket(blob.ticket)
+                    blob = await self.copy(target, blob.extents)
+                elif error.reason == "InlineRefused":
+                    blob = await self._out_of_line(target, blob)
+                else:
+                    raise
+        return await send(blob)
+
+    async def _out_of_line(self, target: WriteTarget, blob: Blob) -> Blob:
+        for extent in blob.extents:
+            if chunk := extent.inline:
+                extent.chunk, extent.stored_size, extent.inline = name_of(chunk), len(chunk), b""
+                extent.holders[:] = await self._replicate(target, extent.chunk, chunk, blob.ticket, set())
+        return blob
+
+    async def _store(self, target: WriteTarget, offset: int, data: bytes, ticket: int, slow: set[str]) -> Extent:
+        name, chunk = await compute(len(data), _encrypt, target.cipher, data)
+        holders = await self._replicate(target, name, chunk, ticket, slow)
+        return Extent(offset=offset, size=len(data), chunk=name, stored_size=len(chunk), holders=holders)
+
+    async def _replicate(
+        self, target: WriteTarget, name: bytes, chunk: bytes, ticket: int, slow: set[str]
+    ) -> list[str]:
+        """The nodes that have synced the chunk: at least a quorum. `slow` collects the holders that this upload has
+        waited for in vain; they are asked only if the quorum needs them."""
+        members = tuple(self._view.holders.values())
+        wanted = wanted_copies(target.replication_factor, members)
+        quorum = write_quorum(target.replication_factor, members)
+        order = [holder.node_id for holder in ranked(name, (each for each in members if each.takes_chunks))]
+        spare = deque(sorted(order, key=slow.__contains__))
+        synced: list[str] = []
+        errors: dict[str, CloudlessError] = {}
+        sending: dict[asyncio.Task[None], str] = {}
+
+        def send_next() -> None:
+            node_id = spare.popleft()
+            sending[asyncio.create_task(self._holders.put(node_id, name, chunk, ticket))] = node_id
+
+        try:
+            while len(synced) < wanted:
+                while spare and len(synced) + len(sending) < (quorum if spare[0] in slow else wanted):
+                    send_next()
+                if not sending:
+                    break
+                timeout = STRAGGLER_S if len(synced) >= quorum else SPARE_AFTER_S if spare else None
+                done, _ = await asyncio.wait(sending, timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
+                if not done:
+                    slow.update(sending.values())
+                    if len(synced) >= quorum:
+                        break
+                    send_next()
+                for task in [each for each in sending if each in done]:
+                    node_id = sending.pop(task)
+                    try:
+                        task.result()
+                        synced.append(node_id)
+                    except CloudlessError as error:
+                        errors[node_id] = error
+                        slow.add(node_id)
+        finally:
+            await cancel_all(sending)
+        if len(synced) < quorum:
+            raise self._no_quorum(quorum, synced, errors)
+        return synced
+
+    async def _confirm(self, extents: Sequence[Extent], ticket: int) -> set[tuple[str, bytes]]:
+        names: dict[str, list[bytes]] = {}
+        for extent in extents:
+            for node_id in extent.holders:
+                names.setdefault(node_id, []).append(extent.chunk)
+        confirmed: set[tuple[str, bytes]] = set()
+
+        async def at(node_id: str, chunks: list[bytes]) -> None:
+            try:
+                for start in range(0, len(chunks), _CONFIRM_BATCH):
+                    present = await self._holders.confirm(node_id, chunks[start : start + _CONFIRM_BATCH], ticket)
+                    confirmed.update((node_id, name) for name in present)
+            except CloudlessError:
+                return  # its remaining copies do not count
+
+        online = {node_id for node_id, holder in self._view.holders.items() if holder.online}
+        await asyncio.gather(*(at(node_id, chunks) for node_id, chunks in names.items() if node_id in online))
+        return confirmed
+
+    def _no_quorum(self, quorum: int, synced: list[str], errors: dict[str, CloudlessError]) -> CloudlessError:
+        causes = {}
+        for node_id, holder in self._view.holders.items():
+            if node_id in errors:
+                causes[node_id] = "DiskFull" if isinstance(errors[node_id], DiskFull) else errors[node_id].message
+            elif node_id not in synced:
+                causes[node_id] = "draining" if holder.draining else holder.refusing if holder.online else "offline"
+        listed = "; ".join(f"{node_id}: {cause}" for node_id, cause in sorted(causes.items())[:10] if cause)
+        message = f"only {len(synced)} of the {quorum} required copies could be stored"
+        message += f" ({listed})" if listed else " (no node lends disk space)"
+        if len(synced) + sum(cause == "DiskFull" for cause in causes.values()) >= quorum:
+            return DiskFull(message, reason="StorageFull", remedy="delete objects, or lend more disk space")
+        return Unavailable(message, reason="NoWriteQuorum", remedy="see `cloudlessctl storage status`")
+
+
+def _encrypt(cipher: ChunkCipher, data: bytes) -> tuple[bytes, bytes]:
+    chunk = cipher.encrypt(data)
+    return name_of(chunk), chunk
+
+
+async def _chunked(body: AsyncIterable[bytes]) -> AsyncIterator[bytes]:
+    pieces: list[memoryview] = []
+    missing = CHUNK_BYTES
+    async for piece in body:
+        rest = memoryview(piece)
+        while len(rest) >= missing:
+            yield b"".join([*pieces, rest[:missing]])
+            pieces, rest, missing = [], rest[missing:], CHUNK_BYTES
+        if rest:
+            pieces.append(rest)
+            missing -= len(rest)
+    if pieces:
+        yield b"".join(pieces)

@@ -1,0 +1,187 @@
+from cloudless.api.v1 import control_pb2 as _control_pb2
+from cloudless.api.v1 import spec_pb2 as _spec_pb2
+from google.protobuf.internal import containers as _containers
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+
+DESCRIPTOR: _descriptor.FileDescriptor
+
+class BucketTag(_message.Message):
+    __slots__ = ("key", "value")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    key: str
+    value: str
+    def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+
+class ExpiryRule(_message.Message):
+    __slots__ = ("id", "disabled", "prefix", "tags", "after_ms", "noncurrent_after_ms", "uploads_after_ms")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    DISABLED_FIELD_NUMBER: _ClassVar[int]
+    PREFIX_FIELD_NUMBER: _ClassVar[int]
+    TAGS_FIELD_NUMBER: _ClassVar[int]
+    AFTER_MS_FIELD_NUMBER: _ClassVar[int]
+    NONCURRENT_AFTER_MS_FIELD_NUMBER: _ClassVar[int]
+    UPLOADS_AFTER_MS_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    disabled: bool
+    prefix: str
+    tags: _containers.RepeatedCompositeFieldContainer[BucketTag]
+    after_ms: int
+    noncurrent_after_ms: int
+    uploads_after_ms: int
+    def __init__(self, id: _Optional[str] = ..., disabled: bool = ..., prefix: _Optional[str] = ..., tags: _Optional[_Iterable[_Union[BucketTag, _Mapping]]] = ..., after_ms: _Optional[int] = ..., noncurrent_after_ms: _Optional[int] = ..., uploads_after_ms: _Optional[int] = ...) -> None: ...
+
+class CorsRule(_message.Message):
+    __slots__ = ("id", "origins", "methods", "headers", "expose_headers", "max_age_seconds")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    ORIGINS_FIELD_NUMBER: _ClassVar[int]
+    METHODS_FIELD_NUMBER: _ClassVar[int]
+    HEADERS_FIELD_NUMBER: _ClassVar[int]
+    EXPOSE_HEADERS_FIELD_NUMBER: _ClassVar[int]
+    MAX_AGE_SECONDS_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    origins: _containers.RepeatedScalarFieldContainer[str]
+    methods: _containers.RepeatedScalarFieldContainer[str]
+    headers: _containers.RepeatedScalarFieldContainer[str]
+    expose_headers: _containers.RepeatedScalarFieldContainer[str]
+    max_age_seconds: int
+    def __init__(self, id: _Optional[str] = ..., origins: _Optional[_Iterable[str]] = ..., methods: _Optional[_Iterable[str]] = ..., headers: _Optional[_Iterable[str]] = ..., expose_headers: _Optional[_Iterable[str]] = ..., max_age_seconds: _Optional[int] = ...) -> None: ...
+
+class BucketSpec(_message.Message):
+    __slots__ = ("replication_factor", "storage_class", "quota_bytes", "versioning", "expiry", "cors", "tags")
+    REPLICATION_FACTOR_FIELD_NUMBER: _ClassVar[int]
+    STORAGE_CLASS_FIELD_NUMBER: _ClassVar[int]
+    QUOTA_BYTES_FIELD_NUMBER: _ClassVar[int]
+    VERSIONING_FIELD_NUMBER: _ClassVar[int]
+    EXPIRY_FIELD_NUMBER: _ClassVar[int]
+    CORS_FIELD_NUMBER: _ClassVar[int]
+    TAGS_FIELD_NUMBER: _ClassVar[int]
+    replication_factor: int
+    storage_class: str
+    quota_bytes: int
+    versioning: str
+    expiry: _containers.RepeatedCompositeFieldContainer[ExpiryRule]
+    cors: _containers.RepeatedCompositeFieldContainer[CorsRule]
+    tags: _containers.RepeatedCompositeFieldContainer[BucketTag]
+    def __init__(self, replication_factor: _Optional[int] = ..., storage_class: _Optional[str] = ..., quota_bytes: _Optional[int] = ..., versioning: _Optional[str] = ..., expiry: _Optional[_Iterable[_Union[ExpiryRule, _Mapping]]] = ..., cors: _Optional[_Iterable[_Union[CorsRule, _Mapping]]] = ..., tags: _Optional[_Iterable[_Union[BucketTag, _Mapping]]] = ...) -> None: ...
+
+class Bucket(_message.Message):
+    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "uid")
+    METADATA_FIELD_NUMBER: _ClassVar[int]
+    SPEC_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    UPDATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    UID_FIELD_NUMBER: _ClassVar[int]
+    metadata: _spec_pb2.Metadata
+    spec: BucketSpec
+    revision: int
+    created_at_ms: int
+    updated_at_ms: int
+    uid: int
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[BucketSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., uid: _Optional[int] = ...) -> None: ...
+
+class PutBucketRequest(_message.Message):
+    __slots__ = ("metadata", "spec", "expected_revision", "dry_run")
+    METADATA_FIELD_NUMBER: _ClassVar[int]
+    SPEC_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_REVISION_FIELD_NUMBER: _ClassVar[int]
+    DRY_RUN_FIELD_NUMBER: _ClassVar[int]
+    metadata: _spec_pb2.Metadata
+    spec: BucketSpec
+    expected_revision: int
+    dry_run: bool
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[BucketSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ...) -> None: ...
+
+class PutBucketResponse(_message.Message):
+    __slots__ = ("bucket", "changed")
+    BUCKET_FIELD_NUMBER: _ClassVar[int]
+    CHANGED_FIELD_NUMBER: _ClassVar[int]
+    bucket: Bucket
+    changed: str
+    def __init__(self, bucket: _Optional[_Union[Bucket, _Mapping]] = ..., changed: _Optional[str] = ...) -> None: ...
+
+class GetBucketRequest(_message.Message):
+    __slots__ = ("namespace", "name")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
+
+class GetBucketResponse(_message.Message):
+    __slots__ = ("bucket",)
+    BUCKET_FIELD_NUMBER: _ClassVar[int]
+    bucket: Bucket
+    def __init__(self, bucket: _Optional[_Union[Bucket, _Mapping]] = ...) -> None: ...
+
+class ListBucketsRequest(_message.Message):
+    __slots__ = ("options",)
+    OPTIONS_FIELD_NUMBER: _ClassVar[int]
+    options: _control_pb2.ListOptions
+    def __init__(self, options: _Optional[_Union[_control_pb2.ListOptions, _Mapping]] = ...) -> None: ...
+
+class ListBucketsResponse(_message.Message):
+    __slots__ = ("buckets", "next_page_token", "revision")
+    BUCKETS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    buckets: _containers.RepeatedCompositeFieldContainer[Bucket]
+    next_page_token: str
+    revision: int
+    def __init__(self, buckets: _Optional[_Iterable[_Union[Bucket, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., revision: _Optional[int] = ...) -> None: ...
+
+class WatchBucketsRequest(_message.Message):
+    __slots__ = ("options", "from_revision")
+    OPTIONS_FIELD_NUMBER: _ClassVar[int]
+    FROM_REVISION_FIELD_NUMBER: _ClassVar[int]
+    options: _control_pb2.ListOptions
+    from_revision: int
+    def __init__(self, options: _Optional[_Union[_control_pb2.ListOptions, _Mapping]] = ..., from_revision: _Optional[int] = ...) -> None: ...
+
+class WatchBucketsResponse(_message.Message):
+    __slots__ = ("bucket", "deleted_namespace", "deleted_name", "revision", "synced")
+    BUCKET_FIELD_NUMBER: _ClassVar[int]
+    DELETED_NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    DELETED_NAME_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    SYNCED_FIELD_NUMBER: _ClassVar[int]
+    bucket: Bucket
+    deleted_namespace: str
+    deleted_name: str
+    revision: int
+    synced: bool
+    def __init__(self, bucket: _Optional[_Union[Bucket, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: bool = ...) -> None: ...
+
+class DeleteBucketRequest(_message.Message):
+    __slots__ = ("namespace", "name")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
+
+class DeleteBucketResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class PutBucket(_message.Message):
+    __slots__ = ("metadata", "spec", "expected_revision")
+    METADATA_FIELD_NUMBER: _ClassVar[int]
+    SPEC_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_REVISION_FIELD_NUMBER: _ClassVar[int]
+    metadata: _spec_pb2.Metadata
+    spec: BucketSpec
+    expected_revision: int
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[BucketSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ...) -> None: ...
+
+class DeleteBucket(_message.Message):
+    __slots__ = ("namespace", "name")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...

@@ -1,0 +1,64 @@
+"""Bucket manifests."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from cloudless.core.violations import Violation
+from cloudless.resources import registered
+from cloudless.resources.bucket.model import BucketSpec, BucketTag, CorsRule, ExpiryRule, validate_bucket
+from cloudless.resources.document import Document
+
+
+@dataclass(frozen=True, slots=True)
+class BucketManifest(Document):
+    spec: BucketSpec
+
+    kind = registered("Bucket")
+    field_docs = {
+        "metadata": "Name, namespace and labels of the bucket.",
+        "spec": "Durability, quota and rules of the bucket.",
+    }
+    spec_docs = {
+        BucketTag: {
+            "key": "Key of the tag.",
+            "value": "Value of the tag.",
+        },
+        ExpiryRule: {
+            "id": "Name of the rule, as S3 clients show it.",
+            "disabled": "Whether the rule is switched off.",
+            "prefix": "Applies only to keys that start with this text.",
+            "tags": "Applies only to objects that have all of these tags.",
+            "after_ms": "Age at which an object expires, such as 30d. With versioning, it becomes a noncurrent version.",
+            "noncurrent_after_ms": "Time after which a version that was replaced or deleted is removed.",
+            "uploads_after_ms": "Age at which an incomplete multipart upload is aborted.",
+        },
+        CorsRule: {
+            "id": "Name of the rule, as S3 clients show it.",
+            "origins": "Allowed origins, such as https://app.example.com. Each may contain one *.",
+            "methods": "Allowed methods: GET, PUT, POST, DELETE or HEAD.",
+            "headers": "Allowed request headers. Each may contain one *.",
+            "expose_headers": "Response headers that the page may read.",
+            "max_age_seconds": "How long a browser may cache the answer to a preflight request.",
+        },
+        BucketSpec: {
+            "replication_factor": (
+                "Copies of each object; 3 when left out. With fewer storage nodes the bucket works and is degraded."
+            ),
+            "storage_class": (
+                "hot keeps copies. cold recodes data to 4+2 shards where six stable nodes exist. hot when left out."
+            ),
+            "quota_bytes": "Most bytes of all objects, versions and uploaded parts; unlimited when left out.",
+            "versioning": (
+                "enabled keeps replaced and deleted objects as versions; suspended keeps those that exist. Off when left "
+                "out."
+            ),
+            "expiry": "Rules that delete old objects, versions and incomplete uploads.",
+            "cors": "Rules for cross-origin requests from browsers.",
+            "tags": "Tags of the bucket, as S3 clients set them.",
+        },
+    }
+
+    def violations(self) -> Iterable[Violation]:
+        return validate_bucket(self.metadata, self.spec)

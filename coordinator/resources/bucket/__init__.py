@@ -1,0 +1,1 @@
+"""The Bucket kind: storage and API."""

@@ -1,0 +1,1 @@
+"""The metadata of objects, in on-disk tables."""

@@ -1,0 +1,1 @@
+"""Repair, recoding and garbage collection of chunks."""

@@ -1,0 +1,5 @@
+"""Commands and tables."""
+
+COMMANDS = ()
+TABLES = ()
+DISK_TABLES = ()

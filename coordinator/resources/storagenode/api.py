@@ -1,0 +1,3 @@
+"""RPCs."""
+
+SERVICERS = ()
