@@ -22,6 +22,9 @@ log = structlog.get_logger(__name__)
 PERIOD_S: Final = 0.2
 MEASURE_S: Final = 1.0
 HAND_OVER_AGAIN_S: Final = 1.0  # of a leader with a full disk
+# It refuses writes after so many transfers in a row that found no member with free space. They are counted and not
+# timed, because a stall of this machine says nothing about the others' disks.
+HAND_OVERS_MAX: Final = 5
 
 
 class Duties:
@@ -35,6 +38,8 @@ class Duties:
         self._measured_s = self._loop.time()
         self._handed_over_s = self._measured_s - HAND_OVER_AGAIN_S
         self.handing_over = False  # because the disk is full
+        self._hand_overs = 0  # since the log last took a write
+        self._writes = 0  # last index minus term: each term adds at most one entry that is no write
         self._announcing = False
         self._stopped = False
 
@@ -101,11 +106,17 @@ class Duties:
                 driver.spawn(self._ask("promote", learner))
 
     def hand_over(self) -> bool:
-        """Of a leader whose disk is full. False: there is nobody to hand it to, or that was tried a moment ago."""
-        now_s = self._loop.time()
-        alone = len(self._driver.state.voters) < 2
-        if alone or self.handing_over or now_s - self._handed_over_s < HAND_OVER_AGAIN_S:
-            return self.handing_over
+        """Of a leader whose disk is full. Returns whether writes should wait for another leader."""
+        now_s, state = self._loop.time(), self._driver.state
+        if len(state.voters) < 2:
+            return False
+        writes = state.log.last_index - state.term
+        if writes > self._writes:
+            self._hand_overs = 0
+        self._writes = writes
+        if self.handing_over or now_s - self._handed_over_s < HAND_OVER_AGAIN_S:
+            return self.handing_over or self._hand_overs < HAND_OVERS_MAX
+        self._hand_overs += 1
         self._handed_over_s = now_s
         self.handing_over = True
         self._driver.spawn(self._hand_over())

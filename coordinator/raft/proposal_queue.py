@@ -20,8 +20,6 @@ ENTRIES_MAX: Final = 4096  # that become entries in one turn
 BYTES_MAX: Final = 8 * 2**20
 UNREACHABLE_S: Final = 0.02  # until something is forwarded again
 BOUNCED_S: Final = 0.005
-# A leader whose disk has filled keeps writes for this long. A transfer of leadership can time out and is then repeated.
-HOLD_S: Final = 4.0
 
 # Room that is left on the disk for term and vote, a log segment's head, and what was accepted already.
 RESERVE_BYTES: Final = 8 * 2**10
@@ -29,8 +27,8 @@ RECORD_BYTES: Final = 64  # of an entry's record, beside its data
 
 
 class Intake:
-    """`step` hands the core an event and carries out what it wants. `hand_over` says whether leadership is being handed
-    to a member whose disk may have room."""
+    """`step` hands the core an event and carries out what it wants. `hand_over` says whether leadership may still pass
+    to a member whose disk has room."""
 
     def __init__(
         self,
@@ -53,7 +51,6 @@ class Intake:
         self._loop = asyncio.get_running_loop()
         self._taken: list[Proposal] = []  # of the Propose that is being stepped
         self._resting = False  # nothing is forwarded for a moment
-        self._full_since_s: float | None = None  # as proposals found the disk
         self._looking = False  # soon, whether the disk stands still
 
     def pass_on(self, state: State) -> None:
@@ -63,7 +60,7 @@ class Intake:
             if state.hand_over is not None:
                 return
             if not self._writer.behind:
-                self._append(state.term, alone=len(state.voters) < 2)
+                self._append(state.term)
             elif not self._looking:
                 self._looking = True
                 self._loop.call_later(STALL_S, self._look)
@@ -93,22 +90,18 @@ class Intake:
         self._resting = False
         self._wake()
 
-    def _append(self, term: int, *, alone: bool) -> None:
+    def _append(self, term: int) -> None:
         """Makes what waits the next entries of the log, if the disk has room for them."""
         taken = self._proposals.take(entries_max=ENTRIES_MAX, bytes_max=BYTES_MAX, term=term)
         if not taken:
             return
         if (full := self._full(taken)) is not None:
-            now_s = self._loop.time()
-            if self._full_since_s is None:
-                self._full_since_s = now_s
-            if self._hand_over() or (not alone and now_s - self._full_since_s < HOLD_S):  # they go to the next leader
+            if self._hand_over():  # they go to the next leader
                 self._proposals.again(taken)
                 return
             for proposal in taken:
                 self._proposals.refuse(proposal, full)
             return
-        self._full_since_s = None
         self._taken = taken
         self._step(Propose(len(taken), forwarded=any(proposal.batch is not None for proposal in taken)))
         if self._taken:  # the core takes none now

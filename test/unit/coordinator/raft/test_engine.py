@@ -556,19 +556,62 @@ async def test_what_is_proposed_to_a_leader_without_room_goes_to_the_next_one(me
 async def test_a_leader_without_room_keeps_writes_while_it_repeats_a_failed_transfer(members: Members):
     await members.form(3)
     leader = await members.leader()
-    changes = leader.running._driver.changes
-    ask = changes.here
-
-    async def fails_once(kind, member):
-        changes.here = ask
-        return "TransferFailed", ""
-
-    changes.here = fails_once
+    fail_transfers(leader, 0)
     leader.filesystem.told_free = 100
     await leader.put("kept")
     assert not leader.running.leading
     leader.filesystem.told_free = None
     assert set(await members.converged()) == {"kept"}
+
+
+def fail_transfers(member, *after_s: float) -> None:
+    """The member's next transfers of leadership fail, each after so many seconds."""
+    changes, left = member.running._driver.changes, list(after_s)
+    ask = changes.here
+
+    async def here(kind, target):
+        if not left:
+            return await ask(kind, target)
+        await asyncio.sleep(left.pop(0))
+        return "TransferFailed", ""
+
+    changes.here = here
+
+
+@scenario
+async def test_a_leader_without_room_keeps_writes_through_a_stall(members: Members):
+    """After a stall no follower was heard lately, so the next transfer fails at once."""
+    await members.form(3)
+    leader = await members.leader()
+    fail_transfers(leader, 6, 0)
+    leader.filesystem.told_free = 100
+    await leader.put("kept")
+    assert set(await members.converged()) == {"kept"}
+
+
+@scenario
+async def test_a_member_without_room_that_leads_again_keeps_writes_again(members: Members):
+    await members.form(3)
+    full = await members.leader()
+    full.filesystem.told_free = 100
+    for number in range(8):
+        await full.put(f"n{number}")
+        await asyncio.sleep(2)
+        await (await members.leader()).running._driver.changes.change("transfer", full.name)
+        fail_transfers(full, 0)
+    assert len(await members.converged()) == 8
+
+
+@scenario
+async def test_a_leader_refuses_writes_when_no_member_has_room_to_take_over(members: Members):
+    await members.form(3)
+    leader = await members.leader()
+    for member in members.up:
+        member.filesystem.told_free = 100
+    fail_transfers(leader, *[0.25] * 100)
+    async with asyncio.timeout(6):
+        with pytest.raises(DiskFull):
+            await leader.put("refused")
 
 
 @scenario
