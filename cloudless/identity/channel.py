@@ -243,6 +243,8 @@ def error_from_rpc(
     if code:
         reason, remedy = trailers.get(REASON_TRAILER, ""), trailers.get(REMEDY_TRAILER, "")
         return errors.from_code(code, details, reason=reason, remedy=remedy)
+    if status == "CANCELLED":  # a server resets the stream when it stops, and at the call's deadline
+        return Unavailable(details or "the coordinator ended the call")
     if status == "UNAVAILABLE" and credentials is not None and now_ms is not None:
         return explain_handshake(credentials, error, now_ms)
     return errors.BY_GRPC_STATUS.get(status, errors.Internal)(details or f"the call failed with {status}")

@@ -9,6 +9,8 @@ from __future__ import annotations
 import contextlib
 import contextvars
 import datetime
+import math
+import time
 import uuid
 from collections.abc import AsyncGenerator, AsyncIterator
 from typing import Any
@@ -47,6 +49,7 @@ from cloudless.errors import (
 CALL_TIMEOUT_S = 10.0
 # making a task forks, mounts and sets up cgroups; a stalled SD card must not fail it
 TASK_TIMEOUT_S = 120.0
+_DEADLINE_SLACK_S = 0.05  # both sides round a deadline, and gRPC caches its clock
 _MESSAGE_BYTES_MAX = 64 * 2**20
 _LEASE_HOURS = 24  # a lease of a killed agent ends by itself
 _KEPT_HOURS = 7 * 24  # with all attempts: what comes while a lease ends is lost
@@ -65,9 +68,16 @@ _ERRORS: dict[grpc.StatusCode, type[CloudlessError]] = {
 _current_lease: contextvars.ContextVar[str] = contextvars.ContextVar("containerd_lease", default="")
 
 
-def translate(error: grpc.aio.AioRpcError) -> CloudlessError:
-    """containerd's status as ours; an unknown one is Internal with containerd's words."""
+def _deadline_s(timeout: float | None) -> float:
+    return math.inf if timeout is None else time.monotonic() + timeout
+
+
+def translate(error: grpc.aio.AioRpcError, *, deadline_s: float = math.inf) -> CloudlessError:
+    """containerd's status as ours; an unknown one is Internal with containerd's words. `deadline_s` is monotonic."""
     details = error.details() or error.code().name
+    # The daemon resets a stream at its deadline. If that arrives before gRPC's own timer fires, the call is CANCELLED.
+    if error.code() is grpc.StatusCode.CANCELLED and time.monotonic() >= deadline_s - _DEADLINE_SLACK_S:
+        return DeadlineExceeded("containerd: Deadline Exceeded")
     if error.code() is grpc.StatusCode.UNAVAILABLE:
         return Unavailable(
             f"containerd does not respond: {details}", reason="RuntimeUnavailable", remedy="is containerd running?"
@@ -130,21 +140,23 @@ class Client:
         """One unary call. `timeout` in seconds; None: as long as it takes. Raises CloudlessError."""
         if self.is_closed:  # of which gRPC makes an error of its own kind
             raise Unavailable("the connection to containerd was closed", reason="RuntimeUnavailable")
+        deadline_s = _deadline_s(timeout)
         try:
             return await method(request, metadata=self.metadata, timeout=timeout)
         except grpc.aio.AioRpcError as error:
-            raise translate(error) from None
+            raise translate(error, deadline_s=deadline_s) from None
 
     async def stream(
         self, method: Any, request: Any, *, timeout: float | None = CALL_TIMEOUT_S
     ) -> AsyncGenerator[Any, None]:
         """The messages of one server stream. Raises CloudlessError."""
+        deadline_s = _deadline_s(timeout)
         call = method(request, metadata=self.metadata, timeout=timeout)
         try:
             async for message in call:
                 yield message
         except grpc.aio.AioRpcError as error:
-            raise translate(error) from None
+            raise translate(error, deadline_s=deadline_s) from None
         finally:
             call.cancel()
 
