@@ -23,8 +23,10 @@ log = structlog.get_logger(__name__)
 
 _CALL_S: Final = 30.0
 _RETRY_DELAY_S: Final = 1.0
-# A runtime that does not answer must not keep a container from being stopped, or from being called ready.
+# A runtime that does not answer must not keep a container from being stopped.
 _WITHDRAWAL_S: Final = 2.0
+# Far longer than a slow `nft` takes: clients connect, and a rollout stops the previous replica, once this one is ready.
+_ADMISSION_S: Final = 30.0
 
 
 def has_host_ports(assignment: Assignment | None) -> bool:
@@ -78,7 +80,7 @@ class Serving:
     async def admitted(self, replica_id: str) -> None:
         """Returns once the replica gets new connections, is no longer to get any, or cannot be given any in time."""
         try:
-            async with asyncio.timeout(_WITHDRAWAL_S), self._was_told:
+            async with asyncio.timeout(_ADMISSION_S), self._was_told:
                 await self._was_told.wait_for(lambda: self.is_told(replica_id) or replica_id not in self._ready)
         except TimeoutError:
             log.warning("serving.not_admitted", replica=replica_id)

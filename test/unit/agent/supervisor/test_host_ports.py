@@ -163,3 +163,20 @@ def test_it_is_called_ready_when_connections_lead_to_it(on_node) -> None:
         assert [served for phase, served in said if phase is ReplicaPhase.READY] == [frozenset({"web-1"})]
 
     on_node(story)
+
+
+@pytest.mark.parametrize(("failures", "forwarded"), [(10, True), (1000, False)])
+def test_readiness_waits_a_limited_time_for_the_host_port(on_node, failures: int, forwarded: bool) -> None:
+    """A rollout stops the previous replica as soon as this one is reported ready."""
+
+    async def story(node: Node) -> None:
+        async with node.agent() as supervisor:
+            await served(node)
+            await asyncio.sleep(2)
+            for _ in range(failures):
+                node.device.fail("set_serving", Internal("nft did not finish"))
+            await supervisor.assign(1, [web()])
+            await node.until(lambda: node.phases()[0] == ReplicaPhase.READY, limit_s=60)
+            assert node.device.serving == frozenset({"web-1"} if forwarded else ())
+
+    on_node(story)
