@@ -53,11 +53,15 @@ CHANNELS_AT_ONCE: Final = 128
 _FRAME_BYTES: Final = 64 * 1024
 # After the program ended, how long its output may still be held open by a child of it.
 _OUTPUT_GRACE_S: Final = 1.0
+_ADOPTION_S: Final = 20.0  # that a channel to a replica waits for an agent that has just started
+_TO_A_REPLICA: Final = frozenset({"logs", "exec", "port", "copy"})
 _OVER: Final = frozenset({None, ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED})
 
 
 class Replicas(Protocol):
     """What channels ask the supervisor."""
+
+    ready: asyncio.Event  # set once the replicas that were found at the agent's start are known
 
     def assignment(self, replica_id: str) -> Assignment | None: ...
     def phase(self, replica_id: str) -> ReplicaPhase | None: ...
@@ -129,6 +133,11 @@ class ChannelServer:
                 raise ResourceExhausted(
                     f"this node is at its limit of {CHANNELS_AT_ONCE} open channels", reason="TooManyChannels"
                 )
+            if kind in _TO_A_REPLICA and not self._replicas.ready.is_set():
+                # The session begins before adoption, and the coordinator still has the replicas' last status.
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(_ADOPTION_S):
+                        await self._replicas.ready.wait()
             match kind:
                 case "logs":
                     await self._logs(order.logs, stream)
@@ -184,11 +193,20 @@ class ChannelServer:
             return pb.ChannelEnd(error_code=Internal.code, error_message=str(error))
         return pb.ChannelEnd()
 
+    def _absent(self, replica_id: str) -> CloudlessError:
+        if self._replicas.ready.is_set():
+            return NotFound(f"replica {replica_id} is not on this node", reason="ReplicaNotFound")
+        return Unavailable(
+            f"the node's agent has not found replica {replica_id} since it started",
+            reason="AgentStarting",
+            remedy="retry; if this persists, check that the node's runtimes respond",
+        )
+
     def _container(self, replica_id: str, container: str) -> str:
         """The container's name; without one given, the replica's first. Raises NotFound."""
         assignment = self._replicas.assignment(replica_id)
         if assignment is None:
-            raise NotFound(f"replica {replica_id} is not on this node", reason="ReplicaNotFound")
+            raise self._absent(replica_id)
         names = [c.name for c in (*assignment.spec.containers, *assignment.spec.init_containers)]
         if not container and names:
             return names[0]
@@ -273,7 +291,7 @@ class ChannelServer:
 
     async def _port(self, asked: pb.PortOpen, stream: Stream) -> None:
         if self._replicas.assignment(asked.replica_id) is None:
-            raise NotFound(f"replica {asked.replica_id} is not on this node", reason="ReplicaNotFound")
+            raise self._absent(asked.replica_id)
         address = self._replicas.address(asked.replica_id)
         log.info("port.opened", replica=asked.replica_id, port=asked.port)
         await port_forward.forward(stream, replica_id=asked.replica_id, address=address, port=asked.port)

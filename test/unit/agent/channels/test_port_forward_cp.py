@@ -70,6 +70,8 @@ class Node:
         self.runtime = FakeRuntime(self.device)
         self.pipe = Pipe()
         self.where = "127.0.0.1"
+        self.ready = asyncio.Event()
+        self.ready.set()
         self.server = ChannelServer(
             self.runtime, self, LogWatcher(max_bytes=0), dial=self._dial, spool=directory / "spool"
         )

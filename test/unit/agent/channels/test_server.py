@@ -76,6 +76,8 @@ class Replicas:
         self.known = {"r1": Assignment("r1", "web", "default", 1, spec)}
         self.phases = {"r1": ReplicaPhase.READY}
         self.addresses = {"r1": "127.0.0.1"}
+        self.ready = asyncio.Event()
+        self.ready.set()
 
     def assignment(self, replica_id: str) -> Assignment | None:
         return self.known.get(replica_id)
@@ -135,6 +137,27 @@ async def test_logs_begin_with_the_channels_id_and_end_with_the_end(node: Node) 
     assert (kinds[0], frames[0].channel_id, kinds[1], kinds[-1]) == ("channel_id", "c1", "ready", "end")
     assert logged(frames) == b"b\nc\n"
     assert not frames[-1].end.error_code
+
+
+async def test_a_channel_waits_until_a_restarted_agent_has_adopted_its_replicas(node: Node) -> None:
+    node.log(b"a\n")
+    known, node.replicas.known = node.replicas.known, {}
+    node.replicas.ready.clear()
+    pipe = node.open(logs=pb.LogsOpen(replica_id="r1", tail_lines=1))
+    assert (await pipe.next()).channel_id
+    await asyncio.sleep(0.01)
+    node.replicas.known = known
+    node.replicas.ready.set()
+    assert logged(await pipe.all()) == b"a\n"
+
+
+@pytest.mark.parametrize("kind", ["logs", "exec", "port", "copy"])
+async def test_an_agent_that_cannot_list_its_replicas_does_not_call_one_absent(node: Node, monkeypatch, kind) -> None:
+    monkeypatch.setattr("cloudless.agent.channels.server._ADOPTION_S", 0)
+    node.replicas.known = {}
+    node.replicas.ready.clear()
+    end = (await node.open(**{kind: {"replica_id": "r1"}}).all())[-1].end
+    assert (end.error_code, end.error_reason) == (Unavailable.code, "AgentStarting")
 
 
 async def test_the_log_of_a_replica_that_is_being_removed_is_what_was_kept(node: Node, tmp_path: Path) -> None:
