@@ -16,6 +16,7 @@ from cloudless.errors import CloudlessError, Unavailable
 
 READ_AHEAD: Final = 4  # chunks for each download; bounds its memory
 SPARE_AFTER_S: Final = 2.0  # without an answer for so long, one more holder is asked
+_SLOW_FOR_S: Final = 30.0  # after that, others are asked first for so long
 
 # The `ListExtents` call of one object: (start, stop) -> the first extents that overlap the range.
 ExtentSource = Callable[[int, int], Awaitable[Sequence[Extent]]]
@@ -24,6 +25,7 @@ ExtentSource = Callable[[int, int], Awaitable[Sequence[Extent]]]
 class ChunkReader:
     def __init__(self, view: StorageView, holders: Holders) -> None:
         self._view, self._holders = view, holders
+        self._slow_until_s: dict[str, float] = {}  # holders that did not answer in time, by the event loop's clock
 
     async def read(
         self, cipher: ChunkCipher, first: Sequence[Extent], more: ExtentSource, start: int, stop: int
@@ -96,7 +98,10 @@ class ChunkReader:
                     break
                 timeout = SPARE_AFTER_S if spare else None
                 done, _ = await asyncio.wait(asking, timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
-                extra += not done
+                if not done:
+                    extra += 1
+                    until_s = asyncio.get_running_loop().time() + _SLOW_FOR_S
+                    self._slow_until_s.update({node_id: until_s for _, node_id in asking.values()})
                 for task in [each for each in asking if each in done]:
                     position, node_id = asking.pop(task)
                     try:
@@ -114,4 +119,6 @@ class ChunkReader:
         if holder is None:
             return (True, True, True, True)
         remote = node_id != self._view.node_id
-        return (remote, not holder.online, holder.metered, own is not None and holder.zone != own.zone)
+        slow = self._slow_until_s.get(node_id, 0.0) > asyncio.get_running_loop().time()
+        far = own is not None and holder.zone != own.zone
+        return (remote, slow or not holder.online, holder.metered, far)
