@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import gc
 import os
+import re
 import shutil
 import signal
 import tempfile
-from collections.abc import Generator, Iterator
+from collections.abc import Callable, Generator, Iterator
 from pathlib import Path
 from typing import Any
 
 import hypothesis
 import pytest
 
+from cloudless.dev.fabric import LocalFabric
+from cloudless.testing.addresses import free_port
 from cloudless.testing.soak import repetitions
 
 SLOW = {
@@ -104,6 +107,7 @@ IN_MEMORY = {
     "unit/coordinator/backup/*.py",
 }
 _TMPFS = "/dev/shm"
+_WARNING = re.compile(r'"level": "(warning|error|critical)"')
 
 
 @pytest.fixture
@@ -115,6 +119,37 @@ def tmp_path(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Path]:
             yield Path(directory)
     else:
         yield tmp_path
+
+
+# pytest-asyncio's fixtures of these names return ephemeral ports, which any other socket may get before they are used.
+@pytest.fixture
+def unused_tcp_port() -> int:
+    return free_port()
+
+
+@pytest.fixture
+def unused_udp_port() -> int:
+    return free_port()
+
+
+@pytest.fixture
+def unused_tcp_port_factory() -> Callable[[], int]:
+    return free_port
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Adds the last warnings of a fabric's processes to a failure, because CI does not keep their logs."""
+    report = yield
+    if report.failed:
+        values = (getattr(item, "funcargs", None) or {}).values()
+        values = [each for value in values for each in (value if isinstance(value, tuple) else (value,))]
+        for directory in {value.directory for value in values if isinstance(value, LocalFabric)}:
+            for log in sorted(directory.glob("logs/*.log")):
+                lines = [line[:300] for line in log.read_text(errors="replace").splitlines() if _WARNING.search(line)]
+                if lines:
+                    report.sections.append((f"Last warnings of {log.stem}", "\n".join(lines[-8:])))
+    return report
 
 
 @pytest.fixture(scope="session", autouse=True)

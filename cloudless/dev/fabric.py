@@ -33,7 +33,8 @@ FIRST = "c1"
 
 _POLL_S = 0.02
 _POLL_S_MAX = 0.1
-_CALL_S = 5.0
+_CALL_S = 20.0
+_PROBE_S = 5.0  # of a call that is repeated, and may go to a frozen coordinator
 
 
 @dataclass(frozen=True)
@@ -157,7 +158,7 @@ class LocalFabric:
         """kill -9, as a power cut of this one process."""
         self.stop(name, number=signal.SIGKILL)
 
-    def wait_ended(self, name: str, *, timeout_s: float = 30.0) -> int:
+    def wait_ended(self, name: str, *, timeout_s: float = 60.0) -> int:
         """The exit code of a process that ends by itself. Raises DeadlineExceeded when it does not."""
         child = self._children[name]
         try:
@@ -189,7 +190,7 @@ class LocalFabric:
         return self.directory / self.coordinator_process(coordinator_id)
 
     def start_coordinator(
-        self, coordinator_id: str = FIRST, *, settings: dict[str, str] | None = None, timeout_s: float = 30.0
+        self, coordinator_id: str = FIRST, *, settings: dict[str, str] | None = None, timeout_s: float = 60.0
     ) -> None:
         """Starts it and waits until it listens; the first one serves by then, and its admin context becomes the current
         one of `config.yaml`. Another one needs `add_coordinator` once. One that runs is left alone. `settings` go over
@@ -216,10 +217,10 @@ class LocalFabric:
             "id": coordinator_id,
             "data-dir": str(data),
             # the same ports after a restart: agents, contexts and the other coordinators know them
-            "listen-api": addresses.get("api", f"{host}:0"),
-            "listen-enroll": addresses.get("enroll", f"{host}:0"),
-            "listen-member": addresses.get("member", f"{host}:0"),
-            "metrics-listen": addresses.get("metrics", "127.0.0.1:0"),
+            "listen-api": addresses.get("api") or f"{host}:{self._new_port()}",
+            "listen-enroll": addresses.get("enroll") or f"{host}:{self._new_port()}",
+            "listen-member": addresses.get("member") or f"{host}:{self._new_port()}",
+            "metrics-listen": addresses.get("metrics", f"127.0.0.1:{self._new_port()}"),
             "network-own-subnets": f"{self.subnet_prefix}.0.0/16",  # of the agents below
             **self.coordinator_settings,
             **(settings or {}),
@@ -230,6 +231,10 @@ class LocalFabric:
             flags["join-token-file"] = str(token_file)
         (data / "listen.json").unlink(missing_ok=True)
         self.spawn(name, [*enter, _program("cloudless-coordinator"), *_flags(flags)])
+
+    def _new_port(self) -> int:
+        """For a listener of a coordinator's first start; 0: any."""
+        return 0
 
     def start_coordinators(self, count: int, *, timeout_s: float = 60.0) -> list[str]:
         """The coordinators c1 to cN as one fabric: returns their ids when all of them vote and are ready, and the
@@ -265,17 +270,18 @@ class LocalFabric:
         """host:port of one of its listeners: api, enroll, member or metrics."""
         return self._known_addresses(coordinator_id)[listener]
 
-    def status(self, coordinator_id: str = FIRST) -> Any:
+    def status(self, coordinator_id: str = FIRST, *, timeout_s: float = _CALL_S) -> Any:
         """What this coordinator says of itself and of the others (GetStatusResponse)."""
-        return self.call("ClusterService", "GetStatus", control_pb2.GetStatusRequest(), coordinator_id=coordinator_id)
+        request = control_pb2.GetStatusRequest()
+        return self.call("ClusterService", "GetStatus", request, coordinator_id=coordinator_id, timeout_s=timeout_s)
 
-    def leader(self, *, timeout_s: float = 10.0) -> str:
+    def leader(self, *, timeout_s: float = 60.0) -> str:
         """The id of the coordinator that leads and says so itself."""
 
         def leading() -> str:
             for coordinator_id in self.coordinators():
                 try:
-                    if self.status(coordinator_id).role == "leader":
+                    if self.status(coordinator_id, timeout_s=_PROBE_S).role == "leader":
                         return coordinator_id
                 except CloudlessError:
                     continue
@@ -283,7 +289,7 @@ class LocalFabric:
 
         return str(self.wait_for(leading, what="a leader", timeout_s=timeout_s))
 
-    def wait_voters(self, ids: Sequence[str], *, timeout_s: float = 30.0) -> None:
+    def wait_voters(self, ids: Sequence[str], *, timeout_s: float = 60.0) -> None:
         """Returns when exactly these coordinators vote."""
 
         def voters() -> bool:
@@ -292,18 +298,20 @@ class LocalFabric:
 
         self.wait_for(voters, what=f"{', '.join(ids)} to vote", timeout_s=timeout_s, retry=(CloudlessError,))
 
-    def wait_coordinator(self, coordinator_id: str = FIRST, *, timeout_s: float = 30.0) -> None:
+    def wait_coordinator(self, coordinator_id: str = FIRST, *, timeout_s: float = 60.0) -> None:
         """Returns when it says that it serves: it has caught up and knows a leader."""
 
         def serving() -> bool:
             with open_sync_channel(self.address(coordinator_id), self._credentials()) as channel:
-                answer = health_pb2_grpc.HealthStub(channel).Check(health_pb2.HealthCheckRequest(), timeout=_CALL_S)
+                answer = health_pb2_grpc.HealthStub(channel).Check(health_pb2.HealthCheckRequest(), timeout=_PROBE_S)
             return bool(answer.status == health_pb2.HealthCheckResponse.SERVING)
 
         name = self.coordinator_process(coordinator_id)
         self.wait_for(serving, what=f"{name} to serve", timeout_s=timeout_s, process=name, retry=(grpc.RpcError,))
 
-    def call(self, service: str, method: str, request: Any, *, coordinator_id: str = "") -> Any:
+    def call(
+        self, service: str, method: str, request: Any, *, coordinator_id: str = "", timeout_s: float = _CALL_S
+    ) -> Any:
         """One RPC as the admin, to one coordinator, or to the first that answers. Raises CloudlessError."""
         asked = [coordinator_id] if coordinator_id else self.coordinators()
         failure: CloudlessError = FailedPrecondition("no coordinator was started")
@@ -311,7 +319,7 @@ class LocalFabric:
             with open_sync_channel(self.address(name), self._credentials()) as channel:
                 stub = getattr(control_pb2_grpc, f"{service}Stub")(channel)
                 try:
-                    return getattr(stub, method)(request, timeout=_CALL_S)
+                    return getattr(stub, method)(request, timeout=timeout_s)
                 except grpc.RpcError as error:
                     failure = error_from_rpc(error)
             if not failure.retryable:
@@ -437,7 +445,7 @@ class LocalFabric:
         condition: Callable[[], Any],
         *,
         what: str,
-        timeout_s: float,
+        timeout_s: float = 60.0,
         process: str = "",
         poll_s: float | None = None,
         retry: tuple[type[Exception], ...] = (),

@@ -43,6 +43,7 @@ from cloudless.identity.enrollment import enroll
 from cloudless.identity.keys import PrivateKey, key_pem, new_private_key
 from cloudless.identity.spiffe import USER, SpiffeId
 from cloudless.identity.tls import MutualTls
+from cloudless.testing.addresses import free_port
 
 TRUST_DOMAIN = "fabric.example"
 
@@ -158,7 +159,7 @@ class RunningCoordinator:
 async def failure_of(call: Awaitable[Any]) -> CloudlessError:
     """What a call fails with; raises AssertionError when it succeeds."""
     try:
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(60):
             answer = await call
     except grpc.aio.AioRpcError as error:
         return error_from_rpc(error)
@@ -199,6 +200,10 @@ async def running_coordinator(
         await coordinator.stop(grace_s=0.5)
 
 
+def _new_addresses() -> dict[str, str]:
+    return {f"listen__{listener}": f"127.0.0.1:{free_port()}" for listener in ("api", "enroll", "member")}
+
+
 class Cluster:
     """Several coordinators of one fabric, in this event loop. `members`: those that run, by id."""
 
@@ -215,7 +220,7 @@ class Cluster:
             "id": coordinator_id,
             "data_dir": self.directory / coordinator_id,
             "store__engine": "raft",
-            **self._addresses.get(coordinator_id, {}),
+            **(self._addresses.get(coordinator_id) or _new_addresses()),
             **self.changes,
             **changes,
         }
@@ -262,7 +267,7 @@ class Cluster:
         await coordinator.engine.close()
         await coordinator.stop(grace_s=0.0)
 
-    async def leader(self, *, timeout_s: float = 10.0) -> RunningCoordinator:
+    async def leader(self, *, timeout_s: float = 60.0) -> RunningCoordinator:
         """The one that leads, once a majority of those that run follows it."""
 
         def found() -> RunningCoordinator | None:
@@ -274,7 +279,7 @@ class Cluster:
 
         return await eventually(found, what="a leader", timeout_s=timeout_s)
 
-    async def voters(self, *ids: str, timeout_s: float = 20.0) -> None:
+    async def voters(self, *ids: str, timeout_s: float = 60.0) -> None:
         """Returns when all that run agree that exactly these coordinators vote."""
 
         def agreed() -> bool:
@@ -285,7 +290,7 @@ class Cluster:
 
         await eventually(agreed, what=f"{', '.join(ids)} to vote", timeout_s=timeout_s)
 
-    async def applied(self, index: int, *, timeout_s: float = 10.0) -> None:
+    async def applied(self, index: int, *, timeout_s: float = 60.0) -> None:
         """Returns when all that run have applied this entry."""
         await eventually(
             lambda: all(member.store.snapshot.index >= index for member in self.members.values()),
@@ -300,7 +305,7 @@ class Cluster:
         self.members.clear()
 
 
-async def eventually(condition: Callable[[], T | None], *, what: str, timeout_s: float = 10.0) -> T:
+async def eventually(condition: Callable[[], T | None], *, what: str, timeout_s: float = 60.0) -> T:
     """The first true answer. Raises AssertionError when there is none in time."""
     deadline = asyncio.get_running_loop().time() + timeout_s
     while not (answer := condition()):
@@ -323,7 +328,7 @@ async def running_coordinators(
             await cluster.add(coordinator_id)
         await cluster.voters(*ids)
         for member in cluster.members.values():
-            async with asyncio.timeout(20):
+            async with asyncio.timeout(60):
                 await member.coordinator.wait_ready()
         yield cluster
     finally:

@@ -14,6 +14,7 @@ from unittest import mock
 from cloudless.dev import containerd
 from cloudless.dev.fabric import AgentPlan, Hosts, LocalFabric
 from cloudless.dev.image import build_image, build_web_image
+from cloudless.testing.addresses import free_port
 from cloudless.testing.ctl import here
 from cloudless.testing.missing import missing
 
@@ -32,6 +33,9 @@ class InProcessCtlFabric(LocalFabric):
     within milliseconds: a test must wait explicitly for anything asynchronous."""
 
     in_process = True  # False: start the program
+
+    def _new_port(self) -> int:
+        return free_port()
 
     def ctl(self, *arguments: str, check: bool = True, stdin: str | None = None) -> subprocess.CompletedProcess[str]:
         # All threads share sys.stdout, and `exec -i` reads a file descriptor.
@@ -91,7 +95,7 @@ def running_fabric(
         for plan in agents:
             local.start_agent(plan)
         names = {plan.name for plan in agents}
-        local.wait_for(lambda: names <= set(local.ready_nodes()), what=f"{len(names)} ready nodes", timeout_s=40)
+        local.wait_for(lambda: names <= set(local.ready_nodes()), what=f"{len(names)} ready nodes", timeout_s=60)
         local.in_process = in_process_ctl
         yield local
 

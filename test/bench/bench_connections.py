@@ -25,7 +25,7 @@ from cloudless.agent.network import load_balancer, nft
 from cloudless.agent.network.bridge import ReplicaNetworks
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort
 from cloudless.dev.bench import Report, sample
-from cloudless.testing.fixtures.containerd import spare_subnet
+from cloudless.testing.addresses import spare_subnet
 
 SERVICES: Final = 1_000
 ROUNDS: Final = 10

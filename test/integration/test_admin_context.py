@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import socket
 import stat
 import sys
 from asyncio.subprocess import PIPE
@@ -14,6 +13,7 @@ from cloudless.api.v1 import control_pb2, control_pb2_grpc
 from cloudless.clock import SystemClock
 from cloudless.coordinator.cluster import join
 from cloudless.core.model import Role
+from cloudless.testing.addresses import free_port
 from cloudless.testing.coordinator import RunningCoordinator, coordinator_config, running_coordinator
 from cloudless.testing.ctl import Outcome
 
@@ -46,14 +46,8 @@ async def revoke(c: RunningCoordinator, name: str) -> None:
         await control_pb2_grpc.UserServiceStub(channel).RevokeUser(control_pb2.RevokeUserRequest(name=name))
 
 
-def free_port() -> str:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return f"127.0.0.1:{probe.getsockname()[1]}"
-
-
 async def test_an_owner_whose_certificate_has_ended_comes_in_again(tmp_path: Path) -> None:
-    api = free_port()
+    api = f"127.0.0.1:{free_port()}"
     async with running_coordinator(tmp_path, clock=LongAway(), listen__api=api) as c:
         data = c.config.data_dir
     before = {path: path.stat().st_mtime_ns for path in data.rglob("*")}

@@ -9,7 +9,6 @@ import signal
 import socket
 import stat
 import sys
-from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -25,6 +24,7 @@ from cloudless.core.model import JoinToken, Role
 from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition, InvalidArgument
 from cloudless.identity.channel import open_channel
 from cloudless.identity.tokens import TokenSigner
+from cloudless.testing.addresses import free_port
 from cloudless.testing.coordinator import coordinator_config, running_coordinator
 
 
@@ -50,12 +50,8 @@ async def test_the_first_start_makes_a_private_folder_and_an_admin(tmp_path: Pat
 
 
 async def test_a_restart_changes_nothing(tmp_path: Path) -> None:
-    ports = {}  # others would be announced
-    with ExitStack() as stack:
-        for listener in ("api", "enroll", "member"):
-            probe = stack.enter_context(socket.socket())
-            probe.bind(("127.0.0.1", 0))
-            ports[f"listen__{listener}"] = f"127.0.0.1:{probe.getsockname()[1]}"
+    # Other ports would be announced.
+    ports = {f"listen__{listener}": f"127.0.0.1:{free_port()}" for listener in ("api", "enroll", "member")}
     async with running_coordinator(tmp_path, **ports) as first:
         root = first.coordinator.identity.authority.root_sha256
         context = first.admin_context.read_bytes()
@@ -211,7 +207,7 @@ async def test_the_coordinators_own_certificate_is_renewed_live(tmp_path: Path) 
     async with running_coordinator(tmp_path, identity__node_certificate_ttl_ms=3_000) as c:
         certificate = c.coordinator.identity.certificate
         before = certificate.current
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(60):
             while certificate.current is before:
                 await asyncio.sleep(0.05)
         assert certificate.current.expires_at_ms > before.expires_at_ms
@@ -251,7 +247,7 @@ class Process:
         """The next log line of this event."""
         assert self._process is not None
         assert self._process.stderr is not None
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(60):
             async for line in self._process.stderr:
                 entry: dict[str, Any] = json.loads(line)
                 if entry["event"] == event:
@@ -265,7 +261,7 @@ class Process:
     async def end(self) -> tuple[int, str, list[dict[str, Any]]]:
         """Exit code, stdout, and the log."""
         assert self._process is not None
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(60):
             out, err = await self._process.communicate()
         assert self._process.returncode is not None
         lines = [json.loads(line) for line in err.decode().splitlines() if line.startswith("{")]

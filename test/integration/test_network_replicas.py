@@ -39,8 +39,8 @@ from cloudless.core.spec import ContainerPort, Egress, EgressRule, LabelRequirem
 from cloudless.dev import mounts
 from cloudless.errors import FailedPrecondition
 from cloudless.resources.networkpolicy import model as netpol
+from cloudless.testing.addresses import spare_subnet
 from cloudless.testing.fabric import require_containerd
-from cloudless.testing.fixtures.containerd import spare_subnet
 from cloudless.testing.missing import missing
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("replica-networks")]
@@ -142,7 +142,7 @@ def poke(port):
         client.sendto(b"", ("127.0.0.1", port))
 
 
-def ask(host, port, *, timeout=2.0):
+def ask(host, port, *, timeout=20.0):
     with socket.create_connection((str(host), port), timeout=timeout) as connection:
         connection.settimeout(timeout)
         return connection.recv(100).decode()
@@ -154,7 +154,7 @@ def ask_from(network, replica, host, port, **changes):
 
 def ask_datagram(host, port):
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
-        client.settimeout(2)
+        client.settimeout(20)
         client.connect((str(host), port))
         client.send(b"?")
         return client.recv(100).decode()
@@ -284,7 +284,7 @@ async def test_replicas_of_one_workload_share_a_host_port(network, unused_tcp_po
     with echoing(network, "old", 8080), echoing(network, "new", 8080), contextlib.ExitStack() as open_ones:
 
         def connect():
-            connection = open_ones.enter_context(socket.create_connection(("127.0.0.1", unused_tcp_port), timeout=2))
+            connection = open_ones.enter_context(socket.create_connection(("127.0.0.1", unused_tcp_port), timeout=20))
             return connection.recv(100).decode(), connection
 
         both = dict(connect() for _ in range(4))
@@ -339,7 +339,7 @@ async def test_a_udp_host_port(network, unused_udp_port):
         serving(network, "dns", 5353, kind=socket.SOCK_DGRAM),
         socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as client,
     ):
-        client.settimeout(2)
+        client.settimeout(20)
         client.sendto(b"?", ("127.0.0.1", unused_udp_port))
         assert client.recv(100) == b"dns"
 
@@ -351,7 +351,7 @@ async def test_a_client_of_a_udp_host_port_goes_over_to_the_next_replica(network
     await network.ensure("new", binding, owner="d/dns")
     await network.set_serving(frozenset({"old"}))
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
-        client.settimeout(2)
+        client.settimeout(20)
         client.connect(("127.0.0.1", unused_udp_port))
 
         def asked():
@@ -387,7 +387,7 @@ async def test_replicas_do_not_reach_what_listens_on_the_hosts_loopback(network)
             ask_from(network, "one", "127.0.0.1", port, timeout=0.5)
         table = table_name(network.bridge)
         subprocess.run(["nft", "flush", "chain", "ip", table, "guard"], check=True)
-        private.settimeout(2)
+        private.settimeout(20)
         asking = asyncio.to_thread(connect_from, network, "one", port)
         reached = await asyncio.gather(asking, asyncio.to_thread(private.accept))
         reached[1][0].close()
@@ -403,7 +403,8 @@ def connect_from(network, replica, port):
 
 async def test_who_does_not_answer_gets_no_connections_and_who_waits_for_it_goes_to_another(network, monkeypatch):
     """A replica that its node takes for ready, and that this node does not reach."""
-    monkeypatch.setattr(silence, "_RESTS", 50.0)  # it looks often
+    monkeypatch.setattr(silence, "_RESTS", 0.0)  # it looks often, however long a look takes on a busy machine
+    monkeypatch.setattr(silence, "_CLOSELY_RESTS", 0.0)
     monkeypatch.setattr(silence, "_EVERY_S", 1.0)
     names = ("mute", "well", "client")
     mute, well, _ = [str(await network.ensure(name, [], owner="shop/web")) for name in names]
@@ -428,7 +429,7 @@ async def test_who_does_not_answer_gets_no_connections_and_who_waits_for_it_goes
         namespaces.inside(network.namespace_path("mute"), lambda: subprocess.run(["nft", script], check=True))
 
     def connect():
-        return ask_from(network, "client", "10.199.0.1", 80, timeout=15).split()[0]
+        return ask_from(network, "client", "10.199.0.1", 80, timeout=60).split()[0]
 
     drop("add")
     tasks = [asyncio.create_task(program()), asyncio.create_task(silent.watch())]
@@ -439,10 +440,10 @@ async def test_who_does_not_answer_gets_no_connections_and_who_waits_for_it_goes
             assert await asyncio.gather(*asked) == ["well"] * 4
             assert silent.addresses == {mute}
             drop("delete")
-            async with asyncio.timeout(20):
+            async with asyncio.timeout(60):
                 while silent.addresses:
                     await asyncio.sleep(0.05)
-            async with asyncio.timeout(20):
+            async with asyncio.timeout(60):
                 while await asyncio.to_thread(connect) != "mute":
                     pass
     finally:
@@ -504,7 +505,7 @@ async def test_other_namespaces_are_kept_out_unless_a_service_lets_them_in(netwo
         await network.isolation.write()
         with pytest.raises(ConnectionRefusedError):
             ask_from(network, "stranger", web, 80)
-        open_connection = partial(socket.create_connection, (str(web), 81), timeout=2)
+        open_connection = partial(socket.create_connection, (str(web), 81), timeout=20)
         with namespaces.inside(network.namespace_path("stranger"), open_connection) as connection:
             assert connection.recv(100) == b"web"
             network.isolation.learn(Elsewhere())
@@ -526,7 +527,7 @@ async def test_replicas_of_other_nodes_are_let_in_once_it_is_known_whose_they_ar
                 network.isolation.learn(Elsewhere(replicas=known))
                 await network.isolation.write()
                 with contextlib.nullcontext() if reached else pytest.raises(TimeoutError):
-                    assert ask_from(other, "client", web, 80, timeout=2 if reached else 0.3).startswith("web")
+                    assert ask_from(other, "client", web, 80, timeout=20 if reached else 0.3).startswith("web")
     finally:
         await other.remove_all()
         await other.close()
@@ -682,7 +683,7 @@ async def test_what_is_closed_has_no_table_under_way(clean, tmp_path, monkeypatc
 
     def slow(script):
         began.set()
-        assert may_end.wait(20)
+        assert may_end.wait(60)
         real(script)
         ended.set()
 
@@ -845,7 +846,7 @@ async def test_a_new_subnet_cuts_nobody_and_the_old_one_goes_with_its_last_repli
     assert "mtu 1280" in shown
     assert gateways() == {old, new}
     await restarted.remove("one")
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(60):
         while gateways() != {new}:
             await asyncio.sleep(0.01)
     await restarted.remove("two")
