@@ -7,9 +7,11 @@ loops over seeds calls `repetitions` itself.
 from __future__ import annotations
 
 import os
+import random
 from typing import Final
 
 _DIVISOR: Final = 5
+_GATE_SEED: Final = 1  # with it, the single round of a partition and of a full disk hits the leader
 
 
 def repetitions(full: int, *, at_least: int = 1) -> int:
@@ -17,3 +19,11 @@ def repetitions(full: int, *, at_least: int = 1) -> int:
     if os.environ.get("SOAK"):
         return full
     return min(full, max(at_least, full // _DIVISOR))
+
+
+def chaos_seed() -> int:
+    """CHAOS_SEED if it is set. Otherwise a random seed for the long runs, and always the same one for the gate."""
+    if "CHAOS_SEED" in os.environ:
+        return int(os.environ["CHAOS_SEED"])
+    is_long = os.environ.get("SOAK") or os.environ.get("CHAOS_ROUNDS")
+    return random.SystemRandom().randrange(2**32) if is_long else _GATE_SEED

@@ -27,11 +27,12 @@ from cloudless.coordinator.wal.record import is_internal
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.load.cluster_writers import Writers, tokens_by_pattern, wait_for_one_state
+from cloudless.testing.soak import chaos_seed
 
 pytestmark = [pytest.mark.xdist_group("cluster-backup"), pytest.mark.timeout(1200)]
 
 BACKUPS = max(3, int(os.environ.get("CHAOS_ROUNDS", "3")))
-SEED = int(os.environ.get("CHAOS_SEED", str(random.SystemRandom().randrange(2**32))))
+SEED = chaos_seed()
 PLAN = AgentPlan("n1", 1, runtimes=("process",))
 KEPT, LATE = "864201901", "864201902"  # seconds that nobody else sleeps for
 

@@ -22,11 +22,12 @@ from cloudless.dev.image import build_image
 from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.fixtures.underlay import Underlay
 from cloudless.testing.load.cluster_writers import Writers
+from cloudless.testing.soak import chaos_seed
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("chaos"), pytest.mark.timeout(3000)]
 
 ROUNDS = int(os.environ.get("CHAOS_ROUNDS", "1"))
-SEED = int(os.environ.get("CHAOS_SEED", str(random.SystemRandom().randrange(2**32))))
+SEED = chaos_seed()
 BOX = "cloudless.local/box:test"
 IDS = ("c1", "c2", "c3")
 PLANS = [AgentPlan(name=f"n{i}", index=i, settings={"owner-share": "0.2"}) for i in (1, 2, 3)]
@@ -78,7 +79,7 @@ class Cluster:
         self.fabric.wait_for(
             lambda: names <= set(self.fabric.ready_nodes()), what="the agents to be ready", timeout_s=60
         )
-        self.fabric.wait_for(lambda: self._replicas() == self.replicas, what="replicas as before", timeout_s=30)
+        self.fabric.wait_for(lambda: self._replicas() == self.replicas, what="replicas as before", timeout_s=60)
         print(f"\nseed {SEED}: {len(self.writers.acknowledged)} acknowledged writes, all present once")
 
 

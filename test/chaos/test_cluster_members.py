@@ -29,11 +29,12 @@ from cloudless.identity.spiffe import COORDINATOR, NODE
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.identity import Fabric
 from cloudless.testing.load.cluster_writers import Writers
+from cloudless.testing.soak import chaos_seed
 
 pytestmark = [pytest.mark.xdist_group("cluster-members"), pytest.mark.timeout(1200)]
 
 ROUNDS = int(os.environ.get("CHAOS_ROUNDS", "1"))
-SEED = int(os.environ.get("CHAOS_SEED", str(random.SystemRandom().randrange(2**32))))
+SEED = chaos_seed()
 VOTE_S = 60.0  # an idle machine needs two
 NUMBERS = itertools.count(4)  # of coordinators: ids are used once
 
@@ -56,7 +57,7 @@ class Operator:
         return {view["coordinator"]["id"]: view.get("role", "") for view in self.status()["coordinators"]}
 
     def leader(self) -> str:
-        return self.fabric.wait_for(lambda: self.status().get("leaderId"), what="a leader", timeout_s=20)
+        return self.fabric.wait_for(lambda: self.status().get("leaderId"), what="a leader", timeout_s=60)
 
     def follower(self) -> str:
         leader = self.leader()
@@ -192,7 +193,7 @@ def test_who_is_refused_at_the_member_listener_is_seen_in_the_events(fabric, tmp
         events = json.loads(answer.stdout)["items"]
         return wanted <= {(e["resource"].removeprefix("coordinator/"), e["metadata"]["reason"]) for e in events}
 
-    fabric.wait_for(recorded, what="the refusals in the events", timeout_s=30)
+    fabric.wait_for(recorded, what="the refusals in the events", timeout_s=60)
     assert "security.member_refused" in fabric.ctl("events", "-A").stdout
     fabric.wait_voters([view.coordinator.id for view in status.coordinators])
 

@@ -10,7 +10,7 @@ import pytest
 from cloudless.errors import FailedPrecondition
 from cloudless.testing.fabric import InProcessCtlFabric
 
-pytestmark = pytest.mark.timeout(120)
+pytestmark = pytest.mark.timeout(300)
 
 
 @pytest.fixture

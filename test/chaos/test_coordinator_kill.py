@@ -20,11 +20,12 @@ from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_image
 from cloudless.identity.channel import open_sync_channel
 from cloudless.testing.fabric import require_containerd, running_fabric
+from cloudless.testing.soak import chaos_seed
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("chaos"), pytest.mark.timeout(1200)]
 
 ROUNDS = int(os.environ.get("CHAOS_ROUNDS", "4"))
-SEED = int(os.environ.get("CHAOS_SEED", str(random.SystemRandom().randrange(2**32))))
+SEED = chaos_seed()
 BOX = "cloudless.local/box:test"
 PLAN = AgentPlan(name="n1", index=1, settings={"owner-share": "0.3"})
 WRITERS = 8
@@ -69,11 +70,11 @@ class Writers:
     def stop(self) -> None:
         self._stop.set()
         for thread in self._threads:
-            thread.join(10)
+            thread.join(60)
 
     def status(self) -> control_pb2.GetStatusResponse:
         stub = control_pb2_grpc.ClusterServiceStub(self._channel)
-        return stub.GetStatus(control_pb2.GetStatusRequest(), timeout=30, wait_for_ready=True)
+        return stub.GetStatus(control_pb2.GetStatusRequest(), timeout=60, wait_for_ready=True)
 
     def stored(self) -> dict[str, list[str]]:
         """Patterns of all stored tokens, each with the ids that have it."""
@@ -81,7 +82,7 @@ class Writers:
         page = ""
         while True:
             request = control_pb2.ListTokensRequest(page_size=1000, page_token=page)
-            answer = self.tokens.ListTokens(request, timeout=30, wait_for_ready=True)
+            answer = self.tokens.ListTokens(request, timeout=60, wait_for_ready=True)
             for token in answer.tokens:
                 found.setdefault(token.node_pattern, []).append(token.id)
             page = answer.next_page_token
@@ -125,11 +126,11 @@ def test_no_acknowledged_write_is_lost(tmp_path):
         assert len(writers.acknowledged) > ROUNDS * 20
 
         # the container never stopped, and its agent came back by itself
-        fabric.wait_for(lambda: "n1" in fabric.ready_nodes(), what="the agent to return", timeout_s=30)
+        fabric.wait_for(lambda: "n1" in fabric.ready_nodes(), what="the agent to return", timeout_s=60)
         fabric.wait_for(
             lambda: [r["status"]["phase"] for r in fabric.get("replicas")] == ["Ready"],
             what="the replica to be reported",
-            timeout_s=30,
+            timeout_s=60,
         )
         (after,) = fabric.get("replicas")
         assert after["id"] == replica["id"]

@@ -28,11 +28,12 @@ from cloudless.testing.checkers.history_clients import Clients
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.fixtures.underlay import Underlay
 from cloudless.testing.missing import missing
+from cloudless.testing.soak import chaos_seed
 
 pytestmark = [pytest.mark.xdist_group("histories"), pytest.mark.timeout(3000)]
 
 ROUNDS = int(os.environ.get("CHAOS_ROUNDS", "1"))
-SEED = int(os.environ.get("CHAOS_SEED", str(random.SystemRandom().randrange(2**32))))
+SEED = chaos_seed()
 MEMBERS = 3
 AWAY_S = 3.0  # longer than an election takes, and shorter than clients wait
 GIVEN_UP_S = 12.0  # longer than a coordinator repeats a write

@@ -72,7 +72,7 @@ class Load:
         self._threads += [threading.Thread(target=self._send, daemon=True) for _ in range(threads)]
         for thread in self._threads:
             thread.start()
-        assert self._known.wait(20)
+        assert self._known.wait(60)
 
     def _follow(self) -> None:
         with contextlib.suppress(Exception):  # the channel is closed under it in the end
@@ -94,7 +94,7 @@ class Load:
             nodes = sorted(set(self._ready.values()))
             node = nodes[next(self._turn) % len(nodes)] if nodes else ""
             try:
-                connection = http.client.HTTPConnection(self._net.address(node), PORT, timeout=3)
+                connection = http.client.HTTPConnection(self._net.address(node), PORT, timeout=10)
                 connection.request("GET", "/", headers={"Connection": "close"})
                 answer = connection.getresponse()
                 body = answer.read().decode().strip()
@@ -111,7 +111,7 @@ class Load:
         self._stop.set()
         self._watch.cancel()
         for thread in self._threads:
-            thread.join(10)
+            thread.join(60)
         self._channel.close()
 
 

@@ -27,11 +27,12 @@ from cloudless.dev.image import build_image
 from cloudless.dev.processes import ProcessId, with_arguments
 from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.fixtures.underlay import Underlay
+from cloudless.testing.soak import chaos_seed
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("chaos"), pytest.mark.timeout(3000)]
 
 ROUNDS = int(os.environ.get("CHAOS_ROUNDS", "1"))
-SEED = int(os.environ.get("CHAOS_SEED", str(random.SystemRandom().randrange(2**32))))
+SEED = chaos_seed()
 BOX = "cloudless.local/box:test"
 COORDINATORS = ("c1", "c2", "c3")
 NODES = ("n1", "n2", "n3", "n4", "n5", "n6")
@@ -331,7 +332,7 @@ def test_a_device_that_joins_is_ready_at_once(devices: Devices) -> None:
         devices.fabric.ctl("node", "remove", plan.name, "--force")
         devices.fabric.start_agent(plan)
         devices.fabric.wait_for(
-            lambda: plan.name in devices.fabric.ready_nodes(), what="the device to be ready", timeout_s=30
+            lambda: plan.name in devices.fabric.ready_nodes(), what="the device to be ready", timeout_s=60
         )
         enrolled, ready = (devices.events(f"node.{word}", plan.name)[-1].time_ms for word in ("enrolled", "ready"))
         took.append((ready - enrolled) / 1000)

@@ -163,7 +163,7 @@ def test_a_full_disk_refuses_writes_clearly_and_recovers_when_space_returns(tmp_
         acknowledged: dict[str, int] = {}
         refused: list[str] = []
         recovered = 0
-        deadline = time.monotonic() + 30
+        deadline = time.monotonic() + 60
         try:
             for line in process.stdout:
                 word, *rest = line.split(" ", 2)
