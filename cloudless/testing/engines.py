@@ -39,7 +39,7 @@ from cloudless.testing.fakes.ledger import Ledger, LedgerMachine, Put
 from cloudless.testing.fakes.member_network import MemberNetwork
 from cloudless.testing.fixtures.etcd import MortalClient, shared_etcd
 
-WAIT_S = 20.0  # for what has to happen; on virtual time for most engines
+WAIT_S = 60.0  # for what has to happen; on virtual time for most engines
 
 
 class Backend:

@@ -20,7 +20,7 @@ IPV6: Final = Embedding("test")
 OFFLOAD_BYTES: Final = 10  # struct virtio_net_hdr
 _SO_SNDBUFFORCE: Final = 32
 _MARK: Final = b"\0 that was all"  # no packet of QUIC
-_PATIENCE_S: Final = 20.0
+_PATIENCE_S: Final = 60.0
 
 
 def device_pair() -> tuple[socket.socket, socket.socket]:

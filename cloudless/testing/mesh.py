@@ -102,7 +102,7 @@ class MeshNode:
         return Peer(self.name, key, (subnet,), (("127.0.0.1", self.socket.port),))
 
     async def until(self, test: Callable[[], Any]) -> None:
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(60):
             while not test():  # noqa: ASYNC110 - whatever it looks at
                 await asyncio.sleep(0.005)
 

@@ -12,7 +12,7 @@ from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
 from cloudless.clock import SystemClock
 from cloudless.testing.fixtures.containerd import AgentPlace
 
-_WAIT_S = 30
+_WAIT_S = 60
 
 
 class Replicas:

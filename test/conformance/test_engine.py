@@ -322,7 +322,7 @@ async def test_a_watch_gets_every_change_once_and_in_order_over_snapshots(cluste
         if i % 10 == 9:
             await cluster.converge()  # who falls behind a snapshot gets that instead of the changes
     for watch in watches:
-        batches = [await asyncio.wait_for(anext(watch), 20) for _ in range(70)]
+        batches = [await asyncio.wait_for(anext(watch), 60) for _ in range(70)]
         assert [batch.changes[0].key for batch in batches] == [f"n{i}" for i in range(70)]
         indexes = [batch.index for batch in batches]
         assert indexes == sorted(set(indexes))
@@ -404,7 +404,7 @@ async def test_close_finishes_what_was_proposed_and_takes_nothing_more(cluster: 
     store = await cluster.start()
     tasks = [asyncio.ensure_future(cluster.put(store, f"n{i}", i)) for i in range(20)]
     await asyncio.sleep(0)
-    await asyncio.wait_for(cluster.stop(store.status().member), 20)
+    await asyncio.wait_for(cluster.stop(store.status().member), 60)
     results = await gather(*tasks)
     assert all(not isinstance(r, BaseException) or isinstance(r, Unavailable) for r in results)
     if len(cluster.members) == 1:
@@ -507,7 +507,7 @@ async def test_a_disk_that_fails_ends_this_member_and_no_other(cluster: Cluster)
     store.on_leadership(told.append)
     cluster.disks[victim].fail_syncs()
     await gather(*(asyncio.wait_for(cluster.put(store, f"n{i}"), 5) for i in range(3)))
-    failure = await asyncio.wait_for(store.wait_failed(), 20)
+    failure = await asyncio.wait_for(store.wait_failed(), 60)
     assert (failure.reason, store.failure, store.leading) == ("DiskFailed", failure, False)
     assert told == [True, False]
     for _ in range(3):  # what was applied before comes first

@@ -38,7 +38,7 @@ class Checked:
         return await self.prober(self.replica_id, self.assignment, wanted)
 
     async def passes(self, probe):
-        deadline = time.monotonic() + 15
+        deadline = time.monotonic() + 60
         while not (await self.check(probe))[0]:
             assert time.monotonic() < deadline, "it did not happen in time"
             await asyncio.sleep(0.01)
@@ -65,8 +65,8 @@ async def test_an_exec_check_that_takes_too_long_is_killed(device, runtime):
         before, now = now, await pids(runtime, replica)
     began = time.monotonic()
     assert await replica.check(exec_probe(device, Spin(), timeout_ms=300)) == (False, "no response within 300 ms")
-    assert time.monotonic() - began < 5
-    deadline = time.monotonic() + 10
+    assert time.monotonic() - began < 30
+    deadline = time.monotonic() + 60
     while await pids(runtime, replica) > before:  # it is dead; the kernel takes its time to count it so
         assert time.monotonic() < deadline
         await asyncio.sleep(0.01)

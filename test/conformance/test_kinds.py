@@ -89,7 +89,7 @@ class Subject:
         rpc = service.methods_by_name[name]
         make = channel.unary_stream if rpc.server_streaming else channel.unary_unary
         path, response = f"/{service.full_name}/{name}", GetMessageClass(rpc.output_type)
-        return make(path, type(request).SerializeToString, response.FromString)(request, timeout=30)
+        return make(path, type(request).SerializeToString, response.FromString)(request, timeout=60)
 
     def record(self, response: Any) -> Any:
         return getattr(response, self.kind.singular)
@@ -181,7 +181,7 @@ async def test_watch(subject: Subject, coordinator: RunningCoordinator, channel:
         updated = s.record(await s.call(channel, s.put(s.second)))
         await s.call(channel, s.named("Delete"))
         changes: list[Change] = []
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(60):
             while len(changes) < 2:
                 changes += (await anext(batches)).changes
     assert changes == [Change(s.kind.singular, s.name, s.namespace, deleted) for deleted in (False, True)]

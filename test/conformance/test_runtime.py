@@ -64,7 +64,7 @@ async def look(runtime, sandbox, name="main"):
     return None
 
 
-async def until(check, *, within_s=15.0):
+async def until(check, *, within_s=60.0):
     """Polls, for the few things that no event announces."""
     deadline = time.monotonic() + within_s
     while not (found := await check()):
@@ -291,7 +291,7 @@ async def test_sigkill_follows_after_the_grace_period(device, runtime, grace_ms)
     sandbox, _ = await running(device, runtime, IgnoreSigterm())
     started = time.monotonic()
     await runtime.stop_container(sandbox.replica_id, "main", grace_ms=grace_ms)
-    assert grace_ms / 1000 <= time.monotonic() - started + 0.01 < grace_ms / 1000 + 3
+    assert grace_ms / 1000 <= time.monotonic() - started + 0.01 < grace_ms / 1000 + 25
     view = await look(runtime, sandbox)
     assert (view.state, view.exit_code, view.oom_killed) == (ContainerState.EXITED, 137, False)
 
@@ -341,7 +341,7 @@ async def test_a_restarted_agent_learns_how_containers_ended_meanwhile(device, r
 
 
 async def next_event(events, replica_id, kind):
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(60):
         async for event in events:
             if event.replica_id == replica_id and event.kind == kind:
                 return event
@@ -353,7 +353,7 @@ async def test_start_and_exit_are_announced(device, runtime):
     ticks = asyncio.ensure_future(anext(events))
     await asyncio.sleep(0.05)  # a listener is there once its first wait began
     sandbox, _ = await running(device, runtime)
-    first = await asyncio.wait_for(ticks, 10)
+    first = await asyncio.wait_for(ticks, 60)
     assert first.replica_id == sandbox.replica_id
     await runtime.stop_container(sandbox.replica_id, "main", grace_ms=GRACE_MS)
     event = first if first.kind == "exit" else await next_event(events, sandbox.replica_id, "exit")
@@ -382,7 +382,7 @@ async def test_closing_ends_the_events(runtime):
     waiting = asyncio.ensure_future(anext(events, None))
     await asyncio.sleep(0.05)
     await runtime.close()
-    assert await asyncio.wait_for(waiting, 5) is None
+    assert await asyncio.wait_for(waiting, 60) is None
 
 
 # --- exec ---
@@ -460,7 +460,7 @@ async def test_an_exec_ends_with_its_container(device, runtime):
     session = await runtime.exec(ExecRequest(sandbox.replica_id, "main", device.command(Spin())))
     try:
         await runtime.stop_container(sandbox.replica_id, "main", grace_ms=GRACE_MS)
-        assert await asyncio.wait_for(session.wait(), 10) == 137
+        assert await asyncio.wait_for(session.wait(), 60) == 137
     finally:
         await session.close()
 

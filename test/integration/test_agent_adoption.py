@@ -69,9 +69,9 @@ def test_a_killed_agent_adopts_and_the_log_is_whole(fabric: LocalFabric) -> None
     for _ in range(2):
         fabric.kill("agent-n1")
         time.sleep(0.5)  # output that is written while nobody watches
-        fabric.wait_for(lambda: not fabric.ready_nodes(), what="the node to be unready", timeout_s=30)
+        fabric.wait_for(lambda: not fabric.ready_nodes(), what="the node to be unready", timeout_s=60)
         fabric.start_agent(PLAN)
-        fabric.wait_for(lambda: "n1" in fabric.ready_nodes(), what="the node", timeout_s=30, process="agent-n1")
+        fabric.wait_for(lambda: "n1" in fabric.ready_nodes(), what="the node", timeout_s=60, process="agent-n1")
     assert shells(fabric) == pids
     after = replica(fabric)
     assert after["id"] == before["id"]
@@ -86,9 +86,9 @@ def test_a_terminated_agent_says_goodbye_and_leaves_the_work(fabric: LocalFabric
     fabric.stop("agent-n1")
     assert '"agent.stopped"' in fabric.log_file("agent-n1").read_text()
     assert shells(fabric) == pids
-    fabric.wait_for(lambda: fabric.ready_nodes() == [], what="the node to be unready", timeout_s=10)
+    fabric.wait_for(lambda: fabric.ready_nodes() == [], what="the node to be unready", timeout_s=60)
     fabric.start_agent(PLAN)
-    fabric.wait_for(lambda: "n1" in fabric.ready_nodes(), what="the node", timeout_s=30, process="agent-n1")
+    fabric.wait_for(lambda: "n1" in fabric.ready_nodes(), what="the node", timeout_s=60, process="agent-n1")
     assert shells(fabric) == pids
 
 
@@ -119,7 +119,7 @@ def test_a_crash_is_restarted_and_counted(fabric: LocalFabric) -> None:
     import signal
 
     os.kill(shells(fabric)[0], signal.SIGKILL)
-    fabric.wait_for(lambda: replica(fabric)["status"].get("restartCount") == 1, what="the restart", timeout_s=20)
-    fabric.wait_for(lambda: replica(fabric)["status"]["phase"] == "Ready", what="ready", timeout_s=20)
+    fabric.wait_for(lambda: replica(fabric)["status"].get("restartCount") == 1, what="the restart", timeout_s=60)
+    fabric.wait_for(lambda: replica(fabric)["status"]["phase"] == "Ready", what="ready", timeout_s=60)
     container = replica(fabric)["status"]["containers"][0]
     assert (container["lastReason"], container["lastExitCode"]) == ("Error", 137)

@@ -27,7 +27,7 @@ async def test_it_is_told_signed_sets_and_renewals_and_obeys(tmp_path):
 
         async def until(condition):
             watch = coordinator.store.watch()
-            async with asyncio.timeout(10):
+            async with asyncio.timeout(60):
                 while not condition(coordinator.state):
                     await anext(watch)
             watch.close()
@@ -45,13 +45,13 @@ async def test_it_is_told_signed_sets_and_renewals_and_obeys(tmp_path):
             await until(lambda state: [r.status.phase.name for r in state.replicas.values()] == ["READY"] * 2)
             assert len(agent.assigned) == 2
             assert agent.signed_sets >= 2  # the empty one of the beginning, and those with something in them
-            async with asyncio.timeout(10):
+            async with asyncio.timeout(60):
                 while not agent.renewals:
                     heard.clear()
                     await heard.wait()
             assert agent.acknowledged > 5
             await coordinator.store.propose(RemoveNode("load-1", force=True), actor="user/admin")
-            async with asyncio.timeout(5):
+            async with asyncio.timeout(60):
                 while not agent.lost:
                     heard.clear()
                     await heard.wait()

@@ -88,7 +88,7 @@ def test_a_database_keeps_its_rows_whatever_happens_to_its_replica(fabric, tmp_p
     fabric.wait_for(
         lambda: "done in" in fabric.ctl("logs", "workload/fill", check=False).stdout, what="pgbench", timeout_s=120
     )
-    socket.create_connection(("127.0.0.1", 25432), timeout=30).close()
+    socket.create_connection(("127.0.0.1", 25432), timeout=60).close()
     check_rows()
     apply()
     check_rows()

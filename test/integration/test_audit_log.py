@@ -99,7 +99,7 @@ async def read_secret(c: RunningCoordinator, token: str, **fields: Any) -> Any:
 
 
 def database(c: RunningCoordinator) -> closing[sqlite3.Connection]:
-    return closing(sqlite3.connect(c.store.tables.file.path, isolation_level=None, timeout=20))
+    return closing(sqlite3.connect(c.store.tables.file.path, isolation_level=None, timeout=60))
 
 
 async def fill(c: RunningCoordinator, count: int, *, age_ms: int = 0) -> None:

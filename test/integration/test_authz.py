@@ -59,7 +59,7 @@ def _every_rpc() -> list[str]:
 async def _call(channel: grpc.aio.Channel, method: str, request: bytes = b"") -> CloudlessError | None:
     """Calls by name with raw bytes, as a stranger would; what it failed with."""
     try:
-        await channel.unary_unary(method)(request, timeout=10)
+        await channel.unary_unary(method)(request, timeout=60)
     except grpc.aio.AioRpcError as error:
         failure = error_from_rpc(error)
         failure.status = error.code().name  # type: ignore[attr-defined]
@@ -260,7 +260,7 @@ async def test_a_revoked_person_is_out_at_once_and_open_streams_end(c: RunningCo
         failure = await _call(channel, "/cloudless.api.v1.ClusterService/GetStatus")
         assert _status(failure) == ("UNAUTHENTICATED", "UserRevoked")
         with pytest.raises(grpc.aio.AioRpcError) as ended:
-            await asyncio.wait_for(watch.read(), 10)
+            await asyncio.wait_for(watch.read(), 60)
         error = error_from_rpc(ended.value)
         assert (type(error), error.reason) == (Unauthenticated, "UserRevoked")
 
@@ -281,7 +281,7 @@ async def test_one_caller_cannot_open_streams_without_end(
         other = control_pb2_grpc.WorkloadServiceStub(admin).WatchWorkloads(control_pb2.WatchWorkloadsRequest())
         assert (await other.read()).synced, "the limit is each caller's own"
         watches[0].cancel()
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(60):
             while True:
                 again = workloads.WatchWorkloads(control_pb2.WatchWorkloadsRequest())
                 try:

@@ -49,7 +49,7 @@ async def call(member: RunningCoordinator, method: str, credentials: Credentials
     async with member.channel(credentials) as channel:
         stub = authority_pb2_grpc.AuthorityServiceStub(channel)
         try:
-            return await getattr(stub, method)(getattr(pb, f"{method}Request")(**fields), timeout=30)
+            return await getattr(stub, method)(getattr(pb, f"{method}Request")(**fields), timeout=60)
         except grpc.aio.AioRpcError as error:
             raise error_from_rpc(error) from None
 
@@ -62,7 +62,7 @@ async def refusal(work: Any) -> CloudlessError:
 
 async def who(channel: grpc.aio.Channel) -> str:
     try:
-        return (await control_pb2_grpc.UserServiceStub(channel).WhoAmI(control_pb2.WhoAmIRequest(), timeout=30)).id
+        return (await control_pb2_grpc.UserServiceStub(channel).WhoAmI(control_pb2.WhoAmIRequest(), timeout=60)).id
     except grpc.aio.AioRpcError as error:
         return f"refused: {error_from_rpc(error).reason}"
 
@@ -73,7 +73,7 @@ async def accepted(member: RunningCoordinator, credentials: Credentials) -> bool
 
 
 async def follow(member: RunningCoordinator, credentials: Credentials) -> Credentials:
-    return await asyncio.to_thread(trust.follow, credentials, [member.api_address], timeout_s=30)
+    return await asyncio.to_thread(trust.follow, credentials, [member.api_address], timeout_s=60)
 
 
 async def settled(cluster: Cluster, phase: str) -> None:
@@ -191,7 +191,7 @@ async def test_the_old_root_works_until_finish_and_absent_members_return(cluster
         status = (await call(c1, "GetAuthorityStatus")).status
         return "user/absent" in {each.member for each in status.dependents}
 
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(60):
         while await is_listed():
             await asyncio.sleep(0.02)
     assert await accepted(c1, await follow(c1, absent))  # another copy of the context

@@ -349,7 +349,7 @@ async def test_a_survivor_without_a_leader_gives_what_it_has(tmp_path: Path) -> 
         survivor = next(member for member in cluster.members.values() if member is not leader)
         for name in [name for name, member in cluster.members.items() if member is not survivor]:
             await cluster.kill(name)
-        info = await asyncio.wait_for(take(survivor, tmp_path / "s.backup", metadata=STALE_CALL), 10)
+        info = await asyncio.wait_for(take(survivor, tmp_path / "s.backup", metadata=STALE_CALL), 60)
         assert info.state_hash == state_hash(survivor.state)
         async with Api(survivor) as api:
             status = await api.GetStatus(control_pb2.GetStatusRequest())

@@ -62,7 +62,7 @@ async def look(runtime, replica):
     finally:
         await session.close()
     log = runtime.log_path(replica, "main")
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(60):
         while log.read_text().count("\n") < by_exec.count("\n"):
             await asyncio.sleep(0.01)
     (view,) = await runtime.list()

@@ -66,7 +66,7 @@ async def output_of(runtime, image, *, command=(), name="r1"):
     sandbox = Sandbox(name, "default", "web", 1, WorkloadSpec(containers=(container,)))
     await runtime.ensure_sandbox(sandbox)
     await runtime.start_container(sandbox, container, attempt=0)
-    async with asyncio.timeout(15):
+    async with asyncio.timeout(60):
         while (await runtime.list())[0].containers[0].state is not ContainerState.EXITED:
             await asyncio.sleep(0.01)
     text = runtime.log_path(name, "main").read_text()
@@ -306,7 +306,7 @@ async def test_the_web_image_serves_a_page_that_names_its_replica(runtime, tmp_p
     view = await runtime.ensure_sandbox(sandbox)
     await runtime.start_container(sandbox, container, attempt=0)
     pages = {}
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(60):
         for name in ("", "extra.txt"):
             while not pages.get(name):
                 fetched = await asyncio.to_thread(

@@ -105,7 +105,7 @@ async def start(runtime, sandbox):
 
 async def finished(runtime, sandbox):
     """The container once it has exited, and what it printed."""
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(60):
         while True:
             (view,) = [v for v in await runtime.list() if v.replica_id == sandbox.replica_id]
             if view.containers[0].state is ContainerState.EXITED:
@@ -328,7 +328,7 @@ async def test_the_images_stop_signal_is_used(runtime):
     script = "trap 'exit 33' QUIT; trap '' TERM; echo ready; while :; do sleep 100 & wait $!; done"
     sandbox = make(script, image=SERVER)
     await start(runtime, sandbox)
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(60):
         while "ready" not in runtime.log_path("r1", "main").read_text():
             await asyncio.sleep(0.01)
     await runtime.stop_container("r1", "main", grace_ms=10_000)
@@ -427,7 +427,7 @@ async def test_a_replica_with_users_of_its_own_is_root_inside_and_nobody_outside
 
 async def printed(runtime, replica, last="ready"):
     """What its container has printed once that was this line."""
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(60):
         while not (text := runtime.log_path(replica, "main").read_text()).endswith(f"{last}\n"):
             await asyncio.sleep(0.01)
         return text

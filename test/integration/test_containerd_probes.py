@@ -99,7 +99,7 @@ async def test_a_background_process_of_a_users_exec_outlives_the_session(runtime
     _, first = await launch(runtime)
     script = "sleep 777 >/dev/null 2>&1 & exec sleep 778"
     session = await runtime.exec(ExecRequest("r1", "main", ("/bin/sh", "-c", script)))
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(60):
         while processes(first) != ["sleep 600", "sleep 777", "sleep 778"]:
             await asyncio.sleep(0.02)
     await session.close()

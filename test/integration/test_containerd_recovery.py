@@ -87,7 +87,7 @@ async def look(runtime, replica="r1"):
 
 async def answering(runtime):
     """The list, as soon as containerd answers again."""
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(60):
         while True:
             try:
                 return await runtime.list()
@@ -96,7 +96,7 @@ async def answering(runtime):
 
 
 async def until(check):
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(60):
         while not (found := await check()):
             await asyncio.sleep(0.01)
     return found
@@ -155,14 +155,14 @@ async def test_events_end_with_the_connection_and_come_again(machine, runtime):
     await asyncio.sleep(0.05)
     machine.daemon.kill()
     with pytest.raises(Unavailable):
-        await asyncio.wait_for(waiting, 10)
+        await asyncio.wait_for(waiting, 60)
     machine.daemon.start()
     await answering(runtime)
     again = runtime.events()
     waiting = asyncio.ensure_future(anext(again))
     await asyncio.sleep(0.05)
     await runtime.stop_container("r1", "main", grace_ms=0)
-    event = await asyncio.wait_for(waiting, 10)
+    event = await asyncio.wait_for(waiting, 60)
     assert (event.replica_id, event.container) == ("r1", "main")
     await again.aclose()
 
@@ -179,7 +179,7 @@ async def test_an_exec_outlives_a_killed_containerd(machine, runtime):
     await session.write_stdin(b"on\n")
     rest = b"".join([data async for _, data in stream])
     assert rest == b"got on\n"
-    assert await asyncio.wait_for(session.wait(), 10) == 9
+    assert await asyncio.wait_for(session.wait(), 60) == 9
     await session.close()
 
 

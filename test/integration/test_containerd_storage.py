@@ -120,7 +120,7 @@ def shaped(place):
 
 
 async def ended(runtime, replica):
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(60):
         while True:
             (view,) = [view for view in await runtime.list() if view.replica_id == replica]
             if view.containers[0].state is ContainerState.EXITED:

@@ -18,7 +18,7 @@ from cloudless.agent.runtime.process.state import ReplicaFolder
 from cloudless.dev.fabric import LocalFabric
 from cloudless.testing.ctl import here, items
 
-pytestmark = [pytest.mark.xdist_group("inside"), pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.xdist_group("inside"), pytest.mark.timeout(300)]
 
 MANIFEST = """
 apiVersion: cloudless.dev/v1
@@ -222,10 +222,10 @@ def test_a_copy_that_is_cut_leaves_nothing_half(fabric: LocalFabric, work: Path,
     info.size = 10 * 2**20
     copy.stdin.write(info.tobuf() + bytes(4 * 2**20))
     copy.stdin.flush()
-    fabric.wait_for(lambda: any(work.glob(".cut*")), what="the file that is under way", timeout_s=20)
+    fabric.wait_for(lambda: any(work.glob(".cut*")), what="the file that is under way", timeout_s=60)
     copy.kill()
     copy.wait()
-    fabric.wait_for(lambda: not any(work.glob(".cut*")), what="its end", timeout_s=20)
+    fabric.wait_for(lambda: not any(work.glob(".cut*")), what="its end", timeout_s=60)
     assert not (work / "cut").exists()
     found = [each for each in items(fabric, "replicas") if each["workload"] == "box"]
     assert found[0]["status"]["phase"] == "Ready"

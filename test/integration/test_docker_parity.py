@@ -139,7 +139,7 @@ def under_docker(place, archives):
             docker("create", f"--name={name}", f"--hostname={name}", *case.flags, image(name))
             for attempt in (0, 1):
                 docker("start", name)
-                deadline = time.monotonic() + 30
+                deadline = time.monotonic() + 60
                 while (log := docker("logs", name)).count(END) <= attempt:
                     assert time.monotonic() < deadline, log
                     time.sleep(0.05)

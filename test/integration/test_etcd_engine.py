@@ -64,7 +64,7 @@ async def put(store, name, **more):
     return await store.propose(user(name), actor="user/test", **more)
 
 
-async def until(condition, timeout_s=15.0):
+async def until(condition, timeout_s=60.0):
     async with asyncio.timeout(timeout_s):
         while not condition():
             await asyncio.sleep(0.01)
@@ -179,7 +179,7 @@ async def test_snapshots_replace_the_log_and_a_new_member_begins_with_one(stores
         left = await client.range(f"/{request.node.name}/log/".encode(), f"/{request.node.name}/log0".encode())
         kept = sum(len(decode_entries(pair.value, first_index=1)) for pair in left.kvs)
         snapshots: set[bytes] = set()
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(60):
             while len(snapshots) != 1:  # older ones go in the background
                 parts = await client.range(
                     f"/{request.node.name}/snapshots/".encode(), f"/{request.node.name}/snapshots0".encode()
@@ -270,7 +270,7 @@ async def test_a_frozen_etcd_ends_leadership_before_the_lease_and_nothing_is_ack
             await until(lambda: not store.leader_id)  # `cluster doctor` and alerts say it
         finally:
             etcd.send(signal.SIGCONT)
-        await until(lambda: store.leading, timeout_s=20)
+        await until(lambda: store.leading, timeout_s=60)
         await put(store, "after")
         assert store.failure is None
         await store.close()
@@ -317,7 +317,7 @@ async def test_an_etcd_put_back_to_an_older_state_stops_the_coordinator(tmp_path
         subprocess.run(["rm", "-r", str(etcd.directory / "data")], check=True)
         etcd.start()
         await asyncio.to_thread(etcd.wait_ready)
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(60):
             failure = await store.wait_failed()
         assert isinstance(failure, Corrupt)
         assert "older state" in failure.message
@@ -333,7 +333,7 @@ async def test_foreign_bytes_in_the_log_stop_the_coordinator_with_the_cause(stor
     try:
         key = f"/{request.node.name}/log/{store.snapshot.index + 1:020d}".encode()
         await client.txn([], [etcd_client.put(key, b"garbage")])
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(60):
             failure = await store.wait_failed()
     finally:
         await client.close()

@@ -75,7 +75,7 @@ async def test_from_an_older_state_the_fabric_goes_on_above_all_that_agents_have
         await two.read_barrier()
         seen = one.snapshot.index
         await restart(etcd, tmp_path / "yesterday")
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(60):
             assert isinstance(await one.wait_failed(), Corrupt)
             assert isinstance(await two.wait_failed(), Corrupt)
         await one.close()
@@ -85,7 +85,7 @@ async def test_from_an_older_state_the_fabric_goes_on_above_all_that_agents_have
         assert stranger.snapshot.index < seen
         again = await stores("c1", etcd.endpoint)
         assert again.snapshot.index == seen + REVISION_GAP
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(60):
             assert await stranger.read_barrier() == again.snapshot.index, "it takes over the new beginning"
         await put(stranger, "today")
         other = await stores("c2", etcd.endpoint)

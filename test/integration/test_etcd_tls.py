@@ -67,7 +67,7 @@ async def test_a_renewed_certificate_is_taken_up_without_a_restart(tmp_path):
         )
 
         async def answered():
-            async with asyncio.timeout(20):
+            async with asyncio.timeout(60):
                 while True:
                     try:
                         return await client.txn([], [put(b"/a", b"1")])

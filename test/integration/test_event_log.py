@@ -57,7 +57,7 @@ class Stub:
     async def after(self, index: int, sequence: int | None = None, *, count: int) -> list[tuple[int, int, str]]:
         """The next `count` events behind a place."""
         call = self.watch(index, sequence)
-        found = [(await asyncio.wait_for(call.read(), 10)).event for _ in range(count)]
+        found = [(await asyncio.wait_for(call.read(), 60)).event for _ in range(count)]
         call.cancel()
         return [place(event) for event in found]
 
@@ -87,7 +87,7 @@ async def test_old_events_leave_and_whoever_missed_them_is_told(small: Path) -> 
             live = events.watch(answer.revision)
             await live.initial_metadata()
             await happen(c, 1, first=1000)
-            assert (await asyncio.wait_for(live.read(), 10)).event.resource == "user/u1000"
+            assert (await asyncio.wait_for(live.read(), 60)).event.resource == "user/u1000"
             live.cancel()
     async with running_coordinator(small, store__engine="single") as c, Stub(c) as events:
         again = (await events.list()).events
@@ -138,7 +138,7 @@ async def test_another_coordinator_goes_on_where_one_ended(tmp_path: Path) -> No
             call = events.watch(start)
             await happen(first, 5)
             for _ in range(3):
-                seen.append(place((await asyncio.wait_for(call.read(), 10)).event))
+                seen.append(place((await asyncio.wait_for(call.read(), 60)).event))
             await cluster.kill("c2")
         leader = await cluster.leader()
         await happen(leader, 5, first=5)

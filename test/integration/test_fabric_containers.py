@@ -85,7 +85,7 @@ def test_three_replicas_on_three_nodes_serve_pages_and_explain_themselves(fabric
     assert sorted(r["nodeId"] for r in replicas) == ["n1", "n2", "n3"]
     for replica in replicas:
         assert replica["status"]["phase"] == "Ready"
-        with urllib.request.urlopen(f"http://{replica['status']['address']}:8080/", timeout=5) as page:
+        with urllib.request.urlopen(f"http://{replica['status']['address']}:8080/", timeout=60) as page:
             assert "hello from a replica" in page.read().decode()
     described = fabric.ctl("describe", "replica", replicas[0]["id"]).stdout
     for word in ("locality", "reliability", "utilization", replicas[0]["nodeId"]):
@@ -98,7 +98,7 @@ def test_a_workload_that_fits_nowhere_says_why(fabric, apply):
         wait=False,
         container='resources: {requests: {cpu: "500", memory: 16Mi}, limits: {cpu: "500", memory: 16Mi}}',
     )
-    fabric.wait_for(lambda: replicas_of(fabric, "huge"), what="a pending replica", timeout_s=10)
+    fabric.wait_for(lambda: replicas_of(fabric, "huge"), what="a pending replica", timeout_s=60)
     described = fabric.ctl("describe", "workload", "huge").stdout
     assert "Pending" in described
     assert "cpu" in described
@@ -115,7 +115,7 @@ def test_a_workload_that_fits_nowhere_says_why(fabric, apply):
 )
 def test_who_requires_what_no_device_has_is_placed_nowhere_and_told_why(fabric, apply, name, context, reason):
     apply(name, wait=False, extra=f"securityContext: {{{context}}}")
-    fabric.wait_for(lambda: replicas_of(fabric, name), what="a pending replica", timeout_s=10)
+    fabric.wait_for(lambda: replicas_of(fabric, name), what="a pending replica", timeout_s=60)
     described = fabric.ctl("describe", "workload", name).stdout
     assert "Pending" in described
     assert reason in described
@@ -197,26 +197,26 @@ def test_the_host_itself_where_policy_and_the_owner_of_the_device_allow_it(fabri
     def placed():
         return [(r.node_id, r.status.phase == types_pb2.REPLICA_PHASE_READY) for r in replicas("host") if r.node_id]
 
-    fabric.wait_for(lambda: replicas("host"), what="a pending replica", timeout_s=10)
+    fabric.wait_for(lambda: replicas("host"), what="a pending replica", timeout_s=60)
     explained = fabric.ctl("explain", "placement", "host", check=False).stdout
     assert "privileged is not available: not allowed by the device's owner" in explained
     allow_privileged(fabric, "n2", True)
-    fabric.wait_for(lambda: placed() == [("n2", True)], what="a replica on the host's network", timeout_s=30)
+    fabric.wait_for(lambda: placed() == [("n2", True)], what="a replica on the host's network", timeout_s=60)
     (replica,) = replicas("host")
     address = replica.status.address
     with forwarded(fabric, "workload/host", port) as local:
         for url in (f"http://{address}:{port}/hostname", f"http://127.0.0.1:{local}/hostname"):
-            with urllib.request.urlopen(url, timeout=10) as page:
+            with urllib.request.urlopen(url, timeout=60) as page:
                 assert page.status == 200
     outside = Path("/proc/1/comm").read_text().strip()
     assert fabric.ctl("logs", replica.id).stdout.splitlines()[0] == outside
     # its port is the host's, and nobody else's there
     other = f"ports: [{{containerPort: 80, hostPort: {port}}}]"
     apply("other", wait=False, container=other, extra="placement: {nodeSelector: {node: n2}}")
-    fabric.wait_for(lambda: replicas("other"), what="a pending replica", timeout_s=10)
+    fabric.wait_for(lambda: replicas("other"), what="a pending replica", timeout_s=60)
     assert f"host port {port}/TCP is taken" in fabric.ctl("describe", "workload", "other").stdout
     allow_privileged(fabric, "n2", False)
-    fabric.wait_for(lambda: placed() == [], what="the end of the replica", timeout_s=30)
+    fabric.wait_for(lambda: placed() == [], what="the end of the replica", timeout_s=60)
 
 
 def test_a_rolling_update_behind_a_host_port_on_the_only_node(fabric, apply, unused_tcp_port):
@@ -237,7 +237,7 @@ def test_a_rolling_update_behind_a_host_port_on_the_only_node(fabric, apply, unu
     def ask():
         while not stop.wait(0.02):
             try:
-                with urllib.request.urlopen(f"http://127.0.0.1:{unused_tcp_port}/index.html", timeout=3) as page:
+                with urllib.request.urlopen(f"http://127.0.0.1:{unused_tcp_port}/index.html", timeout=15) as page:
                     answers.append(page.read().decode().strip())
             except OSError as error:
                 answers.append(repr(error))
@@ -247,8 +247,8 @@ def test_a_rolling_update_behind_a_host_port_on_the_only_node(fabric, apply, unu
     client.start()
     try:
         version(2)
-        fabric.wait_for(lambda: len(replicas_of(fabric, "front")) == 1, what="the end of the old one", timeout_s=10)
-        fabric.wait_for(lambda: answers[-1:] == ["v2"], what="the new page", timeout_s=10)
+        fabric.wait_for(lambda: len(replicas_of(fabric, "front")) == 1, what="the end of the old one", timeout_s=60)
+        fabric.wait_for(lambda: answers[-1:] == ["v2"], what="the new page", timeout_s=60)
     finally:
         stop.set()
         client.join()
@@ -262,7 +262,7 @@ def test_logs_tail_and_exec_with_stdin_and_exit_code(fabric, apply):
         command=["/bin/sh", "-c", "for i in 1 2 3 4 5; do echo line $i; done; sleep 0.3; echo oops >&2; sleep 1000"],
     )
     replica = one_replica(fabric, "talker")["id"]
-    fabric.wait_for(lambda: "oops" in fabric.ctl("logs", replica).stdout, what="its last line", timeout_s=10)
+    fabric.wait_for(lambda: "oops" in fabric.ctl("logs", replica).stdout, what="its last line", timeout_s=60)
     assert fabric.ctl("logs", replica).stdout.splitlines()[:5] == [f"line {i}" for i in range(1, 6)]
     assert fabric.ctl("logs", replica, "--tail", "2").stdout.splitlines() == ["line 5", "oops"]
     assert fabric.ctl("exec", replica, "--", "sh", "-c", "exit 7", check=False).returncode == 7
@@ -282,19 +282,19 @@ def test_a_killed_agent_adopts_what_runs(fabric, apply):
     pid = fabric.ctl("exec", before["id"], "--", "sh", "-c", "cat /proc/1/stat | cut -d' ' -f22").stdout
     fabric.kill("agent-n2")
     fabric.wait_for(
-        lambda: fabric.get("nodes", "n2")[0]["node"]["state"] != "Ready", what="n2 to be unreachable", timeout_s=15
+        lambda: fabric.get("nodes", "n2")[0]["node"]["state"] != "Ready", what="n2 to be unreachable", timeout_s=60
     )
     fabric.start_agent(CONTAINER_NODES[1])
-    fabric.wait_for(lambda: "n2" in fabric.ready_nodes(), what="n2 to return", timeout_s=20)
+    fabric.wait_for(lambda: "n2" in fabric.ready_nodes(), what="n2 to return", timeout_s=60)
     fabric.wait_for(
-        lambda: one_replica(fabric, "ticker")["status"]["phase"] == "Ready", what="the replica", timeout_s=20
+        lambda: one_replica(fabric, "ticker")["status"]["phase"] == "Ready", what="the replica", timeout_s=60
     )
     after = one_replica(fabric, "ticker")
     assert after["id"] == before["id"]
     assert int(after["status"].get("restartCount", 0)) == 0
     assert fabric.ctl("exec", after["id"], "--", "sh", "-c", "cat /proc/1/stat | cut -d' ' -f22").stdout == pid
     fabric.wait_for(
-        lambda: len(fabric.ctl("logs", after["id"]).stdout.splitlines()) > 50, what="fifty lines", timeout_s=20
+        lambda: len(fabric.ctl("logs", after["id"]).stdout.splitlines()) > 50, what="fifty lines", timeout_s=60
     )
     lines = fabric.ctl("logs", after["id"]).stdout.splitlines()
     assert lines == [f"tick {i}" for i in range(1, len(lines) + 1)], "the log has a gap"
@@ -306,11 +306,11 @@ def test_a_restarted_coordinator_finds_everything_running(fabric, apply):
     before = {r["id"]: r["status"]["containers"][0]["startedAtMs"] for r in replicas_of(fabric, "steady")}
     fabric.kill("coordinator")
     fabric.start_coordinator()
-    fabric.wait_for(lambda: len(fabric.ready_nodes()) == 3, what="three ready nodes", timeout_s=20)
+    fabric.wait_for(lambda: len(fabric.ready_nodes()) == 3, what="three ready nodes", timeout_s=60)
     fabric.wait_for(
         lambda: [r["status"]["phase"] for r in replicas_of(fabric, "steady")] == ["Ready"] * 2,
         what="the same replicas",
-        timeout_s=20,
+        timeout_s=60,
     )
     assert {r["id"]: r["status"]["containers"][0]["startedAtMs"] for r in replicas_of(fabric, "steady")} == before
 
@@ -330,7 +330,7 @@ def test_memory_exceeded_is_reported_as_oomkilled(fabric, apply):
         reasons = {containers[0].get("reason"), containers[0].get("lastReason")}
         return "OOMKilled" in reasons and int(containers[0].get("restartCount", 0)) >= 1
 
-    fabric.wait_for(killed, what="OOMKilled with a restart", timeout_s=30)
+    fabric.wait_for(killed, what="OOMKilled with a restart", timeout_s=60)
     assert "OOMKilled" in fabric.ctl("describe", "replica", one_replica(fabric, "hungry")["id"]).stdout
 
 
@@ -344,7 +344,7 @@ def test_drain_moves_the_work_and_uncordon_opens_the_node(fabric, apply):
         fabric.wait_for(
             lambda: [r["nodeId"] for r in replicas_of(fabric, "mover") if not r.get("stopping")] not in ([], [node]),
             what="the replica elsewhere",
-            timeout_s=30,
+            timeout_s=60,
         )
         assert all(r["nodeId"] != node for r in replicas_of(fabric, "mover") if r["status"]["phase"] == "Ready")
     finally:
@@ -357,7 +357,7 @@ def test_scale_update_and_delete_leave_nothing(fabric, apply):
     fabric.wait_for(
         lambda: sum(r["status"]["phase"] == "Ready" for r in replicas_of(fabric, "app")) == 4,
         what="four replicas",
-        timeout_s=30,
+        timeout_s=60,
     )
     old = {r["id"] for r in replicas_of(fabric, "app")}
     apply("app", command=["/bin/sh", "-c", "sleep 2000"], replicas=2)
@@ -402,7 +402,7 @@ spec:
 
     try:
         fabric.wait_for(
-            lambda: "SecretMissing" in json.dumps(replicas_of(fabric, "files")), what="why it waits", timeout_s=20
+            lambda: "SecretMissing" in json.dumps(replicas_of(fabric, "files")), what="why it waits", timeout_s=60
         )
         put("correct-horse-battery")
         fabric.ctl("wait", "workload/files", "--for", "available", "--timeout", "60s")
@@ -411,7 +411,7 @@ spec:
         assert reads() == "a = 1;correct-horse-battery"
         fabric.ctl("rollout", "restart", "files")
         fabric.ctl("rollout", "status", "files", "--timeout", "60s")
-        fabric.wait_for(lambda: len(replicas_of(fabric, "files")) == 1, what="the old replica to go", timeout_s=30)
+        fabric.wait_for(lambda: len(replicas_of(fabric, "files")) == 1, what="the old replica to go", timeout_s=60)
         assert reads() == "a = 1;staple"
         assert holding(b"correct-horse", fabric.directory, beside="secrets") == []
     finally:

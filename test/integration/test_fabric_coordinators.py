@@ -16,7 +16,7 @@ from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import FailedPrecondition
 from cloudless.testing.fabric import InProcessCtlFabric
 
-pytestmark = pytest.mark.timeout(120)
+pytestmark = pytest.mark.timeout(300)
 
 AGENT = AgentPlan(name="n1", index=1, runtimes=("process",))
 
@@ -51,14 +51,14 @@ def _ready(fabric: LocalFabric) -> bool:
 def test_they_form_move_over_and_end(fabric: LocalFabric) -> None:
     assert {view.coordinator.id for view in fabric.status().coordinators} == {"c1", "c2", "c3"}
     fabric.start_agent(AGENT)
-    fabric.wait_for(lambda: _ready(fabric), what="the agent", timeout_s=30)
+    fabric.wait_for(lambda: _ready(fabric), what="the agent", timeout_s=60)
 
     # the leader dies
     dead = fabric.leader()
     fabric.kill_coordinator(dead)
     fabric.leader()
     _workload(fabric, "after-the-kill")
-    fabric.wait_for(lambda: _ready(fabric), what="the agent to be heard of", timeout_s=30)
+    fabric.wait_for(lambda: _ready(fabric), what="the agent to be heard of", timeout_s=60)
     assert fabric.ctl("get", "workloads").returncode == 0
     fabric.start_coordinator(dead)
     fabric.wait_coordinator(dead)
@@ -82,7 +82,7 @@ def test_they_form_move_over_and_end(fabric: LocalFabric) -> None:
             fabric.start_coordinator(gone)
         process = fabric.coordinator_process(gone)
         with pytest.raises(FailedPrecondition, match=f"ended with {EXIT_REMOVED}"):
-            fabric.wait_for(lambda: False, what="its end", timeout_s=30, process=process)
+            fabric.wait_for(lambda: False, what="its end", timeout_s=60, process=process)
         last = _log(fabric, gone)[-1]
         assert last["event"] == "coordinator.failed"
         assert last["reason"] in ("MemberRemoved", "CoordinatorRemoved")

@@ -89,7 +89,7 @@ def test_what_ran_on_kubernetes_and_on_docker_runs_here(container_fabric: LocalF
         guest = ("exec", "workload/guest", "--", "/bin/sh", "-c")
         for url, said in (("http://site", "hello from a ConfigMap\n"), ("http://echo:8000", "hello from compose\n")):
             fetch = partial(fabric.ctl, *guest, f"wget -q -O - {url}")
-            assert fabric.wait_for(fetch, what=url, timeout_s=10, retry=(CloudlessError,)).stdout == said
+            assert fabric.wait_for(fetch, what=url, timeout_s=60, retry=(CloudlessError,)).stdout == said
         assert fabric.ctl(*guest, "echo $PRICE").stdout == "$5\n"
     finally:
         for text in (COMPOSE, KUBERNETES):

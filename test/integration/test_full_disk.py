@@ -14,7 +14,7 @@ import pytest
 from cloudless.identity.spiffe import NODE
 from cloudless.testing.identity import Fabric
 
-pytestmark = pytest.mark.timeout(120)
+pytestmark = pytest.mark.timeout(300)
 
 # Every write to a file fails, whoever writes; folders are still made.
 FULL = "ulimit -f 0; trap '' XFSZ; exec \"$@\""

@@ -143,7 +143,7 @@ def test_under_ufw_names_and_traffic_work_and_the_host_stays_closed(site):
             client.connect((gateway, 54))
     assert "--dport 53" in site.ufw.run("iptables -S INPUT"), "iptables can still read its table"
     site.ufw.run("ufw reload")
-    site.fabric.wait_for(lambda: site.working("n1") == ALL, what="traffic after a reload", timeout_s=30)
+    site.fabric.wait_for(lambda: site.working("n1") == ALL, what="traffic after a reload", timeout_s=60)
 
 
 def test_where_ufw_rejects_the_doctor_names_the_rules_and_its_command_repairs_them(site):

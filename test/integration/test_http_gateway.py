@@ -187,7 +187,7 @@ async def test_who_may_not_call_is_refused_before_the_body_is_read(coordinator):
         (vera, 403, "RoleRequired"),
         (gone, 401, "UserRevoked"),
     ):
-        async with asyncio.timeout(5), coordinator.http(credentials) as http:
+        async with asyncio.timeout(60), coordinator.http(credentials) as http:
             refused = await refusal_of(http.post("/v1/workloads:apply", data=endless(), headers=yaml), status)
             assert refused["reason"] == reason
 
@@ -195,10 +195,10 @@ async def test_who_may_not_call_is_refused_before_the_body_is_read(coordinator):
 async def test_who_asks_first_whether_a_body_is_wanted_is_told(coordinator):
     """`Expect: 100-continue`, as curl says it with large ones."""
     vera = await coordinator.user("vera", (Role.VIEWER, "default"))
-    async with asyncio.timeout(10), coordinator.http() as http:
+    async with asyncio.timeout(60), coordinator.http() as http:
         made = await answer_of(http.post("/v1/workloads", json=WEB, expect100=True))
         assert made["workload"]["metadata"]["name"] == "web"
-    async with asyncio.timeout(10), coordinator.http(vera) as http:
+    async with asyncio.timeout(60), coordinator.http(vera) as http:
         assert (await refusal_of(http.post("/v1/workloads", json=WEB, expect100=True), 403))["reason"] == "RoleRequired"
 
 
@@ -243,7 +243,7 @@ async def test_without_a_certificate_of_the_fabric_there_is_no_answer(coordinato
     ],
 )
 async def test_a_head_is_that_of_get(coordinator, path):
-    async with asyncio.timeout(10), coordinator.http() as http:
+    async with asyncio.timeout(60), coordinator.http() as http:
         async with http.get(path) as wanted, http.head(path) as answer:
             assert (answer.status, answer.content_type) == (wanted.status, wanted.content_type)
             assert (answer.content_length is None) == (wanted.content_length is None)
@@ -292,7 +292,7 @@ async def test_requests_under_way_end_before_the_coordinator_does(tmp_path):
     running = running_coordinator(tmp_path, listen__http="127.0.0.1:0")
     async with running as coordinator, coordinator.http() as http, http.get("/v1/nodes:watch") as watch:
         await watch.content.readline()
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(60):
             await coordinator.coordinator.stop(grace_s=2)
             *_, last = (await watch.text()).splitlines()
         assert json.loads(last)["error"]["reason"] == "ShuttingDown"

@@ -88,7 +88,7 @@ async def address(fabric, serving):
 async def call(address, credentials, request=b""):
     async with open_channel(address, credentials) as channel:
         try:
-            return (await channel.unary_unary(METHOD)(request, timeout=5)).decode()
+            return (await channel.unary_unary(METHOD)(request, timeout=60)).decode()
         except grpc.aio.AioRpcError as error:
             raise error_from_rpc(error, credentials=credentials, now_ms=SystemClock().now_ms()) from None
 
@@ -120,7 +120,7 @@ def patience_ms(port):
 async def test_programs_without_a_loop(fabric, address):
     def blocking():
         with open_sync_channel(address, fabric.member("user", "bob")) as channel:
-            return channel.unary_unary(METHOD)(b"", timeout=5)
+            return channel.unary_unary(METHOD)(b"", timeout=60)
 
     assert b"user/bob" in await asyncio.to_thread(blocking)
 
@@ -155,7 +155,7 @@ async def test_nobody_gets_in_without_a_certificate(fabric, address):
     options = module.channel_options("fabric.example")
     async with grpc.aio.secure_channel(address, anonymous, options=options) as channel:
         with pytest.raises(grpc.aio.AioRpcError) as caught:
-            await channel.unary_unary(METHOD)(b"", timeout=5)
+            await channel.unary_unary(METHOD)(b"", timeout=60)
     assert caught.value.code() is grpc.StatusCode.UNAVAILABLE
 
 
@@ -186,7 +186,7 @@ async def test_who_does_not_hang_up_holds_nobody_up(fabric, kind):
     context.set_alpn_protocols(["h2"])
 
     def connect():
-        raw = socket.create_connection(("127.0.0.1", port), timeout=10)
+        raw = socket.create_connection(("127.0.0.1", port), timeout=60)
         wrapped = context.wrap_socket(raw, server_hostname="coordinator.fabric.example")
         wrapped.sendall(PREFACE + frame(SETTINGS))
         assert wrapped.recv(9)
@@ -230,11 +230,11 @@ async def test_the_listener_shows_a_replaced_certificate_to_new_connections(fabr
     certificate = ServerCertificate(first)
     node = fabric.member("node", "n1")
     async with serving(certificate) as address, open_channel(address, node) as standing:
-        await standing.unary_unary(METHOD)(b"", timeout=5)
+        await standing.unary_unary(METHOD)(b"", timeout=60)
         assert await _shown_serial(address, node) == read_certificate(first.chain_pem).serial
         certificate.replace(second)
         assert await _shown_serial(address, node) == read_certificate(second.chain_pem).serial
-        await standing.unary_unary(METHOD)(b"", timeout=5)  # a connection that stands goes on
+        await standing.unary_unary(METHOD)(b"", timeout=60)  # a connection that stands goes on
 
 
 async def _shown_serial(address, credentials):
@@ -253,7 +253,7 @@ async def _shown_serial(address, credentials):
             context.load_cert_chain(pem.name)
             context.set_alpn_protocols(["h2"])
             with (
-                socket.create_connection((host, int(port)), timeout=5) as raw,
+                socket.create_connection((host, int(port)), timeout=60) as raw,
                 context.wrap_socket(raw, server_hostname="coordinator.fabric.example") as wrapped,
             ):
                 return ssl.DER_cert_to_PEM_cert(wrapped.getpeercert(binary_form=True))
@@ -299,11 +299,11 @@ async def test_renewal_under_load_fails_no_call(fabric, address, tmp_path, life_
 
     async def load():
         while not enough.is_set() or time.monotonic() - started < 3.5:
-            answers.append(await current.unary_unary(METHOD)(b"", timeout=5))
+            answers.append(await current.unary_unary(METHOD)(b"", timeout=60))
 
     started = time.monotonic()
     task = asyncio.create_task(renewer.run())
-    await asyncio.wait_for(asyncio.gather(*(load() for _ in range(4))), 30)
+    await asyncio.wait_for(asyncio.gather(*(load() for _ in range(4))), 60)
     task.cancel()
     await asyncio.gather(*draining)
     await current.close()
@@ -312,7 +312,7 @@ async def test_renewal_under_load_fails_no_call(fabric, address, tmp_path, life_
     assert stored.load(tmp_path / "identity") == renewer.credentials
     async with open_channel(address, first) as expired:
         with pytest.raises(grpc.aio.AioRpcError):
-            await expired.unary_unary(METHOD)(b"", timeout=5)
+            await expired.unary_unary(METHOD)(b"", timeout=60)
 
 
 async def write_for_ever(call):
@@ -342,7 +342,7 @@ async def test_who_writes_but_does_not_read_waits_for_no_status(serving):
             await context.write(b"more than is read")
 
     handler = grpc.stream_stream_rpc_method_handler(answer)
-    async with serving(handler=handler) as address, grpc.aio.insecure_channel(address) as channel, asyncio.timeout(30):
+    async with serving(handler=handler) as address, grpc.aio.insecure_channel(address) as channel, asyncio.timeout(60):
         call = channel.stream_stream(METHOD)()
         with pytest.raises(grpc.aio.AioRpcError) as ended:
             await write_for_ever(call)

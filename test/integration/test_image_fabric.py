@@ -54,7 +54,7 @@ def newcomer(fabric, registry):
     plan = AgentPlan(name="n2", index=2, zone="attic", settings=settings)
     try:
         fabric.start_agent(plan)
-        fabric.wait_for(lambda: "n2" in fabric.ready_nodes(), what="the second node", timeout_s=40)
+        fabric.wait_for(lambda: "n2" in fabric.ready_nodes(), what="the second node", timeout_s=60)
         yield plan
     finally:
         fabric.stop("agent-n2")
@@ -85,19 +85,19 @@ def replica_of(fabric, name):
     def found():
         return [r for r in fabric.get("replicas") if r["workload"] == name]
 
-    [replica] = fabric.wait_for(found, what=f"a replica of {name}", timeout_s=10)
+    [replica] = fabric.wait_for(found, what=f"a replica of {name}", timeout_s=60)
     return replica
 
 
 def log_of(fabric, name):
-    return fabric.wait_for(lambda: fabric.ctl("logs", name).stdout, what=f"the log of {name}", timeout_s=10)
+    return fabric.wait_for(lambda: fabric.ctl("logs", name).stdout, what=f"the log of {name}", timeout_s=60)
 
 
 def events_of(fabric, kind):
     def found():
         return [event for event in fabric.get("events", "-A") if event["type"] == kind]
 
-    return fabric.wait_for(found, what=f"an event {kind}", timeout_s=10)
+    return fabric.wait_for(found, what=f"an event {kind}", timeout_s=60)
 
 
 def test_a_replica_waits_for_its_image_until_the_registry_is_back(fabric, registry):
@@ -115,7 +115,7 @@ def test_a_replica_waits_for_its_image_until_the_registry_is_back(fabric, regist
         status = replica_of(fabric, "later").get("status", {})
         return status.get("reason") in ("RegistryUnavailable", "ImagePullBackOff") and status
 
-    status = fabric.wait_for(waits, what="a replica that waits for its image", timeout_s=30)
+    status = fabric.wait_for(waits, what="a replica that waits for its image", timeout_s=60)
     assert registry.address in status["message"]
     assert status["containers"][0].get("restartCount", 0) == 0
 
@@ -123,7 +123,7 @@ def test_a_replica_waits_for_its_image_until_the_registry_is_back(fabric, regist
         text = fabric.ctl("get", "replicas").stdout
         return "(RegistryUnavailable)" in text or "(ImagePullBackOff)" in text
 
-    fabric.wait_for(shown, what="a reason in the list of replicas", timeout_s=30)
+    fabric.wait_for(shown, what="a reason in the list of replicas", timeout_s=60)
 
     with running(registry):
         fabric.ctl("wait", "workload/later", "--for", "ready", "--timeout", "90s")
@@ -250,7 +250,7 @@ def test_a_policy_lets_only_signed_images_start(fabric, registry):
             status = replica_of(fabric, "signed").get("status", {})
             return status.get("reason") == "SignatureMissing" and status
 
-        status = fabric.wait_for(waits, what="a replica whose image is not signed", timeout_s=30)
+        status = fabric.wait_for(waits, what="a replica whose image is not signed", timeout_s=60)
         assert f"cosign sign --key KEY {registry.address}/team/signed@{image.digest}" in status["message"]
         statement = signer.statement(f"{registry.address}/team/signed", image.digest)
         registry.push("team/signed", signature_tag(image.digest), signatures_image([statement]))
@@ -279,7 +279,7 @@ def test_a_node_gets_from_another_one_what_no_registry_gives(fabric, registry, n
         fabric.ctl("image", "pull", *names, "--node", "n1")
 
     # The registry is away from here on.
-    fabric.ctl("apply", "-f", "-", "--wait", "--timeout", "20s", stdin=manifest("near", names[0], zone="attic"))
+    fabric.ctl("apply", "-f", "-", "--wait", "--timeout", "60s", stdin=manifest("near", names[0], zone="attic"))
     assert log_of(fabric, "near") == "shared"
     replica = replica_of(fabric, "near")
     assert replica["nodeId"] == "n2"

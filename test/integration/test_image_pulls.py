@@ -93,7 +93,7 @@ class Node:
         await self.runtime.prepare_image(sandbox, container, tell=self.tell)
         await self.runtime.ensure_sandbox(sandbox)
         await self.runtime.start_container(sandbox, container, attempt=attempt)
-        async with asyncio.timeout(15):
+        async with asyncio.timeout(60):
             while (await self.runtime.list())[0].containers[0].state is not ContainerState.EXITED:
                 await asyncio.sleep(0.01)
         return self.runtime.log_path("r1", "main").read_text()
@@ -275,7 +275,7 @@ async def test_an_attempt_that_failed_is_continued_by_the_next_agent(node, regis
     try:
         await node.open(insecure=plain)
         pulling = asyncio.ensure_future(node.pull(through))
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(60):
             while not any(f"{image.layers[-1]}\t3." in line for line in node.place.ctr("content", "active")):
                 await asyncio.sleep(0.02)
         await node.open(insecure=plain)  # the agent ends and comes again
@@ -314,7 +314,7 @@ async def test_the_registry_is_away(node, tmp_path):
     assert registry.address in refused.message
     node.told.clear()
     again = asyncio.ensure_future(refusal(node.prepare(unknown)))  # not at once again
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(60):
         while not node.told:
             await asyncio.sleep(0.01)
     reason, message = node.told[0]
@@ -421,7 +421,7 @@ async def test_what_a_pull_left_half_done_goes_when_room_is_made(node, registry)
     try:
         await node.open(insecure=(f"http://{proxy.address}",))
         pulling = asyncio.ensure_future(node.pull(name.replace(registry.address, proxy.address)))
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(60):
             while not any(f"{image.layers[-1]}\t2." in line for line in node.place.ctr("content", "active")):
                 await asyncio.sleep(0.02)
         assert await node.runtime.prune_images(frozenset(), unused_for_ms=0) == []
@@ -464,18 +464,18 @@ async def test_containerd_that_is_killed_in_the_middle_costs_one_attempt(node, r
     try:
         await node.open(insecure=(f"http://{proxy.address}",))
         pulling = asyncio.ensure_future(refusal(node.prepare(through)))
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(60):
             while not any(f"{image.layers[-1]}\t3." in line for line in node.place.ctr("content", "active")):
                 await asyncio.sleep(0.02)
         await asyncio.to_thread(machine.daemon.kill)
         proxy.stall_after = 0
         proxy.hang_up()
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(60):
             refused = await pulling
         assert refused.reason == "RuntimeUnavailable"
         await asyncio.to_thread(machine.daemon.start)
         before = proxy.passed
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(60):
             while (await node.runtime.describe())[0].available is False:
                 await asyncio.sleep(0.05)
         assert await node.output(through) == "killed"
@@ -502,7 +502,7 @@ async def test_wrong_bytes_of_an_earlier_attempt_are_fetched_again(node, registr
         await node.open(insecure=(f"http://{proxy.address}",))
         through = name.replace(registry.address, proxy.address)
         pulling = asyncio.ensure_future(node.pull(through))
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(60):
             while not any(f"{image.layers[-1]}\t5." in line for line in node.place.ctr("content", "active")):
                 await asyncio.sleep(0.02)
         pulling.cancel()

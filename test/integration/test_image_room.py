@@ -81,7 +81,7 @@ class Node:
 
     async def has_begun(self, image):
         """Waits until most of its last layer is here."""
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(60):
             while not any(f"{image.layers[-1]}\t3." in line for line in self.place.ctr("content", "active")):
                 await asyncio.sleep(0.02)
 

@@ -196,7 +196,7 @@ def test_the_copier_is_in_the_containers_cgroups_and_has_only_its_rights(
 ) -> None:
     uploading = Uploading(fabric, "user:/tmp")
     try:
-        fabric.wait_for(lambda: "half" in inside("user", "ls -a /tmp"), what="the copy", timeout_s=20)
+        fabric.wait_for(lambda: "half" in inside("user", "ls -a /tmp"), what="the copy", timeout_s=60)
         pid = uploading.copier(fabric.pid("agent-n1"))
         assert pid
         own = status(pid)
@@ -210,18 +210,18 @@ def test_the_copier_is_in_the_containers_cgroups_and_has_only_its_rights(
     finally:
         uploading.process.kill()
         uploading.process.wait()
-    fabric.wait_for(lambda: "half" not in inside("user", "ls -a /tmp"), what="its end", timeout_s=20)
+    fabric.wait_for(lambda: "half" not in inside("user", "ls -a /tmp"), what="its end", timeout_s=60)
 
 
 def test_a_container_that_ends_ends_the_copy(fabric: LocalFabric, inside: Callable[..., str]) -> None:
     uploading = Uploading(fabric, "fixed:/dev/shm")
-    fabric.wait_for(lambda: "half" in inside("fixed", "ls -a /dev/shm"), what="the copy", timeout_s=20)
+    fabric.wait_for(lambda: "half" in inside("fixed", "ls -a /dev/shm"), what="the copy", timeout_s=60)
     threading.Thread(target=fabric.ctl, args=("delete", "workload", "fixed", "--wait")).start()
-    assert uploading.process.wait(20) == 1
+    assert uploading.process.wait(60) == 1
     assert uploading.process.stderr is not None
     assert b"is not running" in uploading.process.stderr.read()
     fabric.wait_for(
-        lambda: not [r for r in items(fabric, "replicas") if r["workload"] == "fixed"], what="its removal", timeout_s=20
+        lambda: not [r for r in items(fabric, "replicas") if r["workload"] == "fixed"], what="its removal", timeout_s=60
     )
 
 
@@ -240,10 +240,10 @@ def test_a_page_through_a_forwarded_port(fabric: LocalFabric) -> None:
         assert all(ports)
         addresses = [f"http://127.0.0.1:{found.group(1)}/" for found in ports if found]
         for _ in range(3):
-            with urllib.request.urlopen(addresses[0], timeout=10) as page:
+            with urllib.request.urlopen(addresses[0], timeout=60) as page:
                 assert page.read() == b"from a container\n"
         with pytest.raises((urllib.error.URLError, ConnectionError)):
-            urllib.request.urlopen(addresses[1], timeout=10)
+            urllib.request.urlopen(addresses[1], timeout=60)
         assert "nothing listens on port 9" in forwarding.stderr.readline()
     finally:
         forwarding.kill()
@@ -261,7 +261,7 @@ def test_ctrl_c_interrupts_the_program_inside(fabric: LocalFabric) -> None:
     assert running.stdout is not None
     assert running.stdout.readline() == "ready\n"
     running.send_signal(signal.SIGINT)
-    assert running.wait(20) == 7
+    assert running.wait(60) == 7
     assert running.stdout.read() == "interrupted\n"
 
 
@@ -275,7 +275,7 @@ def test_what_containers_use(fabric: LocalFabric, inside: Callable[..., str]) ->
         return {row["workload"]: row for row in answer}
 
     used = fabric.wait_for(
-        lambda: found if (found := rows())["box"]["cpuMillis"] > 200 else None, what="its CPU time", timeout_s=10
+        lambda: found if (found := rows())["box"]["cpuMillis"] > 200 else None, what="its CPU time", timeout_s=60
     )
     fabric.ctl("exec", "box", "--", "touch", "/tmp/enough")
     assert used["web"]["cpuMillis"] < 200

@@ -125,7 +125,7 @@ class Tries:
         favour(self.place.config.cgroup_prefix)
 
     async def ended(self, replica, name="main"):
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(60):
             while True:
                 views = {view.replica_id: view for view in await self.runtime.list()}
                 (container,) = [each for each in views[replica].containers if each.name == name]

@@ -51,7 +51,7 @@ def finished(fabric: LocalFabric, name: str, number: int = 1) -> JobRun:
     def found() -> JobRun | None:
         return next((r for r in shown(fabric, name).runs if r.number == number and r.finished_at_ms), None)
 
-    fabric.wait_for(lambda: found() is not None, what=f"the end of run {number} of {name}", timeout_s=30)
+    fabric.wait_for(lambda: found() is not None, what=f"the end of run {number} of {name}", timeout_s=60)
     run = found()
     assert run is not None
     return run
@@ -97,4 +97,4 @@ def test_a_job_goes_away_after_its_time(fabric: LocalFabric) -> None:
         listed = fabric.call("WorkloadService", "ListWorkloads", pb.ListWorkloadsRequest()).workloads
         return "brief" not in [workload.metadata.name for workload in listed]
 
-    fabric.wait_for(gone, what="the job to be deleted", timeout_s=30)
+    fabric.wait_for(gone, what="the job to be deleted", timeout_s=60)

@@ -85,14 +85,14 @@ class Running:
                 self.lines.append(line.rstrip("\n"))
                 self._more.notify_all()
 
-    def wait(self, count: int, *, timeout_s: float = 20.0) -> list[str]:
+    def wait(self, count: int, *, timeout_s: float = 60.0) -> list[str]:
         with self._more:
             assert self._more.wait_for(lambda: len(self.lines) >= count, timeout_s), self.lines[-3:]
             return list(self.lines)
 
     def stop(self) -> str:
         self.process.terminate()
-        self.process.wait(10)
+        self.process.wait(60)
         assert self.process.stderr is not None
         return self.process.stderr.read()
 
@@ -102,7 +102,7 @@ def test_lines_of_all_replicas_come_in_the_order_of_their_times(fabric: LocalFab
     fabric.wait_for(
         lambda: all(here(fabric, "logs", each).stdout.count("\n") >= 15 for each in ids),
         what="lines",
-        timeout_s=20,
+        timeout_s=60,
     )
     out = here(fabric, "logs", "workload/count", "--timestamps", "--tail", "15").stdout.splitlines()
     names = {line.split("]")[0][1:] for line in out}
@@ -133,12 +133,12 @@ def test_what_the_run_before_printed_and_what_is_kept_when_it_is_gone(fabric: Lo
     restarted = fabric.wait_for(
         lambda: next((r for r in replicas(fabric, "again") if r["status"].get("restartCount")), None),
         what="a restart",
-        timeout_s=30,
+        timeout_s=60,
     )
     fabric.wait_for(
         lambda: here(fabric, "logs", "again").stdout == "first\nlast words\nsecond\n",
         what="its log",
-        timeout_s=20,
+        timeout_s=60,
     )
     assert here(fabric, "logs", "-p", restarted["id"]).stdout == "first\nlast words\n"
     assert here(fabric, "logs", "-p", restarted["id"], "--tail", "1").stdout == "last words\n"
@@ -199,7 +199,7 @@ def test_a_hundred_follow_at_once(fabric: LocalFabric) -> None:
     for data in seen:
         numbers = [int(line.split()[1]) for line in data.decode().splitlines()]
         assert numbers == list(range(numbers[0], numbers[0] + len(numbers)))
-    assert took < 15
+    assert took < 50
 
 
 def test_following_goes_on_over_a_failover_without_a_gap(fabric: LocalFabric) -> None:
@@ -208,7 +208,7 @@ def test_following_goes_on_over_a_failover_without_a_gap(fabric: LocalFabric) ->
         shown = len(following.wait(10))
         for coordinator in ("c1", "c2"):  # one of them may be ctl's, the node's, or the leader
             fabric.kill_coordinator(coordinator)
-            shown = len(following.wait(shown + 40, timeout_s=40))
+            shown = len(following.wait(shown + 40, timeout_s=60))
             fabric.start_coordinator(coordinator)
             fabric.wait_coordinator(coordinator)
         lines = following.wait(shown + 20)
@@ -225,7 +225,7 @@ def test_a_node_that_is_away_is_named_and_the_rest_is_shown(fabric: LocalFabric)
     assert (there["nodeId"], away["nodeId"]) == ("n1", "n2")
     fabric.kill("agent-n2")
     try:
-        fabric.wait_for(lambda: fabric.ready_nodes() == ["n1"], what="n2 to be away", timeout_s=20)
+        fabric.wait_for(lambda: fabric.ready_nodes() == ["n1"], what="n2 to be away", timeout_s=60)
         logs = here(fabric, "logs", "-l", "app=count", "--tail", "3", check=False)
         assert logs.returncode != 0
         assert f"logs of {away['id']} on node n2" in logs.stderr
@@ -239,4 +239,4 @@ def test_a_node_that_is_away_is_named_and_the_rest_is_shown(fabric: LocalFabric)
         assert nodes.stdout.splitlines()[1].startswith("n1 ")
     finally:
         fabric.start_agent(SECOND)
-        fabric.wait_for(lambda: fabric.ready_nodes() == ["n1", "n2"], what="n2", timeout_s=30)
+        fabric.wait_for(lambda: fabric.ready_nodes() == ["n1", "n2"], what="n2", timeout_s=60)

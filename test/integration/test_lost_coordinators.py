@@ -39,7 +39,7 @@ async def _refusal_of_start(cluster: Cluster, name: str) -> CloudlessError:
 async def _end_of(cluster: Cluster, name: str) -> CloudlessError:
     """What a coordinator that runs ends with, by itself."""
     with pytest.raises(CloudlessError) as caught:
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(60):
             await cluster.members[name].coordinator.wait(asyncio.Event())
     await cluster.kill(name)
     return caught.value
@@ -62,7 +62,7 @@ async def test_a_survivor_goes_on_alone_with_everything_that_its_log_has(cluster
 
     recovery.ask(data_dir)
     survivor = await cluster.start("c2")
-    await asyncio.wait_for(survivor.coordinator.wait_ready(), 10)
+    await asyncio.wait_for(survivor.coordinator.wait_ready(), 60)
     assert survivor.store.snapshot.index > before.index + REVISION_GAP
     assert {name for _, name in survivor.state.workloads} == {"w0", "w1", "w2"}
     await eventually(
@@ -97,14 +97,14 @@ async def test_nobody_begins_anew_while_others_run(cluster: Cluster) -> None:
 
     (data_dir / recovery.REQUEST_FILE).unlink()
     again = await cluster.start("c3")
-    await asyncio.wait_for(again.coordinator.wait_ready(), 10)
+    await asyncio.wait_for(again.coordinator.wait_ready(), 60)
     await cluster.voters("c1", "c2", "c3")
 
     await cluster.stop("c3")
     recovery.ask(data_dir)
     (data_dir / backup.FORCE_FILE).touch()
     forced = await cluster.start("c3")
-    await asyncio.wait_for(forced.coordinator.wait_ready(), 10)
+    await asyncio.wait_for(forced.coordinator.wait_ready(), 60)
     assert {name for _, name in forced.state.workloads} == {"kept"}
     assert not (data_dir / backup.FORCE_FILE).exists(), "it is good for once"
 

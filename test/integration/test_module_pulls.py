@@ -77,7 +77,7 @@ class Device:
         await self.runtime.prepare_image(sandbox, container, tell=self.tell)
         await self.runtime.ensure_sandbox(sandbox)
         await self.runtime.start_container(sandbox, container, attempt=attempt)
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(60):
             while (view := (await self.runtime.list())[0].containers[0]).state is not ContainerState.EXITED:
                 await asyncio.sleep(0.01)
         return view.exit_code
@@ -225,7 +225,7 @@ async def test_a_pull_goes_on_where_it_was_and_wrong_bytes_are_refused(device, r
     try:
         await device.open(proxy.address)
         pulling = asyncio.ensure_future(device.runtime.pull_image(through, tell=device.tell))
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(60):
             while not (partial.exists() and partial.stat().st_size >= 3 * 2**20):
                 await asyncio.sleep(0.02)
         await device.open(proxy.address)  # the agent ends and comes again

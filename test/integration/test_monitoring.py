@@ -113,7 +113,7 @@ def test_every_process_answers_and_its_metrics_are_well_formed(fabric, prometheu
     assert {each["instance"] for each in answered if each["job"] == "cloudless"} == {"c1", "n1", "n2", "n3"}
     assert [each["job"] for each in answered].count("remote") == 1
     for target in fabric.scrape_targets()[:2]:  # a coordinator, an agent
-        with urllib.request.urlopen(f"http://{target['targets'][0]}/metrics", timeout=10) as answer:
+        with urllib.request.urlopen(f"http://{target['targets'][0]}/metrics", timeout=60) as answer:
             checked = subprocess.run(
                 [program("promtool"), "check", "metrics"], input=answer.read(), capture_output=True
             )
@@ -124,7 +124,7 @@ def test_every_panel_has_something_to_show(prometheus):
     asked = list(panels())
     assert len(asked) > 80
     assert {title for _, title, _ in asked} >= EMPTY.keys()
-    deadline = time.monotonic() + 30
+    deadline = time.monotonic() + 60
     while (empty := without_data(prometheus, asked)) - EMPTY.keys() and time.monotonic() < deadline:
         time.sleep(0.2)
     assert empty - EMPTY.keys() == set()

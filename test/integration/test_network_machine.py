@@ -112,7 +112,7 @@ def on_machine(tmp_path):
 
 
 async def until(test):
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(60):
         while not test():
             await asyncio.sleep(0.01)
 

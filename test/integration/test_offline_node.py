@@ -15,10 +15,10 @@ from cloudless.agent.state.journal import frame
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.testing.fabric import running_fabric
 
-pytestmark = [pytest.mark.timeout(120), pytest.mark.xdist_group("offline-node")]
+pytestmark = [pytest.mark.timeout(300), pytest.mark.xdist_group("offline-node")]
 
 PLAN = AgentPlan("n1", 1, runtimes=("process",))
-LEASE_S = 10
+LEASE_S = 30  # an agent must start well within it, also on a busy machine
 MANIFEST = """
 apiVersion: cloudless.dev/v1
 kind: Workload
@@ -64,7 +64,7 @@ class Device:
         for name in self.marks:
             for pid in self.pids(name):
                 os.kill(pid, signal.SIGKILL)
-        self.wait_runs(timeout_s=5)
+        self.wait_runs(timeout_s=60)
         self.fabric.start_agent(PLAN)
 
 
@@ -90,23 +90,23 @@ def test_it_starts_what_it_may_stops_what_it_no_longer_may_and_trusts_no_forged_
     device = Device(fabric)
     for name, lease in (("day", "24h"), ("short", f"{LEASE_S}s")):
         text = MANIFEST.format(name=name, lease=lease, mark=device.marks[name])
-        fabric.ctl("apply", "-f", "-", "--wait", "--timeout", "30s", stdin=text)
+        fabric.ctl("apply", "-f", "-", "--wait", "--timeout", "60s", stdin=text)
     assert device.runs() == ["day", "short"]
     journal = fabric.directory / "agents" / "n1" / "journal"
-    fabric.wait_for((journal / "lease").exists, what="a renewal", timeout_s=LEASE_S)
+    fabric.wait_for((journal / "lease").exists, what="a renewal")
 
     # No coordinator; the device reboots, and both are within their lease.
     fabric.kill_coordinator()
     began_s = time.monotonic()
     device.reboot()
-    device.wait_runs("day", "short", timeout_s=LEASE_S - 3)
-    device.wait_runs("day", timeout_s=LEASE_S + 3)
-    assert LEASE_S * 0.5 < time.monotonic() - began_s < LEASE_S + 3
+    device.wait_runs("day", "short", timeout_s=LEASE_S)
+    device.wait_runs("day", timeout_s=LEASE_S * 1.5)
+    assert LEASE_S * 0.5 < time.monotonic() - began_s < LEASE_S * 1.5
     assert '"event": "lease.expired"' in log_of(fabric)
 
     # Another reboot: what has lost its lease is not started.
     device.reboot()
-    device.wait_runs("day", timeout_s=8)
+    device.wait_runs("day", timeout_s=60)
 
     # A journal that somebody altered: nothing of it is started.
     fabric.kill("agent-n1")
@@ -117,13 +117,13 @@ def test_it_starts_what_it_may_stops_what_it_no_longer_may_and_trusts_no_forged_
     path.write_bytes(frame(forged, fabric=line.split()[4].decode(), version=2))
     device.reboot()
     refused = '"reason": "AssignmentsAltered"'
-    fabric.wait_for(lambda: refused in log_of(fabric), what="the agent to refuse it", timeout_s=10)
-    fabric.wait_for(lambda: log_of(fabric).count('"event": "supervisor.ready"') >= 4, what="the agent", timeout_s=10)
+    fabric.wait_for(lambda: refused in log_of(fabric), what="the agent to refuse it", timeout_s=60)
+    fabric.wait_for(lambda: log_of(fabric).count('"event": "supervisor.ready"') >= 4, what="the agent", timeout_s=60)
     assert device.runs() == []
 
     # A coordinator is back, and with it everything.
     fabric.start_coordinator()
-    device.wait_runs("day", "short", timeout_s=30)
-    fabric.wait_for(lambda: ready(fabric) == 2, what="both to be ready", timeout_s=20)
+    device.wait_runs("day", "short", timeout_s=60)
+    fabric.wait_for(lambda: ready(fabric) == 2, what="both to be ready", timeout_s=60)
     fabric.ctl("delete", "workload", "day", "short", "--wait")
     assert device.runs() == []

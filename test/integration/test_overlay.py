@@ -266,7 +266,7 @@ def test_a_process_reaches_replicas_on_other_nodes(fabric, pair):
         assert {fabric.ctl(*asking).stdout.strip() for _ in range(4)} == {replica.id for replica in pair}
         assert "port.reached" not in fabric.log_file("coordinator").read_text(), "not through a coordinator"
     finally:
-        fabric.ctl("delete", "workload/caller", "--wait", "--timeout", "30s")
+        fabric.ctl("delete", "workload/caller", "--wait", "--timeout", "60s")
 
 
 def test_a_port_of_any_node_leads_from_outside_to_replicas_on_all_of_them(fabric, pair):
@@ -298,7 +298,7 @@ def test_the_other_node_itself_is_out_of_reach(fabric, pair):
 def wait_for_way(fabric):
     """Agents that have just begun take a moment to be in the network."""
     ping = ("network", "ping", "n1", "n2", "-c", "1")
-    fabric.wait_for(lambda: fabric.ctl(*ping, check=False).returncode == 0, what="a way to n2", timeout_s=40)
+    fabric.wait_for(lambda: fabric.ctl(*ping, check=False).returncode == 0, what="a way to n2", timeout_s=60)
 
 
 def doctor(fabric, *node):
@@ -379,7 +379,7 @@ def test_a_connection_survives_a_cut_between_two_nodes_and_a_bad_line(fabric, pa
     fabric.wait_for(
         lambda: answer() == {one.id, two.id},
         what="the service to lead to both again",
-        timeout_s=30,
+        timeout_s=60,
         retry=(CloudlessError,),
     )
 
@@ -403,7 +403,7 @@ def test_without_any_coordinator_connections_and_names_go_on(fabric, pair):
                 if killed:
                     fabric.kill("agent-n1")
                     fabric.start_agent(PLANS[0])
-                    fabric.wait_for(asks_by_name, what="names from an agent that has just begun", timeout_s=30)
+                    fabric.wait_for(asks_by_name, what="names from an agent that has just begun", timeout_s=60)
                 while time.monotonic() - began < offline_s * (2 if killed else 1) / 2:
                     tcp.says("still here")
                     assert {asks_by_name() for _ in range(4)} == {one.id, two.id}
@@ -411,7 +411,7 @@ def test_without_any_coordinator_connections_and_names_go_on(fabric, pair):
             tcp.says("to the end")
         finally:
             fabric.start_coordinator()
-    fabric.wait_for(lambda: len(fabric.ready_nodes()) == 2, what="both nodes", timeout_s=40)
+    fabric.wait_for(lambda: len(fabric.ready_nodes()) == 2, what="both nodes", timeout_s=60)
 
 
 def test_a_node_that_lets_nobody_in_is_reached_all_the_same(fabric, pair):
@@ -438,7 +438,7 @@ def test_a_node_that_is_removed_is_cut_off(fabric, pair):
     cuts = fabric.log_file("agent-n1").read_text().count("mesh.peer_cut")
     fabric.ctl("node", "remove", "n2", "--force")
     cut = fabric.wait_for(
-        lambda: fabric.log_file("agent-n1").read_text().count("mesh.peer_cut") > cuts, what="the cut", timeout_s=20
+        lambda: fabric.log_file("agent-n1").read_text().count("mesh.peer_cut") > cuts, what="the cut", timeout_s=60
     )
     assert cut
     assert fabric.ctl("exec", one.id, "--", "ping", "-c", "1", "-W", "2", two.address, check=False).returncode != 0

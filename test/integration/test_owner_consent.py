@@ -85,26 +85,26 @@ def runs_on(fabric: LocalFabric, workload: str, node: str) -> bool:
 
 def pause(fabric: LocalFabric, node: str) -> None:
     owner(fabric, "pause", node=node)
-    fabric.wait_for(lambda: told(fabric, node).owner.evicting, what="the pause to be told", timeout_s=10)
+    fabric.wait_for(lambda: told(fabric, node).owner.evicting, what="the pause to be told", timeout_s=60)
 
 
 def resume(fabric: LocalFabric, node: str) -> None:
     assert "applied the change" in owner(fabric, "resume", node=node)
-    fabric.wait_for(lambda: told(fabric, node).owner.accepting, what="the resume to be told", timeout_s=10)
+    fabric.wait_for(lambda: told(fabric, node).owner.accepting, what="the resume to be told", timeout_s=60)
 
 
 def apply(fabric: LocalFabric, name: str, priority: int = 50) -> None:
-    fabric.ctl("apply", "-f", "-", "--wait", "--timeout", "30s", stdin=MANIFEST.format(name=name, priority=priority))
+    fabric.ctl("apply", "-f", "-", "--wait", "--timeout", "60s", stdin=MANIFEST.format(name=name, priority=priority))
 
 
 def test_terms_are_told_and_lower_the_capacity_at_once(fabric: LocalFabric) -> None:
     before = told(fabric).capacity.cpu_millis
     assert "50%" in owner(fabric, "set", "--share", "0.5", "--battery-floor-percent", "20")
-    fabric.wait_for(lambda: told(fabric).capacity.cpu_millis == before // 2, what="half the capacity", timeout_s=10)
+    fabric.wait_for(lambda: told(fabric).capacity.cpu_millis == before // 2, what="half the capacity", timeout_s=60)
     known = told(fabric).owner
     assert (known.share_percent, known.battery_floor_percent, known.accepting) == (50, 20, True)
     owner(fabric, "set", "--unset", "share")
-    fabric.wait_for(lambda: told(fabric).capacity.cpu_millis == before, what="the old capacity", timeout_s=10)
+    fabric.wait_for(lambda: told(fabric).capacity.cpu_millis == before, what="the old capacity", timeout_s=60)
 
 
 def test_a_bad_file_keeps_the_terms_and_says_why(fabric: LocalFabric) -> None:
@@ -113,11 +113,11 @@ def test_a_bad_file_keeps_the_terms_and_says_why(fabric: LocalFabric) -> None:
     path.write_text("share: most of it\n")
     os.kill(fabric.pid("agent-one"), signal.SIGHUP)
     state = fabric.directory / "agents" / "one" / "owner.state.json"
-    fabric.wait_for(lambda: "share" in json.loads(state.read_text())["problem"], what="the problem", timeout_s=10)
+    fabric.wait_for(lambda: "share" in json.loads(state.read_text())["problem"], what="the problem", timeout_s=60)
     assert told(fabric).owner.battery_floor_percent == 20
     assert '"owner.terms_bad"' in fabric.log_file("agent-one").read_text()
     path.write_text(good)
-    fabric.wait_for(lambda: not json.loads(state.read_text())["problem"], what="good terms", timeout_s=10)
+    fabric.wait_for(lambda: not json.loads(state.read_text())["problem"], what="good terms", timeout_s=60)
 
 
 def test_what_the_owner_does_not_want_runs_elsewhere(fabric: LocalFabric, supplies: Path) -> None:
@@ -127,25 +127,25 @@ def test_what_the_owner_does_not_want_runs_elsewhere(fabric: LocalFabric, suppli
     resume(fabric, "two")
     # on a battery below the floor, which is 20 since the first test
     (supplies / "BAT0" / "capacity").write_text("19\n")
-    fabric.wait_for(lambda: runs_on(fabric, "web", "two"), what="the replica on mains", timeout_s=20)
+    fabric.wait_for(lambda: runs_on(fabric, "web", "two"), what="the replica on mains", timeout_s=60)
     assert told(fabric).owner.not_accepting_reason == "BatteryLow"
     (supplies / "BAT0" / "status").write_text("Charging\n")
-    fabric.wait_for(lambda: told(fabric).owner.accepting, what="mains to be told", timeout_s=20)
+    fabric.wait_for(lambda: told(fabric).owner.accepting, what="mains to be told", timeout_s=60)
     # of a namespace that the owner does not allow (any more)
     owner(fabric, "set", "--namespaces", "mine", node="two")
-    fabric.wait_for(lambda: runs_on(fabric, "web", "one"), what="the replica where it may run", timeout_s=20)
+    fabric.wait_for(lambda: runs_on(fabric, "web", "one"), what="the replica where it may run", timeout_s=60)
     owner(fabric, "set", "--unset", "namespaces", node="two")
-    fabric.wait_for(lambda: not told(fabric, "two").owner.namespaces, what="all namespaces", timeout_s=10)
+    fabric.wait_for(lambda: not told(fabric, "two").owner.namespaces, what="all namespaces", timeout_s=60)
     # beyond the share
     owner(fabric, "set", "--cpu", "10m")
-    fabric.wait_for(lambda: runs_on(fabric, "web", "two"), what="the replica where it fits", timeout_s=20)
+    fabric.wait_for(lambda: runs_on(fabric, "web", "two"), what="the replica where it fits", timeout_s=60)
     owner(fabric, "set", "--unset", "cpu")
-    fabric.wait_for(lambda: told(fabric).capacity.cpu_millis > 10, what="the old capacity", timeout_s=10)
+    fabric.wait_for(lambda: told(fabric).capacity.cpu_millis > 10, what="the old capacity", timeout_s=60)
     for node in ("one", "two"):
         assert '"OwnerTerms"' in fabric.log_file(f"agent-{node}").read_text()
     # paused
     assert "until" in owner(fabric, "pause", "--for", "1h", node="two")
-    fabric.wait_for(lambda: runs_on(fabric, "web", "one"), what="the replica on the other node", timeout_s=20)
+    fabric.wait_for(lambda: runs_on(fabric, "web", "one"), what="the replica on the other node", timeout_s=60)
     assert told(fabric, "two").owner.not_accepting_reason == "Paused"
     resume(fabric, "two")
     fabric.ctl("delete", "workload", "web", "--wait")
@@ -161,12 +161,12 @@ def test_a_node_that_is_short_of_memory_lets_the_lowest_priority_go(fabric: Loca
     fabric.stop("agent-two")
     fabric.start_agent(AgentPlan("two", 2, runtimes=("process",), settings={"pressure-memory": "1000Gi"}))
     log = fabric.log_file("agent-two")
-    fabric.wait_for(lambda: '"replica.evicted"' in log.read_text(), what="an eviction", timeout_s=20)
-    fabric.wait_for(lambda: pressure(fabric, "two") == ["memory"], what="a heartbeat that says so", timeout_s=10)
+    fabric.wait_for(lambda: '"replica.evicted"' in log.read_text(), what="an eviction", timeout_s=60)
+    fabric.wait_for(lambda: pressure(fabric, "two") == ["memory"], what="a heartbeat that says so", timeout_s=60)
     evicted = next(json.loads(line) for line in log.read_text().splitlines() if '"replica.evicted"' in line)
     assert evicted["replica"].startswith("low-")
     assert "priority 10" in evicted["message"]
-    fabric.wait_for(lambda: runs_on(fabric, "low", "one"), what="the low one elsewhere", timeout_s=20)
+    fabric.wait_for(lambda: runs_on(fabric, "low", "one"), what="the low one elsewhere", timeout_s=60)
     fabric.stop("agent-two")
     fabric.start_agent(AgentPlan("two", 2, runtimes=("process",)))
     fabric.ctl("delete", "workload", "low", "high", "--wait")

@@ -184,17 +184,17 @@ async def test_a_simulation_says_what_would_move_and_what_would_no_longer_fit(fa
 
 async def test_rollouts_are_steered_from_the_command_line(fabric: Fabric) -> None:
     await fabric.apply("web", replicas=2)
-    await fabric.ctl("rollout", "status", "web", "--timeout", "20s")
+    await fabric.ctl("rollout", "status", "web", "--timeout", "60s")
     await fabric.ctl("rollout", "pause", "web")
     await fabric.apply("web", replicas=2, cpu="200m")
     assert "is paused" in await fabric.ctl("rollout", "status", "web")
     assert {r.generation for r in fabric.running.state.replicas_of("default", "web")} == {1}
     await fabric.ctl("rollout", "resume", "web")
-    await fabric.ctl("rollout", "status", "web", "--timeout", "20s")
+    await fabric.ctl("rollout", "status", "web", "--timeout", "60s")
     history = await fabric.ctl("rollout", "history", "web", "--no-headers")
     assert [line.split()[0] for line in history.splitlines()] == ["1", "2"]
     assert "cpu: 200m" in await fabric.ctl("rollout", "history", "web", "--revision", "2")
-    undone = await fabric.ctl("rollout", "undo", "web", "--wait", "--timeout", "20s")
+    undone = await fabric.ctl("rollout", "undo", "web", "--wait", "--timeout", "60s")
     assert undone.startswith("workload/web goes back as generation 3")
     record = fabric.running.state.workloads["default", "web"]
     assert record.spec.containers[0].resources.requests.cpu_millis == 100

@@ -243,7 +243,7 @@ async def test_a_denied_workload_runs_on_and_gets_nothing_new(
     await workloads.ScaleWorkload(control_pb2.ScaleWorkloadRequest(name="web", replicas=1))
 
     async def explained(text: str) -> None:
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(60):
             with contextlib.closing(c.store.watch()) as changes:  # begun first: no change falls between look and wait
                 while True:
                     found = (await workloads.GetWorkload(control_pb2.GetWorkloadRequest(name="web"))).workload

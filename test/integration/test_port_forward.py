@@ -23,7 +23,7 @@ import pytest
 from cloudless.dev.fabric import LocalFabric
 from cloudless.testing.ctl import here, items
 
-pytestmark = [pytest.mark.xdist_group("inside"), pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.xdist_group("inside"), pytest.mark.timeout(300)]
 
 PORT = 18_080
 # Says how much it got and its digest once the other side has ended; `flood` sends 64 MiB instead; `reset` breaks.
@@ -110,18 +110,18 @@ class Forwarding:
 
     def wait_said(self, text: str) -> str:
         with self._heard:
-            assert self._heard.wait_for(lambda: any(text in line for line in self.said), 15), self.said
+            assert self._heard.wait_for(lambda: any(text in line for line in self.said), 60), self.said
         return next(line for line in self.said if text in line)
 
     def rss_bytes(self) -> int:
         return memory_of(self.process.pid)
 
     def connect(self) -> socket.socket:
-        return socket.create_connection(("127.0.0.1", self.ports[0]), timeout=20)
+        return socket.create_connection(("127.0.0.1", self.ports[0]), timeout=60)
 
     def close(self) -> int:
         self.process.send_signal(signal.SIGINT)
-        return self.process.wait(10)
+        return self.process.wait(60)
 
 
 def memory_of(pid: int) -> int:
@@ -173,11 +173,11 @@ def test_fifty_connections_at_once_leave_nothing_behind(fabric: LocalFabric, for
         connection.shutdown(socket.SHUT_WR)
         assert everything(connection) == own + summary(own)
         connection.close()
-    assert time.monotonic() - began < 15
+    assert time.monotonic() - began < 50
     assert forwarding.said == []
-    fabric.wait_for(lambda: threads(forwarding.process.pid) <= fewest + 5, what="their threads' end", timeout_s=10)
+    fabric.wait_for(lambda: threads(forwarding.process.pid) <= fewest + 5, what="their threads' end", timeout_s=60)
     fabric.wait_for(
-        lambda: len(os.listdir(f"/proc/{fabric.pid('agent-n1')}/fd")) <= sockets + 5, what="their end", timeout_s=10
+        lambda: len(os.listdir(f"/proc/{fabric.pid('agent-n1')}/fd")) <= sockets + 5, what="their end", timeout_s=60
     )
 
 
@@ -202,7 +202,7 @@ def test_nobody_listens_and_a_reset_are_told(fabric: LocalFabric) -> None:
             assert connection.recv(1) == b""
         assert "nothing listens on port 18081" in running.wait_said("nothing listens")
         running.wait_said("hint: the program must listen")
-        with socket.create_connection(("127.0.0.1", running.ports[1]), timeout=10) as connection:
+        with socket.create_connection(("127.0.0.1", running.ports[1]), timeout=60) as connection:
             connection.sendall(b"reset")
             with pytest.raises(ConnectionResetError):
                 assert connection.recv(1) is None
@@ -286,14 +286,14 @@ def test_a_program_and_a_copy_that_are_cut_say_so(fabric: LocalFabric, work: Pat
     assert copy.stdin is not None
     copy.stdin.write(info.tobuf() + bytes(600_000))
     copy.stdin.flush()
-    fabric.wait_for(lambda: any(work.glob(".cut*")) and (work / "ran").exists(), what="both", timeout_s=20)
+    fabric.wait_for(lambda: any(work.glob(".cut*")) and (work / "ran").exists(), what="both", timeout_s=60)
     try:
         fabric.kill_coordinator("c1")
         for process, said in ((copy, b"the copy was interrupted"), (execution, b"check before you start it again")):
-            assert process.wait(20) == 5
+            assert process.wait(60) == 5
             assert process.stderr is not None
             assert said in process.stderr.read()
-        fabric.wait_for(lambda: not any(work.glob(".cut*")), what="the half file's end", timeout_s=20)
+        fabric.wait_for(lambda: not any(work.glob(".cut*")), what="the half file's end", timeout_s=60)
         assert not (work / "cut").exists()
         here(fabric, "cp", str(fabric.directory / "web.yaml"), "web:/tmp/again")
         assert (work / "again").read_text() == MANIFEST

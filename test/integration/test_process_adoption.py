@@ -106,7 +106,7 @@ async def only(runtime):
 
 
 async def exited(runtime):
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(60):
         while (view := await only(runtime)).state is not ContainerState.EXITED:
             await asyncio.sleep(0.01)
     return view
@@ -125,7 +125,7 @@ async def test_what_runs_outlives_a_killed_agent_and_its_log_goes_on(device):
     assert (view.state, view.pid, view.attempt) == (ContainerState.RUNNING, pid, 0)
     log = runtime.log_path("r1", "main")
     seen = log.read_text().count("\n")
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(60):
         while log.read_text().count("\n") < seen + 5:
             await asyncio.sleep(0.01)
     await runtime.stop_container("r1", "main", grace_ms=5000)
@@ -162,7 +162,7 @@ async def test_an_agent_killed_while_it_starts_a_container_leaves_one_or_none(de
     container = Container(name="main", process=(*SHELL, f"exec /bin/busybox sleep 1000.{device.mark}"))
     sandbox = Sandbox("r1", "default", "web", 1, WorkloadSpec(containers=(container,)))
     await runtime.ensure_sandbox(sandbox)
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(60):
         while True:  # a shim that is just starting holds the lock: the agent repeats, as it does after any failure
             try:
                 view = await runtime.start_container(sandbox, container, attempt=0)
@@ -170,7 +170,7 @@ async def test_an_agent_killed_while_it_starts_a_container_leaves_one_or_none(de
             except Unavailable:
                 await asyncio.sleep(0.02)
     assert (view.state, view.attempt) == (ContainerState.RUNNING, 0)
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(60):
         while not (running := device.running()):  # the command line of a process is empty while it executes
             await asyncio.sleep(0.01)
     assert running == [view.pid]
@@ -202,7 +202,7 @@ async def test_a_killed_supervisor_takes_its_container_with_it(device):
     events = runtime.events()
     attempt = state.ReplicaFolder(device.directory, "r1").attempt("main")
     os.kill(attempt.shim.pid, signal.SIGKILL)
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(60):
         async for event in events:
             if event.kind == "exit":
                 break
@@ -330,7 +330,7 @@ async def test_an_agent_that_is_not_root_has_fewer_features_and_says_so(tmp_path
         process = await asyncio.create_subprocess_exec(
             sys.executable, "-c", UNPRIVILEGED, str(directory), interpreter, stdout=asyncio.subprocess.PIPE
         )
-        output, _ = await asyncio.wait_for(process.communicate(), 30)
+        output, _ = await asyncio.wait_for(process.communicate(), 60)
         code, log, executed, pids, left, features = json.loads(output)
         assert (code, log) == (0, "54321\nx\ndenied\ndenied\n1\n")
         assert executed == "54321\n"

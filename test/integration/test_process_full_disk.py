@@ -57,7 +57,7 @@ def fill(disk):
 
 
 async def ended(runtime, replica):
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(60):
         while True:
             (view,) = [view for view in await runtime.list() if view.replica_id == replica]
             if view.containers[0].state is ContainerState.EXITED:

@@ -46,7 +46,7 @@ async def start(runtime, script, *, memory_bytes=0):
 
 
 async def ended(runtime):
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(60):
         while (view := (await runtime.list())[0].containers[0]).state is not ContainerState.EXITED:
             await asyncio.sleep(0.01)
     return view
@@ -122,7 +122,7 @@ async def test_a_job_that_ends_well_because_the_device_goes_down_is_not_done(run
     """Everything gets SIGTERM then, the container's supervisor too."""
     await start(runtime, "trap 'exit 0' TERM; echo ready; while :; do sleep 0.01; done")
     log = runtime.log_path("r1", "main")
-    async with asyncio.timeout(20):
+    async with asyncio.timeout(60):
         while log.read_text() != "ready\n":
             await asyncio.sleep(0.01)
     attempt = state.ReplicaFolder(runtime._directory, "r1").attempt("main")

@@ -55,7 +55,7 @@ class Bench:
 
     async def end(self, sandbox):
         """The exited container."""
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(60):
             while True:
                 for view in await self.runtime.list():
                     if view.replica_id == sandbox.replica_id and view.containers[0].state is ContainerState.EXITED:
@@ -141,7 +141,7 @@ async def test_the_folder_is_kept_over_attempts_and_shared_by_its_containers(ben
     for container, attempt in ((first, 0), (second, 0), (first, 1)):
         events = bench.runtime.events()
         await bench.runtime.start_container(sandbox, container, attempt=attempt)
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(60):
             async for event in events:
                 if (event.container, event.kind) == (container.name, "exit"):
                     break

@@ -52,7 +52,7 @@ class Device:
     async def finish(self, replica, script, *, attempt):
         """The exit code of the container's next attempt, and its last line."""
         await self.start(replica, script, attempt=attempt)
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(60):
             while True:
                 (sandbox,) = [each for each in await self.runtime.list() if each.replica_id == replica]
                 found = next(each for each in sandbox.containers if each.name == "main")

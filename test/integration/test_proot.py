@@ -83,7 +83,7 @@ class Phone:
         }
         manifest = {"apiVersion": "cloudless.dev/v1", "kind": "Workload", "metadata": {"name": name}, "spec": spec}
         done = self.fabric.ctl(
-            "apply", "-f", "-", "--wait", "--timeout", "40s", stdin=json.dumps(manifest), check=False
+            "apply", "-f", "-", "--wait", "--timeout", "60s", stdin=json.dumps(manifest), check=False
         )
         assert done.returncode == 0, done.stderr + self.fabric.ctl("describe", "workload", name).stdout
         return self.fabric.ctl("logs", name).stdout.splitlines()

@@ -79,21 +79,21 @@ class Member:
 
     async def sent(self, to, message):
         """Once there is a connection."""
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(60):
             while not self.transport.send(to.name, message):
                 await asyncio.sleep(0.005)
 
     async def refusal(self):
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(60):
             return await self.refused.get()
 
     async def next_lost(self):
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(60):
             return await self.lost.get()
 
 
 async def received(member, message=None, *, sender=None):
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(60):
         while True:
             found = await member.got.get()
             if message is None or found[1] == message:
@@ -564,12 +564,12 @@ async def test_connections_that_broke_leave_nothing_to_the_garbage_collector(mem
     gc.disable()
     try:
         for _ in range(20):
-            async with asyncio.timeout(5):
+            async with asyncio.timeout(60):
                 while "b" not in a.transport._callers:
                     await asyncio.sleep(0.005)
             a.transport._callers["b"].connection.abort(ConnectionAbortedError("cut"))
             await a.next_lost()
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(60):
             while held() > 8:  # both ends of two, and of those that come in their place
                 await asyncio.sleep(0.01)
     finally:

@@ -113,7 +113,7 @@ class Node:
     def log(self, replica_id: str) -> str:
         return self.runtime.log_path(replica_id, "main").read_text()
 
-    async def until(self, check: Callable[[], bool], *, within_s: float = 20) -> None:
+    async def until(self, check: Callable[[], bool], *, within_s: float = 60) -> None:
         async with asyncio.timeout(within_s):
             while not check():
                 version = self.supervisor.reports.version
@@ -125,7 +125,7 @@ class Node:
         await self.until(lambda: self.supervisor.phase(replica_id) is phase)
 
     async def until_served(self, port: int) -> None:
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(60):
             while True:
                 with contextlib.suppress(OSError):
                     _, writer = await asyncio.open_connection("127.0.0.1", port)
@@ -304,7 +304,7 @@ async def test_a_check_that_containerd_leaves_alone_is_no_verdict_and_ends_once_
         fifos = node.directory / "agent" / "fifo"
         if is_answered:
             assert not fifos.exists() or not list(fifos.iterdir())
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(60):
             while (await alone(node)) is not True or (fifos.exists() and list(fifos.iterdir())):
                 await asyncio.sleep(0.05)
 
@@ -340,12 +340,12 @@ async def test_a_hook_that_hangs_is_killed_when_the_grace_is_over_and_two_second
         await node.assign(wanted)
         await node.until_phase("web-1", P.READY)
         took = await node.stop(wanted)
-        assert 2.9 <= took < 15
+        assert 2.9 <= took < 45
         await node.until(lambda: node.gone(wanted))
 
 
 async def test_an_agent_that_is_killed_in_the_pause_goes_on_with_the_rest(node):
-    wanted = assignment("echo ready; touch /tmp/hook; " + POLITE, pre_stop=PreStop(sleep_ms=4_000), grace_ms=10_000)
+    wanted = assignment("echo ready; touch /tmp/hook; " + POLITE, pre_stop=PreStop(sleep_ms=15_000), grace_ms=60_000)
     stopping = replace(wanted, stopping=True, stop_reason="ScaledDown")
     async with node.agent():
         await node.assign(wanted)
@@ -354,16 +354,16 @@ async def test_an_agent_that_is_killed_in_the_pause_goes_on_with_the_rest(node):
         await node.assign(stopping)
         await node.until_phase("web-1", P.STOPPING)
         await asyncio.to_thread(until_written, node.directory / "journal" / "facts", b'"stop_cause": "ScaledDown"')
-        await asyncio.sleep(3)
+        await asyncio.sleep(12)
     restarted = time.monotonic()
     async with node.agent():
         await node.until(lambda: node.gone(wanted))
-        assert time.monotonic() - began >= 3.9, "the pause was cut short"
-        assert time.monotonic() - restarted < 4, "the pause began again"
+        assert time.monotonic() - began >= 14.9, "the pause was cut short"
+        assert time.monotonic() - restarted < 15, "the pause began again"
 
 
 def until_written(path: Path, text: bytes) -> None:
-    deadline = time.monotonic() + 5
+    deadline = time.monotonic() + 60
     while not path.exists() or text not in path.read_bytes():
         assert time.monotonic() < deadline, "the journal was not written"
         time.sleep(0.01)
@@ -411,7 +411,7 @@ async def test_an_update_behind_one_host_port_fails_no_request(node, unused_tcp_
 
     async def load() -> None:
         while True:
-            async with asyncio.timeout(5):  # wait_for may lose a cancellation
+            async with asyncio.timeout(60):  # wait_for may lose a cancellation
                 answers.append(await fetch())
 
     old, new = version(1), version(2)

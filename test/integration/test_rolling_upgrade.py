@@ -48,7 +48,7 @@ class Upgrading:
         await self.cluster.stop(name)
         self.version(schema)
         member = await self.cluster.start(name)
-        await asyncio.wait_for(member.coordinator.wait_ready(), 20)
+        await asyncio.wait_for(member.coordinator.wait_ready(), 60)
         return member
 
     async def agree(self) -> str:
@@ -84,7 +84,7 @@ async def _form(upgrading: Upgrading, schema: int) -> None:
         await cluster.add(name)
     await cluster.voters("c1", "c2", "c3")
     for member in cluster.members.values():
-        await asyncio.wait_for(member.coordinator.wait_ready(), 20)
+        await asyncio.wait_for(member.coordinator.wait_ready(), 60)
 
 
 async def _propose(member: RunningCoordinator) -> None:
@@ -155,7 +155,7 @@ async def test_one_alone_cannot_go_back_once_it_has_started(upgrading: Upgrading
     assert (await _end_of(cluster, "c1")).reason == "CoordinatorTooOld"
     upgrading.version(NEW)
     again = await cluster.start("c1")
-    await asyncio.wait_for(again.coordinator.wait_ready(), 20)
+    await asyncio.wait_for(again.coordinator.wait_ready(), 60)
     await again.put_workload("web", replicas=0)
 
 
@@ -179,7 +179,7 @@ async def test_there_is_no_way_back(upgrading: Upgrading) -> None:
     assert end.remedy
     upgrading.version(NEW)
     again = await cluster.start(back)
-    await asyncio.wait_for(again.coordinator.wait_ready(), 20)
+    await asyncio.wait_for(again.coordinator.wait_ready(), 60)
     await upgrading.write_everywhere("after")
     await upgrading.agree()
     assert _generations(again) == {9}
@@ -189,7 +189,7 @@ async def _end_of(cluster: Cluster, name: str) -> CloudlessError:
     """Starts it, and returns what it ends with."""
     try:
         started = await cluster.start(name)
-        await asyncio.wait_for(started.coordinator.wait(asyncio.Event()), 20)
+        await asyncio.wait_for(started.coordinator.wait(asyncio.Event()), 60)
     except CloudlessError as error:
         if name in cluster.members:
             await cluster.kill(name)
@@ -205,7 +205,7 @@ async def test_the_default_offline_grace_waits_for_the_last_coordinator_of_schem
     await cluster.add("c2")
     await cluster.voters("c1", "c2")
     new = cluster.members["c2"]
-    await asyncio.wait_for(new.coordinator.wait_ready(), 20)
+    await asyncio.wait_for(new.coordinator.wait_ready(), 60)
     assert (await new.put_workload("during", replicas=0)).spec.disruption.offline_grace_ms == 30_000
     await upgrading.restart("c1", 13)
     await eventually(lambda: {r.schema for r in new.state.coordinators.values()} == {13}, what="the upgrade to end")

@@ -65,7 +65,7 @@ class Agent:
 
     async def __aenter__(self) -> Agent:
         self._tasks.append(asyncio.create_task(self._session()))
-        await asyncio.wait_for(self.welcomed.wait(), 10)
+        await asyncio.wait_for(self.welcomed.wait(), 60)
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -114,7 +114,7 @@ async def _until(c: RunningCoordinator, condition: Callable[[State], Any]) -> An
     watch = c.store.watch(snapshot.index)
     try:
         while not found:
-            async with asyncio.timeout(10):
+            async with asyncio.timeout(60):
                 found = condition((await anext(watch)).state)
     finally:
         watch.close()
@@ -162,7 +162,7 @@ async def test_a_client_that_leaves_ends_the_work_on_the_node(c: RunningCoordina
         call = _stub(channel).Logs(control_pb2.LogsRequest(replica_id=replica.id, follow=True, tail_lines=-1))
         assert (await call.read()).data == b"first\n"
         call.cancel()
-        await asyncio.wait_for(agent.channels[0].ended.wait(), 10)
+        await asyncio.wait_for(agent.channels[0].ended.wait(), 60)
 
 
 async def test_logs_over_http_are_the_text_itself(c: RunningCoordinator) -> None:
@@ -187,7 +187,7 @@ async def test_logs_over_http_are_the_text_itself(c: RunningCoordinator) -> None
         async with http.get(f"{logs}?follow") as answer:
             assert await answer.content.readline() == b"first\n"
             answer.close()
-        await asyncio.wait_for(agent.channels[-1].ended.wait(), 10)
+        await asyncio.wait_for(agent.channels[-1].ended.wait(), 60)
 
 
 async def test_a_slow_client_slows_the_node_down(c: RunningCoordinator) -> None:
@@ -431,7 +431,7 @@ async def test_an_archive_that_breaks_off_is_not_imported(c: RunningCoordinator)
         await call.write(control_pb2.ImportImageRequest(data=b"half"))
         await call.done_writing()
         assert (await failure_of(call.read())).reason == "ArchiveIncomplete"
-        await asyncio.wait_for(agent.channels[0].ended.wait(), 10)
+        await asyncio.wait_for(agent.channels[0].ended.wait(), 60)
         assert not registry.complete
 
 

@@ -131,7 +131,7 @@ async def test_apply_says_why_one_was_refused_and_what_to_do(
     watch = c.store.watch()
     await c.store.propose(ReportNode("n1", NodeState.READY, "connected", device()), actor="node/n1")
     await c.put_workload("held")
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(60):
         while not c.state.replicas_on("n1"):
             await anext(watch)
     watch.close()
@@ -227,7 +227,7 @@ async def test_lists_have_pages_and_watches_go_on_from_them(c: RunningCoordinato
     await workloads.DeleteWorkload(control_pb2.DeleteWorkloadRequest(name="w3"))
     watch = workloads.WatchWorkloads(control_pb2.WatchWorkloadsRequest(from_revision=revision, name="w3"))
     while True:
-        change = await asyncio.wait_for(watch.read(), 10)
+        change = await asyncio.wait_for(watch.read(), 60)
         if change.deleted_name == "w3":
             break
     watch.cancel()
@@ -246,7 +246,7 @@ async def test_a_watch_shows_the_present_then_changes(c: RunningCoordinator, wor
     change = await watch.read()
     assert (change.workload.metadata.name, change.workload.spec.replicas) == ("web", 2)
     while change.workload.status.pending != 2:  # replicas show through their workload
-        change = await asyncio.wait_for(watch.read(), 10)
+        change = await asyncio.wait_for(watch.read(), 60)
     watch.cancel()
 
 
@@ -266,7 +266,7 @@ async def test_replicas_are_listed_by_workload_and_found_by_prefix(c: RunningCoo
     watch = workloads.WatchReplicas(control_pb2.WatchReplicasRequest())
     ids: set[str] = set()
     while len(ids) < 3:
-        message = await asyncio.wait_for(watch.read(), 10)
+        message = await asyncio.wait_for(watch.read(), 60)
         if message.HasField("replica"):
             ids.add(message.replica.id)
     watch.cancel()
@@ -339,7 +339,7 @@ async def test_events_are_listed_filtered_watched_and_resumed(c: RunningCoordina
     await live.initial_metadata()
     await c.put_workload("web", replicas=0)
     await c.put_workload("db", replicas=0, namespace="other")
-    seen = [(await asyncio.wait_for(live.read(), 10)).event for _ in range(2)]
+    seen = [(await asyncio.wait_for(live.read(), 60)).event for _ in range(2)]
     assert [event.resource for event in seen] == ["workload/default/web", "workload/other/db"]
     assert seen[0].actor == "user/admin"
     live.cancel()
@@ -407,7 +407,7 @@ async def test_stopping_ends_watches_with_a_reason_and_finishes_calls(tmp_path: 
         watch = control_pb2_grpc.WorkloadServiceStub(channel).WatchWorkloads(control_pb2.WatchWorkloadsRequest())
         assert (await watch.read()).synced
     with pytest.raises(grpc.aio.AioRpcError) as caught:
-        await asyncio.wait_for(watch.read(), 10)
+        await asyncio.wait_for(watch.read(), 60)
     assert caught.value.code() is grpc.StatusCode.UNAVAILABLE
     assert error_from_rpc(caught.value).reason == "ShuttingDown"
     await channel.close()

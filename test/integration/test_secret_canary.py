@@ -182,5 +182,5 @@ def test_output_of_probes_and_hooks_is_redacted_also_after_adoption(fabric, coll
     # The scan reads the files in which the coordinator stores these messages.
     stored = {path.parent.name for path in holding(b"[redacted]", fabric.coordinator_data())}
     assert stored >= {"wal", "snapshots"}, stored
-    fabric.wait_for(lambda: collector.named("container.start"), what="the agent's spans", timeout_s=30)
+    fabric.wait_for(lambda: collector.named("container.start"), what="the agent's spans", timeout_s=60)
     assert MARK.decode() not in repr(collector.spans)

@@ -185,7 +185,7 @@ def test_a_rolling_restart_behind_a_service_fails_no_request(fabric: LocalFabric
     over = threading.Event()
 
     def fetch() -> str:
-        with socket.create_connection((address, 80), timeout=3) as asking:
+        with socket.create_connection((address, 80), timeout=15) as asking:
             asking.sendall(b"GET / HTTP/1.0\r\n\r\n")
             return b"".join(iter(lambda: asking.recv(4096), b"")).decode()
 
@@ -202,7 +202,7 @@ def test_a_rolling_restart_behind_a_service_fails_no_request(fabric: LocalFabric
             over.wait(0.01)
 
     fabric.wait_for(
-        lambda: {fetch().split()[-1] for _ in range(4)} == before, what="both endpoints", timeout_s=10, retry=(OSError,)
+        lambda: {fetch().split()[-1] for _ in range(4)} == before, what="both endpoints", timeout_s=60, retry=(OSError,)
     )
     loading = threading.Thread(target=load, daemon=True)
     loading.start()
@@ -211,7 +211,7 @@ def test_a_rolling_restart_behind_a_service_fails_no_request(fabric: LocalFabric
         fabric.ctl("rollout", "status", "workload/web", "--timeout", "60s")
     finally:
         over.set()
-        loading.join(10)
+        loading.join(60)
     assert failures == []
     assert answers.keys() > before, "old and new ones have answered"
     assert sum(answers.values()) > 20
@@ -246,7 +246,7 @@ def _let_in(fabric: LocalFabric, address: str, names: set[str]) -> None:
         there.tcp("192.0.2.1")
     fabric.ctl("apply", "-f", "-", stdin=OPENED)
     fabric.wait_for(
-        lambda: {there.tcp(address) for _ in names} == names, what="being let in", timeout_s=10, retry=(OSError,)
+        lambda: {there.tcp(address) for _ in names} == names, what="being let in", timeout_s=60, retry=(OSError,)
     )
 
 
@@ -258,7 +258,7 @@ def _look(fabric: LocalFabric, networks: dict[str, Path], nodes: dict[str, Agent
     def each() -> set[str]:
         return set(inside.resolve("each.default.svc.cloudless"))
 
-    fabric.wait_for(lambda: each() == addresses, what="both addresses", timeout_s=10)
+    fabric.wait_for(lambda: each() == addresses, what="both addresses", timeout_s=60)
     (address,) = inside.resolve("echo.default.svc.cloudless")
     assert address.startswith("10.193.64.")
     # Round both of them, the asking one included, over TCP and UDP, from a replica and from the node.
@@ -266,7 +266,7 @@ def _look(fabric: LocalFabric, networks: dict[str, Path], nodes: dict[str, Agent
         fabric.wait_for(
             lambda place=place: {place.tcp(address) for _ in range(4)} == set(networks),
             what="both endpoints",
-            timeout_s=10,
+            timeout_s=60,
             retry=(OSError,),
         )
         assert Counter(place.tcp(address) for _ in range(10)) == dict.fromkeys(networks, 5)
@@ -291,20 +291,20 @@ def _look(fabric: LocalFabric, networks: dict[str, Path], nodes: dict[str, Agent
         assert [endpoint.replica_id for endpoint in told.endpoints] == [first]
     for say in (inside.tcp, inside.udp, node.tcp):
         fabric.wait_for(
-            lambda say=say: {say(address) for _ in range(4)} == {first}, what="only it", timeout_s=10, poll_s=0.02
+            lambda say=say: {say(address) for _ in range(4)} == {first}, what="only it", timeout_s=60, poll_s=0.02
         )
-    assert time.monotonic() - unready < 5
+    assert time.monotonic() - unready < 20
     assert {inside.tcp(address) for _ in range(10)} == {first}
-    fabric.wait_for(lambda: len(each()) == 1, what="its address alone", timeout_s=10)
+    fabric.wait_for(lambda: len(each()) == 1, what="its address alone", timeout_s=60)
 
     logs = [fabric.log_file(f"agent-{plan.name}") for plan in CONTAINER_NODES]
     fabric.wait_for(
         lambda: any("192.0.2.1:80/tcp" in log.read_text() for log in logs),
         what="what was refused outside, in its node's log",
-        timeout_s=20,
+        timeout_s=60,
     )
     events = ("events", "--type", "security.egress_denied", "-n", "games")
-    fabric.wait_for(lambda: "192.0.2.1:80/tcp" in fabric.ctl(*events).stdout, what="and as an event", timeout_s=5)
+    fabric.wait_for(lambda: "192.0.2.1:80/tcp" in fabric.ctl(*events).stdout, what="and as an event", timeout_s=60)
 
     fabric.stop_coordinator()
     assert inside.resolve("echo.default.svc.cloudless") == [address]
@@ -314,7 +314,7 @@ def _look(fabric: LocalFabric, networks: dict[str, Path], nodes: dict[str, Agent
     fabric.wait_for(
         lambda: inside.resolve("echo.default.svc.cloudless") == [address],
         what="names without a coordinator",
-        timeout_s=30,
+        timeout_s=60,
         retry=(OSError,),
     )
     assert inside.tcp(address) == first

@@ -103,16 +103,16 @@ def server(fabric: LocalFabric) -> dict[str, str]:
 @pytest.mark.parametrize("workload", ["on-pc", "on-phone"])
 def test_a_process_reaches_a_service_by_name_wherever_it_runs(fabric: LocalFabric, workload: str) -> None:
     for name in ("web", "web.default", "web.default.svc.cloudless"):
-        fabric.wait_for(lambda name=name: ask(fabric, workload, name) == server(fabric)["id"], what=name, timeout_s=20)
+        fabric.wait_for(lambda name=name: ask(fabric, workload, name) == server(fabric)["id"], what=name, timeout_s=60)
     assert "502" in ask(fabric, workload, "nobody.default.svc.cloudless")
 
 
 def test_a_service_that_moves_is_found_again(fabric: LocalFabric) -> None:
     fabric.ctl("apply", "-f", "-", "--wait", "--timeout", "60s", stdin=SERVER.format(node="pc", image=BOX))
-    fabric.wait_for(lambda: server(fabric)["node"] == "pc", what="its move", timeout_s=30, retry=(ValueError,))
+    fabric.wait_for(lambda: server(fabric)["node"] == "pc", what="its move", timeout_s=60, retry=(ValueError,))
     for workload in ("on-pc", "on-phone"):
         answers = partial(ask, fabric, workload, "web")
-        fabric.wait_for(lambda answers=answers: answers() == server(fabric)["id"], what=workload, timeout_s=20)
+        fabric.wait_for(lambda answers=answers: answers() == server(fabric)["id"], what=workload, timeout_s=60)
 
 
 def test_another_namespace_gets_in_only_where_it_is_let_in(fabric: LocalFabric) -> None:
@@ -121,7 +121,7 @@ def test_another_namespace_gets_in_only_where_it_is_let_in(fabric: LocalFabric) 
     fabric.wait_for(
         lambda: ask(fabric, "guest", "web.default", namespace="games") == server(fabric)["id"],
         what="being let in",
-        timeout_s=10,
+        timeout_s=60,
     )
 
 
@@ -138,4 +138,4 @@ def test_what_a_process_was_told_holds_after_its_agent_is_restarted(fabric: Loca
     fabric.stop("agent-phone")
     fabric.start_agent(NODES[2])
     fabric.wait_for(lambda: "phone" in fabric.ready_nodes(), what="the phone", timeout_s=60)
-    fabric.wait_for(lambda: ask(fabric, "on-phone", "web") == server(fabric)["id"], what="the service", timeout_s=20)
+    fabric.wait_for(lambda: ask(fabric, "on-phone", "web") == server(fabric)["id"], what="the service", timeout_s=60)

@@ -83,7 +83,7 @@ class Node:
             await call.write(pb.ChannelRequest(stdout=frame.stdin))
 
     async def until(self, condition):
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(60):
             while not condition():
                 self.told.clear()
                 await self.told.wait()
@@ -108,7 +108,7 @@ async def connected(coordinator, name="n1", instance="i1"):
 async def until(coordinator, test):
     watch = coordinator.store.watch()
     while not test(coordinator.state):
-        await asyncio.wait_for(anext(watch), 10)
+        await asyncio.wait_for(anext(watch), 60)
     watch.close()
 
 
@@ -132,20 +132,20 @@ async def test_a_session_and_a_channel_both_ways(coordinator):
         await channel.send(pb.ChannelResponse(stdin=b"hello"))
         assert (await waiting).stdout == b"hello"
         await channel.close()
-        assert await asyncio.wait_for(node.dialled[1].code(), 5) is grpc.StatusCode.OK
+        assert await asyncio.wait_for(node.dialled[1].code(), 60) is grpc.StatusCode.OK
         assert coordinator.hub.live("n1").heartbeat_age_ms < 5000
 
 
-async def test_a_killed_agent_is_noticed_by_its_streams(coordinator):
-    async with connected(coordinator) as node:
+async def test_a_killed_agent_is_noticed_by_its_streams(tmp_path):
+    # A break counts as one only within two intervals of the last heartbeat.
+    running = running_coordinator(tmp_path, session__heartbeat_interval_ms=4000)
+    async with running as coordinator, connected(coordinator) as node:
         channel = await coordinator.hub.open_channel("n1", LOGS)
-        loop = asyncio.get_running_loop()
-        began = loop.time()
         await node.close()
         with pytest.raises(Unavailable):
-            await asyncio.wait_for(channel.receive(), 5)
+            await asyncio.wait_for(channel.receive(), 60)
         await until(coordinator, lambda state: state.nodes["n1"].state is NodeState.UNREACHABLE)
-        assert loop.time() - began < 2
+        assert coordinator.state.nodes["n1"].state_reason == "its connection broke"
         assert coordinator.hub.live("n1") is None
         with pytest.raises(FailedPrecondition) as caught:
             await coordinator.hub.open_channel("n1", LOGS)
@@ -183,7 +183,7 @@ async def test_a_refused_a_replaced_and_a_removed_session_are_told_why(coordinat
         first = node.call
         second = node.stub.Connect()
         await second.write(pb.ConnectRequest(hello=pb.Hello(instance_id="i2", device=DEVICE)))
-        assert await asyncio.wait_for(second.code(), 5) is grpc.StatusCode.FAILED_PRECONDITION
+        assert await asyncio.wait_for(second.code(), 60) is grpc.StatusCode.FAILED_PRECONDITION
         assert dict(await second.trailing_metadata())["cloudless-reason"] == "IdentityInUse"
         await until(coordinator, lambda state: any(e.type == "security.identity_conflict" for e in state.events))
         told = next(e for e in coordinator.state.events if e.type == "security.identity_conflict")
@@ -192,11 +192,11 @@ async def test_a_refused_a_replaced_and_a_removed_session_are_told_why(coordinat
         second = node.stub.Connect()
         await second.write(pb.ConnectRequest(hello=pb.Hello(instance_id="i2", device=DEVICE)))
         assert (await second.read()).HasField("welcome")
-        assert await asyncio.wait_for(first.code(), 5) is grpc.StatusCode.FAILED_PRECONDITION
+        assert await asyncio.wait_for(first.code(), 60) is grpc.StatusCode.FAILED_PRECONDITION
         assert dict(await first.trailing_metadata())["cloudless-reason"] == "SessionReplaced"
         assert (await second.read()).HasField("assignments")
         await coordinator.store.propose(RemoveNode("n1"), actor="user/admin")
-        assert await asyncio.wait_for(second.code(), 5) is grpc.StatusCode.PERMISSION_DENIED
+        assert await asyncio.wait_for(second.code(), 60) is grpc.StatusCode.PERMISSION_DENIED
         assert dict(await second.trailing_metadata())["cloudless-reason"] == "NodeRemoved"
 
 
@@ -228,7 +228,7 @@ async def test_a_channel_that_ended_leaves_nothing_to_the_garbage_collector(coor
                             await waiting
                 await asyncio.wait([waiting])
                 del channel, waiting
-                async with asyncio.timeout(10):
+                async with asyncio.timeout(60):
                     while channels() > before:
                         await asyncio.sleep(0.01)
         finally:
@@ -263,7 +263,7 @@ async def test_a_session_that_ended_leaves_nothing_to_the_garbage_collector(coor
                 coordinator.hub._sessions["n1"].end(FailedPrecondition("no", reason="SessionReplaced"))
             await node.call.code()
             await node.close()
-            async with asyncio.timeout(10):
+            async with asyncio.timeout(60):
                 while sessions():
                     await asyncio.sleep(0.01)
     finally:

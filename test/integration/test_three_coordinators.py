@@ -83,7 +83,7 @@ async def test_the_death_of_the_leader(cluster: Cluster) -> None:
     for member in cluster.members.values():
         await member.put_workload(f"through-{member.config.id}", replicas=0)
     back = await cluster.start(dead)
-    await asyncio.wait_for(back.coordinator.wait_ready(), 10)
+    await asyncio.wait_for(back.coordinator.wait_ready(), 60)
     await _agree(cluster)
     assert _names(back) >= {"before", "after"}
 
@@ -109,11 +109,11 @@ async def test_all_at_once_and_back(cluster: Cluster) -> None:
     assert first.coordinator.healthy()
     assert not first.store.leading
     await cluster.start("c2")
-    await asyncio.wait_for(first.coordinator.wait_ready(), 10)
+    await asyncio.wait_for(first.coordinator.wait_ready(), 60)
     await first.put_workload("two-suffice", replicas=0)
     await cluster.start("c3")
     for member in cluster.members.values():
-        await asyncio.wait_for(member.coordinator.wait_ready(), 10)
+        await asyncio.wait_for(member.coordinator.wait_ready(), 60)
     await _agree(cluster)
     assert _names(cluster.members["c3"]) == {"kept", "two-suffice"}
 
@@ -128,7 +128,7 @@ async def test_a_removed_coordinator_ends_and_stays_out(cluster: Cluster) -> Non
         stub = control_pb2_grpc.ClusterServiceStub(channel)
         await stub.RemoveCoordinator(control_pb2.RemoveCoordinatorRequest(id=name))
     with pytest.raises(CloudlessError) as caught:
-        await asyncio.wait_for(waiting, 20)
+        await asyncio.wait_for(waiting, 60)
     assert exit_code(caught.value) == EXIT_REMOVED
     await cluster.kill(name)
     # Its folder says the same again, whether its log knows of the removal or only the others do.
@@ -158,7 +158,7 @@ async def test_who_is_needed_for_a_majority_is_not_removed_though_it_is_asked_it
     async with asked.channel() as channel:
         stub = control_pb2_grpc.ClusterServiceStub(channel)
         refusal = await failure_of(
-            stub.RemoveCoordinator(control_pb2.RemoveCoordinatorRequest(id=asked.config.id), timeout=20)
+            stub.RemoveCoordinator(control_pb2.RemoveCoordinatorRequest(id=asked.config.id), timeout=60)
         )
     assert refusal.reason == "MajoritySilent"
     assert not asked.state.coordinators[asked.config.id].removed
@@ -169,7 +169,7 @@ async def _end_of(cluster: Cluster, name: str) -> CloudlessError:
     """Starts it, and returns what it ends with."""
     try:
         started = await cluster.start(name)
-        await asyncio.wait_for(started.coordinator.wait(asyncio.Event()), 20)
+        await asyncio.wait_for(started.coordinator.wait(asyncio.Event()), 60)
     except CloudlessError as error:
         if name in cluster.members:
             await cluster.kill(name)
@@ -212,7 +212,7 @@ async def test_a_member_that_moved_is_found(cluster: Cluster) -> None:
     old = cluster.config(name).listen.member
     cluster.move(name)
     moved = await cluster.start(name)
-    await asyncio.wait_for(moved.coordinator.wait_ready(), 10)
+    await asyncio.wait_for(moved.coordinator.wait_ready(), 60)
     assert moved.coordinator.engine.listening != old
 
     def known() -> bool:
@@ -240,7 +240,7 @@ async def test_two_of_three_that_moved_together_are_found(cluster: Cluster) -> N
         await cluster.start(name)
     await (await cluster.leader()).put_workload("after", replicas=0)
     for member in cluster.members.values():
-        await asyncio.wait_for(member.coordinator.wait_ready(), 20)
+        await asyncio.wait_for(member.coordinator.wait_ready(), 60)
     await _agree(cluster)
     assert _names(cluster.members["c3"]) == {"before", "after"}
 
@@ -313,7 +313,7 @@ async def test_a_join_that_was_cut_off_behind_the_identity_is_completed(tmp_path
         await cluster.kill("c2")
         await cluster.start("c2")
         await cluster.voters("c1", "c2")
-        await asyncio.wait_for(cluster.members["c2"].coordinator.wait_ready(), 10)
+        await asyncio.wait_for(cluster.members["c2"].coordinator.wait_ready(), 60)
         await eventually(lambda: join.under_way(config) is None, what="the join to be complete")
         assert sorted(path.name for path in join.directory(config).iterdir()) == [
             "coordinators.json",
@@ -379,7 +379,7 @@ async def test_coordinators_on_an_etcd(tmp_path: Path, asked: str) -> None:
     try:
         first = await cluster.start("c1")
         second = await cluster.add("c2")
-        await asyncio.wait_for(second.coordinator.wait_ready(), 10)
+        await asyncio.wait_for(second.coordinator.wait_ready(), 60)
         assert "member" not in second.coordinator._listening()
         await second.put_workload("through-c2", replicas=0)
         await eventually(lambda: _names(first) == {"through-c2"}, what="one state")
@@ -391,7 +391,7 @@ async def test_coordinators_on_an_etcd(tmp_path: Path, asked: str) -> None:
             stub = control_pb2_grpc.ClusterServiceStub(channel)
             await stub.RemoveCoordinator(control_pb2.RemoveCoordinatorRequest(id="c2"))
         with pytest.raises(CloudlessError) as caught:
-            await asyncio.wait_for(waiting, 10)
+            await asyncio.wait_for(waiting, 60)
         assert exit_code(caught.value) == EXIT_REMOVED
         async with first.channel() as channel:
             stub = control_pb2_grpc.ClusterServiceStub(channel)

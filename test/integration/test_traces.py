@@ -73,7 +73,7 @@ def found(fabric: LocalFabric, collector: Collector, name: str, **attributes: st
         matching = (s for s in collector.named(name) if attributes.items() <= s.attributes.items())
         return next(matching, None)
 
-    span = fabric.wait_for(look, what=f"{name} {attributes}", timeout_s=30)
+    span = fabric.wait_for(look, what=f"{name} {attributes}", timeout_s=60)
     assert isinstance(span, SeenSpan)
     return span
 
@@ -130,7 +130,7 @@ def test_metrics_lead_to_traces(fabric: LocalFabric, collector: Collector) -> No
     for target in fabric.scrape_targets():
         (address,) = target["targets"]
         asked = urllib.request.Request(f"http://{address}/metrics", headers={"Accept": "application/openmetrics-text"})
-        with urllib.request.urlopen(asked, timeout=10) as answer:
+        with urllib.request.urlopen(asked, timeout=60) as answer:
             families = text_string_to_metric_families(answer.read().decode())
         for family in families:
             led[family.name] = {sample.exemplar.labels["trace_id"] for sample in family.samples if sample.exemplar}
@@ -146,7 +146,7 @@ def test_a_replica_that_is_removed_is_in_the_trace_of_who_asked(fabric: LocalFab
     fabric.wait_for(  # the spans between come from other processes, in any order
         lambda: the_way(collector, stopped)[0] == ("cloudlessctl", "cloudlessctl delete"),
         what="who asked",
-        timeout_s=30,
+        timeout_s=60,
     )
     assert stopped.attributes["outcome"] == "Gone"
 
@@ -159,11 +159,11 @@ def test_without_a_collector_all_goes_on_and_it_is_said_once(fabric: LocalFabric
     for name in ("alone", "still-alone"):
         done = fabric.ctl("apply", "-f", "-", "--wait", stdin=MANIFEST % name)
         assert "warning: the trace was not sent" in done.stderr
-    fabric.wait_for(lambda: said("tracing.dropping_spans"), what="a word of the coordinator", timeout_s=30)
+    fabric.wait_for(lambda: said("tracing.dropping_spans"), what="a word of the coordinator", timeout_s=60)
     fabric.ctl("delete", "workload/alone", "--wait")
     collector.start()
     fabric.ctl("apply", "-f", "-", "--wait", stdin=MANIFEST % "seen-again")
-    fabric.wait_for(lambda: said("tracing.exporting_again"), what="the end of that", timeout_s=30)
+    fabric.wait_for(lambda: said("tracing.exporting_again"), what="the end of that", timeout_s=60)
     assert said("tracing.dropping_spans") == 1
     collector.stop()
     fabric.ctl("delete", "workload/seen-again", "--wait")

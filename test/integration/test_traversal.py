@@ -32,7 +32,7 @@ def test_every_pair_finds_the_best_way(tmp_path):
             fabric.wait_for(
                 lambda one=one, other=other, relayed=relayed: way(fabric, one, other).relayed is relayed,
                 what=f"{one} to reach {other} {'through the relay' if relayed else 'directly'}",
-                timeout_s=40,
+                timeout_s=60,
                 retry=(CloudlessError,),
             )
         shown = fabric.ctl("network", "path", "n1", "n2").stdout
@@ -43,7 +43,7 @@ def test_every_pair_finds_the_best_way(tmp_path):
             fabric.wait_for(
                 lambda: {name: nat(fabric, name) for name in KINDS} == {"n1": "cone", "n2": "cone", "n3": "symmetric"},
                 what="each node to know its kind of NAT",
-                timeout_s=10,
+                timeout_s=60,
             )
 
 
@@ -57,7 +57,7 @@ def test_a_node_that_everybody_reaches_relays_where_no_coordinator_does(tmp_path
                 fabric.ctl("network", "path", "n2", "n3", check=False).stdout,
             ),
             what="n2 to reach n3 through a relay",
-            timeout_s=40,
+            timeout_s=60,
         )
         described = fabric.ctl("describe", "node", "n1").stdout
         assert found[1] in described
@@ -73,6 +73,6 @@ def test_a_router_that_opens_ports_on_request_lets_others_in(tmp_path, upnp):
         fabric.wait_for(
             lambda: "n1 reaches n2 through an opened NAT at " in fabric.ctl("network", "path", "n1", "n2").stdout,
             what="n1 to reach n2 without a relay",
-            timeout_s=40,
+            timeout_s=60,
             retry=(CloudlessError,),
         )

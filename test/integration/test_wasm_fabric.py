@@ -57,7 +57,7 @@ def test_one_manifest_runs_as_what_each_device_can(fabric: LocalFabric, tmp_path
     imported = fabric.ctl("image", "import", str(module), "--reference", "hello:1").stdout
     assert imported == "node/phone: imported hello:1\n"
     text = MANIFEST.format(name="hello", source=f"image: web:1\n      module: hello:1\n      {PROCESS}")
-    fabric.ctl("apply", "-f", "-", "--wait", "--timeout", "40s", stdin=text)
+    fabric.ctl("apply", "-f", "-", "--wait", "--timeout", "60s", stdin=text)
     found = replicas(fabric, "hello")
     runs_on = {replica.node_id: replica.status.runtime for replica in found}
     assert runs_on == {"phone": "wasm", "pc": "process"}
@@ -66,9 +66,9 @@ def test_one_manifest_runs_as_what_each_device_can(fabric: LocalFabric, tmp_path
         fabric.wait_for(
             lambda replica=replica, expected=expected: expected in fabric.ctl("logs", f"replica/{replica.id}").stdout,
             what=f"the log of the {expected}",
-            timeout_s=10,
+            timeout_s=60,
         )
-    fabric.ctl("delete", "workload/hello", "--wait", "--timeout", "30s")
+    fabric.ctl("delete", "workload/hello", "--wait", "--timeout", "60s")
     assert not replicas(fabric, "hello")
 
 
@@ -78,6 +78,6 @@ def test_where_no_device_has_the_runtime_the_reason_names_it(fabric: LocalFabric
     def explained() -> str:
         return fabric.ctl("explain", "placement", "only", check=False).stdout
 
-    fabric.wait_for(lambda: "no runtime for images" in explained(), what="the reason", timeout_s=10)
+    fabric.wait_for(lambda: "no runtime for images" in explained(), what="the reason", timeout_s=60)
     assert all(r.status.phase == types_pb2.REPLICA_PHASE_PENDING for r in replicas(fabric, "only"))
     fabric.ctl("delete", "workload/only", "--wait")

@@ -100,7 +100,7 @@ def test_a_follower_sees_every_byte_in_order_through_rotations(writes, limit: in
                     file.write(data)
                 written += data
                 await watcher.look()
-                async with asyncio.timeout(5):
+                async with asyncio.timeout(60):
                     while len(got) + len(reader._pending) < len(written):  # the beginning of a line is held back
                         await asyncio.sleep(0)
             over = True

@@ -53,7 +53,7 @@ class Pipe:
         self.incoming.put_nowait(pb.ChannelResponse(**frame))
 
     async def next(self) -> pb.ChannelRequest:
-        async with asyncio.timeout(15):
+        async with asyncio.timeout(60):
             return await self.sent.get()
 
     async def until(self, kind: str) -> list[pb.ChannelRequest]:
@@ -177,7 +177,7 @@ async def test_a_client_that_goes_away_resets_the_connection(node: Node, end: Ex
         if ended:
             pipe.say(data_end=True)
         pipe.incoming.put_nowait(end)
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(60):
             await pipe.closed.wait()
             while not reader.at_eof() and reader.exception() is None:
                 try:
@@ -305,7 +305,7 @@ async def test_an_upload_that_is_not_whole_leaves_nothing(node: Node) -> None:
         pipe.say(data=archive(file=b"x" * 9000)[:5000] if end != "no archive" else b"x" * 5000)
         if end == "hung up":
             pipe.incoming.put_nowait(None)
-            await asyncio.wait_for(pipe.closed.wait(), 10)
+            await asyncio.wait_for(pipe.closed.wait(), 60)
         else:
             pipe.say(**({"stdin": b"x"} if end == "wrong frame" else {"data_end": True}))
             assert (await pipe.until("end"))[-1].end.error_code == "invalid_argument"

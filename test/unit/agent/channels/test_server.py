@@ -57,7 +57,7 @@ class Pipe:
         self.incoming.put_nowait(pb.ChannelResponse(**frame))
 
     async def next(self) -> pb.ChannelRequest:
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(60):
             return await self.sent.get()
 
     async def all(self) -> list[pb.ChannelRequest]:
@@ -65,7 +65,7 @@ class Pipe:
         frames = [await self.next()]
         while frames[-1].WhichOneof("frame") != "end":
             frames.append(await self.next())
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(60):
             await self.closed.wait()
         return frames
 
@@ -194,7 +194,7 @@ async def test_following_ends_when_the_other_side_hangs_up(node: Node, end: Exce
     await pipe.next()
     await pipe.next()
     pipe.incoming.put_nowait(end)
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(60):
         await pipe.closed.wait()
     assert pipe.sent.empty()
 
@@ -226,9 +226,9 @@ async def test_who_hung_up_leaves_nothing_to_the_garbage_collector(node: Node, o
             await pipe.next()
             await pipe.next()
             pipe.incoming.put_nowait(None)
-            async with asyncio.timeout(5):
+            async with asyncio.timeout(60):
                 await pipe.closed.wait()
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(60):
             while streams() > before:  # the node has the last one, as it had the first
                 await asyncio.sleep(0.01)
     finally:
@@ -315,7 +315,7 @@ async def test_a_lost_exec_ends_its_process(node: Node, end: Exception | None) -
     await pipe.next()
     await pipe.next()
     pipe.incoming.put_nowait(end)
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(60):
         await ended.wait()
         await pipe.closed.wait()
 
@@ -375,7 +375,7 @@ async def test_imports_that_fail_leave_no_file(node: Node, monkeypatch: pytest.M
     pipe = node.open(import_image=pb.ImportOpen())  # the sender disappears
     pipe.say(data=b"one")
     pipe.incoming.put_nowait(None)
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(60):
         await pipe.closed.wait()
     real = os.statvfs
     monkeypatch.setattr(archive_import.os, "statvfs", lambda path: _full(real(path)))
@@ -419,7 +419,7 @@ async def test_a_pull_tells_how_far_it_is_and_is_given_up_with_the_channel(node:
         told = await pipe.next()
     assert (told.pulling.reason, told.pulling.message) == ("Pulling", "Pulling layer 1 of 2, 0 %")
     pipe.incoming.put_nowait(None)  # who asked goes away
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(60):
         await given_up.wait()
         await pipe.closed.wait()
     go_on.set()
@@ -495,7 +495,7 @@ async def test_who_wants_no_more_of_a_blob_makes_room_for_another(sharing: Node)
     await pipe.next()
     await pipe.next()
     pipe.incoming.put_nowait(None)
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(60):
         await pipe.closed.wait()
     assert (await sharing.open(**serve(offset=len(BLOB))).all())[-2].data_end
 

@@ -234,11 +234,11 @@ def test_one_log_that_is_followed_does_not_hold_up_the_others() -> None:
     )
     running.start()
     busy.feed(at(1, "one"))
-    assert shown.wait(5)
+    assert shown.wait(60)
     assert out == [b"[b] one\n"]
     for log in (quiet, busy):
         log.feed(None)
-    running.join(5)
+    running.join(60)
     assert not running.is_alive()
 
 
@@ -266,7 +266,7 @@ def test_a_long_log_is_read_no_further_than_it_is_shown() -> None:
     assert out[0] == b"first\n"
     assert taken <= merge.LINES_HELD + 3
     behind.feed(None)
-    running.join(20)
+    running.join(60)
     assert taken == 100_000
     del ahead
 

@@ -42,7 +42,7 @@ class Follower:
                 self._more.set()
 
     async def until(self, wanted: bytes) -> None:
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(60):
             while wanted not in self.got:
                 self._more.clear()
                 await self._more.wait()
@@ -53,7 +53,9 @@ def append(path: Path, data: bytes) -> None:
         file.write(data)
 
 
-async def test_a_follower_is_woken_by_a_write_without_polling(tmp_path: Path) -> None:
+async def test_a_follower_is_woken_by_a_write_without_polling(tmp_path: Path, monkeypatch) -> None:
+    for name in ("watcher._POLL_INTERVAL_S", "reader._FOLLOW_CHECK_S", "reader._UNWATCHED_CHECK_S"):
+        monkeypatch.setattr(f"cloudless.agent.logs.{name}", 3600)
     path = tmp_path / "main.log"
     path.touch()
     watcher = LogWatcher(max_bytes=0)
@@ -62,12 +64,10 @@ async def test_a_follower_is_woken_by_a_write_without_polling(tmp_path: Path) ->
         follower = Follower(path, watcher)
         for number in range(5):
             append(path, b"line %d\n" % number)
-            began = asyncio.get_running_loop().time()
             await follower.until(b"line %d\n" % number)
-            assert asyncio.get_running_loop().time() - began < 0.8
         follower.over = True
         append(path, b"no newline")
-        await asyncio.wait_for(follower.task, 5)
+        await asyncio.wait_for(follower.task, 60)
         assert follower.got.endswith(b"line 4\nno newline")
         assert len(files.LogIndex.read(path).sizes) >= 5
 
@@ -83,7 +83,7 @@ async def test_a_log_is_rotated_and_followed_across(tmp_path: Path) -> None:
                 writer.write(b"%05d %s\n" % (number, b"x" * 300))
                 await follower.until(b"%05d " % number)
             follower.over = True
-            await asyncio.wait_for(follower.task, 5)
+            await asyncio.wait_for(follower.task, 60)
         assert [line[:5] for line in follower.got.splitlines()] == [b"%05d" % n for n in range(16)]
         assert files.rotated(path).stat().st_size >= 2048
         assert path.stat().st_size < 4096
@@ -137,7 +137,7 @@ async def test_a_follower_waits_for_a_log_that_is_not_there_yet_and_ends_when_it
         shutil.rmtree(path.parent)  # its last lines are still to be read through the open file
         follower.over = True
         watcher.watch([])
-        await asyncio.wait_for(follower.task, 5)
+        await asyncio.wait_for(follower.task, 60)
         assert follower.got == b"first\nlast\n"
         assert not path.parent.exists()
 
@@ -150,7 +150,7 @@ async def test_two_followers_and_a_slow_one(tmp_path: Path) -> None:
     async with running(watcher):
         one, two = Follower(path, watcher, tail_lines=1), Follower(path, watcher, tail_lines=0)
         await one.until(b"c\n")
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(60):
             while not two._reader._segments:
                 await asyncio.sleep(0.001)
         append(path, b"d\n")

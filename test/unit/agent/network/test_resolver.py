@@ -65,7 +65,7 @@ class Rig:
         try:
             transport.sendto(b"nonsense")
             transport.sendto(ask(name, number=number))
-            async with asyncio.timeout(20):
+            async with asyncio.timeout(60):
                 return await client.answers.get()
         finally:
             transport.close()

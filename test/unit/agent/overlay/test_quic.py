@@ -228,7 +228,7 @@ async def test_a_peer_that_was_killed_and_came_back_is_found_again(pair, fabric)
     two = pair[1] = MeshNode("b", two.credentials, port=port)
     know(one, two)
     data = packet(one.address, two.address, b"back")
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(60):
         while data not in two.got:  # as TCP repeats what was lost
             one.carry([data])
             await asyncio.sleep(0.05)
@@ -365,14 +365,14 @@ async def test_a_peer_is_reached_by_ipv6_and_one_socket_takes_both():
     loop.add_reader(here.fileno(), got.set)
     there.send([b"a" * 100, b"b" * 100, b"c"], ("127.0.0.1", here.port))
     there.send([b"lost"], ("::1", here.port))
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(60):
         await got.wait()
     loop.remove_reader(here.fileno())
     assert list(here.receive(3)) == [(data, ("127.0.0.1", there.port)) for data in (b"a" * 100, b"b" * 100, b"c")]
     here.send([b"back"], ("127.0.0.1", there.port))
     loop.add_reader(there.fileno(), got.set)
     got.clear()
-    async with asyncio.timeout(30):
+    async with asyncio.timeout(60):
         await got.wait()
     loop.remove_reader(there.fileno())
     assert list(there.receive(1)) == [(b"back", ("127.0.0.1", here.port))]

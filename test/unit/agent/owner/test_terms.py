@@ -274,7 +274,7 @@ async def changed(watch: OwnerWatch, *, by_itself: bool = False) -> None:
         watch.poke()
     running = asyncio.ensure_future(watch.run(told.set))
     try:
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(60):
             await told.wait()
     finally:
         running.cancel()
@@ -431,7 +431,7 @@ async def test_the_node_is_held_to_the_terms(tmp_path: Path) -> None:
     assert supervisor.calls[2:] == [("hold", "OwnerTerms", "only"), ("evict", "b", "OwnerTerms")]
     running = asyncio.ensure_future(rules.run())
     supervisor.assign("c", "work")
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(60):
         while len(supervisor.calls) < 5:
             await asyncio.sleep(0.01)
     running.cancel()

@@ -118,7 +118,7 @@ class SlowCard:
             self._write(path, data)
             return
         self.begun.set()
-        assert self.go.wait(30)
+        assert self.go.wait(60)
         self._write(path, data)
         self.ended.set()
 
@@ -130,7 +130,7 @@ async def test_a_write_whose_caller_has_left_ends_before_a_newer_one(tmp_path: P
     older = asyncio.create_task(journal.save_assignments(10, WANTED))
     assert await asyncio.to_thread(card.begun.wait, 30)
     older.cancel()
-    await asyncio.wait([older], timeout=30)
+    await asyncio.wait([older], timeout=60)
     assert older.cancelled(), "who leaves does not wait for the card"
     newer = asyncio.create_task(journal.save_assignments(12, ()))
     await asyncio.wait([newer], timeout=0.2)

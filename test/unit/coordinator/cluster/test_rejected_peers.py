@@ -27,7 +27,7 @@ async def _recorded(store: Store[State], count: int) -> list[Event]:
     """The events, once there are so many."""
     watch = store.watch(0)
     try:
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(60):
             while len(found := [e for e in store.snapshot.state.events if e.type == "security.member_refused"]) < count:
                 await anext(watch)
     finally:

@@ -387,7 +387,7 @@ class Stream:
 
     async def refusal(self) -> CloudlessError:
         with pytest.raises(CloudlessError) as caught:
-            await asyncio.wait_for(self.task, 5)
+            await asyncio.wait_for(self.task, 60)
         assert self.cleaned_up
         return caught.value
 

@@ -492,7 +492,7 @@ async def test_writes_go_on_while_a_snapshot_is_encoded(tmp_path, monkeypatch):
 
     def slow_encode(self, state, *, index, term):
         began.set()
-        assert released.wait(20)
+        assert released.wait(60)
         return encode(self, state, index=index, term=term)
 
     monkeypatch.setattr(LedgerMachine, "encode", slow_encode)

@@ -23,12 +23,12 @@ def test_pauses_of_two_threads_overlap():
     def other() -> None:
         with gc_tuning.paused():
             inside.set()
-            leave.wait(10)
+            leave.wait(60)
 
     thread = threading.Thread(target=other)
     with gc_tuning.paused():
         thread.start()
-        assert inside.wait(10)
+        assert inside.wait(60)
     assert not gc.isenabled(), "the other thread is not done"
     leave.set()
     thread.join()

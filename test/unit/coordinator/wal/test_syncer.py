@@ -61,7 +61,7 @@ async def member(tmp_path: Path) -> AsyncIterator[Member]:
     member.writer.stop()
     await member.writer.close()
     member.wal.close()
-    member.thread.join(10)
+    member.thread.join(60)
     assert not member.thread.is_alive()
 
 

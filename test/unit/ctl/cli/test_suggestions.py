@@ -92,7 +92,7 @@ def test_a_rollout_is_complete_once_the_old_replicas_are_gone(ctl: Ctl, half_way
     half_way.refresh("default", "web")
     half_way.put("replica", "web-00000", None)
     half_way.refresh("default", "web")
-    waiting.join(20)
+    waiting.join(60)
     assert [o.out for o in outcome] == ["workload/web generation 2 is complete: 2 of 2 updated, 2 ready\n"]
 
 
@@ -130,7 +130,7 @@ def test_a_broken_handshake_is_said_in_our_words_alone(tmp_path: Path) -> None:
             env={"CLOUDLESS_CONFIG": str(tmp_path / "config.yaml"), "PATH": "/bin"},
             capture_output=True,
             text=True,
-            timeout=30,
+            timeout=60,
             check=False,
         )
     finally:
@@ -492,11 +492,11 @@ def watch_events(ctl: Ctl, control: FakeControl, *words: str, last: str) -> list
                 control.lock.wait(0.02)
         control.emit("node.ready", "node/n7", "connected")
         control.emit("node.lost", "node/n7", last)
-        assert seen.wait(10)
+        assert seen.wait(60)
     finally:
         control.fail("WatchEvents", PermissionDenied("enough"))
         control.end_watches()
-        thread.join(10)
+        thread.join(60)
         sys.stdout = before
     return recorder.getvalue().splitlines()
 
@@ -549,7 +549,7 @@ def test_drain_says_what_found_no_other_node(ctl: Ctl, fabric: FakeControl) -> N
         fabric.put("replica", pending.id, pending)
         for gone in ("web-00000", "web-00008", "web-00009"):
             fabric.put("replica", gone, None)
-    draining.join(20)
+    draining.join(60)
     assert [(o.code, o.out) for o in outcome] == [(0, "node/n1 draining\nnode/n1 drained, replicas moved: 2\n")]
     assert outcome[0].err == (
         "warning: stopped and not rescheduled: default/web (1); they start when a node has capacity\n"

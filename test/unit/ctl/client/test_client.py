@@ -306,15 +306,15 @@ def test_get_watch_shows_each_change(control: FakeControl, tmp_path: Path) -> No
     try:
         thread = threading.Thread(target=lambda: result.append(run(["get", "nodes", "-w", "--no-headers"], app)))
         thread.start()
-        assert shown["n1"].wait(5)
+        assert shown["n1"].wait(60)
         control.add_node("n2", state=types_pb2.NODE_STATE_UNREACHABLE)
-        assert shown["n2"].wait(5)
+        assert shown["n2"].wait(60)
         control.end_watches()
         control.add_node("n3")
-        assert shown["n3"].wait(5), "the watch goes on where it ended"
+        assert shown["n3"].wait(60), "the watch goes on where it ended"
         control.fail("WatchNodes", PermissionDenied("your role was taken away"))
         control.end_watches()
-        thread.join(5)
+        thread.join(60)
     finally:
         sys.stdout = before
     assert result == [PermissionDenied.exit_code]
@@ -343,7 +343,7 @@ def test_exec_sends_stdin_and_its_end(control: FakeControl, tmp_path: Path) -> N
                 [sys.executable, "-c", program, *arguments],
                 env={**os.environ, "CLOUDLESS_CONFIG": str(ctl.config)},
                 capture_output=True,
-                timeout=20,
+                timeout=60,
                 **({"input": data} if data is not None else {"stdin": read}),  # type: ignore[arg-type]
             )
         finally:

@@ -24,7 +24,7 @@ from cloudless.testing.ctl import Ctl
 from cloudless.testing.fake_control import FakeControl
 
 REFUSING = "127.0.0.1:1"
-NO_WAIT_S = 4
+NO_WAIT_S = 9
 
 
 @pytest.fixture
@@ -238,7 +238,7 @@ def test_a_program_that_was_cut_before_it_said_anything_may_still_run(one: FakeC
     one.program = silent
     start = control_pb2.ExecRequest(start=control_pb2.ExecStart(replica_id="r", command=["sleep", "1"]))
     messages, _ = client.stream("Workload", "Exec", iter([start]))
-    assert started.wait(10)
+    assert started.wait(60)
     one.__exit__()
     with pytest.raises(Unavailable) as cut:
         list(messages)

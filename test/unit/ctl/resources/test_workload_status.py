@@ -120,7 +120,7 @@ def test_waiting_goes_on_while_the_job_does(ctl: Ctl, control: FakeControl) -> N
     waiting = threading.Thread(target=lambda: outcomes.append(ctl(*words)))
     waiting.start()
     put(control, DONE)
-    waiting.join(20)
+    waiting.join(60)
     assert [(o.code, o.out) for o in outcomes] == [(0, "workload/migrate is complete\n")]
 
 
@@ -186,11 +186,11 @@ def test_what_is_rolled_back_while_somebody_waits_is_no_success(ctl: Ctl, contro
     waiting = threading.Thread(target=lambda: outcomes.append(ctl("rollout", "status", "web", "--timeout", "20s")))
     waiting.start()
     with control.lock:
-        assert control.lock.wait_for(lambda: any(name == "WatchWorkloads" for name, *_ in control.calls), 20)
+        assert control.lock.wait_for(lambda: any(name == "WatchWorkloads" for name, *_ in control.calls), 60)
     back = rolling(control, t.ROLLOUT_PHASE_ROLLED_BACK, generation=3, stable=3, message=WHY)
     back.status.phase = t.WORKLOAD_PHASE_AVAILABLE
     put(control, back)
-    waiting.join(20)
+    waiting.join(60)
     assert [o.code for o in outcomes] == [1]
     assert f"error: workload/web was rolled back: {WHY}" in outcomes[0].err
 
@@ -221,9 +221,9 @@ def test_following_a_rollout_ends_where_it_waits_for_somebody(ctl: Ctl, control:
     waiting = threading.Thread(target=lambda: outcomes.append(ctl("rollout", "status", "web", "--timeout", "20s")))
     waiting.start()
     with control.lock:
-        assert control.lock.wait_for(lambda: any(name == "WatchWorkloads" for name, *_ in control.calls), 20)
+        assert control.lock.wait_for(lambda: any(name == "WatchWorkloads" for name, *_ in control.calls), 60)
     put(control, rolling(control, t.ROLLOUT_PHASE_AWAITING_PROMOTION, message="waits to be promoted"))
-    waiting.join(20)
+    waiting.join(60)
     assert [(o.code, o.err) for o in outcomes] == [(0, "")]
     assert "is waiting to be promoted: 1 of 2 updated, 2 ready" in outcomes[0].out
 

@@ -62,7 +62,7 @@ def start(code: str, *arguments: str, **environment: str) -> subprocess.Popen[st
 def ended(process: subprocess.Popen[str]) -> tuple[int, str, str]:
     """(exit code, stdout, stderr) of a program that ends by itself."""
     try:
-        out, err = process.communicate(timeout=30)
+        out, err = process.communicate(timeout=60)
     finally:
         process.kill()
     return process.returncode, out, err

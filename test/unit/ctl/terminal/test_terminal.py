@@ -67,7 +67,7 @@ class Terminal:
         self.slave = slave
         self.seen = b""
 
-    def read_until(self, text: bytes, timeout_s: float = 15) -> None:
+    def read_until(self, text: bytes, timeout_s: float = 60) -> None:
         deadline = time.monotonic() + timeout_s
         while text not in self.seen:
             ready, _, _ = select.select([self.master], [], [], max(deadline - time.monotonic(), 0))
@@ -82,7 +82,7 @@ class Terminal:
         os.write(self.master, data)
 
     def close(self) -> int:
-        code = self.process.wait(15)
+        code = self.process.wait(60)
         os.close(self.slave)
         os.close(self.master)
         return code
@@ -115,7 +115,7 @@ def test_exec_on_a_terminal(control: FakeControl, tmp_path: Path) -> None:
     terminal.read_until(b"resized 132x43")
     terminal.type(b"\x04")
     terminal.read_until(rb"\x04")
-    assert terminal.process.wait(15) == 42
+    assert terminal.process.wait(60) == 42
     assert termios.tcgetattr(terminal.slave) == terminal.before
     terminal.close()
     start = control.executed[0].start
@@ -138,7 +138,7 @@ def test_the_terminal_is_as_before_when_exec_is_told_to_end(
     terminal.read_until(b"$ ")
     assert termios.tcgetattr(terminal.slave) != terminal.before
     terminal.process.send_signal(number)
-    assert terminal.process.wait(30) == 128 + number
+    assert terminal.process.wait(60) == 128 + number
     assert termios.tcgetattr(terminal.slave) == terminal.before
     terminal.close()
 
@@ -193,7 +193,7 @@ def test_no_replica_changes_how_the_lines_of_another_are_shown(control: FakeCont
     raw = ctl("logs", "workload/web").out.encode()
     assert all(line in raw for log in control.logs.values() for line in log.split(b"\n")), "programs get it as it is"
     terminal = Terminal(ctl, "logs", "workload/web")
-    assert terminal.process.wait(15) == 0
+    assert terminal.process.wait(60) == 0
     terminal.read_until(b"done")
     terminal.close()
     assert sorted(terminal.seen.splitlines()) == [

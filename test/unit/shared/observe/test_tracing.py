@@ -215,7 +215,7 @@ async def test_the_work_for_a_replica_is_below_one_span_until_it_is_ready(spans:
     assert trace.parent is None
     monkeypatch.setattr(traces, "SPAN_S_MAX", 0.0)
     trace.begin(assignment, ABOVE)
-    deadline = time.monotonic() + 5
+    deadline = time.monotonic() + 60
     while trace.parent is not None and time.monotonic() < deadline:
         await traces.asyncio.sleep(0)
     assert [span.attributes["outcome"] for span in spans.get_finished_spans()] == ["Ready", "TakesLong"]

@@ -250,7 +250,7 @@ async def test_a_handler_hears_once_that_its_call_was_given_up() -> None:
     connection.connection_lost(None)
     await turn()
     go.set()
-    await asyncio.wait_for(cleaned.wait(), 10)
+    await asyncio.wait_for(cleaned.wait(), 60)
     await turn()
     assert connection.calls == {}
 
@@ -295,4 +295,4 @@ async def test_who_reads_beside_the_handler_learns_that_the_call_is_over(how: st
     elif how == "cut off":
         connection.connection_lost(None)
     with pytest.raises(asyncio.InvalidStateError):
-        await asyncio.wait_for(reading[0], 10)
+        await asyncio.wait_for(reading[0], 60)

@@ -32,7 +32,7 @@ def server() -> Http2Server:
 def answers(host: str, port: int) -> bool:
     with grpc.insecure_channel(f"{host}:{port}") as channel:
         try:
-            return bool(channel.unary_unary("/test.T/Echo")(b"here", timeout=20) == b"here")
+            return bool(channel.unary_unary("/test.T/Echo")(b"here", timeout=60) == b"here")
         except grpc.RpcError:
             return False
 
