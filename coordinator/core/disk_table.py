@@ -84,6 +84,17 @@ class DeleteRow:
 
 
 @quick_frozen
+class DeleteRowUnlessNewer:
+    """Deletes the row with this key if its integer `column` is at most `seen`. With a column that holds the index of
+    the row's entry, a deletion that was decided on a query spares a row that was put again since."""
+
+    table: DiskTable
+    key: RowKey
+    column: str
+    seen: int
+
+
+@quick_frozen
 class DeleteRange:
     """Deletes the rows with `start` <= key < `stop`. An empty bound is open. The range is deleted in one transaction,
     while later changes wait: keep it to some 100,000 rows."""
@@ -93,4 +104,4 @@ class DeleteRange:
     stop: RowKey = ()
 
 
-RowChange: TypeAlias = PutRow | AppendRow | DeleteRow | DeleteRange
+RowChange: TypeAlias = PutRow | AppendRow | DeleteRow | DeleteRowUnlessNewer | DeleteRange

@@ -7,7 +7,16 @@ import sqlite3
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
-from cloudless.coordinator.core.disk_table import AppendRow, DeleteRange, DeleteRow, DiskTable, Row, RowChange, RowKey
+from cloudless.coordinator.core.disk_table import (
+    AppendRow,
+    DeleteRange,
+    DeleteRow,
+    DeleteRowUnlessNewer,
+    DiskTable,
+    Row,
+    RowChange,
+    RowKey,
+)
 
 _TYPES: Final = {int: ("INTEGER", "0"), str: ("TEXT", "''"), bytes: ("BLOB", "x''")}
 # Rows are inserted many to a statement. Each statement gives up the GIL, and under load gets it back only after a
@@ -68,6 +77,12 @@ def write(connection: sqlite3.Connection, changes: Iterable[RowChange]) -> None:
                 for deletion in run:
                     _check(table, table.key, deletion.key)
                     _delete(connection, table, ("=", deletion.key))
+            elif kind is DeleteRowUnlessNewer:
+                for deletion in run:
+                    _check(table, (*table.key, deletion.column), (*deletion.key, deletion.seen))
+                    condition, parameters = bounds(table, ("=", deletion.key))
+                    statement = f'DELETE FROM "{table.name}" WHERE {condition} AND "{deletion.column}" <= ?'  # noqa: S608
+                    _execute(connection, table, statement, [*parameters, deletion.seen])
             elif kind is DeleteRange:
                 for deletion in run:
                     for bound in (deletion.start, deletion.stop):
