@@ -510,6 +510,7 @@ class AssignedVolume:
     epoch: int = 0
     create: bool = False  # it may be created if it is missing, and no replica may use it yet
     deleted: bool = False
+    restoring: bool = False  # it is being filled from a snapshot, and no replica may use it yet
 
 
 class VolumePresence(StrEnum):

@@ -20,6 +20,7 @@ from cloudless.clock import Clock
 from cloudless.coordinator.sessions.config_map_transfer import ConfigMapTransfer, without_contents
 from cloudless.core.leases import lease_ms, renewal_ms
 from cloudless.core.model import AssignedVolume, Assignment
+from cloudless.core.volume_tasks import VolumeTask
 from cloudless.identity.signing import ASSIGNMENT_LEASE, Signer
 
 _PHASE_MIN: Final = 0.75  # of the interval of renewals
@@ -42,7 +43,11 @@ class Granting:
         self._shown: tuple[bytes, ...] = ()  # the certificates that the node has
 
     def grant(
-        self, revision: int, assignments: Iterable[Assignment], volumes: Iterable[AssignedVolume] = ()
+        self,
+        revision: int,
+        assignments: Iterable[Assignment],
+        volumes: Iterable[AssignedVolume] = (),
+        tasks: Iterable[VolumeTask] = (),
     ) -> session_pb2.SignedAssignments:
         """The set to send now, in place of the one before, after `config_maps.parts()`."""
         assignments = tuple(assignments)
@@ -51,6 +56,8 @@ class Granting:
             fill(without_contents(assignment), listed.assignments.add())
         for volume in volumes:
             fill(volume, listed.volumes.add())
+        for task in tasks:
+            fill(task, listed.volume_tasks.add())
         listed.config_maps.extend(self.config_maps.follow(assignments))
         data = listed.SerializeToString(deterministic=True)
         self._longest_ms = max((lease_ms(each.spec) for each in assignments), default=0)

@@ -1,6 +1,7 @@
 from cloudless.api.v1 import service_pb2 as _service_pb2
 from cloudless.api.v1 import spec_pb2 as _spec_pb2
 from cloudless.api.v1 import types_pb2 as _types_pb2
+from cloudless.api.v1 import volume_task_pb2 as _volume_task_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
@@ -297,14 +298,16 @@ class ConfigMapDigest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., sha256: _Optional[bytes] = ...) -> None: ...
 
 class AssignmentList(_message.Message):
-    __slots__ = ("assignments", "volumes", "config_maps")
+    __slots__ = ("assignments", "volumes", "config_maps", "volume_tasks")
     ASSIGNMENTS_FIELD_NUMBER: _ClassVar[int]
     VOLUMES_FIELD_NUMBER: _ClassVar[int]
     CONFIG_MAPS_FIELD_NUMBER: _ClassVar[int]
+    VOLUME_TASKS_FIELD_NUMBER: _ClassVar[int]
     assignments: _containers.RepeatedCompositeFieldContainer[Assignment]
     volumes: _containers.RepeatedCompositeFieldContainer[AssignedVolume]
     config_maps: _containers.RepeatedCompositeFieldContainer[ConfigMapDigest]
-    def __init__(self, assignments: _Optional[_Iterable[_Union[Assignment, _Mapping]]] = ..., volumes: _Optional[_Iterable[_Union[AssignedVolume, _Mapping]]] = ..., config_maps: _Optional[_Iterable[_Union[ConfigMapDigest, _Mapping]]] = ...) -> None: ...
+    volume_tasks: _containers.RepeatedCompositeFieldContainer[_volume_task_pb2.VolumeTask]
+    def __init__(self, assignments: _Optional[_Iterable[_Union[Assignment, _Mapping]]] = ..., volumes: _Optional[_Iterable[_Union[AssignedVolume, _Mapping]]] = ..., config_maps: _Optional[_Iterable[_Union[ConfigMapDigest, _Mapping]]] = ..., volume_tasks: _Optional[_Iterable[_Union[_volume_task_pb2.VolumeTask, _Mapping]]] = ...) -> None: ...
 
 class AssignmentLease(_message.Message):
     __slots__ = ("trust_domain", "node_id", "revision", "assignments_sha256", "issued_at_ms", "expires_at_ms")
@@ -333,7 +336,7 @@ class SignedLease(_message.Message):
     def __init__(self, lease: _Optional[bytes] = ..., signature: _Optional[bytes] = ..., certificates: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class AssignedVolume(_message.Message):
-    __slots__ = ("uid", "namespace", "name", "size_bytes", "epoch", "create", "deleted")
+    __slots__ = ("uid", "namespace", "name", "size_bytes", "epoch", "create", "deleted", "restoring")
     UID_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
@@ -341,6 +344,7 @@ class AssignedVolume(_message.Message):
     EPOCH_FIELD_NUMBER: _ClassVar[int]
     CREATE_FIELD_NUMBER: _ClassVar[int]
     DELETED_FIELD_NUMBER: _ClassVar[int]
+    RESTORING_FIELD_NUMBER: _ClassVar[int]
     uid: str
     namespace: str
     name: str
@@ -348,7 +352,8 @@ class AssignedVolume(_message.Message):
     epoch: int
     create: bool
     deleted: bool
-    def __init__(self, uid: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., size_bytes: _Optional[int] = ..., epoch: _Optional[int] = ..., create: bool = ..., deleted: bool = ...) -> None: ...
+    restoring: bool
+    def __init__(self, uid: _Optional[str] = ..., namespace: _Optional[str] = ..., name: _Optional[str] = ..., size_bytes: _Optional[int] = ..., epoch: _Optional[int] = ..., create: bool = ..., deleted: bool = ..., restoring: bool = ...) -> None: ...
 
 class VolumeReport(_message.Message):
     __slots__ = ("volumes",)

@@ -1,0 +1,151 @@
+from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+
+DESCRIPTOR: _descriptor.FileDescriptor
+
+class VolumeTaskState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    VOLUME_TASK_STATE_UNSPECIFIED: _ClassVar[VolumeTaskState]
+    VOLUME_TASK_STATE_RUNNING: _ClassVar[VolumeTaskState]
+    VOLUME_TASK_STATE_DONE: _ClassVar[VolumeTaskState]
+    VOLUME_TASK_STATE_FAILED: _ClassVar[VolumeTaskState]
+VOLUME_TASK_STATE_UNSPECIFIED: VolumeTaskState
+VOLUME_TASK_STATE_RUNNING: VolumeTaskState
+VOLUME_TASK_STATE_DONE: VolumeTaskState
+VOLUME_TASK_STATE_FAILED: VolumeTaskState
+
+class VolumeTask(_message.Message):
+    __slots__ = ("id", "repository", "volume_uid", "capture", "restore", "prune")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    REPOSITORY_FIELD_NUMBER: _ClassVar[int]
+    VOLUME_UID_FIELD_NUMBER: _ClassVar[int]
+    CAPTURE_FIELD_NUMBER: _ClassVar[int]
+    RESTORE_FIELD_NUMBER: _ClassVar[int]
+    PRUNE_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    repository: str
+    volume_uid: str
+    capture: CaptureTask
+    restore: RestoreTask
+    prune: PruneTask
+    def __init__(self, id: _Optional[str] = ..., repository: _Optional[str] = ..., volume_uid: _Optional[str] = ..., capture: _Optional[_Union[CaptureTask, _Mapping]] = ..., restore: _Optional[_Union[RestoreTask, _Mapping]] = ..., prune: _Optional[_Union[PruneTask, _Mapping]] = ...) -> None: ...
+
+class SnapshotRef(_message.Message):
+    __slots__ = ("id", "root")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    ROOT_FIELD_NUMBER: _ClassVar[int]
+    id: int
+    root: str
+    def __init__(self, id: _Optional[int] = ..., root: _Optional[str] = ...) -> None: ...
+
+class SnapshotHook(_message.Message):
+    __slots__ = ("container", "command", "timeout_ms")
+    CONTAINER_FIELD_NUMBER: _ClassVar[int]
+    COMMAND_FIELD_NUMBER: _ClassVar[int]
+    TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
+    container: str
+    command: _containers.RepeatedScalarFieldContainer[str]
+    timeout_ms: int
+    def __init__(self, container: _Optional[str] = ..., command: _Optional[_Iterable[str]] = ..., timeout_ms: _Optional[int] = ...) -> None: ...
+
+class CaptureTask(_message.Message):
+    __slots__ = ("snapshot_id", "parent", "epoch", "max_pause_ms", "hook", "stopped")
+    SNAPSHOT_ID_FIELD_NUMBER: _ClassVar[int]
+    PARENT_FIELD_NUMBER: _ClassVar[int]
+    EPOCH_FIELD_NUMBER: _ClassVar[int]
+    MAX_PAUSE_MS_FIELD_NUMBER: _ClassVar[int]
+    HOOK_FIELD_NUMBER: _ClassVar[int]
+    STOPPED_FIELD_NUMBER: _ClassVar[int]
+    snapshot_id: int
+    parent: SnapshotRef
+    epoch: int
+    max_pause_ms: int
+    hook: SnapshotHook
+    stopped: bool
+    def __init__(self, snapshot_id: _Optional[int] = ..., parent: _Optional[_Union[SnapshotRef, _Mapping]] = ..., epoch: _Optional[int] = ..., max_pause_ms: _Optional[int] = ..., hook: _Optional[_Union[SnapshotHook, _Mapping]] = ..., stopped: bool = ...) -> None: ...
+
+class RestoreTask(_message.Message):
+    __slots__ = ("snapshot",)
+    SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
+    snapshot: SnapshotRef
+    def __init__(self, snapshot: _Optional[_Union[SnapshotRef, _Mapping]] = ...) -> None: ...
+
+class PruneTask(_message.Message):
+    __slots__ = ("horizon", "keep")
+    HORIZON_FIELD_NUMBER: _ClassVar[int]
+    KEEP_FIELD_NUMBER: _ClassVar[int]
+    horizon: int
+    keep: _containers.RepeatedCompositeFieldContainer[SnapshotRef]
+    def __init__(self, horizon: _Optional[int] = ..., keep: _Optional[_Iterable[_Union[SnapshotRef, _Mapping]]] = ...) -> None: ...
+
+class VolumeTaskStatus(_message.Message):
+    __slots__ = ("task_id", "state", "step", "done_bytes", "total_bytes", "transferred_bytes", "size_bytes", "files", "pause_ms", "root", "reason", "message", "epoch")
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    STEP_FIELD_NUMBER: _ClassVar[int]
+    DONE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    TOTAL_BYTES_FIELD_NUMBER: _ClassVar[int]
+    TRANSFERRED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    FILES_FIELD_NUMBER: _ClassVar[int]
+    PAUSE_MS_FIELD_NUMBER: _ClassVar[int]
+    ROOT_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    EPOCH_FIELD_NUMBER: _ClassVar[int]
+    task_id: str
+    state: VolumeTaskState
+    step: str
+    done_bytes: int
+    total_bytes: int
+    transferred_bytes: int
+    size_bytes: int
+    files: int
+    pause_ms: int
+    root: str
+    reason: str
+    message: str
+    epoch: int
+    def __init__(self, task_id: _Optional[str] = ..., state: _Optional[_Union[VolumeTaskState, str]] = ..., step: _Optional[str] = ..., done_bytes: _Optional[int] = ..., total_bytes: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., pause_ms: _Optional[int] = ..., root: _Optional[str] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., epoch: _Optional[int] = ...) -> None: ...
+
+class OpenVolumeTaskRequest(_message.Message):
+    __slots__ = ("task_id",)
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    task_id: str
+    def __init__(self, task_id: _Optional[str] = ...) -> None: ...
+
+class OpenVolumeTaskResponse(_message.Message):
+    __slots__ = ("repository_key", "endpoint", "region", "bucket", "prefix", "access_key_id", "secret_access_key", "ca_pem")
+    REPOSITORY_KEY_FIELD_NUMBER: _ClassVar[int]
+    ENDPOINT_FIELD_NUMBER: _ClassVar[int]
+    REGION_FIELD_NUMBER: _ClassVar[int]
+    BUCKET_FIELD_NUMBER: _ClassVar[int]
+    PREFIX_FIELD_NUMBER: _ClassVar[int]
+    ACCESS_KEY_ID_FIELD_NUMBER: _ClassVar[int]
+    SECRET_ACCESS_KEY_FIELD_NUMBER: _ClassVar[int]
+    CA_PEM_FIELD_NUMBER: _ClassVar[int]
+    repository_key: bytes
+    endpoint: str
+    region: str
+    bucket: str
+    prefix: str
+    access_key_id: str
+    secret_access_key: str
+    ca_pem: str
+    def __init__(self, repository_key: _Optional[bytes] = ..., endpoint: _Optional[str] = ..., region: _Optional[str] = ..., bucket: _Optional[str] = ..., prefix: _Optional[str] = ..., access_key_id: _Optional[str] = ..., secret_access_key: _Optional[str] = ..., ca_pem: _Optional[str] = ...) -> None: ...
+
+class ReportVolumeTaskRequest(_message.Message):
+    __slots__ = ("status",)
+    STATUS_FIELD_NUMBER: _ClassVar[int]
+    status: VolumeTaskStatus
+    def __init__(self, status: _Optional[_Union[VolumeTaskStatus, _Mapping]] = ...) -> None: ...
+
+class ReportVolumeTaskResponse(_message.Message):
+    __slots__ = ("recorded",)
+    RECORDED_FIELD_NUMBER: _ClassVar[int]
+    recorded: bool
+    def __init__(self, recorded: bool = ...) -> None: ...

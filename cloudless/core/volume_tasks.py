@@ -1,0 +1,84 @@
+"""The work that a node does for volume snapshots. Each class has the fields of its message in volume_task.proto."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Final
+
+from cloudless.core.fields import quantity
+from cloudless.core.quick import quick_frozen
+
+FEATURE: Final = "containerd.volume-snapshots"  # a node without it gets no task
+
+
+@quick_frozen
+class SnapshotRef:
+    id: int = 0  # the log index at which its capture began
+    root: str = ""  # the digest that its node reported; empty while it is captured
+
+
+@quick_frozen
+class SnapshotHook:
+    """A command that runs in a replica before each snapshot."""
+
+    container: str = ""
+    command: tuple[str, ...] = ()
+    timeout_ms: int = quantity("duration", key="timeout")
+
+
+@quick_frozen
+class CaptureTask:
+    snapshot_id: int = 0
+    parent: SnapshotRef | None = None
+    epoch: int = 0  # the volume's present one
+    max_pause_ms: int = 0  # 0: the node's default
+    hook: SnapshotHook | None = None
+    stopped: bool = False  # the last step of a move: wait until nothing uses the volume; no pause limit applies
+
+
+@quick_frozen
+class RestoreTask:
+    snapshot: SnapshotRef = SnapshotRef()
+
+
+@quick_frozen
+class PruneTask:
+    """Deletes what snapshots with an id below `horizon` wrote and no kept snapshot uses."""
+
+    horizon: int = 0
+    keep: tuple[SnapshotRef, ...] = ()
+
+
+@quick_frozen
+class VolumeTask:
+    """Exactly one of `capture`, `restore` and `prune` is set. A task that is no longer assigned is cancelled."""
+
+    id: str = ""  # stays the same while the task is listed, although `capture.epoch` and `prune.keep` may change
+    repository: str = ""
+    volume_uid: str = ""  # empty for a prune
+    capture: CaptureTask | None = None
+    restore: RestoreTask | None = None
+    prune: PruneTask | None = None
+
+
+class VolumeTaskState(StrEnum):
+    RUNNING = "Running"
+    DONE = "Done"
+    FAILED = "Failed"  # final for this task id
+
+
+@quick_frozen
+class VolumeTaskStatus:
+    task_id: str = ""
+    state: VolumeTaskState | None = None
+    step: str = ""  # a few words, such as "uploading"
+    done_bytes: int = 0
+    total_bytes: int = 0
+    transferred_bytes: int = 0  # sent to or read from the repository
+    size_bytes: int = 0  # of the snapshot's files
+    files: int = 0
+    pause_ms: int = 0  # for which the replicas were frozen
+    root: str = ""  # of a capture that is done
+    reason: str = ""  # of a failure: a CamelCase word
+    message: str = ""  # of a failure, or of trouble that the node retries
+    epoch: int = 0  # `capture.epoch` as the node has it now
