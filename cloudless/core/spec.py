@@ -691,6 +691,14 @@ class DnsConfig:
 
 
 @quick_frozen
+class BucketUse:
+    """The bucket for which a workload's replicas get an endpoint and an access key."""
+
+    name: str = ""
+    read_only: bool = False
+
+
+@quick_frozen
 class WorkloadSpec:
     type: WorkloadType | None = None
     replicas: int = 0
@@ -719,6 +727,7 @@ class WorkloadSpec:
     host_aliases: tuple[HostAlias, ...] = ()
     dns: DnsConfig | None = None
     service_account: str = ""
+    bucket: BucketUse | None = None
 
 
 def all_containers(spec: WorkloadSpec) -> tuple[Container, ...]:

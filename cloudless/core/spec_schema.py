@@ -1,4 +1,4 @@
-"""Tells whether a workload spec has fields of log schema 14 or 15, which older coordinators and agents would drop."""
+"""Tells whether a workload spec has fields of log schema 14 to 16, which older coordinators and agents would drop."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from cloudless.core import spec as s
 from cloudless.core.references import environment_secrets
 from cloudless.core.volume_rules import mount_path_problem, volume_mount_problem
 
-SPEC_SCHEMA: Final = 15  # the newest that this software understands
+SPEC_SCHEMA: Final = 16  # the newest that this software understands
 
 FIELDS_OF_14: Final[Mapping[type, tuple[str, ...]]] = {
     s.WorkloadSpec: (
@@ -47,6 +47,8 @@ _UNSET_14, _UNSET_15 = (
 
 def spec_schema_of(spec: s.WorkloadSpec) -> int:
     """The schema that coordinators and the agent must support; 0 if the spec has no field of schema 14 or later."""
+    if spec.bucket is not None:
+        return 16
     if _sets_any(_UNSET_15, spec) or _has_secrets_without_image(spec):
         return 15
     return 14 if needs_schema_14(spec) else 0

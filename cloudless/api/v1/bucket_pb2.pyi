@@ -1,4 +1,5 @@
 from cloudless.api.v1 import control_pb2 as _control_pb2
+from cloudless.api.v1 import master_key_pb2 as _master_key_pb2
 from cloudless.api.v1 import spec_pb2 as _spec_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
@@ -69,20 +70,48 @@ class BucketSpec(_message.Message):
     def __init__(self, replication_factor: _Optional[int] = ..., storage_class: _Optional[str] = ..., quota_bytes: _Optional[int] = ..., versioning: _Optional[str] = ..., expiry: _Optional[_Iterable[_Union[ExpiryRule, _Mapping]]] = ..., cors: _Optional[_Iterable[_Union[CorsRule, _Mapping]]] = ..., tags: _Optional[_Iterable[_Union[BucketTag, _Mapping]]] = ...) -> None: ...
 
 class Bucket(_message.Message):
-    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "uid")
+    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "uid", "writers", "readers")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     UPDATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     UID_FIELD_NUMBER: _ClassVar[int]
+    WRITERS_FIELD_NUMBER: _ClassVar[int]
+    READERS_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: BucketSpec
     revision: int
     created_at_ms: int
     updated_at_ms: int
     uid: int
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[BucketSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., uid: _Optional[int] = ...) -> None: ...
+    writers: _containers.RepeatedScalarFieldContainer[str]
+    readers: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[BucketSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., uid: _Optional[int] = ..., writers: _Optional[_Iterable[str]] = ..., readers: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class BucketKey(_message.Message):
+    __slots__ = ("id", "namespace", "bucket", "read_only", "name", "owner", "token_id", "created_at_ms", "expires_at_ms", "revision")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    BUCKET_FIELD_NUMBER: _ClassVar[int]
+    READ_ONLY_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    OWNER_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_ID_FIELD_NUMBER: _ClassVar[int]
+    CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    namespace: str
+    bucket: str
+    read_only: bool
+    name: str
+    owner: str
+    token_id: str
+    created_at_ms: int
+    expires_at_ms: int
+    revision: int
+    def __init__(self, id: _Optional[str] = ..., namespace: _Optional[str] = ..., bucket: _Optional[str] = ..., read_only: bool = ..., name: _Optional[str] = ..., owner: _Optional[str] = ..., token_id: _Optional[str] = ..., created_at_ms: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., revision: _Optional[int] = ...) -> None: ...
 
 class PutBucketRequest(_message.Message):
     __slots__ = ("metadata", "spec", "expected_revision", "dry_run")
@@ -168,20 +197,104 @@ class DeleteBucketResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
+class IssueBucketKeyRequest(_message.Message):
+    __slots__ = ("namespace", "bucket", "all_buckets", "read_only", "name")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    BUCKET_FIELD_NUMBER: _ClassVar[int]
+    ALL_BUCKETS_FIELD_NUMBER: _ClassVar[int]
+    READ_ONLY_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    bucket: str
+    all_buckets: bool
+    read_only: bool
+    name: str
+    def __init__(self, namespace: _Optional[str] = ..., bucket: _Optional[str] = ..., all_buckets: bool = ..., read_only: bool = ..., name: _Optional[str] = ...) -> None: ...
+
+class IssueBucketKeyResponse(_message.Message):
+    __slots__ = ("key", "secret_access_key", "created")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    SECRET_ACCESS_KEY_FIELD_NUMBER: _ClassVar[int]
+    CREATED_FIELD_NUMBER: _ClassVar[int]
+    key: BucketKey
+    secret_access_key: str
+    created: bool
+    def __init__(self, key: _Optional[_Union[BucketKey, _Mapping]] = ..., secret_access_key: _Optional[str] = ..., created: bool = ...) -> None: ...
+
+class ListBucketKeysRequest(_message.Message):
+    __slots__ = ("namespace", "bucket")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    BUCKET_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    bucket: str
+    def __init__(self, namespace: _Optional[str] = ..., bucket: _Optional[str] = ...) -> None: ...
+
+class ListBucketKeysResponse(_message.Message):
+    __slots__ = ("keys",)
+    KEYS_FIELD_NUMBER: _ClassVar[int]
+    keys: _containers.RepeatedCompositeFieldContainer[BucketKey]
+    def __init__(self, keys: _Optional[_Iterable[_Union[BucketKey, _Mapping]]] = ...) -> None: ...
+
+class RevokeBucketKeyRequest(_message.Message):
+    __slots__ = ("namespace", "id")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    id: str
+    def __init__(self, namespace: _Optional[str] = ..., id: _Optional[str] = ...) -> None: ...
+
+class RevokeBucketKeyResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class PutBucket(_message.Message):
-    __slots__ = ("metadata", "spec", "expected_revision")
+    __slots__ = ("metadata", "spec", "expected_revision", "data_key")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_REVISION_FIELD_NUMBER: _ClassVar[int]
+    DATA_KEY_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: BucketSpec
     expected_revision: int
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[BucketSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ...) -> None: ...
+    data_key: _master_key_pb2.SealedKey
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[BucketSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., data_key: _Optional[_Union[_master_key_pb2.SealedKey, _Mapping]] = ...) -> None: ...
 
 class DeleteBucket(_message.Message):
-    __slots__ = ("namespace", "name")
+    __slots__ = ("namespace", "name", "uid")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
+    UID_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
+    uid: int
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., uid: _Optional[int] = ...) -> None: ...
+
+class ConfigureBucket(_message.Message):
+    __slots__ = ("namespace", "name", "uid", "field", "spec")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    UID_FIELD_NUMBER: _ClassVar[int]
+    FIELD_FIELD_NUMBER: _ClassVar[int]
+    SPEC_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    uid: int
+    field: str
+    spec: BucketSpec
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., uid: _Optional[int] = ..., field: _Optional[str] = ..., spec: _Optional[_Union[BucketSpec, _Mapping]] = ...) -> None: ...
+
+class AddBucketKey(_message.Message):
+    __slots__ = ("key", "secret")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    SECRET_FIELD_NUMBER: _ClassVar[int]
+    key: BucketKey
+    secret: _master_key_pb2.SealedKey
+    def __init__(self, key: _Optional[_Union[BucketKey, _Mapping]] = ..., secret: _Optional[_Union[_master_key_pb2.SealedKey, _Mapping]] = ...) -> None: ...
+
+class RemoveBucketKey(_message.Message):
+    __slots__ = ("namespace", "id")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    id: str
+    def __init__(self, namespace: _Optional[str] = ..., id: _Optional[str] = ...) -> None: ...

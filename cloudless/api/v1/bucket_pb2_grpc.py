@@ -59,6 +59,21 @@ class BucketServiceStub(object):
                 request_serializer=cloudless_dot_api_dot_v1_dot_bucket__pb2.DeleteBucketRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_bucket__pb2.DeleteBucketResponse.FromString,
                 _registered_method=True)
+        self.IssueBucketKey = channel.unary_unary(
+                '/cloudless.api.v1.BucketService/IssueBucketKey',
+                request_serializer=cloudless_dot_api_dot_v1_dot_bucket__pb2.IssueBucketKeyRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_bucket__pb2.IssueBucketKeyResponse.FromString,
+                _registered_method=True)
+        self.ListBucketKeys = channel.unary_unary(
+                '/cloudless.api.v1.BucketService/ListBucketKeys',
+                request_serializer=cloudless_dot_api_dot_v1_dot_bucket__pb2.ListBucketKeysRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_bucket__pb2.ListBucketKeysResponse.FromString,
+                _registered_method=True)
+        self.RevokeBucketKey = channel.unary_unary(
+                '/cloudless.api.v1.BucketService/RevokeBucketKey',
+                request_serializer=cloudless_dot_api_dot_v1_dot_bucket__pb2.RevokeBucketKeyRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_bucket__pb2.RevokeBucketKeyResponse.FromString,
+                _registered_method=True)
 
 
 class BucketServiceServicer(object):
@@ -91,7 +106,29 @@ class BucketServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def DeleteBucket(self, request, context):
-        """Missing associated documentation comment in .proto file."""
+        """Deletes a bucket that is empty and that no workload names, and its access keys.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def IssueBucketKey(self, request, context):
+        """Returns the caller's S3 access key of this name and scope, with its secret. Creates it if it does not exist.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListBucketKeys(self, request, context):
+        """Lists the S3 access keys of a namespace, without their secrets.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RevokeBucketKey(self, request, context):
+        """Revokes an S3 access key.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
@@ -123,6 +160,21 @@ def add_BucketServiceServicer_to_server(servicer, server):
                     servicer.DeleteBucket,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_bucket__pb2.DeleteBucketRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_bucket__pb2.DeleteBucketResponse.SerializeToString,
+            ),
+            'IssueBucketKey': grpc.unary_unary_rpc_method_handler(
+                    servicer.IssueBucketKey,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_bucket__pb2.IssueBucketKeyRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_bucket__pb2.IssueBucketKeyResponse.SerializeToString,
+            ),
+            'ListBucketKeys': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListBucketKeys,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_bucket__pb2.ListBucketKeysRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_bucket__pb2.ListBucketKeysResponse.SerializeToString,
+            ),
+            'RevokeBucketKey': grpc.unary_unary_rpc_method_handler(
+                    servicer.RevokeBucketKey,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_bucket__pb2.RevokeBucketKeyRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_bucket__pb2.RevokeBucketKeyResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -260,6 +312,87 @@ class BucketService(object):
             '/cloudless.api.v1.BucketService/DeleteBucket',
             cloudless_dot_api_dot_v1_dot_bucket__pb2.DeleteBucketRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_bucket__pb2.DeleteBucketResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def IssueBucketKey(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.BucketService/IssueBucketKey',
+            cloudless_dot_api_dot_v1_dot_bucket__pb2.IssueBucketKeyRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_bucket__pb2.IssueBucketKeyResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListBucketKeys(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.BucketService/ListBucketKeys',
+            cloudless_dot_api_dot_v1_dot_bucket__pb2.ListBucketKeysRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_bucket__pb2.ListBucketKeysResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RevokeBucketKey(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.BucketService/RevokeBucketKey',
+            cloudless_dot_api_dot_v1_dot_bucket__pb2.RevokeBucketKeyRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_bucket__pb2.RevokeBucketKeyResponse.FromString,
             options,
             channel_credentials,
             insecure,

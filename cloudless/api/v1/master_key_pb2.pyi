@@ -87,13 +87,37 @@ class ResealedVersion(_message.Message):
     data: bytes
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., nonce: _Optional[bytes] = ..., data_key: _Optional[bytes] = ..., data: _Optional[bytes] = ...) -> None: ...
 
+class SealedKey(_message.Message):
+    __slots__ = ("name", "namespace", "ciphertext", "master_key")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    CIPHERTEXT_FIELD_NUMBER: _ClassVar[int]
+    MASTER_KEY_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    namespace: str
+    ciphertext: bytes
+    master_key: int
+    def __init__(self, name: _Optional[str] = ..., namespace: _Optional[str] = ..., ciphertext: _Optional[bytes] = ..., master_key: _Optional[int] = ...) -> None: ...
+
+class ResealedKey(_message.Message):
+    __slots__ = ("name", "nonce", "ciphertext")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    NONCE_FIELD_NUMBER: _ClassVar[int]
+    CIPHERTEXT_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    nonce: bytes
+    ciphertext: bytes
+    def __init__(self, name: _Optional[str] = ..., nonce: _Optional[bytes] = ..., ciphertext: _Optional[bytes] = ...) -> None: ...
+
 class ResealSecrets(_message.Message):
-    __slots__ = ("master_key", "versions")
+    __slots__ = ("master_key", "versions", "keys")
     MASTER_KEY_FIELD_NUMBER: _ClassVar[int]
     VERSIONS_FIELD_NUMBER: _ClassVar[int]
+    KEYS_FIELD_NUMBER: _ClassVar[int]
     master_key: int
     versions: _containers.RepeatedCompositeFieldContainer[ResealedVersion]
-    def __init__(self, master_key: _Optional[int] = ..., versions: _Optional[_Iterable[_Union[ResealedVersion, _Mapping]]] = ...) -> None: ...
+    keys: _containers.RepeatedCompositeFieldContainer[ResealedKey]
+    def __init__(self, master_key: _Optional[int] = ..., versions: _Optional[_Iterable[_Union[ResealedVersion, _Mapping]]] = ..., keys: _Optional[_Iterable[_Union[ResealedKey, _Mapping]]] = ...) -> None: ...
 
 class FinishRotation(_message.Message):
     __slots__ = ("master_key",)
