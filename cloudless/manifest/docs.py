@@ -63,6 +63,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "hostname": "Host name of the replicas; the replica's name when left out.",
         "subdomain": "Name of a headless service under which each replica resolves as HOSTNAME.SUBDOMAIN.",
         "service_account": "Service account in the same namespace, whose API token the replicas get.",
+        "bucket": "Bucket whose S3 endpoint and access key the containers get, in the usual AWS_* variables.",
         "domainname": "NIS domain name of the replicas.",
         "host_aliases": "Additional entries of /etc/hosts.",
         "dns": "Additional resolver settings.",
@@ -481,6 +482,10 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
             "Whether replicas start and stop together, instead of in order, each when the previous one is ready."
         ),
         "partition": "Replicas below this position keep their version in an update.",
+    },
+    spec.BucketUse: {
+        "name": "Name of a bucket in the same namespace.",
+        "read_only": "Whether the key may only read and list objects.",
     },
     spec.HostAlias: {
         "ip": "An IP address, self for the replica's own, or host-gateway for its node's.",

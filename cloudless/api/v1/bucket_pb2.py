@@ -27,7 +27,7 @@ from cloudless.api.v1 import master_key_pb2 as cloudless_dot_api_dot_v1_dot_mast
 from cloudless.api.v1 import spec_pb2 as cloudless_dot_api_dot_v1_dot_spec__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x63loudless/api/v1/bucket.proto\x12\x10\x63loudless.api.v1\x1a\x1e\x63loudless/api/v1/control.proto\x1a!cloudless/api/v1/master_key.proto\x1a\x1b\x63loudless/api/v1/spec.proto\"\'\n\tBucketTag\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t\"\xae\x01\n\nExpiryRule\x12\n\n\x02id\x18\x01 \x01(\t\x12\x10\n\x08\x64isabled\x18\x02 \x01(\x08\x12\x0e\n\x06prefix\x18\x03 \x01(\t\x12)\n\x04tags\x18\x04 \x03(\x0b\x32\x1b.cloudless.api.v1.BucketTag\x12\x10\n\x08\x61\x66ter_ms\x18\x05 \x01(\x03\x12\x1b\n\x13noncurrent_after_ms\x18\x06 \x01(\x03\x12\x18\n\x10uploads_after_ms\x18\x07 \x01(\x03\"z\n\x08\x43orsRule\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07origins\x18\x02 \x03(\t\x12\x0f\n\x07methods\x18\x03 \x03(\t\x12\x0f\n\x07headers\x18\x04 \x03(\t\x12\x16\n\x0e\x65xpose_headers\x18\x05 \x03(\t\x12\x17\n\x0fmax_age_seconds\x18\x06 \x01(\x05\"\xeb\x01\n\nBucketSpec\x12\x1a\n\x12replication_factor\x18\x01 \x01(\x05\x12\x15\n\rstorage_class\x18\x02 \x01(\t\x12\x13\n\x0bquota_bytes\x18\x03 \x01(\x03\x12\x12\n\nversioning\x18\x04 \x01(\t\x12,\n\x06\x65xpiry\x18\x05 \x03(\x0b\x32\x1c.cloudless.api.v1.ExpiryRule\x12(\n\x04\x63ors\x18\x06 \x03(\x0b\x32\x1a.cloudless.api.v1.CorsRule\x12)\n\x04tags\x18\x07 \x03(\x0b\x32\x1b.cloudless.api.v1.BucketTag\"\xd1\x01\n\x06\x42ucket\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12*\n\x04spec\x18\x02 \x01(\x0b\x32\x1c.cloudless.api.v1.BucketSpec\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x04 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x05 \x01(\x03\x12\x0b\n\x03uid\x18\x06 \x01(\x03\x12\x0f\n\x07writers\x18\x07 \x03(\t\x12\x0f\n\x07readers\x18\x08 \x03(\t\"\xbc\x01\n\tBucketKey\x12\n\n\x02id\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x03 \x01(\t\x12\x11\n\tread_only\x18\x04 \x01(\x08\x12\x0c\n\x04name\x18\x05 \x01(\t\x12\r\n\x05owner\x18\x06 \x01(\t\x12\x10\n\x08token_id\x18\x07 \x01(\t\x12\x15\n\rcreated_at_ms\x18\x08 \x01(\x03\x12\x15\n\rexpires_at_ms\x18\t \x01(\x03\x12\x10\n\x08revision\x18\n \x01(\x03\"\xb3\x01\n\x10PutBucketRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12*\n\x04spec\x18\x02 \x01(\x0b\x32\x1c.cloudless.api.v1.BucketSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x42\x14\n\x12_expected_revision\"N\n\x11PutBucketResponse\x12(\n\x06\x62ucket\x18\x01 \x01(\x0b\x32\x18.cloudless.api.v1.Bucket\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\"3\n\x10GetBucketRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"=\n\x11GetBucketResponse\x12(\n\x06\x62ucket\x18\x01 \x01(\x0b\x32\x18.cloudless.api.v1.Bucket\"D\n\x12ListBucketsRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\"k\n\x13ListBucketsResponse\x12)\n\x07\x62uckets\x18\x01 \x03(\x0b\x32\x18.cloudless.api.v1.Bucket\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\"\\\n\x13WatchBucketsRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\"\x93\x01\n\x14WatchBucketsResponse\x12(\n\x06\x62ucket\x18\x01 \x01(\x0b\x32\x18.cloudless.api.v1.Bucket\x12\x19\n\x11\x64\x65leted_namespace\x18\x02 \x01(\t\x12\x14\n\x0c\x64\x65leted_name\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0e\n\x06synced\x18\x05 \x01(\x08\"6\n\x13\x44\x65leteBucketRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x16\n\x14\x44\x65leteBucketResponse\"p\n\x15IssueBucketKeyRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12\x13\n\x0b\x61ll_buckets\x18\x03 \x01(\x08\x12\x11\n\tread_only\x18\x04 \x01(\x08\x12\x0c\n\x04name\x18\x05 \x01(\t\"n\n\x16IssueBucketKeyResponse\x12(\n\x03key\x18\x01 \x01(\x0b\x32\x1b.cloudless.api.v1.BucketKey\x12\x19\n\x11secret_access_key\x18\x02 \x01(\t\x12\x0f\n\x07\x63reated\x18\x03 \x01(\x08\":\n\x15ListBucketKeysRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\"C\n\x16ListBucketKeysResponse\x12)\n\x04keys\x18\x01 \x03(\x0b\x32\x1b.cloudless.api.v1.BucketKey\"7\n\x16RevokeBucketKeyRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\"\x19\n\x17RevokeBucketKeyResponse\"\xca\x01\n\tPutBucket\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12*\n\x04spec\x18\x02 \x01(\x0b\x32\x1c.cloudless.api.v1.BucketSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12-\n\x08\x64\x61ta_key\x18\x04 \x01(\x0b\x32\x1b.cloudless.api.v1.SealedKeyB\x14\n\x12_expected_revision\"<\n\x0c\x44\x65leteBucket\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0b\n\x03uid\x18\x03 \x01(\x03\"z\n\x0f\x43onfigureBucket\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0b\n\x03uid\x18\x03 \x01(\x03\x12\r\n\x05\x66ield\x18\x04 \x01(\t\x12*\n\x04spec\x18\x05 \x01(\x0b\x32\x1c.cloudless.api.v1.BucketSpec\"e\n\x0c\x41\x64\x64\x42ucketKey\x12(\n\x03key\x18\x01 \x01(\x0b\x32\x1b.cloudless.api.v1.BucketKey\x12+\n\x06secret\x18\x02 \x01(\x0b\x32\x1b.cloudless.api.v1.SealedKey\"0\n\x0fRemoveBucketKey\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t2\x89\x06\n\rBucketService\x12T\n\tPutBucket\x12\".cloudless.api.v1.PutBucketRequest\x1a#.cloudless.api.v1.PutBucketResponse\x12T\n\tGetBucket\x12\".cloudless.api.v1.GetBucketRequest\x1a#.cloudless.api.v1.GetBucketResponse\x12Z\n\x0bListBuckets\x12$.cloudless.api.v1.ListBucketsRequest\x1a%.cloudless.api.v1.ListBucketsResponse\x12_\n\x0cWatchBuckets\x12%.cloudless.api.v1.WatchBucketsRequest\x1a&.cloudless.api.v1.WatchBucketsResponse0\x01\x12]\n\x0c\x44\x65leteBucket\x12%.cloudless.api.v1.DeleteBucketRequest\x1a&.cloudless.api.v1.DeleteBucketResponse\x12\x63\n\x0eIssueBucketKey\x12\'.cloudless.api.v1.IssueBucketKeyRequest\x1a(.cloudless.api.v1.IssueBucketKeyResponse\x12\x63\n\x0eListBucketKeys\x12\'.cloudless.api.v1.ListBucketKeysRequest\x1a(.cloudless.api.v1.ListBucketKeysResponse\x12\x66\n\x0fRevokeBucketKey\x12(.cloudless.api.v1.RevokeBucketKeyRequest\x1a).cloudless.api.v1.RevokeBucketKeyResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x63loudless/api/v1/bucket.proto\x12\x10\x63loudless.api.v1\x1a\x1e\x63loudless/api/v1/control.proto\x1a!cloudless/api/v1/master_key.proto\x1a\x1b\x63loudless/api/v1/spec.proto\"\'\n\tBucketTag\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t\"\xae\x01\n\nExpiryRule\x12\n\n\x02id\x18\x01 \x01(\t\x12\x10\n\x08\x64isabled\x18\x02 \x01(\x08\x12\x0e\n\x06prefix\x18\x03 \x01(\t\x12)\n\x04tags\x18\x04 \x03(\x0b\x32\x1b.cloudless.api.v1.BucketTag\x12\x10\n\x08\x61\x66ter_ms\x18\x05 \x01(\x03\x12\x1b\n\x13noncurrent_after_ms\x18\x06 \x01(\x03\x12\x18\n\x10uploads_after_ms\x18\x07 \x01(\x03\"z\n\x08\x43orsRule\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07origins\x18\x02 \x03(\t\x12\x0f\n\x07methods\x18\x03 \x03(\t\x12\x0f\n\x07headers\x18\x04 \x03(\t\x12\x16\n\x0e\x65xpose_headers\x18\x05 \x03(\t\x12\x17\n\x0fmax_age_seconds\x18\x06 \x01(\x05\"\xeb\x01\n\nBucketSpec\x12\x1a\n\x12replication_factor\x18\x01 \x01(\x05\x12\x15\n\rstorage_class\x18\x02 \x01(\t\x12\x13\n\x0bquota_bytes\x18\x03 \x01(\x03\x12\x12\n\nversioning\x18\x04 \x01(\t\x12,\n\x06\x65xpiry\x18\x05 \x03(\x0b\x32\x1c.cloudless.api.v1.ExpiryRule\x12(\n\x04\x63ors\x18\x06 \x03(\x0b\x32\x1a.cloudless.api.v1.CorsRule\x12)\n\x04tags\x18\x07 \x03(\x0b\x32\x1b.cloudless.api.v1.BucketTag\"\xaf\x01\n\x06\x42ucket\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12*\n\x04spec\x18\x02 \x01(\x0b\x32\x1c.cloudless.api.v1.BucketSpec\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x04 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x05 \x01(\x03\x12\x0b\n\x03uid\x18\x06 \x01(\x03\"\xbc\x01\n\tBucketKey\x12\n\n\x02id\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x03 \x01(\t\x12\x11\n\tread_only\x18\x04 \x01(\x08\x12\x0c\n\x04name\x18\x05 \x01(\t\x12\r\n\x05owner\x18\x06 \x01(\t\x12\x10\n\x08token_id\x18\x07 \x01(\t\x12\x15\n\rcreated_at_ms\x18\x08 \x01(\x03\x12\x15\n\rexpires_at_ms\x18\t \x01(\x03\x12\x10\n\x08revision\x18\n \x01(\x03\"\xb3\x01\n\x10PutBucketRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12*\n\x04spec\x18\x02 \x01(\x0b\x32\x1c.cloudless.api.v1.BucketSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x42\x14\n\x12_expected_revision\"N\n\x11PutBucketResponse\x12(\n\x06\x62ucket\x18\x01 \x01(\x0b\x32\x18.cloudless.api.v1.Bucket\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\"3\n\x10GetBucketRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"=\n\x11GetBucketResponse\x12(\n\x06\x62ucket\x18\x01 \x01(\x0b\x32\x18.cloudless.api.v1.Bucket\"D\n\x12ListBucketsRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\"k\n\x13ListBucketsResponse\x12)\n\x07\x62uckets\x18\x01 \x03(\x0b\x32\x18.cloudless.api.v1.Bucket\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\"\\\n\x13WatchBucketsRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\"\x93\x01\n\x14WatchBucketsResponse\x12(\n\x06\x62ucket\x18\x01 \x01(\x0b\x32\x18.cloudless.api.v1.Bucket\x12\x19\n\x11\x64\x65leted_namespace\x18\x02 \x01(\t\x12\x14\n\x0c\x64\x65leted_name\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0e\n\x06synced\x18\x05 \x01(\x08\"6\n\x13\x44\x65leteBucketRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x16\n\x14\x44\x65leteBucketResponse\"p\n\x15IssueBucketKeyRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12\x13\n\x0b\x61ll_buckets\x18\x03 \x01(\x08\x12\x11\n\tread_only\x18\x04 \x01(\x08\x12\x0c\n\x04name\x18\x05 \x01(\t\"n\n\x16IssueBucketKeyResponse\x12(\n\x03key\x18\x01 \x01(\x0b\x32\x1b.cloudless.api.v1.BucketKey\x12\x19\n\x11secret_access_key\x18\x02 \x01(\t\x12\x0f\n\x07\x63reated\x18\x03 \x01(\x08\":\n\x15ListBucketKeysRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\"C\n\x16ListBucketKeysResponse\x12)\n\x04keys\x18\x01 \x03(\x0b\x32\x1b.cloudless.api.v1.BucketKey\"7\n\x16RevokeBucketKeyRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\"\x19\n\x17RevokeBucketKeyResponse\"\xca\x01\n\tPutBucket\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12*\n\x04spec\x18\x02 \x01(\x0b\x32\x1c.cloudless.api.v1.BucketSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12-\n\x08\x64\x61ta_key\x18\x04 \x01(\x0b\x32\x1b.cloudless.api.v1.SealedKeyB\x14\n\x12_expected_revision\"<\n\x0c\x44\x65leteBucket\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0b\n\x03uid\x18\x03 \x01(\x03\"z\n\x0f\x43onfigureBucket\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0b\n\x03uid\x18\x03 \x01(\x03\x12\r\n\x05\x66ield\x18\x04 \x01(\t\x12*\n\x04spec\x18\x05 \x01(\x0b\x32\x1c.cloudless.api.v1.BucketSpec\"e\n\x0c\x41\x64\x64\x42ucketKey\x12(\n\x03key\x18\x01 \x01(\x0b\x32\x1b.cloudless.api.v1.BucketKey\x12+\n\x06secret\x18\x02 \x01(\x0b\x32\x1b.cloudless.api.v1.SealedKey\"0\n\x0fRemoveBucketKey\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t2\x89\x06\n\rBucketService\x12T\n\tPutBucket\x12\".cloudless.api.v1.PutBucketRequest\x1a#.cloudless.api.v1.PutBucketResponse\x12T\n\tGetBucket\x12\".cloudless.api.v1.GetBucketRequest\x1a#.cloudless.api.v1.GetBucketResponse\x12Z\n\x0bListBuckets\x12$.cloudless.api.v1.ListBucketsRequest\x1a%.cloudless.api.v1.ListBucketsResponse\x12_\n\x0cWatchBuckets\x12%.cloudless.api.v1.WatchBucketsRequest\x1a&.cloudless.api.v1.WatchBucketsResponse0\x01\x12]\n\x0c\x44\x65leteBucket\x12%.cloudless.api.v1.DeleteBucketRequest\x1a&.cloudless.api.v1.DeleteBucketResponse\x12\x63\n\x0eIssueBucketKey\x12\'.cloudless.api.v1.IssueBucketKeyRequest\x1a(.cloudless.api.v1.IssueBucketKeyResponse\x12\x63\n\x0eListBucketKeys\x12\'.cloudless.api.v1.ListBucketKeysRequest\x1a(.cloudless.api.v1.ListBucketKeysResponse\x12\x66\n\x0fRevokeBucketKey\x12(.cloudless.api.v1.RevokeBucketKeyRequest\x1a).cloudless.api.v1.RevokeBucketKeyResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -43,51 +43,51 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_BUCKETSPEC']._serialized_start=490
   _globals['_BUCKETSPEC']._serialized_end=725
   _globals['_BUCKET']._serialized_start=728
-  _globals['_BUCKET']._serialized_end=937
-  _globals['_BUCKETKEY']._serialized_start=940
-  _globals['_BUCKETKEY']._serialized_end=1128
-  _globals['_PUTBUCKETREQUEST']._serialized_start=1131
-  _globals['_PUTBUCKETREQUEST']._serialized_end=1310
-  _globals['_PUTBUCKETRESPONSE']._serialized_start=1312
-  _globals['_PUTBUCKETRESPONSE']._serialized_end=1390
-  _globals['_GETBUCKETREQUEST']._serialized_start=1392
-  _globals['_GETBUCKETREQUEST']._serialized_end=1443
-  _globals['_GETBUCKETRESPONSE']._serialized_start=1445
-  _globals['_GETBUCKETRESPONSE']._serialized_end=1506
-  _globals['_LISTBUCKETSREQUEST']._serialized_start=1508
-  _globals['_LISTBUCKETSREQUEST']._serialized_end=1576
-  _globals['_LISTBUCKETSRESPONSE']._serialized_start=1578
-  _globals['_LISTBUCKETSRESPONSE']._serialized_end=1685
-  _globals['_WATCHBUCKETSREQUEST']._serialized_start=1687
-  _globals['_WATCHBUCKETSREQUEST']._serialized_end=1779
-  _globals['_WATCHBUCKETSRESPONSE']._serialized_start=1782
-  _globals['_WATCHBUCKETSRESPONSE']._serialized_end=1929
-  _globals['_DELETEBUCKETREQUEST']._serialized_start=1931
-  _globals['_DELETEBUCKETREQUEST']._serialized_end=1985
-  _globals['_DELETEBUCKETRESPONSE']._serialized_start=1987
-  _globals['_DELETEBUCKETRESPONSE']._serialized_end=2009
-  _globals['_ISSUEBUCKETKEYREQUEST']._serialized_start=2011
-  _globals['_ISSUEBUCKETKEYREQUEST']._serialized_end=2123
-  _globals['_ISSUEBUCKETKEYRESPONSE']._serialized_start=2125
-  _globals['_ISSUEBUCKETKEYRESPONSE']._serialized_end=2235
-  _globals['_LISTBUCKETKEYSREQUEST']._serialized_start=2237
-  _globals['_LISTBUCKETKEYSREQUEST']._serialized_end=2295
-  _globals['_LISTBUCKETKEYSRESPONSE']._serialized_start=2297
-  _globals['_LISTBUCKETKEYSRESPONSE']._serialized_end=2364
-  _globals['_REVOKEBUCKETKEYREQUEST']._serialized_start=2366
-  _globals['_REVOKEBUCKETKEYREQUEST']._serialized_end=2421
-  _globals['_REVOKEBUCKETKEYRESPONSE']._serialized_start=2423
-  _globals['_REVOKEBUCKETKEYRESPONSE']._serialized_end=2448
-  _globals['_PUTBUCKET']._serialized_start=2451
-  _globals['_PUTBUCKET']._serialized_end=2653
-  _globals['_DELETEBUCKET']._serialized_start=2655
-  _globals['_DELETEBUCKET']._serialized_end=2715
-  _globals['_CONFIGUREBUCKET']._serialized_start=2717
-  _globals['_CONFIGUREBUCKET']._serialized_end=2839
-  _globals['_ADDBUCKETKEY']._serialized_start=2841
-  _globals['_ADDBUCKETKEY']._serialized_end=2942
-  _globals['_REMOVEBUCKETKEY']._serialized_start=2944
-  _globals['_REMOVEBUCKETKEY']._serialized_end=2992
-  _globals['_BUCKETSERVICE']._serialized_start=2995
-  _globals['_BUCKETSERVICE']._serialized_end=3772
+  _globals['_BUCKET']._serialized_end=903
+  _globals['_BUCKETKEY']._serialized_start=906
+  _globals['_BUCKETKEY']._serialized_end=1094
+  _globals['_PUTBUCKETREQUEST']._serialized_start=1097
+  _globals['_PUTBUCKETREQUEST']._serialized_end=1276
+  _globals['_PUTBUCKETRESPONSE']._serialized_start=1278
+  _globals['_PUTBUCKETRESPONSE']._serialized_end=1356
+  _globals['_GETBUCKETREQUEST']._serialized_start=1358
+  _globals['_GETBUCKETREQUEST']._serialized_end=1409
+  _globals['_GETBUCKETRESPONSE']._serialized_start=1411
+  _globals['_GETBUCKETRESPONSE']._serialized_end=1472
+  _globals['_LISTBUCKETSREQUEST']._serialized_start=1474
+  _globals['_LISTBUCKETSREQUEST']._serialized_end=1542
+  _globals['_LISTBUCKETSRESPONSE']._serialized_start=1544
+  _globals['_LISTBUCKETSRESPONSE']._serialized_end=1651
+  _globals['_WATCHBUCKETSREQUEST']._serialized_start=1653
+  _globals['_WATCHBUCKETSREQUEST']._serialized_end=1745
+  _globals['_WATCHBUCKETSRESPONSE']._serialized_start=1748
+  _globals['_WATCHBUCKETSRESPONSE']._serialized_end=1895
+  _globals['_DELETEBUCKETREQUEST']._serialized_start=1897
+  _globals['_DELETEBUCKETREQUEST']._serialized_end=1951
+  _globals['_DELETEBUCKETRESPONSE']._serialized_start=1953
+  _globals['_DELETEBUCKETRESPONSE']._serialized_end=1975
+  _globals['_ISSUEBUCKETKEYREQUEST']._serialized_start=1977
+  _globals['_ISSUEBUCKETKEYREQUEST']._serialized_end=2089
+  _globals['_ISSUEBUCKETKEYRESPONSE']._serialized_start=2091
+  _globals['_ISSUEBUCKETKEYRESPONSE']._serialized_end=2201
+  _globals['_LISTBUCKETKEYSREQUEST']._serialized_start=2203
+  _globals['_LISTBUCKETKEYSREQUEST']._serialized_end=2261
+  _globals['_LISTBUCKETKEYSRESPONSE']._serialized_start=2263
+  _globals['_LISTBUCKETKEYSRESPONSE']._serialized_end=2330
+  _globals['_REVOKEBUCKETKEYREQUEST']._serialized_start=2332
+  _globals['_REVOKEBUCKETKEYREQUEST']._serialized_end=2387
+  _globals['_REVOKEBUCKETKEYRESPONSE']._serialized_start=2389
+  _globals['_REVOKEBUCKETKEYRESPONSE']._serialized_end=2414
+  _globals['_PUTBUCKET']._serialized_start=2417
+  _globals['_PUTBUCKET']._serialized_end=2619
+  _globals['_DELETEBUCKET']._serialized_start=2621
+  _globals['_DELETEBUCKET']._serialized_end=2681
+  _globals['_CONFIGUREBUCKET']._serialized_start=2683
+  _globals['_CONFIGUREBUCKET']._serialized_end=2805
+  _globals['_ADDBUCKETKEY']._serialized_start=2807
+  _globals['_ADDBUCKETKEY']._serialized_end=2908
+  _globals['_REMOVEBUCKETKEY']._serialized_start=2910
+  _globals['_REMOVEBUCKETKEY']._serialized_end=2958
+  _globals['_BUCKETSERVICE']._serialized_start=2961
+  _globals['_BUCKETSERVICE']._serialized_end=3738
 # @@protoc_insertion_point(module_scope)

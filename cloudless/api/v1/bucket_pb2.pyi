@@ -70,24 +70,20 @@ class BucketSpec(_message.Message):
     def __init__(self, replication_factor: _Optional[int] = ..., storage_class: _Optional[str] = ..., quota_bytes: _Optional[int] = ..., versioning: _Optional[str] = ..., expiry: _Optional[_Iterable[_Union[ExpiryRule, _Mapping]]] = ..., cors: _Optional[_Iterable[_Union[CorsRule, _Mapping]]] = ..., tags: _Optional[_Iterable[_Union[BucketTag, _Mapping]]] = ...) -> None: ...
 
 class Bucket(_message.Message):
-    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "uid", "writers", "readers")
+    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "uid")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     UPDATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     UID_FIELD_NUMBER: _ClassVar[int]
-    WRITERS_FIELD_NUMBER: _ClassVar[int]
-    READERS_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: BucketSpec
     revision: int
     created_at_ms: int
     updated_at_ms: int
     uid: int
-    writers: _containers.RepeatedScalarFieldContainer[str]
-    readers: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[BucketSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., uid: _Optional[int] = ..., writers: _Optional[_Iterable[str]] = ..., readers: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[BucketSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., uid: _Optional[int] = ...) -> None: ...
 
 class BucketKey(_message.Message):
     __slots__ = ("id", "namespace", "bucket", "read_only", "name", "owner", "token_id", "created_at_ms", "expires_at_ms", "revision")

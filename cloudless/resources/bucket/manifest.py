@@ -30,7 +30,7 @@ class BucketManifest(Document):
             "disabled": "Whether the rule is switched off.",
             "prefix": "Applies only to keys that start with this text.",
             "tags": "Applies only to objects that have all of these tags.",
-            "after_ms": "Age at which an object expires, such as 30d. With versioning, it becomes a noncurrent version.",
+            "after_ms": "Age at which an object expires, such as 30d. With versioning, it becomes noncurrent.",
             "noncurrent_after_ms": "Time after which a version that was replaced or deleted is removed.",
             "uploads_after_ms": "Age at which an incomplete multipart upload is aborted.",
         },
@@ -51,8 +51,8 @@ class BucketManifest(Document):
             ),
             "quota_bytes": "Most bytes of all objects, versions and uploaded parts; unlimited when left out.",
             "versioning": (
-                "enabled keeps replaced and deleted objects as versions; suspended keeps those that exist. Off when left "
-                "out."
+                "enabled keeps replaced and deleted objects as versions; suspended keeps those that exist. Off when "
+                "left out; it cannot be switched off again."
             ),
             "expiry": "Rules that delete old objects, versions and incomplete uploads.",
             "cors": "Rules for cross-origin requests from browsers.",
