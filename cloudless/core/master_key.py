@@ -1,4 +1,4 @@
-"""The replicated record of the fabric's master keys. It holds no key.
+"""The replicated record of the fabric's master keys. It holds no key in the clear.
 
 Master keys are numbered, and each is derived from a root key: the join token key, or an external one. The classes
 mirror `proto/cloudless/api/v1/master_key.proto` field for field.
@@ -40,6 +40,16 @@ class MasterKeys:
     answers: tuple[CoordinatorReport, ...] = ()  # on the candidate; an empty text confirms it
     purge_index: int = 0  # entries up to here may hold data under a former root key; 0: none do
     purged: tuple[CoordinatorReport, ...] = ()  # the text names copies that the operator must remove
+
+
+@quick_frozen
+class SealedKey:
+    """A key of another subsystem, encrypted with a master key."""
+
+    name: str = ""  # unique in the fabric, such as bucket/photos
+    namespace: str = ""  # of what it belongs to
+    ciphertext: bytes = b""
+    master_key: int = 0
 
 
 def external_key_of(keys: MasterKeys, master_key: int) -> ExternalKey | None:

@@ -4,15 +4,27 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from cloudless.coordinator.core.commands import Command
-from cloudless.coordinator.resources.bucket.state import DeleteBucket, PutBucket
-from cloudless.core.spec import Metadata
+from cloudless.coordinator.core.commands import Command, PutUser
+from cloudless.coordinator.resources.bucket.keys import RemoveBucketKey
+from cloudless.coordinator.resources.bucket.state import ConfigureBucket, DeleteBucket
+from cloudless.coordinator.resources.secret.master_keys import BeginRotation, FinishRotation, ResealedKey, ResealSecrets
 from cloudless.resources.bucket.model import BucketSpec
+from cloudless.testing.buckets import OWNER, add_key, put_bucket
 
 
 def commands() -> Iterator[tuple[str, Command]]:
     """The actor and command of each entry, from index 1. Append only."""
-    alice, todo = "user/alice", Metadata("todo", "team")
-    yield alice, PutBucket(todo, BucketSpec(), 0)
-    yield alice, PutBucket(todo, BucketSpec(), 0)  # rejected: it exists
-    yield alice, DeleteBucket("team", "todo")
+    admin = "user/admin"
+    yield admin, put_bucket("photos", namespace="team")
+    yield admin, put_bucket("photos")  # rejected: another namespace has the name
+    yield admin, ConfigureBucket("team", "photos", 1, "versioning", BucketSpec(versioning="enabled"))
+    yield admin, put_bucket("photos", namespace="team")  # rejected: versioning cannot be switched off
+    yield admin, PutUser(OWNER)
+    yield admin, add_key("CLKONE", namespace="team", bucket="photos", read_only=True)
+    yield admin, add_key("CLKTWO", namespace="team")
+    yield admin, RemoveBucketKey("team", "CLKTWO")
+    yield admin, BeginRotation()
+    yield admin, ResealSecrets(1, keys=(ResealedKey("bucket/photos", b"sealed bucke", b"resealed"),))
+    yield admin, FinishRotation(1)  # rejected: the access key is left
+    yield admin, DeleteBucket("team", "photos")
+    yield admin, FinishRotation(1)

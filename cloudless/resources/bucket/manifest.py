@@ -7,7 +7,8 @@ from dataclasses import dataclass
 
 from cloudless.core.violations import Violation
 from cloudless.resources import registered
-from cloudless.resources.bucket.model import BucketSpec, BucketTag, CorsRule, ExpiryRule, validate_bucket
+from cloudless.resources.bucket.model import BucketSpec, BucketTag, CorsRule, ExpiryRule
+from cloudless.resources.bucket.rules import validate_bucket
 from cloudless.resources.document import Document
 
 

@@ -1,14 +1,21 @@
-"""Buckets and their validation. Each class has the fields of its message in bucket.proto."""
+"""Buckets and their access keys. Each class has the fields of its message in bucket.proto."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import re
+from typing import Final
 
 from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
+from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
-from cloudless.core.validation import validate_metadata
-from cloudless.core.violations import Violation
+
+REPLICATION_FACTOR: Final = 3
+HOT: Final = "hot"
+COLD: Final = "cold"
+ENABLED: Final = "enabled"
+SUSPENDED: Final = "suspended"
+_INTERNAL: Final = re.compile(r"volume-[0-9a-f]{32}")
 
 
 @quick_frozen
@@ -67,5 +74,27 @@ class Bucket:
     uid: int = 0  # the log index of its creation; a later bucket of the same name has another
 
 
-def validate_bucket(metadata: Metadata, spec: BucketSpec) -> Iterator[Violation]:
-    yield from validate_metadata(metadata)
+@quick_frozen
+class BucketKey:
+    """An S3 access key, without its secret."""
+
+    id: str = ""
+    namespace: str = ""
+    bucket: str = ""  # empty: every bucket of the namespace, and it may create and delete them
+    read_only: bool = False
+    name: str = ""  # tells the keys of one owner apart
+    owner: str = ""
+    token_id: str = ""  # of the API token that asked for it; empty: a certificate did
+    created_at_ms: int = 0
+    expires_at_ms: int = 0  # 0: never
+    revision: int = 0
+
+
+def with_defaults(spec: BucketSpec) -> BucketSpec:
+    factor, storage_class = spec.replication_factor or REPLICATION_FACTOR, spec.storage_class or HOT
+    return replace(spec, replication_factor=factor, storage_class=storage_class)
+
+
+def is_internal(name: str) -> bool:
+    """Whether the name is reserved for a bucket that holds the snapshots of a volume."""
+    return _INTERNAL.fullmatch(name) is not None

@@ -4,11 +4,15 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from functools import partial
 from typing import Any, Final
 
 from cloudless.api.v1 import bucket_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
-from cloudless.coordinator.resources.bucket.state import TABLE, DeleteBucket, PutBucket
+from cloudless.coordinator.resources.bucket import gateway_api, key_api, sealing
+from cloudless.coordinator.resources.bucket.keys import bucket_not_found
+from cloudless.coordinator.resources.bucket.state import TABLE, DeleteBucket
+from cloudless.coordinator.resources.secret.encryption import Envelope
 from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.access import (
     in_metadata,
@@ -25,9 +29,9 @@ from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.core import defaults
 from cloudless.core.spec import Metadata
-from cloudless.core.validation import validate_metadata
-from cloudless.errors import NotFound
-from cloudless.resources.bucket.model import Bucket, BucketSpec, validate_bucket
+from cloudless.core.validation import validate_name
+from cloudless.resources.bucket.model import Bucket, BucketSpec
+from cloudless.resources.bucket.rules import validate_bucket, validate_bucket_name
 
 _BUCKETS: Final = Collection.of(TABLE)
 
@@ -35,6 +39,7 @@ _BUCKETS: Final = Collection.of(TABLE)
 class Buckets:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
+        self._envelope = Envelope.of(backend.keyring)
 
     async def PutBucket(self, request: Any, context: Any) -> Any:
         metadata, spec = (
@@ -42,11 +47,14 @@ class Buckets:
             from_proto(request.spec, BucketSpec),
         )
         refuse_violations(validate_bucket(metadata, spec))
-        put = PutBucket(metadata, spec, request.expected_revision if request.HasField("expected_revision") else None)
+        expected = request.expected_revision if request.HasField("expected_revision") else None
+        put = partial(
+            sealing.put_bucket, envelope=self._envelope, metadata=metadata, spec=spec, expected_revision=expected
+        )
         if request.dry_run:
-            result, state = self._backend.dry_run(put)
+            result, state = self._backend.dry_run(put(self._backend.state))
         else:
-            result, state = await self._backend.write(put), self._backend.state
+            result, state = await sealing.write_sealed(self._backend, put), self._backend.state
         # Another call may have deleted it already.
         bucket = state.table(Bucket).get((metadata.namespace, metadata.name)) or Bucket(metadata, spec, result.revision)
         return bucket_pb2.PutBucketResponse(bucket=_to_proto(bucket), changed=result.changed)
@@ -55,7 +63,7 @@ class Buckets:
         namespace, name = key = _key(request)
         bucket = self._backend.state.table(Bucket).get(key)
         if bucket is None:
-            raise NotFound(f"bucket {name!r} was not found in namespace {namespace}", reason="BucketNotFound")
+            raise bucket_not_found(namespace, name)
         return bucket_pb2.GetBucketResponse(bucket=_to_proto(bucket))
 
     async def ListBuckets(self, request: Any, context: Any) -> Any:
@@ -92,9 +100,9 @@ class Buckets:
 
 
 def _key(request: Any) -> tuple[str, str]:
-    metadata = Metadata(request.name, namespace_or_default(request.namespace))
-    refuse_violations(validate_metadata(metadata))
-    return metadata.namespace, metadata.name
+    namespace = namespace_or_default(request.namespace)
+    refuse_violations((*validate_name(namespace, "namespace"), *validate_bucket_name(request.name, "name")))
+    return namespace, request.name
 
 
 def _to_proto(bucket: Bucket) -> Any:
@@ -113,4 +121,6 @@ SERVICERS: Final = (
             Method("DeleteBucket", operate(in_namespace), WRITE, "DELETE /v1/buckets/{name}"),
         ),
     ),
+    key_api.SERVICER,
+    gateway_api.SERVICER,
 )

@@ -1,4 +1,4 @@
-"""Stores buckets."""
+"""Stores buckets. Each has a sealed data key, whose name also makes the bucket's name unique in the fabric."""
 
 from __future__ import annotations
 
@@ -6,16 +6,23 @@ from typing import Final
 
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command
+from cloudless.coordinator.core.object_store import usage_of
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.preconditions import expect_revision
+from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Table
 from cloudless.coordinator.core.transition import Transition
+from cloudless.coordinator.resources.bucket import keys
+from cloudless.coordinator.resources.secret import sealed_keys
+from cloudless.core.master_key import SealedKey
 from cloudless.core.quick import quick_frozen
+from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
-from cloudless.errors import NotFound, ResourceExhausted
-from cloudless.resources.bucket.model import Bucket, BucketSpec
+from cloudless.errors import AlreadyExists, FailedPrecondition, InvalidArgument, ResourceExhausted
+from cloudless.resources.bucket.model import Bucket, BucketKey, BucketSpec, is_internal, with_defaults
 
-BUCKETS_MAX: Final = 1000  # every coordinator holds all records in memory
+BUCKETS_MAX: Final = 10_000  # every coordinator holds all records in memory
+CONFIGURABLE: Final = ("versioning", "expiry", "cors", "tags")  # the fields that S3 clients set
 
 
 @quick_frozen
@@ -23,40 +30,139 @@ class PutBucket(Command):
     metadata: Metadata = Metadata()
     spec: BucketSpec = BucketSpec()
     expected_revision: int | None = None
+    data_key: SealedKey | None = None  # used if the bucket is new
 
 
 @quick_frozen
 class DeleteBucket(Command):
     namespace: str = ""
     name: str = ""
+    uid: int = 0  # 0: any
+
+
+@quick_frozen
+class ConfigureBucket(Command):
+    """Replaces one field of a bucket's spec."""
+
+    namespace: str = ""
+    name: str = ""
+    uid: int = 0
+    field: str = ""
+    spec: BucketSpec = BucketSpec()
 
 
 TABLE: Final = Table(kind="bucket", record=Bucket, field="buckets", since=10)
+MORE_TABLES: Final = (keys.TABLE,)
+
+
+def data_key_name(bucket: str) -> str:
+    return f"bucket/{bucket}"
+
+
+def bucket_named(state: State, name: str) -> Bucket | None:
+    """In whichever namespace it is. A stored bucket has its defaults filled in."""
+    key = sealed_keys.find(state, data_key_name(name))
+    return None if key is None else state.table(Bucket)[key.namespace, name]
 
 
 def put_bucket(t: Transition, command: PutBucket) -> ApplyResult:
-    metadata, spec, buckets = command.metadata, command.spec, t.state.table(Bucket)
-    before = buckets.get((metadata.namespace, metadata.name))
+    metadata, spec = command.metadata, with_defaults(command.spec)
+    before = t.state.table(Bucket).get((metadata.namespace, metadata.name))
     expect_revision(before, command.expected_revision, resource=f"bucket {metadata.namespace}/{metadata.name}")
-    if before is None and len(buckets) >= BUCKETS_MAX:
-        raise ResourceExhausted(f"the limit of {BUCKETS_MAX} buckets is reached", reason="TooManyBuckets")
-    if before is not None and (before.metadata, before.spec) == (metadata, spec):
+    if before is not None:
+        return _update(t, before, metadata, spec)
+    if bucket_named(t.state, metadata.name) is not None:
+        raise AlreadyExists(
+            f"another namespace has a bucket named {metadata.name}",
+            reason="BucketAlreadyExists",
+            remedy="choose another name: as in S3, bucket names are unique in the fabric",
+        )
+    # Internal buckets are limited by the number of volumes, and other buckets must not block their snapshots.
+    if len(t.state.table(Bucket)) >= BUCKETS_MAX and not is_internal(metadata.name):
+        raise ResourceExhausted(
+            f"the limit of {BUCKETS_MAX} buckets is reached", reason="TooManyBuckets", remedy="delete unused ones"
+        )
+    sealed_keys.add(t, command.data_key, name=data_key_name(metadata.name), namespace=metadata.namespace)
+    t.put(TABLE, Bucket(metadata, spec, created_at_ms=t.now_ms, updated_at_ms=t.now_ms, uid=t.index))
+    return t.accepted("created")
+
+
+def configure_bucket(t: Transition, command: ConfigureBucket) -> ApplyResult:
+    if command.field not in CONFIGURABLE:
+        raise InvalidArgument(f"an S3 client can set only {', '.join(CONFIGURABLE)}", reason="InvalidArgument")
+    before = _existing(t.state, command.namespace, command.name, command.uid)
+    spec = replace(before.spec, **{command.field: getattr(command.spec, command.field)})
+    return _update(t, before, before.metadata, spec)
+
+
+def _update(t: Transition, before: Bucket, metadata: Metadata, spec: BucketSpec) -> ApplyResult:
+    if (before.metadata, before.spec) == (metadata, spec):
         return t.accepted("unchanged", revision=before.revision)
-    created_at_ms = t.now_ms if before is None else before.created_at_ms
-    uid = t.index if before is None else before.uid
-    t.put(TABLE, Bucket(metadata, spec, created_at_ms=created_at_ms, updated_at_ms=t.now_ms, uid=uid))
-    return t.accepted("created" if before is None else "updated")
+    if before.spec.versioning and not spec.versioning:
+        raise FailedPrecondition(
+            f"versioning of bucket {metadata.namespace}/{metadata.name} is {before.spec.versioning}, and cannot be "
+            "switched off",
+            reason="VersioningCannotBeOff",
+            remedy="set spec.versioning to enabled or suspended",
+        )
+    t.put(TABLE, replace(before, metadata=metadata, spec=spec, updated_at_ms=t.now_ms))
+    return t.accepted("updated")
 
 
 def delete_bucket(t: Transition, command: DeleteBucket) -> ApplyResult:
-    key = (command.namespace, command.name)
-    if key not in t.state.table(Bucket):
-        raise NotFound(f"bucket {command.namespace}/{command.name} does not exist", reason="BucketNotFound")
-    t.remove(TABLE, key)
+    namespace, name = command.namespace, command.name
+    bucket = _existing(t.state, namespace, name, command.uid)
+    if users := _workloads_using(t.state, namespace, name):
+        raise FailedPrecondition(
+            f"bucket {namespace}/{name} is used by workload {', '.join(users[:5])}",
+            reason="BucketInUse",
+            remedy="delete the workload or remove its spec.bucket, and wait until its replicas have stopped",
+        )
+    if not usage_of(t.state, bucket).empty:
+        raise FailedPrecondition(
+            f"bucket {namespace}/{name} has objects, versions or incomplete uploads",
+            reason="BucketNotEmpty",
+            remedy=f"`cloudlessctl bucket rm s3://{name} --recursive --all-versions -n {namespace}` deletes them",
+        )
+    _remove(t, bucket)
     return t.accepted("deleted")
+
+
+def remove_internal(t: Transition, namespace: str, name: str) -> None:
+    """Deletes an internal bucket, if it exists. Its remaining objects are purged afterwards."""
+    if is_internal(name) and (bucket := t.state.table(Bucket).get((namespace, name))) is not None:
+        _remove(t, bucket)
+
+
+def _remove(t: Transition, bucket: Bucket) -> None:
+    name = bucket.metadata.name
+    for key_id in sorted(key.id for key in t.state.table(BucketKey).values() if key.bucket == name):
+        keys.remove(t, key_id)
+    sealed_keys.remove(t, data_key_name(name))
+    t.remove(TABLE, TABLE.key(bucket))
+
+
+def _existing(state: State, namespace: str, name: str, uid: int) -> Bucket:
+    bucket = state.table(Bucket).get((namespace, name))
+    if bucket is None or uid not in (0, bucket.uid):
+        raise keys.bucket_not_found(namespace, name)
+    return bucket
+
+
+def _workloads_using(state: State, namespace: str, name: str) -> list[str]:
+    """Those that name the bucket, or still have a replica of a generation that did."""
+    users = []
+    for key, record in state.workloads.items():
+        if key[0] == namespace:
+            specs = (record.spec, *map(state.spec_of, state.replicas_of(*key)))
+            if any(spec is not None and spec.bucket is not None and spec.bucket.name == name for spec in specs):
+                users.append(key[1])
+    return sorted(users)
 
 
 COMMANDS: Final = (
     CommandType(PutBucket, put_bucket, since=16),
     CommandType(DeleteBucket, delete_bucket, since=16),
+    CommandType(ConfigureBucket, configure_bucket, since=16),
+    *keys.COMMANDS,
 )

@@ -17,6 +17,7 @@ from google.protobuf.message import DecodeError
 
 from cloudless.api.v1 import secret_pb2
 from cloudless.coordinator.cluster.keyring import Keyring
+from cloudless.core.master_key import SealedKey
 from cloudless.core.secret import SealedData, Secret, SecretRecord
 from cloudless.errors import Corrupt
 
@@ -64,6 +65,24 @@ class Envelope:
         sealed = record.sealed
         return _decrypt(self._master_key(sealed.master_key), sealed.data_key, record.secret, f"key/{sealed.master_key}")
 
+    def seal_key(self, key: bytes, *, name: str, namespace: str, master_key: int) -> SealedKey:
+        context = _key_context(name, namespace, master_key)
+        return SealedKey(name, namespace, _encrypt(self._master_key(master_key), key, context), master_key)
+
+    def open_key(self, sealed: SealedKey) -> bytes:
+        """Raises Corrupt (KeyUnreadable)."""
+        nonce, ciphertext = sealed.ciphertext[:_NONCE_BYTES], sealed.ciphertext[_NONCE_BYTES:]
+        context = _key_context(sealed.name, sealed.namespace, sealed.master_key)
+        try:
+            return AESGCM(self._master_key(sealed.master_key)).decrypt(nonce, ciphertext, context)
+        except (InvalidTag, ValueError):
+            raise Corrupt(
+                f"the key of {sealed.name} cannot be decrypted: it was altered, or this coordinator has the keys of "
+                "another fabric",
+                reason="KeyUnreadable",
+                remedy="restore the coordinators from a backup, or delete what the key belongs to",
+            ) from None
+
     def _master_key(self, number: int) -> bytes:
         return self._derive(f"cloudless secrets, master key {number}", number)
 
@@ -72,6 +91,10 @@ def _context(secret: Secret, part: str) -> bytes:
     """What a ciphertext is bound to. None of the names can hold a slash."""
     metadata = secret.metadata
     return f"cloudless secret v1/{metadata.namespace}/{metadata.name}/{secret.version}/{part}".encode()
+
+
+def _key_context(name: str, namespace: str, master_key: int) -> bytes:
+    return f"cloudless key v1/{master_key}/{namespace}/{name}".encode()
 
 
 def _encrypt(key: bytes, plain: bytes, context: bytes) -> bytes:

@@ -16,7 +16,7 @@ from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import NoOp
 from cloudless.coordinator.core.preconditions import DECIDED_BEFORE
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.resources.secret import proposals, resealing
+from cloudless.coordinator.resources.secret import proposals, resealing, sealed_keys
 from cloudless.coordinator.resources.secret.encryption import Envelope
 from cloudless.coordinator.resources.secret.master_keys import (
     BeginRotation,
@@ -30,6 +30,7 @@ from cloudless.coordinator.rpc.access import CLUSTER_ADMIN
 from cloudless.coordinator.rpc.backend import Backend, write_id
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
+from cloudless.core.master_key import SealedKey
 from cloudless.core.secret import SecretRecord
 from cloudless.errors import CloudlessError, Conflict, DeadlineExceeded, FailedPrecondition, Unavailable
 
@@ -55,8 +56,10 @@ class MasterKey:
             rotated_at_ms=keys.rotated_at_ms,
             rotation_interval_ms=backend.config.master_key.rotation_interval_ms,
             secrets=len(records),
-            versions=sum(1 + len(record.history) for record in records.values()),
-            stale_versions=await asyncio.to_thread(lambda: sum(1 for _ in stale_versions(state))),
+            versions=sum(1 + len(record.history) for record in records.values()) + len(state.table(SealedKey)),
+            stale_versions=await asyncio.to_thread(
+                lambda: len([*stale_versions(state), *sealed_keys.stale_keys(state)])
+            ),
             rotating=keys.rotating,
             migrating=keys.migrating,
             unpurged_coordinators=silent_coordinators(state, keys.purged) if keys.purge_index else (),
@@ -145,6 +148,11 @@ async def _check_readable(backend: Backend) -> None:
         if (record := backend.state.table(SecretRecord).get(key)) is not None:
             resealing.check_readable(record, envelope)
         if count % 50 == 0:
+            await asyncio.sleep(0)
+    for count, (_, name) in enumerate(backend.state.table(SealedKey), 1):
+        if (sealed := sealed_keys.find(backend.state, name)) is not None:
+            envelope.open_key(sealed)
+        if count % 250 == 0:
             await asyncio.sleep(0)
 
 

@@ -17,7 +17,7 @@ from cloudless.coordinator.resources.secret.encryption import Envelope
 from cloudless.coordinator.resources.secret.master_keys import BeginRotation, FinishRotation, ReportMasterKey, keys_of
 from cloudless.coordinator.resources.secret.table import master_key_of
 from cloudless.coordinator.rpc.backend import Backend
-from cloudless.core.master_key import CoordinatorReport
+from cloudless.core.master_key import CoordinatorReport, SealedKey
 from cloudless.core.secret import SecretRecord
 from cloudless.errors import CloudlessError
 
@@ -69,7 +69,8 @@ class KeyController:
     def _due(self) -> bool:
         backend = self._backend
         state, interval_ms = backend.state, backend.config.master_key.rotation_interval_ms
-        if not interval_ms or not state.table(SecretRecord) or versions.schema_of_all(state) < 15:
+        sealed = state.table(SecretRecord) or state.table(SealedKey)
+        if not interval_ms or not sealed or versions.schema_of_all(state) < 15:
             return False
         return backend.store.now_ms() >= keys_of(state).rotated_at_ms + interval_ms
 

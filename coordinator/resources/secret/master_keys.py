@@ -2,7 +2,7 @@
 
     OfferExternalKey, ReportMasterKey    a migration only: every coordinator confirms that it has the new root key
     BeginRotation                        new versions use the next master key
-    ResealSecrets ...                    the stored versions follow, in entries of bounded size
+    ResealSecrets ...                    the stored versions and sealed keys follow, in entries of bounded size
     FinishRotation                       none is left; former root keys are forgotten
     ReportMasterKey                      a migration only: every coordinator has purged its storage
 
@@ -20,9 +20,10 @@ from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Table
 from cloudless.coordinator.core.transition import Transition
+from cloudless.coordinator.resources.secret import sealed_keys
 from cloudless.coordinator.resources.secret import table as secrets
 from cloudless.coordinator.resources.secret.table import master_key_of, sealed_before
-from cloudless.core.master_key import CoordinatorReport, ExternalKey, MasterKeys
+from cloudless.core.master_key import CoordinatorReport, ExternalKey, MasterKeys, SealedKey
 from cloudless.core.model import Severity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
@@ -67,9 +68,17 @@ class ResealedVersion:
 
 
 @quick_frozen
+class ResealedKey:
+    name: str = ""
+    nonce: bytes = b""  # of the ciphertext that this replaces
+    ciphertext: bytes = b""
+
+
+@quick_frozen
 class ResealSecrets(Command):
     master_key: int = 0
     versions: tuple[ResealedVersion, ...] = ()
+    keys: tuple[ResealedKey, ...] = ()
 
 
 @quick_frozen
@@ -170,13 +179,18 @@ def reseal_secrets(t: Transition, command: ResealSecrets) -> ApplyResult:
             history = tuple(resealed(each, new) for each in record.history)
             records = records.set((new.namespace, new.name), replace(resealed(record, new), history=history))
     t.rewrite(secrets.TABLE, records)
+    for each in command.keys:
+        key = sealed_keys.find(t.state, each.name)
+        if key is not None and key.master_key != number and key.ciphertext[:NONCE_BYTES] == each.nonce:
+            t.put(sealed_keys.TABLE, SealedKey(key.name, key.namespace, each.ciphertext, number))
     t.put(TABLE, keys)  # its revision shows the other coordinators that the rotation advances
     return t.accepted("updated")
 
 
 def finish_rotation(t: Transition, command: FinishRotation) -> ApplyResult:
     keys, number = keys_of(t.state), master_key_of(t.state)
-    if not keys.rotating or command.master_key != number or any(True for _ in stale_versions(t.state)):
+    stale = next(stale_versions(t.state), None) or next(sealed_keys.stale_keys(t.state), None)
+    if not keys.rotating or command.master_key != number or stale is not None:
         raise sealed_before("a secret or the master key")
     done = replace(keys, external=keys.external[-1:], rotating=False, migrating=False, rotated_at_ms=t.now_ms)
     t.put(TABLE, replace(done, purge_index=t.index, purged=()) if keys.migrating else done)
@@ -193,6 +207,6 @@ COMMANDS: Final = (
     CommandType(OfferExternalKey, offer_external_key, since=15),
     CommandType(ReportMasterKey, report_master_key, since=15),
     CommandType(BeginRotation, begin_rotation, since=15),
-    CommandType(ResealSecrets, reseal_secrets, since=15),
+    CommandType(ResealSecrets, reseal_secrets, since=15, needs=lambda command: 16 if command.keys else 15),
     CommandType(FinishRotation, finish_rotation, since=15),
 )

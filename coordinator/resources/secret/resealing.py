@@ -1,4 +1,4 @@
-"""Builds the entries that move stored versions to the current master key."""
+"""Builds the entries that move stored versions and sealed keys to the current master key."""
 
 from __future__ import annotations
 
@@ -9,12 +9,14 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.resources.secret.encryption import Envelope
 from cloudless.coordinator.resources.secret.master_keys import (
     NONCE_BYTES,
+    ResealedKey,
     ResealedVersion,
     ResealSecrets,
     keys_of,
     needs_new_data_key,
     stale_versions,
 )
+from cloudless.coordinator.resources.secret.sealed_keys import stale_keys
 from cloudless.coordinator.resources.secret.table import master_key_of
 from cloudless.core.secret import SecretRecord, kept_versions
 from cloudless.errors import Corrupt
@@ -25,7 +27,7 @@ ENTRY_BYTES_MAX: Final = 512 * 2**10  # of ciphertext; a larger version has an e
 
 def batches(state: State, envelope: Envelope) -> Iterator[ResealSecrets]:
     """Raises Unavailable (MasterKeyUnavailable); Corrupt (SecretUnreadable) after the entries for all other
-    versions."""
+    versions; Corrupt (KeyUnreadable)."""
     keys, number = keys_of(state), master_key_of(state)
     batch: list[ResealedVersion] = []
     size_bytes, unreadable = 0, None
@@ -49,6 +51,18 @@ def batches(state: State, envelope: Envelope) -> Iterator[ResealSecrets]:
         yield ResealSecrets(number, tuple(batch))
     if unreadable is not None:
         raise _in_the_way(unreadable)
+    yield from _key_batches(state, envelope, number)
+
+
+def _key_batches(state: State, envelope: Envelope, number: int) -> Iterator[ResealSecrets]:
+    """A key keeps its value, also in a migration: stored data and clients depend on it."""
+    stale = list(stale_keys(state))
+    for start in range(0, len(stale), ENTRY_VERSIONS_MAX):
+        batch = []
+        for old in stale[start : start + ENTRY_VERSIONS_MAX]:
+            new = envelope.seal_key(envelope.open_key(old), name=old.name, namespace=old.namespace, master_key=number)
+            batch.append(ResealedKey(old.name, old.ciphertext[:NONCE_BYTES], new.ciphertext))
+        yield ResealSecrets(number, keys=tuple(batch))
 
 
 def check_readable(record: SecretRecord, envelope: Envelope) -> None:

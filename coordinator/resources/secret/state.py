@@ -12,7 +12,7 @@ from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
-from cloudless.coordinator.resources.secret import access_tokens, consumers, history, master_keys, rotation
+from cloudless.coordinator.resources.secret import access_tokens, consumers, history, master_keys, rotation, sealed_keys
 from cloudless.coordinator.resources.secret.table import TABLE, has_fields_of_15, master_key_of, sealed_before
 from cloudless.core.labels import is_dns_label, is_dns_name
 from cloudless.core.model import Severity
@@ -24,7 +24,7 @@ from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, Reso
 
 SECRETS_MAX: Final = 5_000  # a rotation has the data keys of all in one entry
 SEALED_BYTES_MAX: Final = 2**20 + 80 * 2**10  # the values, their keys and the encoding
-MORE_TABLES: Final = (access_tokens.TABLE, master_keys.TABLE)
+MORE_TABLES: Final = (access_tokens.TABLE, master_keys.TABLE, sealed_keys.TABLE)
 
 
 @quick_frozen
