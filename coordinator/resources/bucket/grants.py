@@ -49,6 +49,11 @@ def is_gateway(node: Node) -> bool:
     return node.labels.get(GATEWAY_LABEL) == "true"
 
 
+def in_use(state: State) -> bool:
+    """Whether the fabric has a bucket or an access key."""
+    return bool(state.table(Bucket) or state.table(BucketKey))
+
+
 def serves_buckets(state: State, node_id: str) -> bool:
     """Whether the node needs a storage process to answer S3 requests."""
     node = state.nodes.get(node_id)
@@ -56,7 +61,7 @@ def serves_buckets(state: State, node_id: str) -> bool:
         return False
     if bucket_grants(state, node_id):
         return True
-    if not (state.table(Bucket) or state.table(BucketKey)):
+    if not in_use(state):
         return False
     return is_gateway(node) or any(bucket_use(state, replica) for replica in state.replicas_on(node_id))
 
