@@ -25,6 +25,7 @@ T = TypeVar("T")
 CHUNKS_IN_FLIGHT: Final = 4  # for each upload; bounds its memory
 STRAGGLER_S: Final = 2.0  # how long the remaining copies may take after the quorum; repair adds those that miss it
 SPARE_AFTER_S: Final = 5.0  # without an answer for so long, one more holder is asked
+_MAP_DELAY_S: Final = 1.0  # the coordinator may know of holders that this node's map does not have yet
 _CONFIRM_BATCH: Final = 256
 _COMMIT_ATTEMPTS: Final = 4
 
@@ -87,6 +88,9 @@ class BlobWriter:
             except CloudlessError as error:
                 if error.reason == "TicketExpired":
                     await self._view.wait_for_ticket(blob.ticket)
+                    blob = await self.copy(target, blob.extents)
+                elif error.reason == "TooFewCopies":
+                    await asyncio.sleep(_MAP_DELAY_S)
                     blob = await self.copy(target, blob.extents)
                 elif error.reason == "InlineRefused":
                     blob = await self._out_of_line(target, blob)

@@ -176,6 +176,21 @@ async def test_a_commit_renews_its_ticket_and_moves_inline_data_to_holders():
 
 
 @on_virtual_time
+async def test_a_commit_adds_copies_when_holders_have_joined_since_the_write():
+    store = Store()
+    joined = {name: store.holders.pop(name) for name in ("n2", "n3")}
+
+    async def send(blob):
+        store.holders |= joined
+        if len(blob.extents[0].holders) < 2:
+            raise FailedPrecondition("refused", reason="TooFewCopies")
+        return blob
+
+    blob = await store.writer.commit(TARGET, await store.write(DATA[:5000]), send)
+    assert sorted(blob.extents[0].holders) == ["n1", "n2", "n3"]
+
+
+@on_virtual_time
 async def test_a_read_passes_over_a_missing_copy_and_waits_once_for_a_hanging_holder():
     store = Store()
     blob = await store.write()
