@@ -1,0 +1,167 @@
+"""Caches access keys, buckets and CORS rules, and keeps unauthenticated clients from loading the coordinators.
+
+A cached entry grants nothing: a coordinator checks the key and the bucket again in every call.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import OrderedDict
+from collections.abc import Awaitable, Callable, Hashable, Sequence
+from dataclasses import dataclass
+from typing import Final, Generic, TypeVar
+
+from cloudless.agent.storage.chunks.cipher import ChunkCipher
+from cloudless.agent.storage.chunks.writer import WriteTarget
+from cloudless.agent.storage.interfaces import Coordinators
+from cloudless.agent.storage.s3.errors import S3Error
+from cloudless.api.v1 import s3_gateway_pb2 as pb
+from cloudless.api.v1.bucket_pb2 import Bucket, CorsRule
+from cloudless.errors import CloudlessError
+
+V = TypeVar("V")
+
+KEY_TTL_S: Final = 300.0
+BUCKET_TTL_S: Final = 10.0  # so long, a write may still use the previous replication factor
+UNKNOWN_TTL_S: Final = 5.0
+ENTRIES_MAX: Final = 4096
+# Lookups that found nothing: (burst, per second).
+MISSES_PER_CLIENT: Final = (20, 2.0)
+MISSES_IN_ALL: Final = (200, 50.0)
+
+
+class Cache(Generic[V]):
+    """Drops an entry after its lifetime, or the oldest one when it is full."""
+
+    def __init__(self, ttl_s: float, clock: Callable[[], float]) -> None:
+        self._ttl_s, self._clock = ttl_s, clock
+        self._entries: OrderedDict[Hashable, tuple[float, V]] = OrderedDict()
+
+    def get(self, name: Hashable) -> V | None:
+        entry = self._entries.get(name)
+        return entry[1] if entry and entry[0] > self._clock() else None
+
+    def put(self, name: Hashable, value: V) -> None:
+        now, entries = self._clock(), self._entries
+        entries.pop(name, None)
+        while entries and (len(entries) >= ENTRIES_MAX or next(iter(entries.values()))[0] <= now):
+            entries.popitem(last=False)
+        entries[name] = (now + self._ttl_s, value)
+
+    def drop(self, name: Hashable) -> None:
+        self._entries.pop(name, None)
+
+
+@dataclass(slots=True)
+class _Allowance:
+    """A token bucket."""
+
+    burst: int
+    per_s: float
+    used: float = 0.0
+    at_s: float = 0.0
+
+    def available(self, now_s: float) -> bool:
+        self.used, self.at_s = max(0.0, self.used - (now_s - self.at_s) * self.per_s), now_s
+        return self.used + 1 <= self.burst
+
+
+@dataclass(frozen=True, slots=True)
+class OpenBucket:
+    """A bucket, opened with one access key."""
+
+    record: Bucket
+    access: pb.BucketAccess
+    target: WriteTarget
+
+
+class AccessCache:
+    def __init__(self, coordinators: Coordinators, clock: Callable[[], float]) -> None:
+        """`clock` is monotonic, in seconds."""
+        self._coordinators, self._clock = coordinators, clock
+        self._keys: Cache[pb.ResolveAccessKeyResponse] = Cache(KEY_TTL_S, clock)
+        self._seen_keys: Cache[bool] = Cache(24 * 3600, clock)  # a flood of unknown keys does not lock these out
+        self._unknown_keys: Cache[S3Error] = Cache(UNKNOWN_TTL_S, clock)
+        self._buckets: Cache[OpenBucket] = Cache(BUCKET_TTL_S, clock)
+        self._cors: Cache[Sequence[CorsRule]] = Cache(UNKNOWN_TTL_S, clock)
+        self._clients: Cache[_Allowance] = Cache(60, clock)
+        self._all_clients = _Allowance(*MISSES_IN_ALL)
+        self._lookups: dict[tuple[str, str], asyncio.Event] = {}
+
+    async def key(self, key_id: str, client: str) -> pb.ResolveAccessKeyResponse:
+        """`client` is its address. Raises S3Error or CloudlessError."""
+
+        async def fetch() -> bool:
+            request = pb.ResolveAccessKeyRequest(access_key_id=key_id)
+            try:
+                self._keys.put(key_id, await self._coordinators.call("S3GatewayService/ResolveAccessKey", request))
+            except CloudlessError as error:
+                if error.reason not in ("InvalidAccessKeyId", "AccessDenied"):
+                    raise
+                self._seen_keys.drop(key_id)
+                self._unknown_keys.put(key_id, S3Error(error.reason, str(error)))
+                return False
+            self._seen_keys.put(key_id, True)
+            return True
+
+        while (key := self._keys.get(key_id)) is None:
+            if refusal := self._unknown_keys.get(key_id):
+                raise S3Error(refusal.code, refusal.message)
+            await self._look_up(("key", key_id), None if self._seen_keys.get(key_id) else client, fetch)
+        return key
+
+    async def cors_rules(self, bucket: str, client: str) -> Sequence[CorsRule]:
+        async def fetch() -> bool:
+            response = await self._coordinators.call(
+                "S3GatewayService/GetCorsRules", pb.GetCorsRulesRequest(bucket=bucket)
+            )
+            self._cors.put(bucket, response.rules)
+            return bool(response.rules)
+
+        while (rules := self._cors.get(bucket)) is None:
+            await self._look_up(("cors", bucket), client, fetch)
+        return rules
+
+    async def bucket(self, *, key_id: str, name: str, fresh: bool) -> OpenBucket:
+        if not fresh and (opened := self._buckets.get((key_id, name))):
+            return opened
+        self._buckets.drop((key_id, name))
+        access = pb.BucketAccess(access_key_id=key_id, bucket=name)
+        response = await self._coordinators.call("S3GatewayService/OpenBucket", pb.OpenBucketRequest(access=access))
+        access.bucket_uid = response.bucket.uid
+        target = WriteTarget(ChunkCipher(response.data_key), response.bucket.spec.replication_factor)
+        opened = OpenBucket(response.bucket, access, target)
+        self._buckets.put((key_id, name), opened)
+        return opened
+
+    def forget_bucket(self, *, key_id: str, name: str) -> None:
+        self._buckets.drop((key_id, name))
+        self._cors.drop(name)
+
+    def forget_key(self, key_id: str) -> None:
+        self._keys.drop(key_id)
+
+    async def _look_up(self, name: tuple[str, str], client: str | None, fetch: Callable[[], Awaitable[bool]]) -> None:
+        """Runs `fetch`, or waits for the same lookup of another request. It counts against `client` unless it finds
+        something."""
+        if running := self._lookups.get(name):
+            await running.wait()
+            return
+        allowances = [] if client is None else self._charge(client)
+        done = self._lookups[name] = asyncio.Event()
+        try:
+            if await fetch():
+                for allowance in allowances:
+                    allowance.used -= 1
+        finally:
+            del self._lookups[name]
+            done.set()
+
+    def _charge(self, client: str) -> list[_Allowance]:
+        allowances = [self._clients.get(client) or _Allowance(*MISSES_PER_CLIENT), self._all_clients]
+        self._clients.put(client, allowances[0])
+        if not all(allowance.available(self._clock()) for allowance in allowances):
+            raise S3Error("SlowDown", "too many requests have named unknown access keys or buckets; retry later")
+        for allowance in allowances:
+            allowance.used += 1
+        return allowances

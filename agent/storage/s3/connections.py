@@ -1,0 +1,131 @@
+"""Bounds what clients can occupy: connections, the size of request heads, and concurrent transfers."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import socket
+from typing import Any, Final
+from weakref import WeakValueDictionary
+
+from aiohttp import web
+
+from cloudless.agent.storage.s3 import metrics
+from cloudless.agent.storage.s3.errors import S3Error
+
+CONNECTIONS_MAX: Final = 512
+HEAD_BYTES_MAX: Final = 64 << 10
+IDLE_S: Final = 60.0  # for a request head, for the next 64 KiB of a body, or for room to send
+SLOTS: Final = 32
+SLOTS_PER_KEY: Final = 24  # one key's slow clients leave room for the others
+SLOT_WAIT_S: Final = 30.0
+_PIPELINED_MAX: Final = 4
+_LINE_BYTES_MAX: Final = 16 << 10
+
+# aiohttp logs each malformed request with its text, which may contain a presigned URL.
+_SILENT: Final = logging.Logger(__name__, logging.CRITICAL + 1)
+
+
+class Connections:
+    def __init__(self) -> None:
+        self.open: set[Connection] = set()
+        self.idle: dict[Connection, None] = {}  # those without an authenticated request, oldest first
+
+    def add(self, connection: Connection) -> None:
+        """When it is full, the longest idle connection is closed, so that idle clients cannot lock others out."""
+        self.open.add(connection)
+        self.idle[connection] = None
+        if len(self.open) > CONNECTIONS_MAX:
+            next(iter(self.idle)).abort()
+        metrics.CONNECTIONS.set(len(self.open))
+
+    def remove(self, connection: Connection) -> None:
+        self.open.discard(connection)
+        self.idle.pop(connection, None)
+        metrics.CONNECTIONS.set(len(self.open))
+
+
+class Connection(web.RequestHandler):
+    def __init__(self, server: web.Server, connections: Connections) -> None:
+        super().__init__(
+            server,
+            loop=asyncio.get_running_loop(),
+            keepalive_timeout=IDLE_S,
+            logger=_SILENT,
+            access_log=None,  # type: ignore[arg-type]
+            max_line_size=_LINE_BYTES_MAX,
+            max_field_size=_LINE_BYTES_MAX,
+            max_headers=256,
+            read_bufsize=128 << 10,
+            auto_decompress=False,  # a gzip upload is stored as it is
+        )
+        self.client = ""  # its address
+        self._connections = connections
+        self._socket: Any = None  # the transport, which aiohttp forgets before it is closed
+        self._last_body: Any = None
+        self._head_bytes = 0
+        self._stalled: asyncio.TimerHandle | None = None
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        super().connection_made(transport)
+        self._socket = transport
+        self.client = str((transport.get_extra_info("peername") or ("",))[0])
+        # Without it, closing would wait forever for a client that does not take the end of a response.
+        with contextlib.suppress(AttributeError, OSError):
+            option = (socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(2000 * IDLE_S))
+            transport.get_extra_info("socket").setsockopt(*option)
+        self._connections.add(self)
+
+    def connection_lost(self, exc: BaseException | None) -> None:
+        self._connections.remove(self)
+        if self._stalled:
+            self._stalled.cancel()
+        super().connection_lost(exc)
+
+    def data_received(self, data: bytes) -> None:
+        """aiohttp limits each line of a head, but neither their sum nor, tightly, the heads that it queues."""
+        queued, in_body = len(self._messages), self._last_body is not None and not self._last_body.is_eof()
+        super().data_received(data)
+        if len(self._messages) > queued:
+            self._last_body, self._head_bytes = self._messages[-1][1], 0
+        elif not in_body:
+            self._head_bytes += len(data)
+        if self._head_bytes > HEAD_BYTES_MAX or len(self._messages) > _PIPELINED_MAX:
+            self.abort()
+
+    def pause_writing(self) -> None:
+        super().pause_writing()
+        self._stalled = asyncio.get_running_loop().call_later(2 * IDLE_S, self.abort)
+
+    def resume_writing(self) -> None:
+        super().resume_writing()
+        if self._stalled:
+            self._stalled.cancel()
+
+    def set_busy(self, busy: bool) -> None:
+        self._connections.idle.pop(self, None)
+        if not busy and self in self._connections.open:
+            self._connections.idle[self] = None
+
+    def abort(self) -> None:
+        self._connections.remove(self)
+        self._socket.abort()
+
+
+class Slots:
+    """Limits the requests that hold megabytes of memory. The others wait in order."""
+
+    def __init__(self) -> None:
+        self._all = asyncio.Semaphore(SLOTS)
+        self._by_key: WeakValueDictionary[str, asyncio.Semaphore] = WeakValueDictionary()
+
+    async def acquire(self, key_id: str, held: list[asyncio.Semaphore]) -> None:
+        """Appends to `held` what the caller must release, also if it raises S3Error."""
+        try:
+            async with asyncio.timeout(SLOT_WAIT_S):
+                for semaphore in (self._by_key.setdefault(key_id, asyncio.Semaphore(SLOTS_PER_KEY)), self._all):
+                    await semaphore.acquire()
+                    held.append(semaphore)
+        except TimeoutError:
+            raise S3Error("SlowDown", "this gateway is busy with other transfers; use fewer at a time") from None

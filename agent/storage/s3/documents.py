@@ -1,0 +1,129 @@
+"""Reads and writes S3's XML documents."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Collection, Iterable, Mapping
+from typing import Any, Final
+from xml.etree.ElementTree import Element, ParseError
+
+from defusedxml.ElementTree import fromstring
+
+from cloudless.agent.storage.s3.errors import S3Error, not_implemented
+
+DECLARATION: Final = b'<?xml version="1.0" encoding="UTF-8"?>\n'
+BYTES_MAX: Final = 4 << 20  # 10,000 parts with SHA-512 checksums need 2.3 MiB
+_MARKUP_MAX: Final = 120_000  # of tags and attributes; bounds the tree, which is far larger than its text
+_NAMESPACE: Final = ' xmlns="http://s3.amazonaws.com/doc/2006-03-01/"'
+_SPECIAL: Final = re.compile("[&<>\x00-\x1f\ud800-\udfff\ufffe\uffff]")
+_ENTITIES: Final = {"&": "&amp;", "<": "&lt;", ">": "&gt;"}
+
+
+class Markup(str):
+    """XML that is written as it is. Every other string is escaped."""
+
+
+def render(root: str, fields: Mapping[str, Any] | str) -> bytes:
+    """A document without its declaration. A mapping becomes nested elements, a list repeats its element, and None is
+    left out."""
+    return f"<{root}{'' if root == 'Error' else _NAMESPACE}>{_content(fields)}</{root}>".encode()
+
+
+def joined(groups: Iterable[Mapping[str, Any]]) -> Markup:
+    """For elements of several names whose order matters."""
+    return Markup("".join(map(_content, groups)))
+
+
+def _content(value: Any) -> str:
+    if isinstance(value, str):
+        return value if isinstance(value, Markup) else _SPECIAL.sub(_escape, value)
+    if isinstance(value, int):
+        return str(value).lower()
+    return "".join(
+        [
+            f"<{name}>{_content(item)}</{name}>"
+            for name, items in value.items()
+            if items is not None
+            for item in (items if isinstance(items, list) else (items,))
+        ]
+    )
+
+
+def _escape(match: re.Match[str]) -> str:
+    """XML 1.0 has no form for most control characters. Like S3, this writes a reference; clients that ask for
+    encoding-type=url never see one."""
+    character = match[0]
+    return "\ufffd" if "\ud800" <= character <= "\udfff" else _ENTITIES.get(character) or f"&#{ord(character)};"
+
+
+def timestamp(at_ms: int) -> str:
+    """In whole seconds, so that it equals Last-Modified."""
+    return time.strftime("%Y-%m-%dT%H:%M:%S.000Z", time.gmtime(at_ms // 1000))
+
+
+class Node:
+    """An element of a request, whose children are all known."""
+
+    def __init__(self, element: Element, known: Collection[str]) -> None:
+        self._children: dict[str, list[Element]] = {}
+        for child in element:
+            if (name := _name(child)) not in known:
+                raise not_implemented(f"the element {name[:64]!r} in {_name(element)}")
+            self._children.setdefault(name, []).append(child)
+
+    def __contains__(self, name: str) -> bool:
+        return name in self._children
+
+    def nodes(self, name: str, *known: str) -> list[Node]:
+        return [Node(child, known) for child in self._children.get(name, ())]
+
+    def node(self, name: str, *known: str) -> Node:
+        """The only child of this name; an empty one if there is none."""
+        self._check_single(name)
+        return Node(self._children[name][0] if name in self else Element(name), known)
+
+    def texts(self, name: str) -> list[str]:
+        children = self._children.get(name, ())
+        if any(len(child) for child in children):
+            raise malformed(f"{name} must contain text only")
+        return [child.text or "" for child in children]
+
+    def text(self, name: str, default: str | None = None) -> str:
+        """Without a default, the child is required."""
+        self._check_single(name)
+        if name in self:
+            return self.texts(name)[0]
+        if default is None:
+            raise malformed(f"{name} is missing")
+        return default
+
+    def integer(self, name: str) -> int:
+        if not re.fullmatch(r"-?[0-9]{1,18}", text := self.text(name).strip()):
+            raise malformed(f"{name} must be an integer")
+        return int(text)
+
+    def _check_single(self, name: str) -> None:
+        if len(self._children.get(name, ())) > 1:
+            raise malformed(f"{name} is given twice")
+
+
+def parse(data: bytes, root: str, *known: str) -> Node:
+    """Raises S3Error."""
+    if data.count(b"<") + data.count(b"=") > _MARKUP_MAX:
+        raise malformed("it has too many elements")
+    try:
+        element = fromstring(data, forbid_dtd=True)
+    except (ParseError, ValueError, LookupError) as error:  # the last two: a DTD, or an unknown encoding
+        raise malformed(str(error)[:200]) from None
+    if _name(element) != root:
+        raise malformed(f"its root must be {root}")
+    return Node(element, known)
+
+
+def malformed(cause: str) -> S3Error:
+    return S3Error("MalformedXML", f"the XML document is invalid: {cause}")
+
+
+def _name(element: Element) -> str:
+    return element.tag.rpartition("}")[2]

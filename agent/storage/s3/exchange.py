@@ -1,0 +1,112 @@
+"""The HTTP side of one request: receives its body and sends its response."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Mapping
+from email.utils import formatdate
+from functools import lru_cache
+from typing import Final, cast
+
+from aiohttp import web
+from aiohttp.http import HttpProcessingError, HttpVersion11
+
+from cloudless.agent.storage.s3 import connections, documents, metrics
+from cloudless.agent.storage.s3.errors import S3Error
+
+_PIECE_BYTES: Final = 1 << 20  # hashed in one hand-over to a thread
+_PROGRESS_BYTES: Final = 64 << 10
+XML: Final = {"Content-Type": "application/xml"}
+
+
+@lru_cache(maxsize=256)
+def http_date(at_s: int) -> str:
+    return formatdate(at_s, usegmt=True)
+
+
+class Exchange:
+    def __init__(self, http: web.BaseRequest, now_ms: int) -> None:
+        self._http, self.scheme = http, http.scheme
+        self.connection = cast(connections.Connection, http.protocol)
+        self.request_id = os.urandom(8).hex().upper()
+        # Of any response. SDKs correct their clock by Date, so it is the time that signatures are judged by.
+        self.headers = {"Server": "Cloudless", "Date": http_date(now_ms // 1000), "x-amz-request-id": self.request_id}
+        self.response: web.StreamResponse | None = None  # once its head is sent
+        self.status = 0  # for the metrics; a failure after the head changes it
+        self._padded = False
+        self._must_continue = http.version >= HttpVersion11 and http.headers.get("Expect", "").lower() == "100-continue"
+
+    async def receive(self) -> bytes:
+        """The next piece of the body; empty at its end. A client that waits for 100 Continue gets it only now, so a
+        request that is refused earlier sends no body."""
+        content = self._http.content
+        if self._must_continue and self._http.transport:
+            self._must_continue = False
+            self._http.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+        pieces, size = [], 0
+        try:
+            while size < _PIECE_BYTES and not content.at_eof():
+                piece = content.read_nowait()
+                if len(piece) < _PROGRESS_BYTES and not content.at_eof():
+                    piece = await self._fill(piece)
+                pieces.append(piece)
+                size += len(piece)
+        except TimeoutError:
+            raise S3Error("RequestTimeout", f"less than 64 KiB arrived within {connections.IDLE_S:g} s") from None
+        except (OSError, HttpProcessingError, web.RequestPayloadError):
+            raise S3Error("IncompleteBody", "the body is truncated, or its chunked encoding is invalid") from None
+        metrics.BYTES.add(size, "received")
+        return b"".join(pieces)
+
+    async def _fill(self, first: bytes) -> bytes:
+        pieces, size = [first], len(first)
+        async with asyncio.timeout(connections.IDLE_S):
+            while size < _PROGRESS_BYTES and (piece := await self._http.content.readany()):
+                pieces.append(piece)
+                size += len(piece)
+        return b"".join(pieces)
+
+    async def send(self, status: int = 200, headers: Mapping[str, str] | None = None, body: bytes = b"") -> None:
+        """Sends a whole response."""
+        response = web.Response(status=status, headers={**self.headers, **(headers or {})}, body=body or None)
+        await self._prepare(response)
+        await response.write_eof()
+        metrics.BYTES.add(len(body), "sent")
+
+    async def start(self, status: int, headers: Mapping[str, str]) -> None:
+        """Sends the head of a response whose body follows through `write`."""
+        await self._prepare(web.StreamResponse(status=status, headers={**self.headers, **headers}))
+
+    async def write(self, data: bytes) -> None:
+        assert self.response is not None
+        await self.response.write(data)
+        metrics.BYTES.add(len(data), "sent")
+
+    async def pad(self) -> None:
+        """Keeps the client waiting for an XML document. From here on the status is 200, even if an error follows."""
+        if not self._padded:
+            self._padded = True
+            await self.start(200, XML)
+            await self.write(documents.DECLARATION)
+        await self.write(b" ")
+
+    async def send_xml(self, document: bytes, headers: Mapping[str, str] | None = None, status: int = 200) -> None:
+        if self._padded:
+            await self.write(document)
+        else:
+            await self.send(status, {**XML, **(headers or {})}, documents.DECLARATION + document)
+
+    async def fail(self, error: S3Error) -> None:
+        if self.response is None or self._padded:
+            fields = {"Code": error.code, "Message": error.message, "RequestId": self.request_id}
+            await self.send_xml(documents.render("Error", fields), error.headers, error.status)
+        else:
+            self.connection.abort()  # the only way to tell the client that the body is incomplete
+        self.status = error.status
+
+    async def _prepare(self, response: web.StreamResponse) -> None:
+        if not self._http.content.is_eof():
+            response.force_close()  # the client may or may not send the rest, so no request can follow
+        self.response, self.status = response, response.status
+        await response.prepare(self._http)

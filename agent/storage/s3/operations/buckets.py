@@ -1,0 +1,93 @@
+"""Lists, creates and deletes buckets, and sets their versioning."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from cloudless.agent.storage.s3 import documents
+from cloudless.agent.storage.s3.call import Call
+from cloudless.agent.storage.s3.errors import S3Error, not_implemented
+from cloudless.agent.storage.s3.request import number
+from cloudless.api.v1 import s3_gateway_pb2 as pb
+from cloudless.api.v1.bucket_pb2 import BucketSpec
+
+REGION: Final = "us-east-1"
+_VERSIONING: Final = {"Enabled": "enabled", "Suspended": "suspended"}
+
+
+async def list_all(call: Call) -> None:
+    query = call.request.query
+    limit = number(query.get("max-buckets", "10000"), "max-buckets")
+    if not 1 <= limit <= 10_000:
+        raise S3Error("InvalidArgument", "max-buckets must be between 1 and 10000")
+    await call.hold(call.backend.listings)
+    response = await call.buckets("ListS3Buckets", pb.ListS3BucketsRequest(access_key_id=call.key_id))
+    prefix, after = query.get("prefix", ""), query.get("continuation-token", "")
+    entries = [
+        {"Name": name, "CreationDate": documents.timestamp(bucket.created_at_ms)}
+        for bucket in response.buckets
+        if (name := bucket.metadata.name).startswith(prefix) and name > after
+    ]
+    fields = {
+        "Owner": call.owner,
+        "Buckets": {"Bucket": entries[:limit]},
+        "ContinuationToken": entries[limit - 1]["Name"] if len(entries) > limit else None,
+        "Prefix": query.get("prefix"),
+    }
+    await call.reply("ListAllMyBucketsResult", fields)
+
+
+async def create(call: Call) -> None:
+    """As in us-east-1, creating a bucket that the key may use already succeeds and changes nothing."""
+    if data := await call.read_body():
+        # Clients name the region that they are configured with, and every name stands for the fabric.
+        documents.parse(data, "CreateBucketConfiguration", "LocationConstraint")
+    await _change(call, "CreateS3Bucket", pb.CreateS3BucketRequest())
+    await call.exchange.send(200, {"Location": f"/{call.request.bucket}"})
+
+
+async def delete(call: Call) -> None:
+    await _change(call, "DeleteS3Bucket", pb.DeleteS3BucketRequest())
+    await call.exchange.send(204)
+
+
+async def head(call: Call) -> None:
+    await call.bucket(fresh=True)
+    await call.exchange.send(200, {"x-amz-bucket-region": REGION})
+
+
+async def get_location(call: Call) -> None:
+    await call.bucket(fresh=True)
+    await call.reply("LocationConstraint", "")  # which means us-east-1
+
+
+async def get_versioning(call: Call) -> None:
+    state = (await spec_of(call)).versioning
+    status = next((status for status, stored in _VERSIONING.items() if stored == state), None)
+    await call.reply("VersioningConfiguration", {"Status": status})
+
+
+async def put_versioning(call: Call) -> None:
+    document = await call.document("VersioningConfiguration", "Status", "MfaDelete")
+    if document.text("MfaDelete", "Disabled") != "Disabled":
+        raise not_implemented("MFA delete")
+    if document.text("Status") not in _VERSIONING:
+        raise documents.malformed("Status must be Enabled or Suspended")
+    await configure(call, "versioning", _VERSIONING[document.text("Status")])
+    await call.exchange.send()
+
+
+async def spec_of(call: Call) -> BucketSpec:
+    return (await call.bucket(fresh=True)).record.spec
+
+
+async def configure(call: Call, field: str, value: Any) -> None:
+    """Replaces one field of the bucket's spec."""
+    request = pb.ConfigureS3BucketRequest(field=field, spec=BucketSpec(**{field: value}))
+    await _change(call, "ConfigureS3Bucket", request)
+
+
+async def _change(call: Call, method: str, request: Any) -> None:
+    request.access.access_key_id, request.access.bucket = call.key_id, call.request.bucket
+    await call.buckets(method, request)
+    call.backend.access.forget_bucket(key_id=call.key_id, name=call.request.bucket)

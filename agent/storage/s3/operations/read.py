@@ -1,0 +1,159 @@
+"""GetObject, HeadObject and GetObjectAttributes."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import aclosing
+from dataclasses import dataclass
+from typing import Any, Final
+
+from cloudless.agent.storage.s3 import checksums
+from cloudless.agent.storage.s3.access import OpenBucket
+from cloudless.agent.storage.s3.body import SMALL_BYTES
+from cloudless.agent.storage.s3.call import Call
+from cloudless.agent.storage.s3.errors import S3Error
+from cloudless.agent.storage.s3.exchange import http_date
+from cloudless.agent.storage.s3.operations import attributes, conditions, lifecycle
+from cloudless.agent.storage.s3.request import number
+from cloudless.api.v1 import object_pb2 as pb
+
+PARTS_MAX: Final = 10_000
+_ATTRIBUTES: Final = ("ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize")
+
+
+@dataclass(slots=True)
+class Found:
+    """A version of an object that is not a delete marker."""
+
+    call: Call
+    bucket: OpenBucket
+    record: pb.ObjectRecord
+    first_extents: Sequence[pb.Extent]
+    parts: Sequence[pb.PartRecord]
+
+    async def extents(self, start: int, stop: int) -> Sequence[pb.Extent]:
+        request = pb.ListExtentsRequest(access=self.bucket.access, data_id=self.record.data_id, start=start, stop=stop)
+        return (await self.call.objects("ListExtents", request)).extents
+
+    def read(self, start: int, stop: int) -> AsyncGenerator[bytes, None]:
+        return self.call.backend.reader.read(self.bucket.target.cipher, self.first_extents, self.extents, start, stop)
+
+
+async def find(call: Call, bucket: OpenBucket, *, key: str, version_id: str, **options: Any) -> Found:
+    """`options` are further fields of GetObjectRequest."""
+    request = pb.GetObjectRequest(access=bucket.access, key=key, version_id=version_id, **options)
+    response = await call.objects("GetObject", request)
+    if response.object.delete_marker:
+        headers = {"x-amz-delete-marker": "true", **attributes.version_header(response.object.version_id)}
+        if version_id:
+            raise S3Error("MethodNotAllowed", "this version is a delete marker", headers | {"Allow": "DELETE"})
+        raise S3Error("NoSuchKey", "the object was deleted", headers)
+    return Found(call, bucket, response.object, response.extents, response.parts)
+
+
+async def find_requested(call: Call, **options: Any) -> Found:
+    return await find(call, await call.bucket(), key=call.request.key, version_id=call.version_id, **options)
+
+
+def part_number(text: str) -> int:
+    if not 1 <= (value := number(text, "partNumber")) <= PARTS_MAX:
+        raise S3Error("InvalidArgument", f"partNumber must be between 1 and {PARTS_MAX}")
+    return value
+
+
+async def get(call: Call) -> None:
+    request = call.request
+    wanted = conditions.parse_range(request.headers.get("range", ""))
+    part = part_number(request.query["partNumber"]) if "partNumber" in request.query else 0
+    if part and wanted:
+        raise S3Error("InvalidRequest", "a request may have a range or a part number, not both")
+    start, stop = wanted or (0, 0)
+    with_body = request.method == "GET"
+    found = await find_requested(call, with_extents=with_body, start=start, stop=stop, with_parts=bool(part))
+    record = found.record
+    headers = attributes.to_headers(record.attributes, request.query) | _identity(record)
+    headers["ETag"] = attributes.quoted(record.etag)
+    if not conditions.is_modified(request.headers, record):
+        await call.exchange.send(304, {name: value for name, value in headers.items() if name[:8] != "content-"})
+        return
+    checksum: pb.Checksum | None = record.attributes.checksum
+    start, stop, partial = 0, record.size, False
+    if part:
+        chosen = _part(found, part)
+        start, stop, partial = chosen.offset, chosen.offset + chosen.size, chosen.size > 0
+        if record.part_count:
+            headers["x-amz-mp-parts-count"] = str(record.part_count)
+            checksum = chosen.checksum
+            checksum.composite = record.attributes.checksum.composite
+    elif wanted and conditions.range_applies(request.headers, record):
+        (start, stop), partial = conditions.resolve_range(wanted, record.size), True
+        checksum = None  # a client would compare it with the range
+    if partial:
+        headers["Content-Range"] = f"bytes {start}-{stop - 1}/{record.size}"
+    if request.headers.get("x-amz-checksum-mode") == "ENABLED":
+        headers |= checksums.as_headers(checksum)
+    if not call.version_id:
+        headers |= lifecycle.expiration_header(found.bucket.record, record)
+    headers |= {"Accept-Ranges": "bytes", "Content-Length": str(stop - start)}
+    if with_body and start < stop:
+        await _send_range(found, 206 if partial else 200, headers, start, stop)
+    else:
+        await call.exchange.send(206 if partial else 200, headers)
+
+
+async def _send_range(found: Found, status: int, headers: dict[str, str], start: int, stop: int) -> None:
+    call = found.call
+    if found.record.size > SMALL_BYTES:
+        await call.hold(call.backend.transfers)
+    async with aclosing(found.read(start, stop)) as pieces:
+        first = await anext(pieces)  # before the head, so that this failure still gets a status
+        if len(first) == stop - start:
+            await call.exchange.send(status, headers, first)
+            return
+        await call.exchange.start(status, headers)
+        await call.exchange.write(first)
+        async for piece in pieces:
+            await call.exchange.write(piece)
+
+
+def _part(found: Found, wanted: int) -> pb.PartRecord:
+    for part in found.parts or [pb.PartRecord(number=1, size=found.record.size)]:
+        if part.number == wanted:
+            return part
+    raise S3Error("InvalidPart", f"the object has no part {wanted}")
+
+
+def _identity(record: pb.ObjectRecord) -> dict[str, str]:
+    return {"Last-Modified": http_date(record.modified_at_ms // 1000), **attributes.version_header(record.version_id)}
+
+
+async def get_attributes(call: Call) -> None:
+    headers = call.request.headers
+    wanted = {name.strip() for name in headers.get("x-amz-object-attributes", "").split(",")}
+    if not wanted.issubset(_ATTRIBUTES):
+        raise S3Error("InvalidArgument", f"x-amz-object-attributes must list some of {', '.join(_ATTRIBUTES)}")
+    limit = min(1000, number(headers.get("x-amz-max-parts", "1000"), "x-amz-max-parts"))
+    after = number(headers.get("x-amz-part-number-marker", "0"), "x-amz-part-number-marker")
+    found = await find_requested(call, with_parts="ObjectParts" in wanted)
+    record, rest = found.record, [part for part in found.parts if part.number > after]
+    page = rest[:limit]
+    parts = {
+        "PartsCount": record.part_count,
+        "PartNumberMarker": after,
+        "NextPartNumberMarker": page[-1].number if page else after,
+        "MaxParts": limit,
+        "IsTruncated": len(rest) > limit,
+        "Part": [
+            {"PartNumber": part.number, "Size": part.size, **checksums.as_fields(part.checksum, with_type=False)}
+            for part in page
+        ],
+    }
+    fields = {
+        "ETag": record.etag,
+        "Checksum": checksums.as_fields(record.attributes.checksum) or None,
+        "ObjectParts": parts if record.part_count else None,
+        "StorageClass": "STANDARD",
+        "ObjectSize": record.size,
+    }
+    chosen = {name: value for name, value in fields.items() if name in wanted}
+    await call.reply("GetObjectAttributesResponse", chosen, _identity(record))

@@ -1,0 +1,92 @@
+"""PutObject and UploadPart. A body is committed only after it has been read to its end, which verifies it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any, Final
+
+from cloudless.agent.storage.s3 import checksums
+from cloudless.agent.storage.s3.access import OpenBucket
+from cloudless.agent.storage.s3.call import Call
+from cloudless.agent.storage.s3.errors import not_implemented
+from cloudless.agent.storage.s3.operations import attributes, conditions, lifecycle, multipart, read
+from cloudless.api.v1 import object_pb2 as pb
+
+BODY_BYTES_MAX: Final = 5 << 30
+
+
+@dataclass(frozen=True, slots=True)
+class Stored:
+    """Data on holders that is not committed yet."""
+
+    blob: pb.Blob
+    etag: str
+    checksum: pb.Checksum | None
+
+
+async def put_object(call: Call) -> None:
+    headers = call.request.headers
+    described, condition = attributes.from_headers(headers), conditions.of_write(headers)
+    bucket = await call.bucket()
+    stored = await _store_body(call, bucket)
+    record = await commit_object(call, bucket, stored, described, condition)
+    answer = {"ETag": attributes.quoted(stored.etag), **attributes.version_header(record.version_id)}
+    answer |= checksums.as_headers(stored.checksum) | lifecycle.expiration_header(bucket.record, record)
+    await call.exchange.send(200, answer)
+
+
+async def put_part(call: Call) -> None:
+    number = read.part_number(call.request.query.get("partNumber", ""))
+    bucket = await call.bucket()
+    upload = (await multipart.parts_of(call, bucket, limit=0)).upload
+    if algorithm := upload.attributes.checksum.algorithm:
+        call.body.require_checksum(checksums.algorithm_named(algorithm))
+    stored = await _store_body(call, bucket)
+    await commit_part(call, bucket, stored, number)
+    headers = {"ETag": attributes.quoted(stored.etag), **checksums.as_headers(stored.checksum, with_type=False)}
+    await call.exchange.send(200, headers)
+
+
+async def _store_body(call: Call, bucket: OpenBucket) -> Stored:
+    if "content-range" in call.request.headers:
+        raise not_implemented("writing a range of an object")
+    if not call.body.small:
+        await call.hold(call.backend.transfers)
+    blob = await call.backend.writer.write(bucket.target, call.body.stream(BODY_BYTES_MAX))
+    return Stored(blob, call.body.digests.etag, call.body.digests.checksum)
+
+
+async def commit_object(
+    call: Call, bucket: OpenBucket, stored: Stored, described: pb.ObjectAttributes, condition: pb.WriteCondition | None
+) -> pb.ObjectRecord:
+    if stored.checksum:
+        described.checksum.CopyFrom(stored.checksum)
+
+    async def send(blob: pb.Blob) -> Any:
+        request = pb.PutObjectRequest(
+            access=bucket.access,
+            key=call.request.key,
+            blob=blob,
+            etag=stored.etag,
+            attributes=described,
+            condition=condition,
+        )
+        return await call.objects("PutObject", request)
+
+    return (await call.backend.writer.commit(bucket.target, stored.blob, send)).object
+
+
+async def commit_part(call: Call, bucket: OpenBucket, stored: Stored, number: int) -> pb.PartRecord:
+    async def send(blob: pb.Blob) -> Any:
+        request = pb.PutPartRequest(
+            access=bucket.access,
+            key=call.request.key,
+            upload_id=call.request.query["uploadId"],
+            number=number,
+            blob=blob,
+            etag=stored.etag,
+            checksum=stored.checksum,
+        )
+        return await call.objects("PutPart", request)
+
+    return (await call.backend.writer.commit(bucket.target, stored.blob, send)).part

@@ -1,0 +1,112 @@
+"""The bucket, key, query and headers of a request, in both addressing styles."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass
+from datetime import UTC
+from email.utils import parsedate_to_datetime
+from typing import Final
+from urllib.parse import unquote_to_bytes
+
+from cloudless.agent.storage.s3.errors import S3Error
+
+KEY_BYTES_MAX: Final = 1024
+_BUCKET_BYTES_MAX: Final = 255
+_PARAMETERS_MAX: Final = 100
+_NUMBER: Final = re.compile(r"[0-9]{1,18}")
+
+
+@dataclass(slots=True)
+class Request:
+    method: str
+    raw_path: str  # as sent: `a//../b` is a key, not a path
+    query: dict[str, str]  # decoded
+    headers: dict[str, str]  # by lower-case name, repeated ones joined by commas; may contain surrogate escapes
+    bucket: str
+    key: str
+    virtual_hosted: bool
+
+
+def parse_request(method: str, target: str, fields: Iterable[tuple[str, str]], domains: Iterable[str]) -> Request:
+    """`domains` are the host names below which a label names a bucket. Raises S3Error."""
+    headers: dict[str, str] = {}
+    for name, value in fields:
+        name, value = name.lower(), value.strip(" \t")
+        headers[name] = f"{headers[name]},{value}" if name in headers else value
+    raw_path, _, raw_query = target.partition("?")
+    if not raw_path.startswith("/"):
+        raise S3Error("InvalidURI", "the path must start with /")
+    path = decode(raw_path[1:])
+    if hosted := _bucket_of_host(headers.get("host", ""), domains):
+        bucket, key = hosted, path
+    else:
+        bucket, _, key = path.partition("/")
+    if path and not bucket:
+        raise S3Error("InvalidURI", "the path must start with the name of a bucket")
+    check_names(bucket=bucket, key=key)
+    return Request(method, raw_path, parse_query(raw_query), headers, bucket, key, bool(hosted))
+
+
+def check_names(*, bucket: str, key: str) -> None:
+    if len(bucket) > _BUCKET_BYTES_MAX or not bucket.isascii():
+        raise S3Error("InvalidBucketName", "a bucket name has 3 to 63 lower-case letters, digits, dots and hyphens")
+    if len(key.encode()) > KEY_BYTES_MAX:
+        raise S3Error("KeyTooLongError", f"a key may have at most {KEY_BYTES_MAX} bytes")
+
+
+def parse_query(text: str) -> dict[str, str]:
+    query: dict[str, str] = {}
+    if text.count("&") >= _PARAMETERS_MAX:
+        raise S3Error("InvalidArgument", f"a query may have at most {_PARAMETERS_MAX} parameters")
+    for pair in filter(None, text.replace("+", " ").split("&")):
+        raw_name, _, value = pair.partition("=")
+        if (name := decode(raw_name)) in query:
+            raise S3Error("InvalidArgument", f"the parameter {name!r} is given twice")
+        query[name] = decode(value)
+    return query
+
+
+def decode(text: str) -> str:
+    if text.isascii() and "%" not in text:
+        return text
+    try:
+        return unquote_to_bytes(wire_bytes(text)).decode()
+    except UnicodeError:
+        raise S3Error("InvalidURI", "keys and parameters must be percent-encoded UTF-8") from None
+
+
+def wire_bytes(text: str) -> bytes:
+    return text.encode("utf-8", "surrogateescape")
+
+
+def number(text: str, name: str) -> int:
+    """A non-negative integer that fits 63 bits."""
+    if not _NUMBER.fullmatch(text):
+        raise S3Error("InvalidArgument", f"{name} must be a non-negative integer")
+    return int(text)
+
+
+def utf8(text: str, name: str) -> str:
+    """For the value of a header that goes to a coordinator."""
+    try:
+        text.encode()
+    except UnicodeError:
+        raise S3Error("InvalidArgument", f"{name} must be UTF-8") from None
+    return text
+
+
+def http_date_s(text: str) -> int | None:
+    """Seconds since the epoch, or None if it is not an HTTP date."""
+    try:
+        moment = parsedate_to_datetime(text)
+        return int(moment.replace(tzinfo=moment.tzinfo or UTC).timestamp())
+    except (ValueError, OverflowError, IndexError):
+        return None
+
+
+def _bucket_of_host(host: str, domains: Iterable[str]) -> str:
+    name = host.partition(":")[0].lower().removesuffix(".")
+    matches = [domain for domain in domains if name == domain or name.endswith(f".{domain}")]
+    return name.removesuffix(max(matches, key=len)).removesuffix(".") if matches else ""

@@ -1,0 +1,239 @@
+"""Verifies signature version 4, in headers and presigned URLs, and version 2 in presigned URLs.
+
+boto3 and the AWS CLI 1 still presign with version 2 in us-east-1. Any region is accepted: the fabric has only one.
+Source: "Authenticating Requests (AWS Signature Version 4)" in the Amazon S3 API reference.
+"""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import hashlib
+import hmac
+import re
+import time
+from dataclasses import dataclass
+from datetime import datetime
+from functools import lru_cache
+from typing import Final
+from urllib.parse import quote
+
+from cloudless.agent.storage.s3.errors import S3Error
+from cloudless.agent.storage.s3.request import Request, decode, http_date_s, wire_bytes
+
+ALGORITHM: Final = "AWS4-HMAC-SHA256"
+UNSIGNED: Final = "UNSIGNED-PAYLOAD"
+SKEW_S_MAX: Final = 15 * 60
+LIFETIME_S_MAX: Final = 7 * 24 * 3600
+
+_EMPTY_SHA256: Final = hashlib.sha256().hexdigest()
+_KEY_ID: Final = re.compile(r"[A-Za-z0-9_.=+-]{1,128}")
+_CREDENTIAL: Final = re.compile(r"([^/]*)/([0-9]{8}/[!-.0-~]{0,64}/s3/aws4_request)")
+_TIMESTAMP: Final = re.compile(r"[0-9]{8}T[0-9]{6}Z")
+_SECONDS: Final = re.compile(r"-?[0-9]{1,18}")
+_SPACES: Final = re.compile(r"[ \t]+")
+_V4_PARAMETERS: Final = tuple(
+    f"X-Amz-{name}" for name in ("Algorithm", "Credential", "Date", "Expires", "SignedHeaders", "Signature")
+)
+_V2_PARAMETERS: Final = ("AWSAccessKeyId", "Expires", "Signature")
+_V2_HEADERS: Final = ("content-md5", "content-type")
+# Version 2 signs only the parameters that select an operation or a version, or that override a response header.
+_V2_SIGNED: Final = re.compile(
+    "accelerate|acl|analytics|cors|delete|inventory|lifecycle|location|logging|metrics|notification|object-lock"
+    "|partNumber|policy|replication|requestPayment|restore|tagging|torrent|uploadId|uploads|versionId|versioning"
+    "|versions|website|response-.*"
+)
+
+
+@dataclass(slots=True)
+class Claim:
+    """What a request says about its signature."""
+
+    key_id: str
+    signature: str
+    presigned: bool
+    scope: str = ""  # date/region/s3/aws4_request; empty in version 2
+    timestamp: str = ""
+    signed_headers: str = ""
+
+
+class ChunkSignatures:
+    """The signatures of a streamed body. Each covers the one before it, so chunks cannot be dropped or reordered."""
+
+    def __init__(self, key: bytes, claim: Claim) -> None:
+        self._key, self._context, self._previous = key, f"{claim.timestamp}\n{claim.scope}", claim.signature
+
+    def verify_chunk(self, *, sha256: str, signature: str) -> None:
+        self._verify("PAYLOAD", f"{_EMPTY_SHA256}\n{sha256}", signature)
+
+    def verify_trailer(self, *, sha256: str, signature: str) -> None:
+        self._verify("TRAILER", sha256, signature)
+
+    def _verify(self, kind: str, hashes: str, signature: str) -> None:
+        expected = _sign(self._key, f"{ALGORITHM}-{kind}\n{self._context}\n{self._previous}\n{hashes}")
+        if not _equal(expected, signature):
+            raise S3Error("SignatureDoesNotMatch", "a chunk of the body does not match its signature")
+        self._previous = expected
+
+
+def read_claim(request: Request, now_ms: int) -> Claim:
+    """Checks all that needs no secret: the form of the signature, and its time. Raises S3Error."""
+    forms = ("authorization" in request.headers, "X-Amz-Algorithm" in request.query, "AWSAccessKeyId" in request.query)
+    if not any(forms):
+        raise S3Error("AccessDenied", "the request is not signed; get a key with `cloudlessctl bucket credentials`")
+    if sum(forms) > 1:
+        raise S3Error("InvalidArgument", "a request may have only one signature")
+    claim = (_header_claim if forms[0] else _query_claim if forms[1] else _v2_claim)(request, now_ms // 1000)
+    if not _KEY_ID.fullmatch(claim.key_id):
+        raise S3Error("InvalidAccessKeyId", "the access key does not exist")
+    return claim
+
+
+def verify(request: Request, claim: Claim, secret: str) -> ChunkSignatures | None:
+    """Raises S3Error unless the request was signed with `secret`. Then removes the signature from the query, and
+    moves the headers that a presigned URL carries there to the headers. Returns None for version 2."""
+    if not claim.scope:
+        _verify_v2(request, claim, secret)
+        return None
+    key = _signing_key(secret, claim.scope)
+    _verify_v4(request, claim, key)
+    if claim.presigned:
+        _move_headers(request, _V4_PARAMETERS, ())
+    return ChunkSignatures(key, claim)
+
+
+def _header_claim(request: Request, now_s: int) -> Claim:
+    algorithm, _, rest = request.headers["authorization"].partition(" ")
+    if algorithm != ALGORITHM:
+        raise S3Error("InvalidRequest", f"this authorization mechanism is not supported; use {ALGORITHM}")
+    fields = dict(field.strip().partition("=")[::2] for field in rest.split(","))
+    if fields.keys() != {"Credential", "SignedHeaders", "Signature"}:
+        raise S3Error("AuthorizationHeaderMalformed", "it must have Credential, SignedHeaders and Signature")
+    if "x-amz-content-sha256" not in request.headers:
+        raise S3Error("InvalidRequest", "the header x-amz-content-sha256 is required")
+    timestamp = request.headers.get("x-amz-date") or request.headers.get("date", "")
+    if not _TIMESTAMP.fullmatch(timestamp) and (date_s := http_date_s(timestamp)) is not None:
+        timestamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(date_s))
+    if abs(skew_s := _seconds(timestamp) - now_s) > SKEW_S_MAX:
+        raise S3Error("RequestTimeTooSkewed", f"the client's clock differs from the fabric's by {skew_s} s; set it")
+    key_id, scope = _credential(fields["Credential"], timestamp, "AuthorizationHeaderMalformed")
+    return Claim(key_id, fields["Signature"], False, scope, timestamp, fields["SignedHeaders"])
+
+
+def _query_claim(request: Request, now_s: int) -> Claim:
+    malformed = "AuthorizationQueryParametersError"
+    algorithm, credential, timestamp, lifetime, names, signature = (request.query.get(n, "") for n in _V4_PARAMETERS)
+    if algorithm != ALGORITHM or not (timestamp and names and signature and _SECONDS.fullmatch(lifetime)):
+        raise S3Error(malformed, f"a presigned URL needs {', '.join(_V4_PARAMETERS)}, and the algorithm {ALGORITHM}")
+    signed_at_s = _seconds(timestamp)
+    if signed_at_s > now_s + SKEW_S_MAX:
+        raise S3Error("AccessDenied", "the presigned URL is not valid yet")
+    _check_expiry(expires_at_s=signed_at_s + int(lifetime), lifetime_s=int(lifetime), now_s=now_s)
+    key_id, scope = _credential(credential, timestamp, malformed)
+    return Claim(key_id, signature, True, scope, timestamp, names)
+
+
+def _v2_claim(request: Request, now_s: int) -> Claim:
+    key_id, expires, signature = (request.query.get(name, "") for name in _V2_PARAMETERS)
+    if not signature or not _SECONDS.fullmatch(expires):
+        raise S3Error("AccessDenied", f"a presigned URL of version 2 needs {', '.join(_V2_PARAMETERS)}")
+    _check_expiry(expires_at_s=int(expires), lifetime_s=int(expires) - now_s - SKEW_S_MAX, now_s=now_s)
+    return Claim(key_id, signature, True)
+
+
+def _check_expiry(*, expires_at_s: int, lifetime_s: int, now_s: int) -> None:
+    if lifetime_s > LIFETIME_S_MAX:
+        raise S3Error("AccessDenied", "a presigned URL may be valid for at most 7 days")
+    if now_s >= expires_at_s:
+        raise S3Error("AccessDenied", "Request has expired")  # clients look for these words
+
+
+def _seconds(timestamp: str) -> int:
+    with contextlib.suppress(ValueError):
+        if _TIMESTAMP.fullmatch(timestamp):
+            return int(datetime.fromisoformat(timestamp).timestamp())
+    raise S3Error("AccessDenied", "the request needs a valid x-amz-date, such as 20260131T120000Z")
+
+
+def _credential(text: str, timestamp: str, code: str) -> tuple[str, str]:
+    match = _CREDENTIAL.fullmatch(text)
+    if not match or match[2][:8] != timestamp[:8]:
+        raise S3Error(code, "the credential must be KEY/DATE/REGION/s3/aws4_request, with the date of the request")
+    return match[1], match[2]
+
+
+def _verify_v4(request: Request, claim: Claim, key: bytes) -> None:
+    headers, names = request.headers, claim.signed_headers.split(";")
+    signed = set(names)
+    if len(signed) < len(names):
+        raise S3Error("AuthorizationHeaderMalformed", "a header is listed twice in SignedHeaders")
+    # Otherwise the holder of a presigned PUT could add x-amz-copy-source, for example.
+    for name in ("host", *(name for name in headers if name.startswith("x-amz-") and name != "x-amz-content-sha256")):
+        if name not in signed:
+            raise S3Error("AccessDenied", f"the header {name} must be signed")
+    parameters = sorted(
+        (quote(name, safe=""), quote(value, safe=""))
+        for name, value in request.query.items()
+        if name != "X-Amz-Signature"
+    )
+    rest = "\n".join(
+        (
+            "&".join(map("=".join, parameters)),
+            "".join([f"{name}:{_SPACES.sub(' ', headers.get(name, ''))}\n" for name in names]),
+            claim.signed_headers,
+            request.query.get("X-Amz-Content-Sha256", UNSIGNED) if claim.presigned else headers["x-amz-content-sha256"],
+        )
+    )
+
+    def signs(path: str) -> bool:
+        digest = hashlib.sha256(wire_bytes(f"{request.method}\n{path}\n{rest}")).hexdigest()
+        return _equal(_sign(key, f"{ALGORITHM}\n{claim.timestamp}\n{claim.scope}\n{digest}"), claim.signature)
+
+    # Most clients send the path as they signed it. Others, and browsers, escape it differently on the wire.
+    if not signs(request.raw_path) and not signs(quote(decode(request.raw_path))):
+        raise _mismatch()
+
+
+def _verify_v2(request: Request, claim: Claim, secret: str) -> None:
+    expires = request.query["Expires"]
+    _move_headers(request, _V2_PARAMETERS, _V2_HEADERS)
+    headers = request.headers
+    lines = [request.method, *(headers.get(name, "") for name in _V2_HEADERS), expires]
+    lines += [f"{name}:{headers[name]}" for name in sorted(headers) if name.startswith("x-amz-")]
+    signed = sorted(item for item in request.query.items() if _V2_SIGNED.fullmatch(item[0]))
+    query = "&".join(f"{name}={value}" if value else name for name, value in signed)
+    path = f"/{request.bucket}/{quote(request.key)}" if request.bucket else "/"
+    sent = f"/{request.bucket}{request.raw_path}" if request.virtual_hosted else request.raw_path
+    for resource in (sent, path):
+        text = "\n".join([*lines, f"{resource}?{query}" if query else resource])
+        if _equal(base64.b64encode(hmac.digest(secret.encode(), wire_bytes(text), "sha1")).decode(), claim.signature):
+            return
+    raise _mismatch()
+
+
+def _move_headers(request: Request, own: tuple[str, ...], plain_headers: tuple[str, ...]) -> None:
+    for name in list(request.query):
+        if name in own:
+            del request.query[name]
+        elif (header := name.lower()).startswith("x-amz-") or header in plain_headers:
+            request.headers[header] = request.query.pop(name)
+
+
+def _mismatch() -> S3Error:
+    return S3Error("SignatureDoesNotMatch", "the signature does not match the request; check the secret access key")
+
+
+@lru_cache(maxsize=1024)
+def _signing_key(secret: str, scope: str) -> bytes:
+    key = f"AWS4{secret}".encode()
+    for part in scope.split("/"):
+        key = hmac.digest(key, part.encode(), "sha256")
+    return key
+
+
+def _sign(key: bytes, text: str) -> str:
+    return hmac.digest(key, text.encode(), "sha256").hex()
+
+
+def _equal(expected: str, given: str) -> bool:
+    return given.isascii() and hmac.compare_digest(expected, given)
