@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Protocol
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, NamedTuple, Protocol
 
 from cloudless.core.chunk_placement import Holder
 
@@ -55,3 +57,80 @@ class Holders(Protocol):
     async def get(self, node_id: str, name: bytes) -> bytes:
         """The chunk, verified against its name. Raises NotFound or Corrupt."""
         ...
+
+
+class StoredChunk(NamedTuple):
+    name: bytes
+    stamp: int  # the highest ticket with which it was put or confirmed
+    size: int
+
+
+class ChunkStore(Protocol):
+    """This node's own chunks. For each chunk, `put`, `confirm` and `discard` are atomic with respect to each other."""
+
+    @property
+    def disk_id(self) -> str: ...
+
+    async def put(self, name: bytes, data: bytes, ticket: int) -> None:
+        """As `Holders.put`. Raises InvalidArgument if `data` does not have that name."""
+        ...
+
+    async def confirm(self, names: Sequence[bytes], ticket: int) -> Sequence[bytes]:
+        """As `Holders.confirm`."""
+        ...
+
+    async def get(self, name: bytes) -> bytes:
+        """As `Holders.get`. A damaged copy raises Corrupt once: it is set aside, and appears in `damaged`."""
+        ...
+
+    async def discard(self, names: Sequence[bytes], below: int, now_ms: int) -> Sequence[bytes]:
+        """Moves those chunks that are stamped below `below` to the trash. Returns the names that are absent now.
+        `get` still reads a chunk in the trash, and `put` and `confirm` bring it back. The trash does not count as used:
+        it is purged, oldest first, when the space is needed."""
+        ...
+
+    async def empty_trash(self, before_ms: int) -> None:
+        """Deletes what was discarded before that time, which counts in whole hours."""
+        ...
+
+    async def list(self, prefix: bytes) -> Sequence[StoredChunk]:
+        """The chunks whose names begin with `prefix`, which has at least one byte, sorted by name. It opens each."""
+        ...
+
+    async def names(self, prefix: bytes) -> Sequence[bytes]:
+        """As `list`, but it reads only a directory."""
+        ...
+
+    async def damaged(self) -> Sequence[bytes]:
+        """Waits until there are copies that were set aside, also before a restart, and returns their names."""
+        ...
+
+    async def discard_damaged(self, names: Sequence[bytes]) -> None:
+        """Deletes copies that were set aside. Call it when the coordinators know of the damage."""
+        ...
+
+    async def load_note(self) -> bytes:
+        """What `save_note` stored in this chunk directory; empty if nothing."""
+        ...
+
+    async def save_note(self, note: bytes) -> None: ...
+
+
+class Terms(Protocol):
+    @property
+    def resting(self) -> str:
+        """Why the owner allows no new chunks and no background work now, such as OutsideHours; empty: both are
+        allowed. Reads are always served."""
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class StorageContext:
+    """What the storage process gives to the services that it hosts, once it has its first map."""
+
+    coordinators: Coordinators
+    view: StorageView
+    holders: Holders
+    store: ChunkStore | None  # None: this node is no holder
+    terms: Terms
+    data_dir: Path  # of the agent

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/api/v1/storage.proto\x12\x10\x63loudless.api.v1\"\x8f\x01\n\x15\x43onnectStorageRequest\x12\x0f\n\x07\x64isk_id\x18\x01 \x01(\t\x12\x11\n\taddresses\x18\x02 \x03(\t\x12\x14\n\x0cs3_endpoints\x18\x03 \x03(\t\x12\x16\n\x0e\x63\x61pacity_bytes\x18\x04 \x01(\x03\x12\x12\n\nused_bytes\x18\x05 \x01(\x03\x12\x10\n\x08refusing\x18\x06 \x01(\t\"C\n\x16\x43onnectStorageResponse\x12)\n\x03map\x18\x01 \x01(\x0b\x32\x1c.cloudless.api.v1.StorageMap\"\xb1\x01\n\nStorageMap\x12\x30\n\x07holders\x18\x01 \x03(\x0b\x32\x1f.cloudless.api.v1.StorageHolder\x12\x30\n\x07\x63lients\x18\x02 \x03(\x0b\x32\x1f.cloudless.api.v1.StorageClient\x12\x0e\n\x06ticket\x18\x03 \x01(\x03\x12\x18\n\x10inline_max_bytes\x18\x04 \x01(\x03\x12\x15\n\rwall_clock_ms\x18\x05 \x01(\x03\"\xe1\x01\n\rStorageHolder\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0c\n\x04zone\x18\x02 \x01(\t\x12\x0f\n\x07machine\x18\x03 \x01(\t\x12\x11\n\taddresses\x18\x04 \x03(\t\x12\x0e\n\x06online\x18\x05 \x01(\x08\x12\x0c\n\x04gone\x18\x06 \x01(\x08\x12\x10\n\x08\x64raining\x18\x07 \x01(\x08\x12\x10\n\x08refusing\x18\x08 \x01(\t\x12\x0e\n\x06stable\x18\t \x01(\x08\x12\x0f\n\x07metered\x18\n \x01(\x08\x12\x16\n\x0e\x63\x61pacity_bytes\x18\x0b \x01(\x03\x12\x12\n\nused_bytes\x18\x0c \x01(\x03\";\n\rStorageClient\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x19\n\x11public_key_sha256\x18\x02 \x01(\t2y\n\x0eStorageService\x12g\n\x0e\x43onnectStorage\x12\'.cloudless.api.v1.ConnectStorageRequest\x1a(.cloudless.api.v1.ConnectStorageResponse(\x01\x30\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/api/v1/storage.proto\x12\x10\x63loudless.api.v1\"\xe7\x01\n\x15\x43onnectStorageRequest\x12\x0f\n\x07\x64isk_id\x18\x01 \x01(\t\x12\x11\n\taddresses\x18\x02 \x03(\t\x12\x14\n\x0cs3_endpoints\x18\x03 \x03(\t\x12\x16\n\x0e\x63\x61pacity_bytes\x18\x04 \x01(\x03\x12\x12\n\nused_bytes\x18\x05 \x01(\x03\x12\x10\n\x08refusing\x18\x06 \x01(\t\x12\x0f\n\x07machine\x18\x07 \x01(\t\x12\x11\n\tunreached\x18\x08 \x03(\t\x12\x0f\n\x07reached\x18\t \x03(\t\x12\x0f\n\x07\x63sr_der\x18\n \x01(\x0c\x12\x10\n\x08s3_names\x18\x0b \x03(\t\"\xaf\x01\n\x16\x43onnectStorageResponse\x12)\n\x03map\x18\x01 \x01(\x0b\x32\x1c.cloudless.api.v1.StorageMap\x12\x0e\n\x06ticket\x18\x02 \x01(\x03\x12\x15\n\rwall_clock_ms\x18\x03 \x01(\x03\x12\x18\n\x10inline_max_bytes\x18\x04 \x01(\x03\x12\r\n\x05probe\x18\x05 \x03(\t\x12\x1a\n\x12s3_certificate_pem\x18\x06 \x01(\t\"\x8f\x01\n\nStorageMap\x12\x30\n\x07holders\x18\x01 \x03(\x0b\x32\x1f.cloudless.api.v1.StorageHolder\x12\x30\n\x07\x63lients\x18\x02 \x03(\x0b\x32\x1f.cloudless.api.v1.StorageClient\x12\x0c\n\x04\x66ull\x18\x03 \x01(\x08\x12\x0f\n\x07removed\x18\x04 \x03(\t\"\xe1\x01\n\rStorageHolder\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0c\n\x04zone\x18\x02 \x01(\t\x12\x0f\n\x07machine\x18\x03 \x01(\t\x12\x11\n\taddresses\x18\x04 \x03(\t\x12\x0e\n\x06online\x18\x05 \x01(\x08\x12\x0c\n\x04gone\x18\x06 \x01(\x08\x12\x10\n\x08\x64raining\x18\x07 \x01(\x08\x12\x10\n\x08refusing\x18\x08 \x01(\t\x12\x0e\n\x06stable\x18\t \x01(\x08\x12\x0f\n\x07metered\x18\n \x01(\x08\x12\x16\n\x0e\x63\x61pacity_bytes\x18\x0b \x01(\x03\x12\x12\n\nused_bytes\x18\x0c \x01(\x03\";\n\rStorageClient\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x19\n\x11public_key_sha256\x18\x02 \x01(\t\"\xc6\x02\n\x0bStorageNode\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07\x64isk_id\x18\x02 \x01(\t\x12\x0f\n\x07machine\x18\x03 \x01(\t\x12\x11\n\taddresses\x18\x04 \x03(\t\x12\x14\n\x0cs3_endpoints\x18\x05 \x03(\t\x12\x16\n\x0e\x63\x61pacity_bytes\x18\x06 \x01(\x03\x12\x12\n\nused_bytes\x18\x07 \x01(\x03\x12\x10\n\x08refusing\x18\x08 \x01(\t\x12\x11\n\tunreached\x18\t \x03(\t\x12\x0f\n\x07reached\x18\n \x03(\t\x12\x16\n\x0e\x63oordinator_id\x18\x0b \x01(\t\x12\x13\n\x0bunreachable\x18\x0c \x01(\x08\x12\x0c\n\x04gone\x18\r \x01(\x08\x12\x18\n\x10offline_since_ms\x18\x0e \x01(\x03\x12\x12\n\ndisk_index\x18\x0f \x01(\x03\x12\x10\n\x08revision\x18\x10 \x01(\x03\"@\n\x11ReportStorageNode\x12+\n\x04node\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.StorageNode\"m\n\x0fMarkStorageNode\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x10\n\x08revision\x18\x02 \x01(\x03\x12\x14\n\x0c\x64isconnected\x18\x03 \x01(\x08\x12\x13\n\x0bunreachable\x18\x04 \x01(\x08\x12\x0c\n\x04gone\x18\x05 \x01(\x08\"6\n\x11RemoveStorageNode\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x10\n\x08revision\x18\x02 \x01(\x03\x32y\n\x0eStorageService\x12g\n\x0e\x43onnectStorage\x12\'.cloudless.api.v1.ConnectStorageRequest\x1a(.cloudless.api.v1.ConnectStorageResponse(\x01\x30\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,15 +32,23 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.api.v1.storage_pb
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_CONNECTSTORAGEREQUEST']._serialized_start=53
-  _globals['_CONNECTSTORAGEREQUEST']._serialized_end=196
-  _globals['_CONNECTSTORAGERESPONSE']._serialized_start=198
-  _globals['_CONNECTSTORAGERESPONSE']._serialized_end=265
-  _globals['_STORAGEMAP']._serialized_start=268
-  _globals['_STORAGEMAP']._serialized_end=445
-  _globals['_STORAGEHOLDER']._serialized_start=448
-  _globals['_STORAGEHOLDER']._serialized_end=673
-  _globals['_STORAGECLIENT']._serialized_start=675
-  _globals['_STORAGECLIENT']._serialized_end=734
-  _globals['_STORAGESERVICE']._serialized_start=736
-  _globals['_STORAGESERVICE']._serialized_end=857
+  _globals['_CONNECTSTORAGEREQUEST']._serialized_end=284
+  _globals['_CONNECTSTORAGERESPONSE']._serialized_start=287
+  _globals['_CONNECTSTORAGERESPONSE']._serialized_end=462
+  _globals['_STORAGEMAP']._serialized_start=465
+  _globals['_STORAGEMAP']._serialized_end=608
+  _globals['_STORAGEHOLDER']._serialized_start=611
+  _globals['_STORAGEHOLDER']._serialized_end=836
+  _globals['_STORAGECLIENT']._serialized_start=838
+  _globals['_STORAGECLIENT']._serialized_end=897
+  _globals['_STORAGENODE']._serialized_start=900
+  _globals['_STORAGENODE']._serialized_end=1226
+  _globals['_REPORTSTORAGENODE']._serialized_start=1228
+  _globals['_REPORTSTORAGENODE']._serialized_end=1292
+  _globals['_MARKSTORAGENODE']._serialized_start=1294
+  _globals['_MARKSTORAGENODE']._serialized_end=1403
+  _globals['_REMOVESTORAGENODE']._serialized_start=1405
+  _globals['_REMOVESTORAGENODE']._serialized_end=1459
+  _globals['_STORAGESERVICE']._serialized_start=1461
+  _globals['_STORAGESERVICE']._serialized_end=1582
 # @@protoc_insertion_point(module_scope)

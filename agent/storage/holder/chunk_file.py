@@ -1,0 +1,46 @@
+"""The file of one chunk. Stored files must stay readable in every release.
+
+    "CLC1" | stamp (8 bytes, big-endian) | CRC-32 of these 12 bytes | the chunk
+
+The header lies within one sector, so that it can be overwritten in place.
+"""
+
+from __future__ import annotations
+
+import os
+import struct
+import zlib
+from typing import Final
+
+HEADER_BYTES: Final = 16
+CHUNK_BYTES_MAX: Final = 2**20 + 4096  # a full chunk with its cipher's overhead, and room to spare
+_MAGIC: Final = b"CLC1"
+_BLOCK_BYTES: Final = 4096
+
+
+def header(stamp: int) -> bytes:
+    start = _MAGIC + struct.pack(">Q", stamp)
+    return start + struct.pack(">I", zlib.crc32(start))
+
+
+def read_stamp(descriptor: int) -> int:
+    """0 if the header is damaged. The chunk behind it may still be good, and its next `confirm` stamps it again."""
+    found = os.pread(descriptor, HEADER_BYTES, 0)
+    stamp = int.from_bytes(found[4:12])
+    return stamp if found == header(stamp) else 0
+
+
+def read_chunk(descriptor: int) -> bytes:
+    size = os.fstat(descriptor).st_size - HEADER_BYTES
+    return os.pread(descriptor, min(max(size, 0), CHUNK_BYTES_MAX + 1), HEADER_BYTES)
+
+
+def write(descriptor: int, stamp: int, chunk: bytes) -> None:
+    written = os.writev(descriptor, (header(stamp), chunk))
+    while written < HEADER_BYTES + len(chunk):  # a short write; the next one raises the cause
+        written += os.write(descriptor, (header(stamp) + chunk)[written:])
+
+
+def occupied(file_bytes: int) -> int:
+    """The disk space that a file of this size takes."""
+    return -(-file_bytes // _BLOCK_BYTES) * _BLOCK_BYTES

@@ -1,0 +1,296 @@
+"""Chunks as files. Blocking; safe to use from several threads.
+
+A file gets its name only after its content is synced, so a crash leaves no partial chunk. Whatever reads a stamp and
+acts on it holds the lock of the chunk's subdirectory. Syncs happen outside the lock, so that the file system can commit
+those of concurrent writes together.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import itertools
+import json
+import os
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+from typing import Final
+
+from blake3 import blake3
+
+from cloudless.agent.storage.holder import chunk_file, layout
+from cloudless.agent.storage.holder.chunk_file import CHUNK_BYTES_MAX, HEADER_BYTES, occupied
+from cloudless.agent.storage.holder.trash import Trash
+from cloudless.agent.storage.interfaces import StoredChunk
+from cloudless.errors import Corrupt, DiskFull, InvalidArgument, NotFound
+from cloudless.identity.files import sync_directory, write_private
+
+_NAME_BYTES: Final = 32
+_PURGE_BYTES: Final = 16 * 2**20  # of trash beyond what one write needs
+_FULL: Final = (errno.ENOSPC, errno.EDQUOT)
+
+
+class ChunkDirectory:
+    """`capacity_bytes` may be changed at any time. `reserve_bytes` stay free on the file system. `on_damage` is called,
+    in the reader's thread, when a copy was set aside. Methods raise OSError if the disk fails."""
+
+    def __init__(
+        self,
+        root: Path,
+        *,
+        trust_domain: str,
+        capacity_bytes: int,
+        reserve_bytes: int,
+        on_damage: Callable[[bytes], None] = lambda name: None,
+    ) -> None:
+        self.disk_id = layout.prepare(root, trust_domain)
+        self.root = root
+        self.capacity_bytes = capacity_bytes
+        self.reserve_bytes = reserve_bytes
+        self.on_damage = on_damage
+        self.trash = Trash(root / "trash")
+        self._locks = [threading.Lock() for _ in range(256)]
+        self._saved = self._load_sizes()
+        self._sizes = list(self._saved)  # each under its subdirectory's lock
+        self._space = threading.Lock()
+        self._incoming_bytes = 0  # under `_space`
+        self._numbers = itertools.count()
+
+    @property
+    def used_bytes(self) -> int:
+        return sum(self._sizes)
+
+    def is_full(self) -> bool:
+        """Whether a chunk of the largest size would be refused even with an empty trash."""
+        size = occupied(HEADER_BYTES + CHUNK_BYTES_MAX)
+        return self.used_bytes + size > self.capacity_bytes or size > self._free_bytes() + self.trash.size_bytes
+
+    def put(self, name: bytes, chunk: bytes, stamp: int) -> None:
+        """Raises InvalidArgument, DiskFull."""
+        if len(chunk) > CHUNK_BYTES_MAX or blake3(chunk).digest() != name:
+            raise InvalidArgument("the chunk does not match its name", reason="ChunkMismatch")
+        try:
+            if not self._stamp(name, stamp, equal_to=chunk):
+                with self._room(occupied(HEADER_BYTES + len(chunk))):
+                    self._write(name, chunk, stamp)
+            sync_directory(self._subdirectory(name[0]))
+        except OSError as error:
+            if error.errno in _FULL:
+                raise _disk_full(f"the disk is full ({error.strerror})") from None
+            raise
+
+    def confirm(self, names: Sequence[bytes], stamp: int) -> list[bytes]:
+        present = [name for name in names if self._stamp(name, stamp) or self._restore(name, stamp)]
+        # A process that was killed may have left the name unsynced.
+        for first in sorted({name[0] for name in present}):
+            sync_directory(self._subdirectory(first))
+        return present
+
+    def get(self, name: bytes) -> bytes:
+        """Raises NotFound, Corrupt."""
+        with _opened(self._path(name), os.O_RDONLY) as descriptor:
+            chunk = self._from_trash(name) if descriptor is None else _verified(descriptor, name)
+            if chunk is not None:
+                return chunk
+            if descriptor is None:
+                raise NotFound(f"it has no chunk {name.hex()[:16]}", reason="ChunkNotFound")
+            self._set_aside(name, descriptor)
+        raise Corrupt(f"its copy of chunk {name.hex()[:16]} is damaged", reason="ChunkDamaged")
+
+    def discard(self, names: Sequence[bytes], below: int, now_ms: int) -> list[bytes]:
+        absent = []
+        for name in names:
+            path = self._path(name)
+            with self._locks[name[0]], _opened(path, os.O_RDONLY) as descriptor:
+                if descriptor is not None:
+                    if chunk_file.read_stamp(descriptor) >= below:
+                        continue
+                    size = occupied(os.fstat(descriptor).st_size)
+                    _move_or_delete(path, lambda: self.trash.add(path, size, now_ms))  # noqa: B023 (called at once)
+                    self._count(name, -size)
+            absent.append(name)
+        return absent
+
+    def names(self, prefix: bytes) -> list[bytes]:
+        return [name for name in _names_in(self._subdirectory(prefix[0])) if name.startswith(prefix)]
+
+    def stored(self, prefix: bytes) -> list[StoredChunk]:
+        found = []
+        for name in self.names(prefix):
+            with self._locks[name[0]], _opened(self._path(name), os.O_RDONLY) as descriptor:
+                if descriptor is not None:
+                    size = max(0, os.fstat(descriptor).st_size - HEADER_BYTES)
+                    found.append(StoredChunk(name, chunk_file.read_stamp(descriptor), size))
+        return found
+
+    def damaged(self) -> list[bytes]:
+        return _names_in(self.root / "damaged")
+
+    def discard_damaged(self, names: Sequence[bytes]) -> None:
+        for name in names:
+            (self.root / "damaged" / name.hex()).unlink(missing_ok=True)
+
+    def recount(self, first: int) -> None:
+        """Replaces the estimate of one subdirectory's size."""
+        with self._locks[first], os.scandir(self._subdirectory(first)) as entries:
+            self._sizes[first] = sum(occupied(entry.stat().st_size) for entry in entries)
+
+    def save_sizes(self) -> None:
+        if (sizes := list(self._sizes)) != self._saved:
+            write_private(self.root / "usage.json", json.dumps(sizes).encode())
+            self._saved = sizes
+
+    def _load_sizes(self) -> list[int]:
+        with contextlib.suppress(OSError, ValueError, TypeError):
+            sizes = [max(0, int(size)) for size in json.loads((self.root / "usage.json").read_bytes())]
+            if len(sizes) == 256:
+                return sizes
+        return [0] * 256
+
+    def _subdirectory(self, first: int) -> Path:
+        return self.root / f"{first:02x}"
+
+    def _path(self, name: bytes) -> str:
+        return f"{self.root}/{name[0]:02x}/{name.hex()}"
+
+    def _count(self, name: bytes, change: int) -> None:
+        self._sizes[name[0]] = max(0, self._sizes[name[0]] + change)
+
+    def _stamp(self, name: bytes, stamp: int, *, equal_to: bytes | None = None) -> bool:
+        """Durably raises the stamp of a chunk that is present, and returns whether it is."""
+        with contextlib.ExitStack() as stack:
+            with self._locks[name[0]]:
+                descriptor = stack.enter_context(_opened(self._path(name), os.O_RDWR))
+                if descriptor is None or (equal_to is not None and _readable(descriptor) != equal_to):
+                    return False
+                if chunk_file.read_stamp(descriptor) < stamp:
+                    os.pwrite(descriptor, chunk_file.header(stamp), 0)
+            os.fdatasync(descriptor)  # also if it was high enough: its writer may not have synced it yet
+        return True
+
+    def _write(self, name: bytes, chunk: bytes, stamp: int) -> None:
+        path, incoming = self._path(name), f"{self.root}/incoming/{next(self._numbers)}"
+        descriptor = os.open(incoming, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+        try:
+            chunk_file.write(descriptor, stamp, chunk)
+            os.fdatasync(descriptor)
+            with self._locks[name[0]], _opened(path, os.O_RDONLY) as previous:
+                change = occupied(HEADER_BYTES + len(chunk))
+                if previous is not None:  # damaged, or written concurrently
+                    change -= occupied(os.fstat(previous).st_size)
+                    if (higher := _readable_stamp(previous)) > stamp:
+                        os.pwrite(descriptor, chunk_file.header(higher), 0)
+                        os.fdatasync(descriptor)
+                os.rename(incoming, path)
+                self._count(name, change)
+        except BaseException:
+            with contextlib.suppress(OSError):
+                os.unlink(incoming)
+            raise
+        finally:
+            os.close(descriptor)
+
+    @contextlib.contextmanager
+    def _room(self, size: int) -> Iterator[None]:
+        with self._space:
+            needed = self._incoming_bytes + size
+            lent = self.capacity_bytes - self.used_bytes
+            if needed > lent:
+                raise _disk_full(f"the {self.capacity_bytes >> 20} MiB that its owner lends are used up")
+            missing = needed - min(lent - self.trash.size_bytes, self._free_bytes())
+            if missing > 0:
+                self.trash.purge(missing + min(_PURGE_BYTES, self.capacity_bytes // 100))
+                if needed > self._free_bytes():
+                    raise _disk_full(f"the disk is full, except for a reserve of {self.reserve_bytes >> 20} MiB")
+            self._incoming_bytes += size
+        try:
+            yield
+        finally:
+            with self._space:
+                self._incoming_bytes -= size
+
+    def _free_bytes(self) -> int:
+        stat = os.statvfs(self.root)
+        return stat.f_bavail * stat.f_frsize - self.reserve_bytes
+
+    def _from_trash(self, name: bytes) -> bytes | None:
+        for path in self.trash.paths(name):
+            with _opened(path, os.O_RDONLY) as descriptor:
+                if descriptor is not None and (chunk := _verified(descriptor, name)) is not None:
+                    return chunk
+        return None
+
+    def _restore(self, name: bytes, stamp: int) -> bool:
+        if (chunk := self._from_trash(name)) is None:
+            return False
+        try:
+            self.put(name, chunk, stamp)
+        except DiskFull:
+            return False
+        return True
+
+    def _set_aside(self, name: bytes, descriptor: int) -> None:
+        path, stat = self._path(name), os.fstat(descriptor)
+        with self._locks[name[0]], contextlib.suppress(FileNotFoundError):
+            if os.path.samestat(stat, os.stat(path)):  # otherwise a good copy has replaced it
+                _move_or_delete(path, lambda: os.rename(path, self.root / "damaged" / name.hex()))
+                self._count(name, -occupied(stat.st_size))
+                self.on_damage(name)
+
+
+@contextlib.contextmanager
+def _opened(path: str, mode: int) -> Iterator[int | None]:
+    try:
+        descriptor = os.open(path, mode | os.O_CLOEXEC | os.O_NOFOLLOW)
+    except FileNotFoundError:
+        descriptor = None
+    try:
+        yield descriptor
+    finally:
+        if descriptor is not None:
+            os.close(descriptor)
+
+
+def _readable(descriptor: int) -> bytes | None:
+    """None for a bad sector, which damages this copy and says nothing of the others."""
+    try:
+        return chunk_file.read_chunk(descriptor)
+    except OSError as error:
+        if error.errno != errno.EIO:
+            raise
+        return None
+
+
+def _readable_stamp(descriptor: int) -> int:
+    with contextlib.suppress(OSError):
+        return chunk_file.read_stamp(descriptor)
+    return 0
+
+
+def _verified(descriptor: int, name: bytes) -> bytes | None:
+    chunk = _readable(descriptor)
+    return chunk if chunk is not None and blake3(chunk).digest() == name else None
+
+
+def _move_or_delete(path: str, move: Callable[[], None]) -> None:
+    """A full disk may have no room for a directory entry, and deleting is what frees it."""
+    try:
+        move()
+    except OSError as error:
+        if error.errno not in _FULL:
+            raise
+        os.unlink(path)
+
+
+def _names_in(directory: Path) -> list[bytes]:
+    names = []
+    for text in os.listdir(directory):
+        with contextlib.suppress(ValueError):
+            if len(name := bytes.fromhex(text)) == _NAME_BYTES:
+                names.append(name)
+    return sorted(names)
+
+
+def _disk_full(cause: str) -> DiskFull:
+    return DiskFull(cause, remedy="delete objects, or lend more with `cloudless-agent owner set --object-disk`")

@@ -1,0 +1,65 @@
+"""The chunk directory.
+
+format.json     version, disk id and trust domain; written last when the directory is made
+00/ ... ff/     chunks by the first byte of their names; a file's name is the chunk's, in hex
+incoming/       files that are being written
+trash/HOUR/     discarded chunks
+damaged/        copies that failed verification, until the coordinators know
+usage.json      bytes in each of 00/ to ff/, as an estimate until they are counted again
+note            the scrubber's position
+"""
+
+from __future__ import annotations
+
+import json
+import secrets
+import shutil
+from pathlib import Path
+from typing import Final
+
+from cloudless.errors import FailedPrecondition
+from cloudless.identity.files import make_private_directory, sync_directory, write_private
+
+DIRECTORY: Final = "chunks"  # in the agent's data directory
+FORMAT_FILE: Final = "format.json"
+VERSION: Final = 1
+_SUBDIRECTORIES: Final = ("incoming", "trash", "damaged", *(f"{first:02x}" for first in range(256)))
+
+
+def read_disk_id(root: Path, trust_domain: str = "") -> str:
+    """Empty if the directory is new, or its description unreadable. Raises FailedPrecondition, OSError."""
+    try:
+        found = json.loads((root / FORMAT_FILE).read_bytes())
+        version = found["version"]
+        if version != VERSION:
+            raise FailedPrecondition(
+                f"{root} has format version {version}; this agent knows version {VERSION}",
+                reason="ChunkDirectoryUnusable",
+                remedy="upgrade the agent",
+            )
+        disk_id, owner = str(found["disk_id"]), str(found["trust_domain"])
+    except (FileNotFoundError, ValueError, KeyError, TypeError):
+        return ""
+    if trust_domain and owner != trust_domain:
+        raise FailedPrecondition(
+            f"{root} holds chunks of another fabric, {owner}",
+            reason="ChunkDirectoryUnusable",
+            remedy="move or delete that directory",
+        )
+    return disk_id
+
+
+def prepare(root: Path, trust_domain: str) -> str:
+    """Creates what is missing, removes unfinished writes, and returns the disk id. Raises as `read_disk_id`."""
+    disk_id = read_disk_id(root, trust_domain)
+    make_private_directory(root)
+    shutil.rmtree(root / "incoming", ignore_errors=True)
+    for name in _SUBDIRECTORIES:
+        (root / name).mkdir(mode=0o700, exist_ok=True)
+    sync_directory(root)
+    if not disk_id:
+        disk_id = secrets.token_hex(16)
+        description = {"version": VERSION, "disk_id": disk_id, "trust_domain": trust_domain}
+        write_private(root / FORMAT_FILE, (json.dumps(description) + "\n").encode())
+        sync_directory(root.parent)
+    return disk_id

@@ -1,0 +1,128 @@
+"""Serves this node's chunks to the clients of the storage map."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import socket
+import ssl
+from collections import Counter as Count
+from collections.abc import Awaitable, Callable
+from typing import Any, Final
+
+from aiohttp import web
+from prometheus_client import Counter
+
+from cloudless.agent.storage.holder import protocol
+from cloudless.agent.storage.holder.chunk_file import CHUNK_BYTES_MAX
+from cloudless.agent.storage.interfaces import ChunkStore
+from cloudless.errors import CloudlessError, InvalidArgument, PermissionDenied, ResourceExhausted, Unavailable
+
+REQUESTS = Counter("cloudless_storage_holder_requests_total", "Chunk requests of other nodes, by result.", ["result"])
+
+CONNECTIONS_MAX: Final = 2048
+REQUESTS_PER_CLIENT_MAX: Final = 64
+_AT_ONCE: Final = 96  # requests that hold a chunk in memory
+_HANDSHAKE_TIMEOUT_S: Final = 20.0
+_REQUEST_TIMEOUT_S: Final = 120.0
+_IDLE_S: Final = 120.0
+_TARGET: Final = re.compile(r"/v1/(?:chunks/([0-9a-f]{64})|(confirm|ping))(?:\?ticket=([0-9]{1,19}))?")
+_STATUS: Final = {"invalid_argument": 400, "permission_denied": 403, "not_found": 404, "disk_full": 507}
+
+
+class _Connection(web.RequestHandler):
+    key = ""  # of the client, once it has made a request
+
+
+class ChunkServer:
+    """`client_of` returns the node that has a public key, or "" if that is no client."""
+
+    def __init__(self, store: ChunkStore, client_of: Callable[[str], Awaitable[str]]) -> None:
+        self._store, self._client_of = store, client_of
+        self._http = web.Server(self._handle)
+        self._slots = asyncio.Semaphore(_AT_ONCE)
+        self._requests: Count[str] = Count()
+
+    async def listen(self, listener: socket.socket, tls: ssl.SSLContext) -> asyncio.Server:
+        loop = asyncio.get_running_loop()
+
+        def connection() -> asyncio.Protocol:
+            if len(self._http.connections) >= CONNECTIONS_MAX:
+                return _Refused()
+            return _Connection(
+                self._http,
+                loop=loop,
+                access_log=None,
+                auto_decompress=False,
+                keepalive_timeout=_IDLE_S,
+                read_bufsize=CHUNK_BYTES_MAX,
+                max_line_size=1024,
+                max_field_size=1024,
+                max_headers=16,
+            )
+
+        return await loop.create_server(connection, sock=listener, ssl=tls, ssl_handshake_timeout=_HANDSHAKE_TIMEOUT_S)
+
+    async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
+        try:
+            response = await self._admit(request)
+        except CloudlessError as error:
+            REQUESTS.labels(error.code).inc()
+            response = web.Response(status=_STATUS.get(error.code, 503), body=protocol.encode_error(error))
+            if isinstance(error, PermissionDenied):
+                response.force_close()
+            return response
+        REQUESTS.labels("ok").inc()
+        return response
+
+    async def _admit(self, request: web.BaseRequest) -> web.StreamResponse:
+        connection: Any = request.protocol
+        connection.key = connection.key or (protocol.peer_key(request.transport) if request.transport else "")
+        client = await self._client_of(connection.key)
+        if not client:
+            raise PermissionDenied("it does not know this node as a storage client", reason="UnknownClient")
+        if self._requests[client] >= REQUESTS_PER_CLIENT_MAX:
+            raise ResourceExhausted("it has too many requests of this node", reason="TooManyRequests")
+        self._requests[client] += 1
+        response = web.Response()
+        try:
+            async with asyncio.timeout(_REQUEST_TIMEOUT_S), self._slots:
+                response.body = await self._answer(request)
+                await response.prepare(request)
+                await response.write_eof()
+        except (TimeoutError, ConnectionError, asyncio.IncompleteReadError):
+            if request.transport is not None:
+                request.transport.abort()
+            raise Unavailable("the transfer did not finish", reason="TransferStalled") from None
+        finally:
+            self._requests[client] -= 1
+            if not self._requests[client]:
+                del self._requests[client]
+        return response
+
+    async def _answer(self, request: web.BaseRequest) -> bytes:
+        target = _TARGET.fullmatch(request.raw_path)
+        name, action, ticket = target.groups() if target else (None, None, None)
+        if request.method == "GET" and name:
+            return await self._store.get(bytes.fromhex(name))
+        if request.method == "GET" and action == "ping":
+            return b""
+        if request.method == "PUT" and name and ticket:
+            await self._store.put(bytes.fromhex(name), await _body(request, CHUNK_BYTES_MAX), int(ticket))
+            return b""
+        if request.method == "POST" and action == "confirm" and ticket:
+            names = protocol.split_names(await _body(request, protocol.CONFIRM_NAMES_MAX * protocol.NAME_BYTES))
+            return b"".join(await self._store.confirm(names, int(ticket)))
+        raise InvalidArgument("this is no request of the chunk protocol", reason="UnknownRequest")
+
+
+async def _body(request: web.BaseRequest, limit: int) -> bytes:
+    size = request.content_length
+    if size is None or size > limit:
+        raise InvalidArgument(f"the request needs a Content-Length of at most {limit}", reason="BodyTooLarge")
+    return await request.content.readexactly(size)
+
+
+class _Refused(asyncio.Protocol):
+    def connection_made(self, transport: Any) -> None:
+        transport.abort()

@@ -1,0 +1,86 @@
+"""Discarded chunks, kept for a while because a restored backup of the coordinators may refer to them again.
+
+Each hour has a directory, so the oldest go first without an index. Blocking; safe to use from several threads.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import threading
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+from cloudless.agent.storage.holder.chunk_file import occupied
+
+_HOUR_MS: Final = 3_600_000
+
+
+class Trash:
+    def __init__(self, root: Path) -> None:
+        self._root = root
+        self._lock = threading.Lock()
+        self._sizes = {int(name): 0 for name in os.listdir(root) if name.isascii() and name.isdigit()}
+
+    @property
+    def size_bytes(self) -> int:
+        return sum(list(self._sizes.values()))
+
+    @property
+    def empty(self) -> bool:
+        return not self._sizes
+
+    def recount(self) -> None:
+        for hour in self._hours():
+            with self._lock:
+                if hour in self._sizes:
+                    self._sizes[hour] = sum(size for _, size in self._files(hour))
+
+    def add(self, path: str, size: int, now_ms: int) -> None:
+        hour = now_ms // _HOUR_MS
+        with self._lock:
+            directory = self._root / str(hour)
+            directory.mkdir(mode=0o700, exist_ok=True)
+            self._sizes.setdefault(hour, 0)
+            target = directory / os.path.basename(path)
+            again = target.exists()
+            os.rename(path, target)
+            self._sizes[hour] += 0 if again else size
+
+    def paths(self, name: bytes) -> Iterator[str]:
+        """Where a chunk may be, newest first."""
+        return (f"{self._root}/{hour}/{name.hex()}" for hour in reversed(self._hours()))
+
+    def purge(self, size: int) -> None:
+        """Deletes at least so many bytes, or everything."""
+        for hour in self._hours():
+            if size > 0:
+                size -= self._delete(hour, size)
+
+    def purge_before(self, before_ms: int) -> None:
+        for hour in self._hours():
+            while (hour + 1) * _HOUR_MS <= before_ms and self._delete(hour, 64 * 2**20):
+                pass  # in steps, so that a write that needs space gets the lock in between
+
+    def _hours(self) -> list[int]:
+        return sorted(self._sizes)
+
+    def _delete(self, hour: int, size: int) -> int:
+        freed = 0
+        with self._lock:
+            for path, taken in self._files(hour):
+                os.unlink(path)
+                freed += taken
+                if freed >= size:
+                    self._sizes[hour] = max(0, self._sizes[hour] - freed)
+                    return freed
+            self._sizes.pop(hour, None)
+            with contextlib.suppress(FileNotFoundError):
+                os.rmdir(self._root / str(hour))
+        return freed
+
+    def _files(self, hour: int) -> Iterator[tuple[str, int]]:
+        with contextlib.suppress(FileNotFoundError), os.scandir(self._root / str(hour)) as entries:
+            for entry in entries:
+                yield entry.path, occupied(entry.stat().st_size)
