@@ -97,11 +97,12 @@ class DeleteRowUnlessNewer:
 @quick_frozen
 class DeleteRange:
     """Deletes the rows with `start` <= key < `stop`. An empty bound is open. The range is deleted in one transaction,
-    while later changes wait: keep it to some 100,000 rows."""
+    while later changes wait: keep it to some 100,000 rows. With a `limit`, only so many are deleted, lowest first."""
 
     table: DiskTable
     start: RowKey = ()
     stop: RowKey = ()
+    limit: int = 0
 
 
 RowChange: TypeAlias = PutRow | AppendRow | DeleteRow | DeleteRowUnlessNewer | DeleteRange

@@ -30,6 +30,7 @@ class ObjectLedger:
     references_index: int = 0  # the last entry that added or removed references to chunks
     window_start: int = 0  # `window` has every entry after this index that changed a key
     window: tuple[ChangedKeys, ...] = ()  # oldest first
+    expiry_time_ms: int = 0  # up to which expiry rules have trusted the clock; 0: no bucket has rules
 
 
 _NAME: Final = Metadata("objects", "")

@@ -81,7 +81,8 @@ def apply(
     # Plans are committed in the term that they were made in, or never: their answers would only take the place of
     # others. Software of schema 11 remembers them all the same.
     remembered = None
-    if entry.request_id and not (type(entry.command) is c.ApplyPlan and versions.forget_plans(state)):
+    forgotten = type(entry.command) is c.ApplyPlan and versions.forget_plans(state)
+    if entry.request_id and COMMANDS[type(entry.command)].remembered and not forgotten:
         remembered = RememberedResult(entry.request_id, index, result)
     after = t.state.with_outcome(t.events, remembered, index if t.rows else 0)
     return Applied(after, result, t.changes, tuple(t.events), entry.traceparent, tuple(t.rows))

@@ -87,11 +87,22 @@ def write(connection: sqlite3.Connection, changes: Iterable[RowChange]) -> None:
                 for deletion in run:
                     for bound in (deletion.start, deletion.stop):
                         _check(table, table.key[: len(bound)], bound)
-                    _delete(connection, table, (">=", deletion.start), ("<", deletion.stop))
+                    _delete(connection, table, (">=", deletion.start), ("<", _stop_of(connection, deletion)))
             elif kind is AppendRow:
                 _insert(connection, table, _derived(connection, table, run))
             else:
                 _insert(connection, table, [put.row for put in run])
+
+
+def _stop_of(connection: sqlite3.Connection, deletion: DeleteRange) -> RowKey:
+    """The key of the first row that a deletion leaves."""
+    if not deletion.limit:
+        return deletion.stop
+    table = deletion.table
+    condition, parameters = bounds(table, (">=", deletion.start), ("<", deletion.stop))
+    statement = f"{select(table, condition, reverse=False)} OFFSET ?"
+    row = connection.execute(statement, [*parameters, 1, deletion.limit]).fetchone()
+    return deletion.stop if row is None else table.key_of(row)
 
 
 def _derived(connection: sqlite3.Connection, table: DiskTable, run: Sequence[AppendRow]) -> list[Row]:
