@@ -9,20 +9,21 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import hashlib
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
 from google.protobuf.message import Message
 
 from cloudless.api.v1 import convert, object_log_pb2
+from cloudless.coordinator.core.object_store import INLINE_BUDGET_BYTES
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.storage_nodes import holders
 from cloudless.coordinator.resources.object.commands import APPLIED, DIGEST_BYTES, STALE, ChangeObjects, ObjectChange
 from cloudless.coordinator.resources.object.draft import Circumstances, Draft
 from cloudless.coordinator.resources.object.refusals import refusal
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.tables.view import View
-from cloudless.core.chunk_placement import Holder
 from cloudless.core.quick import replace
 from cloudless.errors import CloudlessError, FailedPrecondition, Internal, ResourceExhausted
 from cloudless.observe.counters import LoopCounter
@@ -75,12 +76,10 @@ class _Item:
 
 
 class Committer:
-    """One per coordinator, with one entry in flight. Event loop only."""
+    """It has one entry in flight. Event loop only."""
 
-    def __init__(
-        self, store: Store[State], *, holders: Callable[[State], Mapping[str, Holder]], inline_budget_bytes: int
-    ) -> None:
-        self._store, self._holders, self._inline_budget_bytes = store, holders, inline_budget_bytes
+    def __init__(self, store: Store[State], *, inline_budget_bytes: int = INLINE_BUDGET_BYTES) -> None:
+        self._store, self._inline_budget_bytes = store, inline_budget_bytes
         self._waiting: list[Write] = []
         self._task: asyncio.Task[None] | None = None
 
@@ -114,7 +113,7 @@ class Committer:
         await store.read_barrier()
         snapshot = store.snapshot
         items = self._admit(writes, snapshot.state)
-        circumstances = Circumstances(store.now_ms(), snapshot.index, self._holders(snapshot.state))
+        circumstances = Circumstances(store.now_ms(), snapshot.index, snapshot.state, holders(snapshot.state))
         read_index = await store.tables.read(lambda view: _decide_all(view, items, circumstances)) if items else 0
         proposed = []
         for item in items:

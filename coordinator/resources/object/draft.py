@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
+from cloudless.coordinator.core.state import State
 from cloudless.coordinator.resources.object import records
 from cloudless.coordinator.resources.object.commands import (
     PARTS_MAX,
@@ -29,6 +30,7 @@ class Circumstances:
 
     now_ms: int
     applied_index: int
+    state: State
     holders: Mapping[str, Holder]
 
 

@@ -8,6 +8,7 @@ from typing import Final
 
 from cloudless.api.v1 import object_pb2 as pb
 from cloudless.api.v1.bucket_pb2 import BucketTag
+from cloudless.coordinator.core.storage_nodes import storage_node
 from cloudless.coordinator.resources.object import limits, records
 from cloudless.coordinator.resources.object.commands import PackedBlob, StoredVersion
 from cloudless.coordinator.resources.object.draft import Circumstances, Draft
@@ -29,10 +30,10 @@ def required_copies(bucket: Bucket, ticket: int, circumstances: Circumstances) -
 
 
 def add_blob(draft: Draft, blob: PackedBlob) -> None:
-    """Leaves out the copies on nodes that are no holders, such as one that was removed during the upload."""
+    """Leaves out the copies that may be gone already."""
     if blob.ticket > draft.circumstances.applied_index:
         raise refusal("InvalidTicket")
-    known = [node_id in draft.circumstances.holders for node_id in blob.nodes]
+    known = [_still_holds(node_id, blob.ticket, draft.circumstances) for node_id in blob.nodes]
     if not all(known):
         extents = []
         for extent in blob.extents:
@@ -47,6 +48,12 @@ def add_blob(draft: Draft, blob: PackedBlob) -> None:
     if draft.inline_bytes and not limits.may_be_inline(blob):
         raise refusal("InlineRefused")
     draft.fields["blob"] = blob
+
+
+def _still_holds(node_id: str, ticket: int, circumstances: Circumstances) -> bool:
+    """Not if the node was removed during the upload, or its disk was replaced."""
+    record = storage_node(circumstances.state, node_id)
+    return node_id in circumstances.holders and (record is None or record.disk_index <= ticket)
 
 
 def check_condition(draft: Draft, key: bytes, condition: pb.WriteCondition) -> None:
