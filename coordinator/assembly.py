@@ -37,6 +37,7 @@ from cloudless.coordinator.engine_factory import Prepared, Wiring
 from cloudless.coordinator.metrics import collector, endpoint
 from cloudless.coordinator.relay import RelayPort
 from cloudless.coordinator.resources.autoscaler.controller import AutoscalerLoop
+from cloudless.coordinator.resources.repair.controller import RepairController
 from cloudless.coordinator.resources.secret import key_api
 from cloudless.coordinator.resources.secret.key_controller import KeyController
 from cloudless.coordinator.rpc import audit
@@ -207,6 +208,7 @@ class Coordinator:
         self._run(rotation.run(), "ca-rotation")
         self._run(self._fail_with_store(), "store-watchdog")
         self._run(AutoscalerLoop(backend).run(), "autoscalers")
+        self._run(RepairController(store, config.repair).run(), "repair")
         self._run(recorder.run(), "audit-records")
         self._run(checkpoints.run(), "audit-checkpoints")
         self._run(lateness.watch(), "event-loop-lateness")

@@ -9,6 +9,7 @@ from cloudless import kinds
 from cloudless.config.fields import setting
 from cloudless.config.observe import LogConfig, MetricsConfig, TracingConfig
 from cloudless.config.oidc import OidcConfig
+from cloudless.config.repair import RepairConfig
 
 
 @dataclasses.dataclass(frozen=True)
@@ -234,3 +235,4 @@ class CoordinatorConfig:
     audit: AuditConfig = AuditConfig()
     master_key: MasterKeyConfig = MasterKeyConfig()
     oidc: OidcConfig = OidcConfig()
+    repair: RepairConfig = RepairConfig()

@@ -69,7 +69,14 @@ from cloudless.core.spec import (
     WorkloadType,
 )
 from cloudless.resources import KINDS, Kind
-from cloudless.testing import golden_audit, golden_authority, golden_master_keys, golden_objects, golden_secret_versions
+from cloudless.testing import (
+    golden_audit,
+    golden_authority,
+    golden_master_keys,
+    golden_objects,
+    golden_repair,
+    golden_secret_versions,
+)
 from cloudless.testing.fakes import fabric_model
 from cloudless.testing.fakes.fabric_model import service
 from cloudless.testing.fakes.job_fabric import job
@@ -173,6 +180,7 @@ LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "secret_versions": lambda: _encoded(golden_secret_versions.commands()),
     "authority": lambda: _encoded(golden_authority.commands()),
     "audit": golden_audit.entries,
+    "repair": lambda: _encoded(golden_repair.commands()),
     "objects": lambda: _encoded(golden_objects.commands()),
     **{kind.plural: partial(kind_entries, kind) for kind in KINDS},
 }

@@ -1,0 +1,133 @@
+"""The repair worker of a holder's storage process."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import Final
+
+import structlog
+
+from cloudless.agent.storage.interfaces import ChunkStore, Coordinators, Holders, StorageView, Terms
+from cloudless.agent.storage.repair.batches import Batch
+from cloudless.agent.storage.repair.comparison import Comparison
+from cloudless.agent.storage.repair.pacing import Pacer
+from cloudless.agent.storage.repair.scrub import Scrubber
+from cloudless.api.v1 import repair_pb2 as pb
+from cloudless.errors import CloudlessError
+
+log = structlog.get_logger(__name__)
+
+COMPARE_INTERVAL_S: Final = 86_400.0
+_LOOK_INTERVAL_S: Final = 60.0
+_TRASH_INTERVAL_S: Final = 3600.0
+_RETRY_S_MIN, _RETRY_S_MAX = 0.5, 30.0
+
+
+class RepairWorker:
+    def __init__(
+        self,
+        view: StorageView,
+        coordinators: Coordinators,
+        holders: Holders,
+        store: ChunkStore,
+        terms: Terms,
+        rng: random.Random,
+    ) -> None:
+        self._view, self._coordinators, self._holders, self._store = view, coordinators, holders, store
+        self._terms, self._rng = terms, rng
+        self._comparison = Comparison(view, coordinators, store)
+        self._scrubber = Scrubber(view, coordinators, store, terms)
+        self._pacer = Pacer()
+        self._orders = pb.PollRepairResponse()
+        self._has_orders = asyncio.Event()
+        self._sweep_changed, self._scrub_changed = asyncio.Event(), asyncio.Event()
+        self._finished = 0  # the last batch
+        self._compared: tuple[int, float] | None = None  # for which sweep, and when the next comparison is due
+        self._emptied_s: float | None = None
+
+    async def run(self) -> None:
+        """Never returns."""
+        async with asyncio.TaskGroup() as group:
+            for step in (self._repair, self._report_damage, self._compare, self._scrub):
+                group.create_task(self._repeat(step))
+
+    async def _repeat(self, step: Callable[[], Awaitable[None]]) -> None:
+        delay_s, cause = _RETRY_S_MIN, ""
+        while True:
+            try:
+                await step()
+                delay_s, cause = _RETRY_S_MIN, ""
+            except (CloudlessError, OSError) as error:
+                if str(error) != cause:
+                    log.warning("repair.step_failed", step=step.__name__.lstrip("_"), cause=str(error))
+                await asyncio.sleep(delay_s * self._rng.uniform(0.5, 1.0))
+                delay_s, cause = min(2 * delay_s, _RETRY_S_MAX), str(error)
+
+    async def _repair(self) -> None:
+        known = self._orders
+        request = pb.PollRepairRequest(
+            wait=self._has_orders.is_set(), batch=self._finished, sweep=known.sweep, scrub=known.scrub
+        )
+        orders = self._orders = await self._coordinators.call("RepairService/PollRepair", request)
+        self._has_orders.set()
+        if orders.sweep != known.sweep:
+            self._sweep_changed.set()
+        if orders.scrub != known.scrub:
+            self._scrub_changed.set()
+        if not orders.batch:
+            return
+        listed = {source.name for source in orders.sources if source.node_id == self._view.node_id}
+        absent: list[bytes] = []
+        batch = Batch(
+            orders,
+            self._view,
+            self._holders,
+            self._store,
+            self._terms,
+            pacer=self._pacer,
+            rng=self._rng,
+            suspect=absent.append,
+        )
+        names = await batch.run()
+        for name in absent:
+            if name in listed and name not in names:
+                await self._comparison.absent(name)
+        report = pb.FinishRepairRequest(batch=orders.batch, names=names)
+        await self._coordinators.call("RepairService/FinishRepair", report)
+        self._finished = orders.batch
+
+    async def _report_damage(self) -> None:
+        for name in await self._store.damaged():
+            await self._comparison.absent(name)
+            await self._store.discard_damaged([name])
+
+    async def _compare(self) -> None:
+        """The first comparison ignores the owner's hours: until then, lost files count as copies."""
+        await self._has_orders.wait()
+        self._sweep_changed.clear()
+        orders, now_s = self._orders, asyncio.get_running_loop().time()
+        compared = self._compared
+        if compared is None or (not self._terms.resting and (compared[0] != orders.sweep or now_s >= compared[1])):
+            await self._comparison.everything()
+            self._compared = orders.sweep, now_s + COMPARE_INTERVAL_S * self._rng.uniform(0.75, 1.0)
+        # Only after the comparison, which takes from the trash what a restored backup needs.
+        due = self._emptied_s is None or now_s - self._emptied_s >= _TRASH_INTERVAL_S
+        if due and self._orders.trash_retention_ms and self._compared and self._compared[0] == self._orders.sweep:
+            await self._store.empty_trash(self._view.now_ms() - self._orders.trash_retention_ms)
+            self._emptied_s = now_s
+        await _wait(self._sweep_changed)
+
+    async def _scrub(self) -> None:
+        await self._has_orders.wait()
+        self._scrub_changed.clear()
+        await self._scrubber.step(lambda: self._orders)
+        await _wait(self._scrub_changed)
+
+
+async def _wait(event: asyncio.Event) -> None:
+    with suppress(TimeoutError):
+        async with asyncio.timeout(_LOOK_INTERVAL_S):
+            await event.wait()

@@ -1,0 +1,24 @@
+"""The digest by which a holder and the coordinators compare their lists of chunks."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable
+from typing import Final
+
+NAME_BYTES: Final = 32
+PREFIXES: Final = 256  # a prefix is the first byte of a name
+DIGESTS_MAX: Final = 16  # in one request
+COMPARED_MAX: Final = 2000  # names in one request
+
+
+def digest(sorted_names: Iterable[bytes]) -> bytes:
+    state = hashlib.blake2b(digest_size=16)
+    for name in sorted_names:
+        state.update(name)
+    return state.digest()
+
+
+def prefix_range(prefix: int) -> tuple[bytes, bytes]:
+    """The first and the last name with this prefix."""
+    return bytes([prefix]).ljust(NAME_BYTES, b"\x00"), bytes([prefix]).ljust(NAME_BYTES, b"\xff")
