@@ -1,0 +1,199 @@
+"""Takes a crash-consistent snapshot of a volume that is in use.
+
+1. While the workload runs, upload the files that hold still, in rounds, until little is left.
+2. Freeze the file system, list every file, and set aside the data that is not uploaded yet.
+3. Thaw, and upload the rest.
+
+The snapshot is the volume as it was during step 2.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import stat
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from cloudless.agent.snapshots import notes, reflinks, staging
+from cloudless.agent.snapshots.file_cache import FileCache, file_clock_ns, is_before
+from cloudless.agent.snapshots.freezer import Freezer
+from cloudless.agent.snapshots.manifest import Entry, Parents, Piece
+from cloudless.agent.snapshots.progress import Progress
+from cloudless.agent.snapshots.repository import Reference, Repository, SnapshotWriter
+from cloudless.agent.snapshots.staging import Segment
+from cloudless.agent.snapshots.tree import CHANGED, Tree, data_ranges
+from cloudless.errors import Corrupt
+
+CACHE_FILE: Final = "snapshot-cache.json"
+ROUNDS_MAX: Final = 4
+SMALL_BYTES: Final = 8 * 2**20  # staging this much is no slower than another round's freeze
+_FILE_COST_BYTES: Final = 32 * 2**10  # opening a file takes as long as copying this
+
+Found = tuple[Parents, bytes, os.stat_result]
+
+
+@dataclass(frozen=True, slots=True)
+class _Staged:
+    entry: Entry
+    status: os.stat_result
+    segments: Sequence[Segment]
+
+
+def capture(
+    repository: Repository,
+    top: int,
+    work: Path,
+    *,
+    snapshot_id: int,
+    parent: Reference | None,
+    pause_ms_max: int,
+    stopped: bool,
+    progress: Progress,
+) -> Reference:
+    """`top`: a descriptor of the volume's file system. `work`: a directory of this volume on the node's own disk.
+    `stopped`: no replica uses the volume, but one waits for the snapshot. Blocks. Raises CloudlessError, OSError."""
+    with contextlib.ExitStack() as stack:
+        freezer = stack.enter_context(contextlib.closing(Freezer(top, pause_ms_max=0 if stopped else pause_ms_max)))
+        writer = stack.enter_context(contextlib.closing(SnapshotWriter(repository, snapshot_id)))
+        tree = stack.enter_context(contextlib.closing(Tree(top)))
+        if parent is not None:
+            with contextlib.suppress(Corrupt):  # then this snapshot is a full one, and depends on nothing
+                writer.build_on(parent, compact=not stopped)
+        cache = FileCache(work / CACHE_FILE, repository.chunk_id(b""))
+        taking = _Capture(tree, freezer, writer, cache, progress)
+        try:
+            busy = taking.copy_ahead(stopped=stopped)
+            clones = stack.enter_context(contextlib.closing(reflinks.Clones(top)))
+            stage = stack.enter_context(contextlib.closing(staging.Stage(work)))
+            return taking.finish(busy, clones, stage)
+        finally:
+            progress.pause_ms = freezer.longest_pause_ms
+
+
+class _Capture:
+    def __init__(self, tree: Tree, freezer: Freezer, writer: SnapshotWriter, cache: FileCache, progress: Progress):
+        self._tree = tree
+        self._freezer = freezer
+        self._writer = writer
+        self._cache = cache
+        self._progress = progress
+        self._entries: list[Entry] = []
+        self._inodes: dict[int, int] = {}  # the index of the first entry of each
+
+    def copy_ahead(self, *, stopped: bool) -> list[Found]:
+        """Returns the files that are known to be left."""
+        before_bytes, left = None, self._changed()
+        for _ in range(ROUNDS_MAX):
+            cost_bytes = sum(_allocated(status) + _FILE_COST_BYTES for _, _, status in left)
+            if cost_bytes <= SMALL_BYTES or (before_bytes is not None and cost_bytes > 0.75 * before_bytes):
+                break
+            self._progress.begin("copying", sum(_allocated(status) for _, _, status in left))
+            self._freezer.sync()
+            with self._freezer.frozen():
+                barrier_ns = file_clock_ns()
+            for parents, name, _status in left:
+                with self._opened(parents, name) as file:
+                    if file is not None and is_before(status := os.fstat(file), barrier_ns):
+                        whole = [Segment(*each, file, each[0]) for each in data_ranges(file, status.st_size)]
+                        self._cache.put(status, self._upload(whole), barrier_ns=barrier_ns)
+            if stopped:
+                return []
+            before_bytes, left = cost_bytes, self._changed()
+        return left
+
+    def finish(self, busy: Sequence[Found], clones: reflinks.Clones, stage: staging.Stage) -> Reference:
+        self._progress.begin("pausing")
+        self._freezer.sync()
+        for parents, name, status in sorted(busy, key=lambda found: -_allocated(found[2])):
+            if _allocated(status) < reflinks.FILE_BYTES_MIN:
+                break
+            with self._opened(parents, name) as file:
+                if file is not None and not clones.add(file):
+                    break
+        with self._freezer.frozen() as check:
+            barrier_ns = file_clock_ns()
+            staged = list(self._list(clones, stage, check))
+            own_files = notes.read(self._tree)
+        self._progress.pause_ms = self._freezer.longest_pause_ms
+        self._progress.begin("uploading", sum(part.end - part.start for one in staged for part in one.segments))
+        for one in staged:
+            try:
+                one.entry.pieces = self._upload(one.segments)
+            finally:
+                clones.check()
+            clones.release(one.status.st_ino)
+            self._cache.put(one.status, one.entry.pieces, barrier_ns=barrier_ns)
+        self._progress.files = len(self._entries) - 1
+        self._progress.size_bytes = sum(piece.size for entry in self._entries for piece in entry.pieces)
+        snapshot = self._writer.finish(self._entries, own_files)
+        self._cache.save(self._inodes)
+        return snapshot
+
+    def _list(self, clones: reflinks.Clones, stage: staging.Stage, check: Callable[[], None]) -> Iterator[_Staged]:
+        """While the file system is frozen."""
+        for parents, name, status in self._tree.walk(live=False):
+            index, mode = len(self._entries), status.st_mode
+            if index % 64 == 0:
+                check()
+            if stat.S_ISBLK(mode) or (stat.S_ISCHR(mode) and status.st_rdev):
+                continue
+            entry = Entry(parents, name, mode, status.st_uid, status.st_gid, status.st_mtime_ns, status.st_atime_ns)
+            self._entries.append(entry)
+            if (first := self._inodes.setdefault(status.st_ino, index)) != index:
+                entry.link = first
+                continue
+            entry.xattrs = self._tree.xattrs(parents, name)
+            if stat.S_ISLNK(mode):
+                entry.target = os.readlink(name, dir_fd=self._tree.directory(parents))
+            elif stat.S_ISREG(mode):
+                entry.size = status.st_size
+                if (pieces := self._uploaded(status)) is not None:
+                    entry.pieces = pieces
+                    continue
+                file = self._tree.open(parents, name)
+                try:
+                    segments = stage.add(file, status.st_size, clone=clones.get(status.st_ino), check=check)
+                finally:
+                    os.close(file)
+                yield _Staged(entry, status, segments)
+
+    def _changed(self) -> list[Found]:
+        files = (found for found in self._tree.walk(live=True) if stat.S_ISREG(found[2].st_mode))
+        return list({found[2].st_ino: found for found in files if self._uploaded(found[2]) is None}.values())
+
+    def _uploaded(self, status: os.stat_result) -> Sequence[Piece] | None:
+        pieces = self._cache.get(status) if status.st_size else ()
+        return pieces if pieces is not None and all(piece.id in self._writer.locations for piece in pieces) else None
+
+    def _upload(self, segments: Sequence[Segment]) -> list[Piece]:
+        def counted(run: Sequence[Segment]) -> Iterator[bytes]:
+            for block in staging.read(run):
+                self._progress.done_bytes += len(block)
+                yield block
+
+        return [piece for run in staging.runs(segments) for piece in self._writer.add(counted(run), run[0].start)]
+
+    @contextlib.contextmanager
+    def _opened(self, parents: Parents, name: bytes) -> Iterator[int | None]:
+        """A file of the running workload; None if it is gone. A change under the reader only ends the block."""
+        file = None
+        try:
+            try:
+                file = self._tree.open(parents, name)
+            except OSError as error:
+                if error.errno not in CHANGED:
+                    raise
+            yield file
+        except OSError as error:
+            if error.errno not in CHANGED:
+                raise
+        finally:
+            if file is not None:
+                os.close(file)
+
+
+def _allocated(status: os.stat_result) -> int:
+    return min(status.st_size, status.st_blocks * 512)

@@ -1,0 +1,67 @@
+"""Remembers the chunks of each file, so that an unchanged file is not read again.
+
+A file is unchanged if its inode, size, mtime and ctime are. That holds only if every later write sets a new ctime,
+which three kinds of write do not: one that is already under way, one through a mapped page that is already dirty, and
+one in the same tick of the clock. Freezing the file system ends the first two. So a file is remembered only if its
+ctime is older than a `barrier`: a time at which the file system was frozen or had no user.
+
+After a power cut, data may be newer than its ctime. The cache therefore ends with the boot.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import time
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import Final
+
+from cloudless.agent.snapshots.manifest import Piece
+from cloudless.identity.files import write_private
+
+_FORMAT: Final = 1
+_CLOCK_REALTIME_COARSE: Final = 5
+_SECOND_NS: Final = 10**9
+
+
+def file_clock_ns() -> int:
+    """No later change of a file gets an earlier ctime."""
+    return time.clock_gettime_ns(_CLOCK_REALTIME_COARSE)
+
+
+def is_before(status: os.stat_result, barrier_ns: int) -> bool:
+    whole_seconds = status.st_ctime_ns % _SECOND_NS == 0  # as in ext4 with small inodes
+    return status.st_ctime_ns + (_SECOND_NS if whole_seconds else 0) < barrier_ns
+
+
+class FileCache:
+    """`key_id` tells the keys apart with which chunk ids are made. A cache that cannot be read or saved costs time."""
+
+    def __init__(self, path: Path, key_id: str) -> None:
+        self._path = path
+        self._header = [_FORMAT, key_id, Path("/proc/sys/kernel/random/boot_id").read_text().strip()]
+        self._files: dict[int, tuple[list[int], Sequence[Piece]]] = {}  # by inode
+        with contextlib.suppress(OSError, ValueError, TypeError):
+            header, files = json.loads(path.read_bytes())
+            if header == self._header:
+                self._files = {inode: (stamp, [Piece(*one) for one in pieces]) for inode, stamp, pieces in files}
+
+    def get(self, status: os.stat_result) -> Sequence[Piece] | None:
+        known = self._files.get(status.st_ino)
+        return known[1] if known is not None and known[0] == _stamp(status) else None
+
+    def put(self, status: os.stat_result, pieces: Sequence[Piece], *, barrier_ns: int) -> None:
+        """`status` is from before the file was read, and the barrier from before that or the same freeze."""
+        if is_before(status, barrier_ns):
+            self._files[status.st_ino] = _stamp(status), pieces
+
+    def save(self, inodes: Iterable[int]) -> None:
+        files = [[inode, *self._files[inode]] for inode in inodes if inode in self._files]
+        with contextlib.suppress(OSError):
+            write_private(self._path, json.dumps([self._header, files], separators=(",", ":")).encode())
+
+
+def _stamp(status: os.stat_result) -> list[int]:
+    return [status.st_size, status.st_mtime_ns, status.st_ctime_ns]

@@ -1,0 +1,102 @@
+"""Holds every writer of a volume for a bounded time, by freezing its file system.
+
+Freezing the cgroups of its replicas would miss `cp`, a replica that starts meanwhile and asynchronous writes, and would
+fail their probes. A frozen file system has finished all writes, synced them and write-protected all mapped pages, and
+it still serves reads. `freeze_guard` does the freezing; if it is killed, this module thaws, and if both are, the agent.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import select
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+
+from cloudless import linux
+from cloudless.agent.snapshots import freeze_guard
+from cloudless.errors import FailedPrecondition
+
+
+def thaw(mount: Path) -> bool:
+    """Whether a volume was frozen at this path. Raises OSError."""
+    descriptor = os.open(mount, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        return freeze_guard.is_mount_root(descriptor) and freeze_guard.thaw(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+class Freezer:
+    """Of the file system whose root is the descriptor `top`. `pause_ms_max` 0: no limit. Blocks; `close` it."""
+
+    def __init__(self, top: int, *, pause_ms_max: int) -> None:
+        self.longest_pause_ms = 0
+        self._top = top
+        self._pause_ms_max = pause_ms_max
+        self._guard = subprocess.Popen(
+            [sys.executable, "-I", "-S", freeze_guard.__file__, str(top)],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            bufsize=0,
+            pass_fds=[top],
+            start_new_session=True,
+        )
+        assert self._guard.stdin is not None and self._guard.stdout is not None
+        self._requests, self._answers = self._guard.stdin, self._guard.stdout
+
+    def close(self) -> None:
+        self._requests.close()
+        self._guard.wait()
+        self._answers.close()
+
+    def sync(self) -> None:
+        """Call it before `frozen`, which otherwise syncs while the writers wait."""
+        linux.sync_filesystem(f"/proc/self/fd/{self._top}")
+
+    @contextlib.contextmanager
+    def frozen(self) -> Iterator[Callable[[], None]]:
+        """Gives a function to call often, which ends the block once the volume is no longer frozen. Raises
+        FailedPrecondition (PauseExceeded) unless it was frozen throughout, and OSError."""
+        word, value = self._ask(b"%f\n" % (self._pause_ms_max / 1000))
+        if word == "failed":
+            raise OSError(int(value), f"cannot freeze its file system: {os.strerror(int(value))}")
+
+        answered = select.poll()
+        answered.register(self._answers)
+
+        def check() -> None:
+            if answered.poll(0):
+                raise _Thawed
+
+        try:
+            with contextlib.suppress(_Thawed):
+                yield check
+        finally:
+            word, value = self._ask(b"\n")
+            self.longest_pause_ms = max(self.longest_pause_ms, 1, round(float(value) * 1000))
+            if word != "held":  # also explains any error of the block, which then saw files change
+                raise FailedPrecondition(
+                    f"the changes could not be set aside within the longest allowed pause of {self._pause_ms_max} ms; "
+                    "writes have resumed",
+                    reason="PauseExceeded",
+                    remedy="raise maxPause, or take the snapshot when the workload writes less",
+                )
+
+    def _ask(self, request: bytes) -> tuple[str, str]:
+        with contextlib.suppress(BrokenPipeError):
+            self._requests.write(request)
+        word, _, value = self._answers.readline().decode().strip().partition(" ")
+        if not word:
+            self._guard.wait()
+            if freeze_guard.is_mount_root(self._top):
+                freeze_guard.thaw(self._top)
+            raise FailedPrecondition("the process that froze the volume was killed", reason="SnapshotInterrupted")
+        return word, value
+
+
+class _Thawed(Exception):
+    pass

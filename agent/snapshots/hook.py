@@ -1,0 +1,61 @@
+"""Runs a volume's snapshot hook in a replica that uses the volume."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Iterable
+from typing import Final
+
+from cloudless.agent.core.model import ReplicaState, Stage
+from cloudless.agent.runtime_api import ExecRequest, Runtime
+from cloudless.core.volume_tasks import SnapshotHook
+from cloudless.errors import CloudlessError, FailedPrecondition
+
+TIMEOUT_MS: Final = 60_000  # unless the hook has its own
+_OUTPUT_BYTES_MAX: Final = 300
+
+
+def place(hook: SnapshotHook, uid: str, replicas: Iterable[ReplicaState]) -> tuple[str, str] | None:
+    """A replica id and a container; None: nothing runs, so the volume is at rest. Raises FailedPrecondition."""
+    names: set[str] = set()
+    for state in sorted(replicas, key=lambda each: each.replica_id):
+        if state.assignment is not None and any(each.uid == uid for each in state.assignment.volumes):
+            container = hook.container or state.assignment.spec.containers[0].name
+            names |= {track.name for track in state.containers} | {""}
+            if any(track.name == container and track.stage is Stage.RUNNING for track in state.containers):
+                return state.replica_id, container
+    if names and hook.container not in names:
+        raise _failed(f"no replica of the volume has a container named {hook.container}")
+    return None
+
+
+async def run(hook: SnapshotHook, runtime: Runtime, *, replica_id: str, container: str) -> None:
+    """Raises FailedPrecondition (HookFailed)."""
+    timeout_ms, output = hook.timeout_ms or TIMEOUT_MS, b""
+    try:
+        async with contextlib.AsyncExitStack() as stack, asyncio.timeout(timeout_ms / 1000):
+            session = await runtime.exec(ExecRequest(replica_id, container, hook.command, kill_descendants=True))
+            stack.push_async_callback(session.close)
+
+            async def read() -> None:
+                nonlocal output
+                with contextlib.suppress(CloudlessError):
+                    async for _, data in session.output():
+                        output = (output + data)[-_OUTPUT_BYTES_MAX:]
+
+            reading = asyncio.ensure_future(read())
+            stack.callback(reading.cancel)
+            if (code := await session.wait()) != 0:
+                await asyncio.wait([reading], timeout=1)  # a child may keep the output open
+    except TimeoutError:
+        raise _failed(f"it did not finish within {timeout_ms} ms in replica {replica_id}") from None
+    except CloudlessError as error:
+        raise _failed(error.message) from None
+    if code != 0:
+        words = "".join(filter(str.isprintable, " ".join(output.decode(errors="replace").split())))
+        raise _failed(f"exit status {code} in replica {replica_id}" + (f": {words}" if words else ""))
+
+
+def _failed(cause: str) -> FailedPrecondition:
+    return FailedPrecondition(f"the snapshot hook failed: {cause}", reason="HookFailed", remedy="fix spec.snapshots.hook")

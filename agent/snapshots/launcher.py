@@ -1,0 +1,51 @@
+"""Starts a worker process for one task, and follows its progress."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+import json
+import sys
+from pathlib import Path
+
+from cloudless.agent.snapshots import freezer
+from cloudless.agent.snapshots.progress import Progress
+from cloudless.core.volume_tasks import VolumeTask
+from cloudless.errors import FailedPrecondition
+from cloudless.s3_endpoint import S3Location
+
+
+async def run_worker(
+    task: VolumeTask, location: S3Location, key: bytes, mount: Path | None, progress: Progress
+) -> None:
+    """`mount`: of the task's volume. However this ends, the worker has ended and the volume is not frozen. Raises
+    FailedPrecondition with the worker's reason, and OSError."""
+    job = {"task": dataclasses.asdict(task), "location": dataclasses.asdict(location), "key": key.hex()}
+    pipe = asyncio.subprocess.PIPE
+    process = await asyncio.create_subprocess_exec(
+        sys.executable, "-I", "-m", "cloudless.agent.snapshots.worker", stdin=pipe, stdout=pipe, start_new_session=True
+    )
+    assert process.stdin is not None and process.stdout is not None
+    try:
+        process.stdin.write(json.dumps(job | {"mount": str(mount or "")}).encode() + b"\n")
+        while (line := await process.stdout.readline()).endswith(b"\n"):
+            for name, value in json.loads(line).items():
+                setattr(progress, name, value)
+        status = await process.wait()
+    finally:
+        if process.returncode is None:
+            with contextlib.suppress(ProcessLookupError):
+                process.kill()
+        process.stdin.close()
+        await process.wait()
+        if mount is not None and process.returncode != 0:
+            with contextlib.suppress(OSError):
+                await asyncio.to_thread(freezer.thaw, mount)
+    if progress.reason:
+        raise FailedPrecondition(progress.message, reason=progress.reason)
+    if status != 0:
+        cause = f"was killed by signal {-status}" if status < 0 else f"exited with status {status}"
+        raise FailedPrecondition(
+            f"the snapshot process {cause}", reason="SnapshotInterrupted", remedy="see the agent's log"
+        )

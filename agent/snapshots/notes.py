@@ -1,0 +1,43 @@
+"""The agent's own files in a volume that travel with a snapshot, so that a restored volume is not filled a second time
+from the image or by `copyFrom`. They are beside the directory that containers see."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+from collections.abc import Mapping
+from typing import Final
+
+from cloudless.agent.snapshots.manifest import damaged
+from cloudless.agent.snapshots.tree import Tree
+
+_SEEDED, _LEDGER = "seeded", "copied.json"
+_NAMES: Final = (_SEEDED, _LEDGER)
+
+
+def read(tree: Tree) -> dict[str, bytes]:
+    found = {}
+    for name in _NAMES:
+        with contextlib.suppress(FileNotFoundError), open(tree.open((), name.encode()), "rb") as file:
+            found[name] = file.read()
+    return found
+
+
+def check(notes: Mapping[str, bytes]) -> None:
+    """Raises Corrupt."""
+    with contextlib.suppress(ValueError, AttributeError, RecursionError):
+        ledger = json.loads(notes.get(_LEDGER, b"{}"))
+        if all(isinstance(digest, str) for files in ledger.values() for digest in files.values()):
+            return
+    raise damaged(f"its {_LEDGER} is invalid")
+
+
+def write(tree: Tree, notes: Mapping[str, bytes]) -> None:
+    for name in _NAMES:
+        if name in notes:
+            with open(tree.open((), name.encode(), os.O_WRONLY | os.O_CREAT | os.O_TRUNC), "wb") as file:
+                file.write(notes[name])
+        else:
+            with contextlib.suppress(FileNotFoundError):
+                os.unlink(name, dir_fd=tree.top)

@@ -1,0 +1,22 @@
+"""What a worker reports about its task."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+
+@dataclass(slots=True)
+class Progress:
+    step: str = "starting"
+    done_bytes: int = 0  # of this step
+    total_bytes: int = 0
+    transferred_bytes: int = 0  # to or from the bucket
+    size_bytes: int = 0  # of the snapshot's files, without holes; for a prune, the bytes that it freed
+    files: int = 0
+    pause_ms: int = 0  # the longest time for which writes were held
+    root: str = ""  # the digest of a finished capture
+    reason: str = ""  # why the task failed; empty: it has not
+    message: str = ""
+
+    def begin(self, step: str, total_bytes: int = 0) -> None:
+        self.step, self.done_bytes, self.total_bytes = step, 0, total_bytes

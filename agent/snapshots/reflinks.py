@@ -1,0 +1,124 @@
+"""Finds the blocks of a large file that changed since a moment before the pause, on XFS.
+
+A frozen file system cannot clone a file, so the clone is made just before. From then on every write goes to a new
+block. Where the file and its clone still have the same block, the clone has the file's data, and the pause needs to
+cover only the other blocks. Clones have no name, so they vanish with the process.
+"""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import os
+import struct
+import threading
+from typing import Final
+
+from cloudless.agent.snapshots.tree import Range
+from cloudless.errors import FailedPrecondition
+
+FILE_BYTES_MIN: Final = 4 * 2**20
+CLONES_MAX: Final = 4096
+_FICLONE, _FIEMAP = 0x4004_9409, 0xC020_660B
+_REQUEST, _EXTENT = struct.Struct("=QQIIII"), struct.Struct("=QQQ16xI12x")
+_EXTENTS: Final = 1024  # for each request
+_LAST, _SHARED = 0x1, 0x2000
+_WATCH_INTERVAL_S: Final = 0.05
+
+
+class Clones:
+    """On the file system of the descriptor `top`. Rewritten blocks take space twice while a clone exists, so the
+    clones are given up before the workload could run out of it. `close` it."""
+
+    def __init__(self, top: int) -> None:
+        self._top = top
+        self._clones: dict[int, int] = {}  # descriptors, by the inode of the original
+        self._lock = threading.Lock()
+        self._given_up = False
+        self._closed = threading.Event()
+        self._watcher = threading.Thread(target=self._watch, daemon=True)
+        self._watcher.start()
+
+    def close(self) -> None:
+        self._closed.set()
+        self._watcher.join()
+        for inode in list(self._clones):
+            self.release(inode)
+
+    def add(self, original: int) -> bool:
+        """Whether further files can be cloned."""
+        if len(self._clones) >= CLONES_MAX or not self._has_space(factor=2):
+            return False
+        clone = -1
+        try:
+            clone = os.open(".", os.O_TMPFILE | os.O_RDWR, 0o600, dir_fd=self._top)
+            fcntl.ioctl(clone, _FICLONE, original)
+        except OSError as error:
+            if clone >= 0:
+                os.close(clone)
+            return error.errno not in (errno.EOPNOTSUPP, errno.ENOSPC, errno.EMFILE)
+        inode = os.fstat(original).st_ino
+        self.release(inode)
+        with self._lock:
+            self._clones[inode] = clone
+        return True
+
+    def get(self, inode: int) -> int | None:
+        return self._clones.get(inode)
+
+    def release(self, inode: int) -> None:
+        with self._lock:
+            if (clone := self._clones.pop(inode, None)) is not None:
+                os.close(clone)
+
+    def check(self) -> None:
+        """Raises FailedPrecondition if what was read from the clones so far may be incomplete."""
+        if self._given_up:
+            raise FailedPrecondition(
+                "the volume has too little free space for the blocks that are rewritten during the snapshot",
+                reason="VolumeFull",
+                remedy="enlarge it with `cloudlessctl volume resize`",
+            )
+
+    def _has_space(self, *, factor: int) -> bool:
+        usage = os.fstatvfs(self._top)
+        floor_bytes = min(max(64 * 2**20, usage.f_blocks * usage.f_frsize // 20), 2**30)
+        return usage.f_bavail * usage.f_frsize >= factor * floor_bytes
+
+    def _watch(self) -> None:
+        while not self._closed.wait(_WATCH_INTERVAL_S):
+            if self._clones and not self._has_space(factor=1):
+                with self._lock:
+                    self._given_up = True
+                    for clone in self._clones.values():
+                        os.ftruncate(clone, 0)
+
+
+def shared_ranges(original: int, clone: int) -> list[Range]:
+    """Where both files have the same block. The file system must be frozen."""
+    ours, theirs = _extents(original), _extents(clone)
+    size, shared, i, j = os.fstat(clone).st_size, [], 0, 0
+    while i < len(ours) and j < len(theirs):
+        start, end = max(ours[i][0], theirs[j][0]), min(ours[i][1], theirs[j][1], size)
+        if start < end and ours[i][2] == theirs[j][2]:
+            shared.append((start, end))
+        if ours[i][1] <= theirs[j][1]:
+            i += 1
+        else:
+            j += 1
+    return shared
+
+
+def _extents(descriptor: int) -> list[tuple[int, int, int]]:
+    """Start, end, and the distance to its place on the disk, of each extent that is plainly written."""
+    extents, start = [], 0
+    while True:
+        buffer = bytearray(_REQUEST.pack(start, 2**63 - 1 - start, 0, 0, _EXTENTS, 0) + bytes(_EXTENTS * _EXTENT.size))
+        fcntl.ioctl(descriptor, _FIEMAP, buffer)
+        count = _REQUEST.unpack_from(buffer)[3]
+        for logical, physical, length, flags in _EXTENT.iter_unpack(buffer[_REQUEST.size :][: count * _EXTENT.size]):
+            if not flags & ~(_LAST | _SHARED):
+                extents.append((max(start, logical), logical + length, physical - logical))
+            start = logical + length
+        if count < _EXTENTS:
+            return extents

@@ -1,0 +1,209 @@
+"""Makes a volume that nothing uses equal to a snapshot.
+
+It compares the snapshot with what the volume has, and downloads only the difference. So the same code resumes an
+interrupted restore, and brings an earlier restore up to a later snapshot. Owners are written as the snapshot has them:
+a volume stores the ids that containers see, and each node maps them when it mounts the volume.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import os
+import stat
+import time
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Final
+
+from cloudless import linux
+from cloudless.agent.snapshots import notes
+from cloudless.agent.snapshots.capture import CACHE_FILE
+from cloudless.agent.snapshots.file_cache import FileCache, file_clock_ns
+from cloudless.agent.snapshots.manifest import Entry, Parents, Piece, damaged
+from cloudless.agent.snapshots.progress import Progress
+from cloudless.agent.snapshots.repository import Reference, Repository
+from cloudless.agent.snapshots.tree import Tree, data_ranges, without, write_all
+
+_SPARE: Final = b"restore.spare"  # beside the data: files that the snapshot has under another name
+_PUNCH_HOLE: Final = 0x3  # FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE
+_TICK_S: Final = 0.02
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+def restore(repository: Repository, top: int, work: Path, *, snapshot: Reference, progress: Progress) -> None:
+    """`top` and `work` as for `capture`. Everything is synced when it returns. Blocks. Raises CloudlessError,
+    OSError."""
+    root = repository.root(snapshot)
+    entries = repository.entries(root)
+    notes.check(root.notes)
+    progress.files = len(entries) - 1
+    progress.size_bytes = sum(piece.size for entry in entries for piece in entry.pieces)
+    cache = FileCache(work / CACHE_FILE, repository.chunk_id(b""))
+    with contextlib.closing(Tree(top)) as tree, contextlib.closing(Tree(top)) as second:
+        restoring = _Restore(repository, tree, second, cache, entries)
+        progress.begin("comparing", progress.size_bytes)
+        restoring.remove_extras()
+        missing: defaultdict[str, list[tuple[Entry, Piece]]] = defaultdict(list)
+        for entry in entries:
+            for piece in restoring.create(entry):
+                missing[piece.id].append((entry, piece))
+            progress.done_bytes += sum(piece.size for piece in entry.pieces)
+        restoring.remove((), _SPARE)
+        progress.begin("downloading", sum(piece.size for uses in missing.values() for _, piece in uses))
+        for chunk_id, data in repository.fetch({one: uses[0][1].size for one, uses in missing.items()}, root.locations):
+            for entry, piece in missing[chunk_id]:
+                if len(data) != piece.size:
+                    raise damaged("a chunk is listed with two sizes")
+                with _opened(tree, entry) as file:
+                    write_all(file, data, piece.offset)
+                progress.done_bytes += piece.size
+        progress.begin("syncing")
+        for entry in reversed(entries):
+            if entry.link is None:
+                _set_metadata(tree, entry)
+        notes.write(tree, root.notes)
+        linux.sync_filesystem(f"/proc/self/fd/{top}")
+        time.sleep(_TICK_S)  # so that the files' ctimes are before the barrier
+        barrier_ns, inodes = file_clock_ns(), []
+        for entry in entries:
+            if stat.S_ISREG(entry.mode) and entry.link is None:
+                cache.put(status := tree.status(entry.parents, entry.name), entry.pieces, barrier_ns=barrier_ns)
+                inodes.append(status.st_ino)
+        cache.save(inodes)
+
+
+class _Restore:
+    def __init__(self, repository: Repository, tree: Tree, second: Tree, cache: FileCache, entries: Sequence[Entry]):
+        self._repository = repository
+        self._tree = tree
+        self._second = second  # for calls that need two directories
+        self._cache = cache
+        self._entries = entries
+        self._wanted = {entry.path: entry for entry in entries}
+        self._contents = {tuple(entry.pieces) for entry in entries if entry.pieces}
+        self._spares: dict[tuple[Piece, ...], bytes] = {}
+        self._taken: set[int] = set()  # inodes that an entry has
+
+    def remove_extras(self) -> None:
+        """Before anything is written, because the volume may have no space for both."""
+        self.remove((), _SPARE)
+        os.mkdir(_SPARE, 0o700, dir_fd=self._tree.top)
+        extras = []
+        for parents, name, status in self._tree.walk(live=False):
+            entry = self._wanted.get((*parents, name))
+            if entry is None or stat.S_IFMT(entry.mode) != stat.S_IFMT(status.st_mode):
+                extras.append((parents, name, status))
+        for parents, name, status in reversed(extras):
+            content = tuple(self._cache.get(status) or ())
+            directory = self._tree.directory(parents)
+            if stat.S_ISDIR(status.st_mode):
+                os.rmdir(name, dir_fd=directory)
+            elif content in self._contents and content not in self._spares and status.st_nlink == 1:
+                spare = self._spares[content] = b"%d" % len(self._spares)
+                os.rename(name, spare, src_dir_fd=directory, dst_dir_fd=self._second.directory((_SPARE,)))
+            else:
+                os.unlink(name, dir_fd=directory)
+
+    def remove(self, parents: Parents, name: bytes) -> None:
+        """A directory that has only files, if it exists."""
+        with contextlib.suppress(FileNotFoundError):
+            for child in self._tree.names((*parents, name)):
+                os.unlink(child, dir_fd=self._tree.directory((*parents, name)))
+            os.rmdir(name, dir_fd=self._tree.directory(parents))
+
+    def create(self, entry: Entry) -> Sequence[Piece]:
+        """Returns the pieces that are still to be written."""
+        directory, name = self._tree.directory(entry.parents), entry.name
+        try:
+            status = self._tree.status(entry.parents, name)
+        except FileNotFoundError:
+            status = None
+        if status is not None and not self._can_stay(entry, status):
+            os.unlink(name, dir_fd=directory)
+            status = None
+        missing: Sequence[Piece] = ()
+        if status is None:
+            missing = self._make(entry, directory)
+            status = self._tree.status(entry.parents, name)
+        elif stat.S_ISREG(entry.mode) and entry.link is None:
+            missing = self._compare(entry, status)
+        self._taken.add(status.st_ino)
+        return missing
+
+    def _can_stay(self, entry: Entry, status: os.stat_result) -> bool:
+        if entry.link is not None:
+            first = self._entries[entry.link]
+            return status.st_ino == self._second.status(first.parents, first.name).st_ino
+        if stat.S_ISLNK(entry.mode) and os.readlink(self._tree.link_path(entry.parents, entry.name)) != entry.target:
+            return False
+        return status.st_ino not in self._taken  # two names that were hard links may be separate files by now
+
+    def _make(self, entry: Entry, directory: int) -> Sequence[Piece]:
+        if entry.link is not None:
+            first = self._entries[entry.link]
+            source = self._second.directory(first.parents)
+            os.link(first.name, entry.name, src_dir_fd=source, dst_dir_fd=directory, follow_symlinks=False)
+        elif stat.S_ISDIR(entry.mode):
+            os.mkdir(entry.name, 0o700, dir_fd=directory)
+        elif stat.S_ISLNK(entry.mode):
+            os.symlink(entry.target, entry.name, dir_fd=directory)
+        elif not stat.S_ISREG(entry.mode):
+            os.mknod(entry.name, stat.S_IFMT(entry.mode) | 0o600, 0, dir_fd=directory)
+        else:
+            if (spare := self._spares.pop(tuple(entry.pieces), None)) is not None:
+                os.rename(spare, entry.name, src_dir_fd=self._second.directory((_SPARE,)), dst_dir_fd=directory)
+            with _opened(self._tree, entry, os.O_CREAT) as file:
+                os.ftruncate(file, entry.size)
+            return entry.pieces if spare is None else ()
+        return ()
+
+    def _compare(self, entry: Entry, status: os.stat_result) -> Sequence[Piece]:
+        known = self._cache.get(status)
+        if known == entry.pieces and status.st_size == entry.size:
+            return ()
+        with _opened(self._tree, entry) as file:
+            os.ftruncate(file, entry.size)
+            covered = [(piece.offset, piece.offset + piece.size) for piece in entry.pieces]
+            for start, end in without(data_ranges(file, entry.size), covered):
+                _punch_hole(file, start, end)
+            present = set(known or ())
+            return [
+                piece
+                for piece in entry.pieces
+                if piece not in present
+                if self._repository.chunk_id(os.pread(file, piece.size, piece.offset)) != piece.id
+            ]
+
+
+@contextlib.contextmanager
+def _opened(tree: Tree, entry: Entry, flags: int = 0) -> Iterator[int]:
+    file = tree.open(entry.parents, entry.name, os.O_RDWR | flags)
+    try:
+        yield file
+    finally:
+        os.close(file)
+
+
+def _set_metadata(tree: Tree, entry: Entry) -> None:
+    status, xattrs = tree.status(entry.parents, entry.name), tree.xattrs(entry.parents, entry.name)
+    found = (status.st_mode, status.st_uid, status.st_gid, status.st_mtime_ns, status.st_atime_ns, xattrs)
+    if found == (entry.mode, entry.uid, entry.gid, entry.mtime_ns, entry.atime_ns, entry.xattrs):
+        return
+    path = tree.link_path(entry.parents, entry.name)
+    for name in xattrs.keys() - entry.xattrs.keys():
+        os.removexattr(path, name, follow_symlinks=False)
+    os.chown(path, entry.uid, entry.gid, follow_symlinks=False)  # first: it clears setuid and capabilities
+    for name, value in entry.xattrs.items():
+        os.setxattr(path, name, value, follow_symlinks=False)
+    if not stat.S_ISLNK(status.st_mode):
+        os.chmod(path, stat.S_IMODE(entry.mode))
+    os.utime(path, ns=(entry.atime_ns, entry.mtime_ns), follow_symlinks=False)
+
+
+def _punch_hole(file: int, start: int, end: int) -> None:
+    allocate = getattr(_libc, "fallocate64", None) or _libc.fallocate
+    if allocate(file, _PUNCH_HOLE, ctypes.c_int64(start), ctypes.c_int64(end - start)) != 0:
+        number = ctypes.get_errno()
+        raise OSError(number, os.strerror(number))

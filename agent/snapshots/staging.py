@@ -1,0 +1,79 @@
+"""Sets the changed data of a frozen volume aside, in a file without a name on the node's own disk."""
+
+from __future__ import annotations
+
+import errno
+import os
+import tempfile
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from cloudless.agent.snapshots import reflinks, tree
+from cloudless.errors import FailedPrecondition
+
+_BLOCK_BYTES: Final = 4 * 2**20
+
+
+class Segment(NamedTuple):
+    """The bytes of a file from `start` to `end` are found at `source_offset` of the descriptor `source`."""
+
+    start: int
+    end: int
+    source: int
+    source_offset: int
+
+
+class Stage:
+    """It leaves a twentieth of the disk free, at most 1 GiB. Blocks; `close` it."""
+
+    def __init__(self, directory: Path) -> None:
+        self.size_bytes = 0
+        self._file = tempfile.TemporaryFile(dir=directory, buffering=0)  # noqa: SIM115
+        disk = os.statvfs(directory)
+        self._bytes_max = disk.f_bavail * disk.f_frsize - min(2**30, disk.f_blocks * disk.f_frsize // 20)
+
+    def close(self) -> None:
+        self._file.close()
+
+    def add(self, file: int, size: int, *, clone: int | None, check: Callable[[], None]) -> list[Segment]:
+        """Copies the data of `file` that `clone` does not have. Raises FailedPrecondition (NodeDiskFull), OSError."""
+        data = tree.data_ranges(file, size)
+        changed = data if clone is None else tree.without(data, reflinks.shared_ranges(file, clone))
+        segments = [] if clone is None else [Segment(*each, clone, each[0]) for each in tree.without(data, changed)]
+        for start, end in changed:
+            if self.size_bytes + end - start > self._bytes_max:
+                raise FailedPrecondition(
+                    "the node's disk has no space to set the changed files aside",
+                    reason="NodeDiskFull",
+                    remedy="free space in the agent's data directory",
+                )
+            segments.append(Segment(start, end, self._file.fileno(), self.size_bytes))
+            at = start
+            while at < end:
+                check()
+                if not (copied := os.sendfile(self._file.fileno(), file, at, min(end - at, _BLOCK_BYTES))):
+                    raise OSError(errno.ESTALE, "a file shrank")
+                at += copied
+                self.size_bytes += copied
+        return sorted(segments)
+
+
+def runs(segments: Sequence[Segment]) -> Iterator[Sequence[Segment]]:
+    """Groups without a hole in them."""
+    first = 0
+    for index in range(1, len(segments) + 1):
+        if index == len(segments) or segments[index].start != segments[index - 1].end:
+            yield segments[first:index]
+            first = index
+
+
+def read(segments: Sequence[Segment]) -> Iterator[bytes]:
+    """Raises OSError, with ESTALE if a source has shrunk."""
+    for start, end, source, offset in segments:
+        done = 0
+        while done < end - start:
+            if not (block := os.pread(source, min(end - start - done, _BLOCK_BYTES), offset + done)):
+                raise OSError(errno.ESTALE, "a file shrank")
+            done += len(block)
+            yield block

@@ -1,0 +1,212 @@
+"""Runs the snapshot tasks that a coordinator assigns to this node, and reports on them.
+
+The list is level-triggered: a task that is no longer in it is cancelled, and every task can run again from the start.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from pathlib import Path
+from typing import Any, Final, Protocol
+
+import structlog
+from prometheus_client import Counter, Histogram
+
+from cloudless.agent.core.model import ReplicaState
+from cloudless.agent.runtime_api import Runtime
+from cloudless.agent.snapshots import freezer, hook, launcher
+from cloudless.agent.snapshots.progress import Progress
+from cloudless.agent.volumes.store import VolumeStore
+from cloudless.api.v1 import volume_task_pb2 as pb
+from cloudless.api.v1.convert import to_proto
+from cloudless.core.volume_tasks import VolumeTask, VolumeTaskState, VolumeTaskStatus
+from cloudless.errors import CloudlessError, FailedPrecondition
+from cloudless.s3_endpoint import S3Location
+
+log = structlog.get_logger(__name__)
+
+TASKS: Final = Counter("cloudless_volume_tasks_total", "Finished snapshot tasks of this node.", ["task", "result"])
+TRANSFERRED: Final = Counter(
+    "cloudless_volume_transferred_bytes_total", "Bytes that finished snapshot tasks sent and received.", ["task"]
+)
+PAUSE_SECONDS: Final = Histogram(
+    "cloudless_volume_freeze_duration_seconds",
+    "Longest time for which a snapshot held the writes to a volume.",
+    buckets=(0.01, 0.05, 0.25, 1, 2.5, 10, 60),
+)
+
+WORKERS_MAX: Final = 3  # of tasks for which no replica waits
+REPORT_INTERVAL_S: Final = 2.0
+_RETRY_S: Final = 0.5
+_GATEWAY_TIMEOUT_S: Final = 90.0
+
+Call = Callable[[str, Any], Awaitable[Any]]
+"""Calls a method of VolumeTaskService. Raises CloudlessError."""
+
+
+class NodeVolumes(Protocol):
+    """What the supervisor knows."""
+
+    tasks: Mapping[str, VolumeTask]  # by id
+
+    async def changed(self) -> None:
+        """Returns at the next change of the tasks, volumes or replicas."""
+        ...
+
+    def task_obstacle(self, task: VolumeTask) -> str:
+        """What the task must wait for; empty: nothing. Raises FailedPrecondition if it must not run."""
+        ...
+
+    def replicas(self) -> Iterable[ReplicaState]: ...
+
+
+class VolumeTasks:
+    """Of one agent. Event loop only. `gateway` returns the URL of this node's own S3 gateway, once it is up."""
+
+    def __init__(
+        self,
+        volumes: NodeVolumes,
+        store: VolumeStore,
+        runtime: Runtime,
+        *,
+        call: Call,
+        gateway: Callable[[], Awaitable[str]],
+    ) -> None:
+        self._volumes = volumes
+        self._store = store
+        self._runtime = runtime
+        self._call = call
+        self._gateway = gateway
+        self._workers = asyncio.Semaphore(WORKERS_MAX)
+        self._busy: dict[str, asyncio.Event] = {}  # by volume uid: set when its task has ended
+
+    async def run(self) -> None:
+        """Until cancelled."""
+        await asyncio.to_thread(self._thaw_all)
+        running: dict[str, asyncio.Task[None]] = {}
+        async with asyncio.TaskGroup() as group:
+            while True:
+                for task_id in sorted(running.keys() - self._volumes.tasks.keys()):
+                    running.pop(task_id).cancel()
+                for task in self._volumes.tasks.values():
+                    if task.id not in running:
+                        running[task.id] = group.create_task(self._serve(task))
+                await self._volumes.changed()
+
+    def _thaw_all(self) -> None:
+        """An earlier agent may have been killed together with its worker and the guard."""
+        for mount in self._store.mounts():
+            with contextlib.suppress(OSError):
+                if freezer.thaw(mount):
+                    log.warning("volume.thawed", uid=mount.parent.name)
+
+    async def _serve(self, task: VolumeTask) -> None:
+        progress, kind = Progress(), "capture" if task.capture else "restore" if task.restore else "prune"
+        log.info("volume_task.started", task=task.id, kind=kind, uid=task.volume_uid)
+        reporting = asyncio.ensure_future(self._keep_reporting(task, progress))
+        try:
+            async with self._turn(task, progress):
+                await self._work(task, progress)
+        except CloudlessError as error:
+            progress.reason, progress.message = error.reason, str(error)
+        except OSError as error:
+            progress.reason, progress.message = "VolumeUnavailable", f"cannot use the volume: {error.strerror or error}"
+        finally:
+            reporting.cancel()
+        state = VolumeTaskState.FAILED if progress.reason else VolumeTaskState.DONE
+        TASKS.labels(kind, state.lower()).inc()
+        TRANSFERRED.labels(kind).inc(progress.transferred_bytes)
+        if progress.pause_ms:
+            PAUSE_SECONDS.observe(progress.pause_ms / 1000)
+        say = log.warning if progress.reason else log.info
+        say("volume_task.ended", task=task.id, kind=kind, uid=task.volume_uid, **dataclasses.asdict(progress))
+        while True:  # for as long as it is listed: even a recorded result is lost if the coordinators are restored
+            recorded = await self._report(task, state, progress)
+            await asyncio.sleep(10 * REPORT_INTERVAL_S if recorded else _RETRY_S)
+
+    @contextlib.asynccontextmanager
+    async def _turn(self, task: VolumeTask, progress: Progress) -> AsyncIterator[None]:
+        """One task at a time uses a volume, also while a cancelled one is still ending."""
+        progress.begin("waiting for other snapshot tasks")
+        owner = task.volume_uid or task.repository
+        while owner in self._busy:
+            await self._busy[owner].wait()
+        self._busy[owner] = asyncio.Event()
+        try:
+            urgent = task.restore is not None or (task.capture is not None and task.capture.stopped)
+            async with contextlib.nullcontext() if urgent else self._workers:
+                yield
+        finally:
+            self._busy.pop(owner).set()
+
+    async def _work(self, task: VolumeTask, progress: Progress) -> None:
+        progress.begin("opening the repository")
+        location, key = await self._open(task, progress)
+        while obstacle := self._volumes.task_obstacle(task):
+            progress.begin(obstacle)
+            await self._volumes.changed()
+        progress.begin("starting")
+        uid, store = task.volume_uid, self._store
+        if task.prune is not None:
+            await launcher.run_worker(self._volumes.tasks.get(task.id, task), location, key, None, progress)
+        elif task.restore is not None:
+            if (mount := await _finished(store.begin_restore, uid, task.restore.snapshot.root)) is not None:
+                await launcher.run_worker(task, location, key, mount, progress)
+                await _finished(store.finish_restore, uid, task.restore.snapshot.root)
+        elif task.capture is not None:
+            data = await asyncio.to_thread(store.open, uid, name=store.describe(uid))
+            command = task.capture.hook
+            if command is not None and (found := hook.place(command, uid, self._volumes.replicas())) is not None:
+                progress.begin("running the hook")
+                await hook.run(command, self._runtime, replica_id=found[0], container=found[1])
+            await launcher.run_worker(task, location, key, data.parent, progress)
+        else:
+            raise FailedPrecondition("this agent does not know the task", reason="FeatureMissing", remedy="upgrade it")
+
+    async def _open(self, task: VolumeTask, progress: Progress) -> tuple[S3Location, bytes]:
+        while True:
+            try:
+                said = await self._call("OpenVolumeTask", pb.OpenVolumeTaskRequest(task_id=task.id))
+                break
+            except CloudlessError as error:
+                if not error.retryable and error.reason != "TaskNotAssigned":
+                    raise
+                progress.message = error.message
+                await asyncio.sleep(_RETRY_S)
+        progress.message = ""
+        try:
+            async with asyncio.timeout(_GATEWAY_TIMEOUT_S):
+                endpoint = said.endpoint or await self._gateway()
+        except TimeoutError:
+            raise FailedPrecondition(
+                "the node's storage process has not started", reason="StorageUnavailable", remedy="see the agent's log"
+            ) from None
+        named = ("bucket", "access_key_id", "secret_access_key", "prefix", "region", "ca_pem")
+        return S3Location(endpoint=endpoint, **{name: getattr(said, name) for name in named}), said.repository_key
+
+    async def _keep_reporting(self, task: VolumeTask, progress: Progress) -> None:
+        while True:
+            await asyncio.sleep(REPORT_INTERVAL_S)
+            await self._report(task, VolumeTaskState.RUNNING, progress)
+
+    async def _report(self, task: VolumeTask, state: VolumeTaskState, progress: Progress) -> bool:
+        capture = self._volumes.tasks.get(task.id, task).capture
+        status = VolumeTaskStatus(task.id, state, epoch=capture.epoch if capture else 0, **dataclasses.asdict(progress))
+        request = pb.ReportVolumeTaskRequest(status=to_proto(status, pb.VolumeTaskStatus))
+        try:
+            return bool((await self._call("ReportVolumeTask", request)).recorded)
+        except CloudlessError as error:
+            log.debug("volume_task.not_reported", task=task.id, cause=error.message)
+            return False
+
+
+async def _finished(function: Callable[[str, str], Path | None], uid: str, root: str) -> Path | None:
+    """Waits for the thread even when cancelled, so that it cannot overtake the volume's next task."""
+    work = asyncio.ensure_future(asyncio.to_thread(function, uid, root))
+    try:
+        return await asyncio.shield(work)
+    finally:
+        await asyncio.wait([work])

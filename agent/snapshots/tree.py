@@ -1,0 +1,132 @@
+"""Reaches the files of a volume through directory descriptors, one name at a time, and never through a symbolic link.
+
+A container may change the tree meanwhile. Every function blocks and raises OSError.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import stat
+from collections.abc import Iterator
+from typing import Final
+
+from cloudless.agent.snapshots import manifest
+from cloudless.agent.snapshots.manifest import Parents
+from cloudless.errors import FailedPrecondition
+
+_SAFELY: Final = os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOATIME | os.O_NOCTTY
+# The file was deleted, replaced by another kind of file, or is leased.
+CHANGED: Final = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENXIO, errno.ESTALE, errno.EAGAIN, errno.EACCES)
+
+Range = tuple[int, int]  # start, end
+
+
+class Tree:
+    """Below the descriptor `top`. It keeps the directories of the last path open. For one thread; `close` it."""
+
+    def __init__(self, top: int) -> None:
+        self.top = top
+        self._path: Parents = ()
+        self._opened: list[int] = []
+
+    def close(self) -> None:
+        self.directory(())
+
+    def directory(self, path: Parents) -> int:
+        """Its descriptor, valid until the next call."""
+        if path != self._path:
+            while self._path != path[: len(self._path)]:
+                self._path = self._path[:-1]
+                os.close(self._opened.pop())
+            for name in path[len(self._path) :]:
+                above = self._opened[-1] if self._opened else self.top
+                self._opened.append(os.open(name, os.O_DIRECTORY | _SAFELY, dir_fd=above))
+                self._path = (*self._path, name)
+        return self._opened[-1] if self._opened else self.top
+
+    def names(self, path: Parents) -> list[bytes]:
+        return sorted(map(os.fsencode, os.listdir(self.directory(path))))
+
+    def status(self, parents: Parents, name: bytes) -> os.stat_result:
+        return os.stat(name, dir_fd=self.directory(parents), follow_symlinks=False)
+
+    def open(self, parents: Parents, name: bytes, flags: int = os.O_RDONLY) -> int:
+        """A regular file."""
+        descriptor = os.open(name, flags | _SAFELY, 0o600, dir_fd=self.directory(parents))
+        if not stat.S_ISREG(os.fstat(descriptor).st_mode):
+            os.close(descriptor)
+            raise OSError(errno.ESTALE, "not a regular file")
+        return descriptor
+
+    def link_path(self, parents: Parents, name: bytes) -> bytes:
+        """For the calls that take no directory descriptor, with `follow_symlinks=False`. Valid until the next call."""
+        return b"/proc/self/fd/%d/%s" % (self.directory(parents), name)
+
+    def xattrs(self, parents: Parents, name: bytes) -> dict[bytes, bytes]:
+        path = self.link_path(parents, name)
+        names = filter(manifest.is_kept, map(os.fsencode, os.listxattr(path, follow_symlinks=False)))
+        return {one: os.getxattr(path, one, follow_symlinks=False) for one in names}
+
+    def walk(self, *, live: bool) -> Iterator[tuple[Parents, bytes, os.stat_result]]:
+        """Every entry in the order of a manifest. `live`: skips what changes under it. Raises FailedPrecondition at the
+        limits of a manifest."""
+        self.close()  # a directory that is still open may have been renamed
+        pending: list[tuple[Parents, bytes]] = [((), manifest.ROOT)]
+        count = 0
+        while pending:
+            parents, name = pending.pop()
+            count += 1
+            if count > manifest.ENTRIES_MAX or len(parents) > manifest.DEPTH_MAX:
+                raise FailedPrecondition(
+                    f"the volume has more than {manifest.ENTRIES_MAX:,} files or {manifest.DEPTH_MAX} directory levels",
+                    reason="VolumeTooLarge",
+                    remedy="split it into several volumes",
+                )
+            try:
+                status = self.status(parents, name)
+                if stat.S_ISDIR(status.st_mode):
+                    path = (*parents, name)
+                    pending += [(path, child) for child in reversed(self.names(path))]
+            except OSError as error:
+                if not live or error.errno not in CHANGED:
+                    raise
+            else:
+                yield parents, name, status
+
+
+def data_ranges(descriptor: int, size: int) -> list[Range]:
+    """The parts of the first `size` bytes that are not holes."""
+    ranges, end = [], 0
+    try:
+        while end < size and (start := os.lseek(descriptor, end, os.SEEK_DATA)) < size:
+            end = min(size, os.lseek(descriptor, start, os.SEEK_HOLE))
+            ranges.append((start, end))
+    except OSError as error:
+        if error.errno != errno.ENXIO:  # only a hole follows
+            raise
+    return ranges
+
+
+def without(ranges: list[Range], removed: list[Range]) -> list[Range]:
+    """Both are in order and have no overlaps."""
+    left, index = [], 0
+    for first, end in ranges:
+        start = first
+        while index < len(removed) and removed[index][0] < end:
+            if removed[index][0] > start:
+                left.append((start, removed[index][0]))
+            start = max(start, removed[index][1])
+            if removed[index][1] > end:
+                break
+            index += 1
+        if start < end:
+            left.append((start, end))
+    return left
+
+
+def write_all(descriptor: int, data: bytes, offset: int) -> None:
+    view = memoryview(data)
+    while view:
+        written = os.pwrite(descriptor, view, offset)
+        view, offset = view[written:], offset + written

@@ -1,0 +1,152 @@
+"""The process that runs one snapshot task, so that hashing and a stalled disk never delay the agent.
+
+The first line of its input is the job, as JSON, because it holds keys. It writes a line of `Progress` every second,
+and a last one. It ends at once when its input closes, so it never outlives the agent.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import errno
+import fcntl
+import json
+import os
+import resource
+import sys
+import threading
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, Final, TypeVar
+
+from cloudless.agent.snapshots import freeze_guard
+from cloudless.agent.snapshots.capture import capture
+from cloudless.agent.snapshots.progress import Progress
+from cloudless.agent.snapshots.prune import prune
+from cloudless.agent.snapshots.repository import Objects, Reference, Repository
+from cloudless.agent.snapshots.restore import restore
+from cloudless.errors import CloudlessError, Unavailable
+from cloudless.s3_endpoint import S3Directory, S3Location
+
+T = TypeVar("T")
+
+PAUSE_MS_MAX: Final = 10_000  # unless the task has its own
+PATIENCE_S: Final = 90.0  # for one request
+_REPORT_INTERVAL_S: Final = 1.0
+_DESCRIPTORS: Final = 16384
+
+
+class PatientObjects:
+    """Retries each request while the endpoint is unavailable, and counts the bytes."""
+
+    def __init__(self, objects: Objects, progress: Progress, *, patience_s: float = PATIENCE_S) -> None:
+        self._objects = objects
+        self._progress = progress
+        self._patience_s = patience_s
+        self._lock = threading.Lock()
+
+    def put(self, name: str, data: bytes) -> None:
+        self._retried(lambda: self._objects.put(name, data))
+        self._count(data)
+
+    def get(self, name: str, *, bytes_max: int, offset: int | None = None) -> bytes:
+        self._count(data := self._retried(lambda: self._objects.get(name, bytes_max=bytes_max, offset=offset)))
+        return data
+
+    def delete(self, name: str) -> None:
+        self._retried(lambda: self._objects.delete(name))
+
+    def sizes(self, prefix: str = "") -> dict[str, int]:
+        return self._retried(lambda: self._objects.sizes(prefix))
+
+    def _count(self, data: bytes) -> None:
+        with self._lock:
+            self._progress.transferred_bytes += len(data)
+
+    def _retried(self, request: Callable[[], T]) -> T:
+        deadline_s, delay_s = time.monotonic() + self._patience_s, 0.25
+        while True:
+            try:
+                result = request()
+            except Unavailable as error:
+                if time.monotonic() + delay_s > deadline_s:
+                    raise
+                self._progress.message = error.message
+                time.sleep(delay_s)
+                delay_s = min(2 * delay_s, 5.0)
+            else:
+                self._progress.message = ""
+                return result
+
+
+def run(job: dict[str, Any], progress: Progress) -> None:
+    """Raises CloudlessError, OSError."""
+    objects = PatientObjects(S3Directory(S3Location(**job["location"])), progress)
+    repository, task = Repository(objects, bytes.fromhex(job["key"])), job["task"]
+    if (pruning := task["prune"]) is not None:
+        progress.begin("pruning")
+        keep = [Reference(**snapshot) for snapshot in pruning["keep"]]
+        progress.size_bytes = prune(repository, horizon=pruning["horizon"], keep=keep)
+        return
+    mount = Path(job["mount"])
+    top = os.open(mount, os.O_RDONLY | os.O_DIRECTORY)
+    if not freeze_guard.is_mount_root(top):
+        raise OSError(errno.ENODEV, "its file system is not mounted")
+    fcntl.flock(top, fcntl.LOCK_EX)  # shared with the guard; those of an earlier agent may still be ending
+    if (taking := task["capture"]) is None:
+        restore(repository, top, mount.parent, snapshot=Reference(**task["restore"]["snapshot"]), progress=progress)
+        return
+    progress.root = capture(
+        repository,
+        top,
+        mount.parent,
+        snapshot_id=taking["snapshot_id"],
+        parent=Reference(**taking["parent"]) if taking["parent"] else None,
+        pause_ms_max=taking["max_pause_ms"] or PAUSE_MS_MAX,
+        stopped=taking["stopped"],
+        progress=progress,
+    ).root
+
+
+def explain(error: CloudlessError | OSError) -> tuple[str, str]:
+    """A reason and a message."""
+    if isinstance(error, CloudlessError):
+        return error.reason, str(error)
+    if error.errno in (errno.ENOSPC, errno.EDQUOT):
+        return "VolumeFull", "the volume, or the node's disk, has no space for the snapshot's files"
+    return "VolumeUnavailable", f"cannot use the volume: {error.strerror or error}"
+
+
+def main() -> None:
+    job, progress, writing = json.loads(sys.stdin.buffer.readline()), Progress(), threading.Lock()
+
+    def report() -> None:
+        print(json.dumps(dataclasses.asdict(progress)), flush=True)
+
+    def follow_agent() -> None:
+        os.read(0, 1)
+        os._exit(1)
+
+    def keep_reporting() -> None:
+        with contextlib.suppress(BrokenPipeError):
+            while True:
+                time.sleep(_REPORT_INTERVAL_S)
+                with writing:
+                    report()
+
+    for target in (follow_agent, keep_reporting):
+        threading.Thread(target=target, daemon=True).start()
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, _DESCRIPTORS)), hard))
+    try:
+        run(job, progress)
+    except (CloudlessError, OSError) as error:
+        progress.reason, progress.message = explain(error)
+    with writing:
+        report()
+        os._exit(1 if progress.reason else 0)  # without waiting for transfers that are still being retried
+
+
+if __name__ == "__main__":
+    main()
