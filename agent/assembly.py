@@ -8,7 +8,7 @@ import dataclasses
 import json
 import random
 import uuid
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import AsyncIterator, Callable, Coroutine, Mapping
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
@@ -38,6 +38,7 @@ from cloudless.agent.session.client import Session
 from cloudless.agent.session.fingerprint import DeviceWatch
 from cloudless.agent.session.stream import LinkServices
 from cloudless.agent.session.transport import Connection, GrpcStream
+from cloudless.agent.snapshots.tasks import VolumeTasks
 from cloudless.agent.state.journal import Journal, fabric_of
 from cloudless.agent.state.signed_assignments import Grants
 from cloudless.agent.supervisor.config_watch import follow_config
@@ -45,6 +46,7 @@ from cloudless.agent.supervisor.leases import Tenure, boottime_ms
 from cloudless.agent.supervisor.node_limits import NodeLimits
 from cloudless.agent.supervisor.probes import NetworkProber
 from cloudless.agent.supervisor.supervisor import Supervisor
+from cloudless.api.v1 import session_pb2
 from cloudless.build import version
 from cloudless.clock import SystemClock
 from cloudless.config import AgentConfig
@@ -241,9 +243,21 @@ class Agent:
         )
         device.take_overlay(network.overlay)
 
-        async def open_volume(uid: str, name: str) -> Path:
-            await supervisor.volumes.require(uid, name)
-            return await asyncio.to_thread(runtimes.volume_store.open, uid, name=name)
+        @contextlib.asynccontextmanager
+        async def open_volume(asked: session_pb2.CopyOpen) -> AsyncIterator[Path]:
+            async with supervisor.volumes.copying(asked.volume_uid, asked.volume, upload=asked.upload):
+                yield await asyncio.to_thread(runtimes.volume_store.open, asked.volume_uid, name=asked.volume)
+
+        async def gateway() -> str:
+            raise FailedPrecondition("this node has no S3 gateway", reason="StorageUnavailable")
+
+        volume_tasks = VolumeTasks(
+            supervisor.volumes,
+            runtimes.volume_store,
+            router,
+            call=lambda method, request: _connection(session).volume_task(method, request),
+            gateway=gateway,
+        )
 
         channels = ChannelServer(
             router,
@@ -344,6 +358,7 @@ class Agent:
         )
         jobs = [
             supervisor.run(),
+            volume_tasks.run(),
             session.run(),
             renewer.run(),
             trust.run(renewer, addresses=addresses, connected=lambda: session.connected, jitter=jitter),

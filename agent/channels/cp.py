@@ -12,7 +12,7 @@ import contextlib
 import json
 import os
 import sys
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any, Final
@@ -39,8 +39,8 @@ KILLED: Final = "CopyKilled"
 _PATH_MAX: Final = 4096
 _FILE_CAPABILITIES: Final = (0, 1, 3, 4)  # CHOWN, DAC_OVERRIDE, FOWNER, FSETID
 
-OpenVolume = Callable[[str, str], Awaitable[Path]]
-"""The directory of the volume with this uid and name. Raises FailedPrecondition."""
+OpenVolume = Callable[[pb.CopyOpen], contextlib.AbstractAsyncContextManager[Path]]
+"""The directory of the volume, for the length of this copy. Raises FailedPrecondition."""
 
 
 async def copy(runtime: Runtime, asked: pb.CopyOpen, container: str, stream: Stream) -> None:
@@ -86,7 +86,11 @@ async def copy_volume(open_volume: OpenVolume, asked: pb.CopyOpen, stream: Strea
     """As `copy`, whether or not a replica uses the volume. The copier is root with the capabilities that concern files,
     and resolves every path within the volume. An upload is on the disk when its report is sent."""
     _check_path(asked.path)
-    root = await open_volume(asked.volume_uid, asked.volume)
+    async with open_volume(asked) as root:
+        await _copy_volume(root, asked, stream)
+
+
+async def _copy_volume(root: Path, asked: pb.CopyOpen, stream: Stream) -> None:
     access = FileAccess(root=str(root), uid=0, capabilities=_FILE_CAPABILITIES)
     owners = Owners.ARCHIVE if asked.keep_owners else Owners.DIRECTORY
     process = await _start(replace(_plan(access, asked), owners=owners.value, durable=True))

@@ -14,10 +14,14 @@ from typing import Final
 from cloudless.agent.core.model import ReplicaState, SandboxStage, Stage
 from cloudless.core.model import AssignedVolume, Assignment, VolumeAttachment, VolumeObservation, VolumePresence
 from cloudless.core.quick import quick_frozen
+from cloudless.core.volume_tasks import VolumeTask
+from cloudless.errors import FailedPrecondition
 
 STALE_ATTACHMENT: Final = "StaleAttachment"
 VOLUME_IN_USE: Final = "VolumeInUse"
 VOLUME_CREATING: Final = "VolumeCreating"
+VOLUME_RESTORING: Final = "VolumeRestoring"
+VOLUME_MOVING: Final = "VolumeMoving"
 VOLUME_MISSING: Final = "VolumeMissing"
 VOLUME_UNAVAILABLE: Final = "VolumeUnavailable"
 
@@ -114,7 +118,32 @@ def unusable(name: str, assigned: AssignedVolume | None, stored: StoredVolume | 
         return VOLUME_MISSING, f"volume {name} is missing from this node's disk, and is not replaced by an empty one"
     if stored.error:
         return VOLUME_UNAVAILABLE, f"cannot open volume {name}: {stored.error}"
+    if assigned.restoring:
+        return VOLUME_RESTORING, f"volume {name} is being restored from a snapshot"
     return "", ""
+
+
+def task_obstacle(
+    task: VolumeTask, assigned: AssignedVolume | None, stored: StoredVolume | None, *, written: bool, error: str
+) -> str:
+    """What a capture or restore must wait for; empty: nothing. `written`: a replica or `cp` may be writing the volume.
+    Raises FailedPrecondition if the task must not run."""
+    reason, message = unusable(assigned.name if assigned else task.volume_uid, assigned, stored, error=error)
+    if reason == VOLUME_CREATING and not error:
+        return "waiting for the volume to be created"
+    if task.restore is not None and not reason:
+        raise FailedPrecondition("a restore would overwrite a volume that is in service", reason=VOLUME_IN_USE)
+    if reason and not (task.restore is not None and reason == VOLUME_RESTORING):
+        raise FailedPrecondition(message, reason=reason)
+    assert assigned is not None
+    assert stored is not None
+    if task.restore is not None and stored.size_bytes < assigned.size_bytes:
+        if error:
+            raise FailedPrecondition(f"cannot grow volume {assigned.name}: {error}", reason="VolumeFull")
+        return "waiting for the volume to grow"
+    if written and task.capture is not None and task.capture.stopped:
+        return "waiting for the volume's users to stop"
+    return ""
 
 
 def _may_run(state: ReplicaState) -> bool:

@@ -12,7 +12,7 @@ import grpc.aio
 
 from cloudless.agent.images.reference import PullSecrets
 from cloudless.api.v1 import session_pb2 as pb
-from cloudless.api.v1 import session_pb2_grpc
+from cloudless.api.v1 import session_pb2_grpc, volume_task_pb2_grpc
 from cloudless.clock import Clock
 from cloudless.core.registry_credentials import Credential
 from cloudless.errors import CloudlessError, Unavailable
@@ -87,6 +87,11 @@ class Connection:
         stub = auth_pb2_grpc.ReplicaTokenServiceStub(self._channel)  # type: ignore[no-untyped-call]
         answer = await self._ask(stub.IssueReplicaToken, auth_pb2.IssueReplicaTokenRequest(replica_id=replica_id))
         return answer.bearer_token, answer.ttl_ms
+
+    async def volume_task(self, method: str, request: Any) -> Any:
+        """Calls a method of VolumeTaskService."""
+        stub = volume_task_pb2_grpc.VolumeTaskServiceStub(self._channel)  # type: ignore[no-untyped-call]
+        return await self._ask(getattr(stub, method), request, timeout_s=_SECRET_DATA_TIMEOUT_S)
 
     async def _ask(self, method: Any, request: Any, *, timeout_s: float = _SECRETS_TIMEOUT_S) -> Any:
         try:

@@ -15,7 +15,6 @@ import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-
 from cloudless import linux
 from cloudless.agent.snapshots import freeze_guard
 from cloudless.errors import FailedPrecondition
@@ -45,7 +44,8 @@ class Freezer:
             pass_fds=[top],
             start_new_session=True,
         )
-        assert self._guard.stdin is not None and self._guard.stdout is not None
+        assert self._guard.stdin is not None
+        assert self._guard.stdout is not None
         self._requests, self._answers = self._guard.stdin, self._guard.stdout
 
     def close(self) -> None:

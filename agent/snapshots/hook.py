@@ -58,4 +58,6 @@ async def run(hook: SnapshotHook, runtime: Runtime, *, replica_id: str, containe
 
 
 def _failed(cause: str) -> FailedPrecondition:
-    return FailedPrecondition(f"the snapshot hook failed: {cause}", reason="HookFailed", remedy="fix spec.snapshots.hook")
+    return FailedPrecondition(
+        f"the snapshot hook failed: {cause}", reason="HookFailed", remedy="fix spec.snapshots.hook"
+    )

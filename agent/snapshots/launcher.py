@@ -26,7 +26,8 @@ async def run_worker(
     process = await asyncio.create_subprocess_exec(
         sys.executable, "-I", "-m", "cloudless.agent.snapshots.worker", stdin=pipe, stdout=pipe, start_new_session=True
     )
-    assert process.stdin is not None and process.stdout is not None
+    assert process.stdin is not None
+    assert process.stdout is not None
     try:
         process.stdin.write(json.dumps(job | {"mount": str(mount or "")}).encode() + b"\n")
         while (line := await process.stdout.readline()).endswith(b"\n"):

@@ -156,7 +156,9 @@ def _entry(said: Any, parents: Parents, earlier: Sequence[Entry], locations: dic
         if stat.S_ISDIR(first.mode) or first.link is not None:
             raise ValueError
         return Entry(parents, name, first.mode, link=said["h"])
-    entry = Entry(parents, name, number(said["m"], 0o177777), number(said["u"], 2**32 - 2), number(said["g"], 2**32 - 2))
+    entry = Entry(
+        parents, name, number(said["m"], 0o177777), number(said["u"], 2**32 - 2), number(said["g"], 2**32 - 2)
+    )
     entry.mtime_ns, entry.atime_ns = (number(said[key], _TIME_NS_MAX, least=-_TIME_NS_MAX) for key in "ta")
     entry.xattrs = {_string(key, 255): value.encode("latin-1") for key, value in said.get("x", {}).items()}
     if stat.S_IFMT(entry.mode) not in _TYPES or not all(map(is_kept, entry.xattrs)):

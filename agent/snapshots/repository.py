@@ -105,7 +105,9 @@ class Repository:
             raise damaged(f"{snapshot.object_name} does not have the recorded digest")
         if stored[4:5] != _FORMAT:
             raise FailedPrecondition(
-                "the snapshot has a newer format than this node reads", reason="SnapshotTooNew", remedy="upgrade the node"
+                "the snapshot has a newer format than this node reads",
+                reason="SnapshotTooNew",
+                remedy="upgrade the node",
             )
         try:
             said = json.loads(self._unframe(stored))

@@ -41,7 +41,6 @@ PAUSE_SECONDS: Final = Histogram(
 WORKERS_MAX: Final = 3  # of tasks for which no replica waits
 REPORT_INTERVAL_S: Final = 2.0
 _RETRY_S: Final = 0.5
-_GATEWAY_TIMEOUT_S: Final = 90.0
 
 Call = Callable[[str, Any], Awaitable[Any]]
 """Calls a method of VolumeTaskService. Raises CloudlessError."""
@@ -64,7 +63,7 @@ class NodeVolumes(Protocol):
 
 
 class VolumeTasks:
-    """Of one agent. Event loop only. `gateway` returns the URL of this node's own S3 gateway, once it is up."""
+    """Of one agent. Event loop only. `gateway` returns the URL of this node's own S3 gateway."""
 
     def __init__(
         self,
@@ -177,13 +176,7 @@ class VolumeTasks:
                 progress.message = error.message
                 await asyncio.sleep(_RETRY_S)
         progress.message = ""
-        try:
-            async with asyncio.timeout(_GATEWAY_TIMEOUT_S):
-                endpoint = said.endpoint or await self._gateway()
-        except TimeoutError:
-            raise FailedPrecondition(
-                "the node's storage process has not started", reason="StorageUnavailable", remedy="see the agent's log"
-            ) from None
+        endpoint = said.endpoint or await self._gateway()
         named = ("bucket", "access_key_id", "secret_access_key", "prefix", "region", "ca_pem")
         return S3Location(endpoint=endpoint, **{name: getattr(said, name) for name in named}), said.repository_key
 

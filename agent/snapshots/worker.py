@@ -122,7 +122,8 @@ def main() -> None:
     job, progress, writing = json.loads(sys.stdin.buffer.readline()), Progress(), threading.Lock()
 
     def report() -> None:
-        print(json.dumps(dataclasses.asdict(progress)), flush=True)
+        sys.stdout.write(json.dumps(dataclasses.asdict(progress)) + "\n")
+        sys.stdout.flush()
 
     def follow_agent() -> None:
         os.read(0, 1)

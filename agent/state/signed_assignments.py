@@ -18,6 +18,7 @@ from cloudless.agent.state.config_maps import with_contents
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1.convert import from_proto
 from cloudless.core.model import AssignedVolume, Assignment
+from cloudless.core.volume_tasks import VolumeTask
 from cloudless.errors import Corrupt, Unauthenticated
 from cloudless.identity.signing import ASSIGNMENT_LEASE, Signature, Verifier
 from cloudless.identity.spiffe import COORDINATOR, SpiffeId
@@ -48,6 +49,7 @@ class Granted:
     assignments: tuple[Assignment, ...]
     message: pb.SignedAssignments
     volumes: tuple[AssignedVolume, ...] = ()
+    volume_tasks: tuple[VolumeTask, ...] = ()
 
 
 class Grants:
@@ -90,6 +92,7 @@ class Grants:
             assignments = tuple(from_proto(each, Assignment) for each in listed.assignments)
             assignments = with_contents(assignments, listed.config_maps, message.config_maps)
             volumes = tuple(from_proto(each, AssignedVolume) for each in listed.volumes)
+            tasks = tuple(from_proto(each, VolumeTask) for each in listed.volume_tasks)
         except (DecodeError, ValueError, TypeError) as error:
             raise Corrupt(f"not a list of assignments: {error}", reason="AssignmentsMalformed") from None
-        return Granted(lease, assignments, message, volumes)
+        return Granted(lease, assignments, message, volumes, tasks)

@@ -168,6 +168,7 @@ class Supervisor:
             if wanted == self._assignments and self._tenure.covers(granted):
                 self.revision = revision
                 if granted is not None:
+                    self.volumes.assign_tasks(granted.volume_tasks)  # a restarted agent has not resumed them
                     await self._take_renewal(Renewal(granted.lease, granted.message.lease))
                 return True
             self._tenure.saved(None)  # a link that breaks leaves here, and the set is written all the same
@@ -179,6 +180,7 @@ class Supervisor:
             self.revision = revision
             self._assignments = wanted
             self.volumes.assign(granted.volumes if granted else ())
+            self.volumes.assign_tasks(granted.volume_tasks if granted else ())
             self._tenure.take(granted.lease if granted else None)
             log.info("assignments.received", revision=revision, assignments=len(wanted))
             if self.ready.is_set():

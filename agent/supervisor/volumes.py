@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from typing import Final, Protocol
 
 import structlog
@@ -16,6 +16,7 @@ from cloudless.agent.core import model as m
 from cloudless.agent.core import volumes as rules
 from cloudless.agent.core.volumes import Action, StoredVolume
 from cloudless.core.model import AssignedVolume, Assignment, VolumeObservation
+from cloudless.core.volume_tasks import VolumeTask
 from cloudless.errors import FailedPrecondition
 
 log = structlog.get_logger(__name__)
@@ -57,6 +58,8 @@ class Volumes:
         epochs_changed: Callable[[], None],
     ) -> None:
         self.version = 0  # of `reports`
+        self.tasks: dict[str, VolumeTask] = {}  # by id
+        self._uploads: list[str] = []  # the uid of each running `cp` into a volume
         self._disk = disk
         self._replicas = replicas
         self._epochs_changed = epochs_changed
@@ -82,6 +85,10 @@ class Volumes:
             self._see(volumes)
             self._assigned_changed.set()
             self.replicas_changed()
+
+    def assign_tasks(self, tasks: Sequence[VolumeTask]) -> None:
+        self.tasks = {task.id: task for task in tasks}
+        self.replicas_changed()
 
     def replicas_changed(self) -> None:
         self._changed.set()
@@ -118,6 +125,41 @@ class Volumes:
         reason, message = self._unusable(uid, name)
         if reason:
             raise FailedPrecondition(message, reason=reason)
+
+    @contextlib.asynccontextmanager
+    async def copying(self, uid: str, name: str, *, upload: bool) -> AsyncIterator[None]:
+        """`require` for the length of a `cp`. The last snapshot of a move waits for uploads, and refuses new ones."""
+        await self.require(uid, name)
+        if not upload:
+            yield
+            return
+        if any(task.volume_uid == uid and task.capture and task.capture.stopped for task in self.tasks.values()):
+            raise FailedPrecondition(
+                f"volume {name} is moving to another node", reason=rules.VOLUME_MOVING, remedy="copy when it has moved"
+            )
+        self._uploads.append(uid)
+        try:
+            yield
+        finally:
+            self._uploads.remove(uid)
+            self.replicas_changed()
+
+    # For snapshot tasks
+
+    async def changed(self) -> None:
+        await self._changed.wait()
+
+    def replicas(self) -> Iterable[m.ReplicaState]:
+        return self._replicas()
+
+    def task_obstacle(self, task: VolumeTask) -> str:
+        if not (uid := task.volume_uid):
+            return ""
+        if not self._scanned:
+            return "waiting for the volume to be opened"
+        assigned = self._assigned.get(uid)
+        written = uid in self._uploads or (assigned is not None and rules.in_use(assigned, self._replicas()))
+        return rules.task_obstacle(task, assigned, self._stored.get(uid), written=written, error=self._error(uid))
 
     # For the session
 

@@ -5,6 +5,8 @@
     UID/mount/        where it is mounted, from the first scan until it is deleted
     UID/mount/data/   the part that containers see; the agent's own files and lost+found are beside it
     UID/mapped/       for each replica with a user namespace, `data` with mapped owners
+    UID/restoring     exists while the files are not those of a whole snapshot; the volume cannot be opened
+    UID/restored      the digest of the snapshot that the files equal, until the volume is opened
 
 A directory gets its uid as its name only when the volume is complete, and loses it before anything is deleted.
 """
@@ -32,7 +34,7 @@ from typing import Final
 import structlog
 
 from cloudless import linux
-from cloudless.agent.core.volumes import VOLUME_MISSING, VOLUME_UNAVAILABLE, StoredVolume
+from cloudless.agent.core.volumes import VOLUME_MISSING, VOLUME_RESTORING, VOLUME_UNAVAILABLE, StoredVolume
 from cloudless.agent.volumes import filesystems, loop
 from cloudless.core.model import AssignedVolume
 from cloudless.core.quantity import format_bytes
@@ -44,6 +46,7 @@ log = structlog.get_logger(__name__)
 DIRECTORY: Final = "persistent"  # in the agent's data directory
 NEW_ROOT_MODE: Final = 0o777  # any user of a container can write to a new volume
 _RECORD, _IMAGE, _MOUNT, _DATA, _MAPPED = "volume.json", "disk.img", "mount", "data", "mapped"
+_RESTORING, _RESTORED = "restoring", "restored"
 _UNFINISHED: Final = ".unfinished-"
 _UID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
 _MIB: Final = 2**20
@@ -115,12 +118,19 @@ class VolumeStore:
 
     def open(self, uid: str, *, name: str) -> Path:
         """The directory that containers see, mounted. Its parent is for the caller's own files. Raises
-        FailedPrecondition (VolumeMissing, VolumeUnavailable)."""
+        FailedPrecondition (VolumeMissing, VolumeRestoring, VolumeUnavailable)."""
         try:
             with self._locks[uid]:
                 directory = self._directory(uid)
                 if not directory.exists():
                     raise FailedPrecondition(f"volume {name} is missing from this node's disk", reason=VOLUME_MISSING)
+                if (directory / _RESTORING).exists():
+                    raise FailedPrecondition(
+                        f"volume {name} is only partly restored from its snapshot",
+                        reason=VOLUME_RESTORING,
+                        remedy="restore it again",
+                    )
+                (directory / _RESTORED).unlink(missing_ok=True)
                 record = self._record(uid)
                 _mount(directory, record)
                 if (directory / _IMAGE).stat().st_size > record.size_bytes:
@@ -130,6 +140,29 @@ class VolumeStore:
                 return directory / _MOUNT / _DATA
         except OSError as error:
             raise FailedPrecondition(f"cannot open volume {name}: {_cause(error)}", reason=VOLUME_UNAVAILABLE) from None
+
+    def begin_restore(self, uid: str, digest: str) -> Path | None:
+        """Where the file system is mounted; None: it has this snapshot already. Raises OSError."""
+        with self._locks[uid]:
+            directory = self._directory(uid)
+            with contextlib.suppress(FileNotFoundError):
+                if not (directory / _RESTORING).exists() and (directory / _RESTORED).read_text() == digest:
+                    return None
+            write_private(directory / _RESTORING, b"")
+            _mount(directory, self._record(uid))
+            return directory / _MOUNT
+
+    def finish_restore(self, uid: str, digest: str) -> None:
+        """Raises OSError."""
+        with self._locks[uid]:
+            directory = self._directory(uid)
+            write_private(directory / _RESTORED, digest.encode())
+            (directory / _RESTORING).unlink()
+            sync_directory(directory)
+
+    def mounts(self) -> list[Path]:
+        """The mount point of each volume, whether or not it is mounted."""
+        return sorted(self.root.glob(f"*/{_MOUNT}"))
 
     def mapped(self, uid: str, replica_id: str) -> Path:
         """Where to mount the volume with a replica's own ids. It is outside the replica's directories, which are
@@ -218,6 +251,8 @@ class VolumeStore:
             record = _Record(volume.namespace, volume.name, filesystems.choose(volume.size_bytes), volume.size_bytes)
             try:
                 _format(partial, record)
+                if volume.restoring:
+                    write_private(partial / _RESTORING, b"")
                 partial.rename(directory)
             except OSError:
                 _remove(partial)

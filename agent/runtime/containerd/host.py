@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import importlib.util
 import os
 import re
 import shutil
@@ -14,6 +15,7 @@ from cloudless.agent.network import egress, families, isolation, load_balancer, 
 from cloudless.agent.runtime.containerd import apparmor, cgroups, classes, idmap, init, profiles, security, storage
 from cloudless.agent.runtime.containerd.spec import APP_ARMOR_PROFILE, CONTROLLERS, Host
 from cloudless.agent.volumes import filesystems
+from cloudless.core import volume_tasks
 from cloudless.core.model import Feature
 from cloudless.core.security_rules import USER_NAMESPACES_FEATURE, is_profile_name
 from cloudless.errors import FailedPrecondition
@@ -141,6 +143,7 @@ def features(
             f"{' and '.join(filesystems.available())} on loop devices",
             cause,
         ),
+        _feature(volume_tasks.FEATURE, not (cause := cause or _why_no_snapshots()), "into S3 buckets", cause),
         _feature("containerd.shm-size", True, "tmpfs shared by the replica", ""),
         _feature("containerd.init", bool(host.init_program), host.init_program, _NO_INIT),
         _feature("containerd.volume-limit", True, held, ""),
@@ -192,6 +195,11 @@ def _why_no_selinux() -> str:
     if not os.path.exists("/sys/fs/selinux/enforce"):
         return "the kernel has no SELinux, or it is not enabled"
     return "the policy module cloudless is not loaded"
+
+
+def _why_no_snapshots() -> str:
+    absent = [name for name in ("blake3", "pyfastcdc") if importlib.util.find_spec(name) is None]
+    return f"the Python package {absent[0]} is not installed" if absent else ""
 
 
 def _feature(name: str, available: bool, detail: str, why_not: str) -> Feature:

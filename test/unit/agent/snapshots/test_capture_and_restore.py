@@ -1,0 +1,334 @@
+"""Snapshots of real ext4 and XFS volumes."""
+
+from __future__ import annotations
+
+import json
+import mmap
+import os
+import random
+import shutil
+import stat
+import struct
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from cloudless.agent.snapshots import capture, reflinks, staging
+from cloudless.agent.snapshots.prune import prune
+from cloudless.agent.snapshots.repository import Reference
+from cloudless.agent.volumes import filesystems
+from cloudless.agent.volumes.store import VolumeStore
+from cloudless.errors import Corrupt, FailedPrecondition, Unavailable
+from cloudless.testing.missing import missing
+from cloudless.testing.snapshot_volumes import MIB, Snapshots, described, new_volume, volume_store
+
+pytestmark = pytest.mark.timeout(300)
+
+GOLDEN = Path(__file__).parents[3] / "golden/snapshots"
+ACL = struct.pack("<I" + "HHi" * 5, 2, 1, 7, -1, 2, 5, 1234, 4, 5, -1, 16, 5, -1, 32, 0, -1)
+CAPABILITY = struct.pack("<5I", 0x0200_0001, 1 << 10, 0, 0, 0)
+
+
+@pytest.fixture
+def store(tmp_path: Path) -> Iterator[VolumeStore]:
+    with volume_store(tmp_path) as made:
+        yield made
+
+
+@pytest.fixture
+def source(store: VolumeStore) -> Path:
+    return new_volume(store, "source")
+
+
+@pytest.fixture
+def target(store: VolumeStore) -> Path:
+    return new_volume(store, "target")
+
+
+@pytest.fixture
+def xfs(store: VolumeStore) -> Path:
+    if filesystems.XFS not in filesystems.available():
+        missing("XFS")
+    return new_volume(store, "xfs", 512 * MIB)
+
+
+def noise(size: int, seed: int = 0) -> bytes:
+    return random.Random(seed).randbytes(size)
+
+
+def overwrite(path: Path, offset: int, data: bytes) -> None:
+    with path.open("r+b") as file:
+        file.seek(offset)
+        file.write(data)
+
+
+def fill_with_every_kind(data: Path, outside: str) -> None:
+    (data / "dir/deep").mkdir(parents=True)
+    (data / "dir/text").write_text("a readable secret\n" * 100)
+    (data / "empty").touch()
+    for name in (b"\xff\xfe", b"new\nline", b" ", b"-rf", b'\\u0000"', "größe".encode(), b"n" * 255):
+        (data / os.fsdecode(name)).write_bytes(name)
+    with (data / "sparse").open("wb") as file:
+        file.seek(5 * MIB)
+        file.write(b"island")
+        file.truncate(20 * MIB)
+    (data / "outside").symlink_to(outside)
+    (data / "dangling").symlink_to("../../nowhere")
+    os.link(data / "dir/text", data / "dir/deep/same")
+    os.link(data / "outside", data / "same-link", follow_symlinks=False)
+    os.mkfifo(data / "pipe")
+    os.mknod(data / "socket", stat.S_IFSOCK | 0o777)
+    os.mknod(data / "whiteout", stat.S_IFCHR, 0)
+    os.chown(data / "dir/text", 70, 100_070)
+    os.chown(data / "outside", 5, 6, follow_symlinks=False)
+    (data / "dir/text").chmod(0o6750)
+    os.setxattr(data / "dir/text", "security.capability", CAPABILITY)
+    os.setxattr(data / "dir/text", "user.binary", b"\0\xff")
+    os.setxattr(data / "dir", "system.posix_acl_default", ACL)
+    os.setxattr(data / "empty", "system.posix_acl_access", ACL)
+    os.utime(data / "empty", ns=(1, -1_000_000_001))
+    data.chmod(0o1750)
+
+
+def test_every_kind_of_file_is_kept_and_nothing_is_readable_in_the_bucket(
+    xfs: Path, target: Path, tmp_path: Path
+) -> None:
+    (outside := tmp_path / "outside").write_text("not in the volume")
+    before = outside.stat()
+    fill_with_every_kind(xfs, str(outside))
+    (xfs.parent / "seeded").touch()
+    (xfs.parent / "copied.json").write_text('{"web": {"index.html": "00"}}')
+    snapshots = Snapshots()
+    snapshots.restore(snapshots.take(xfs), target)
+
+    assert (target / "empty").stat().st_atime_ns == 1
+    assert described(target) == described(xfs)
+    assert (target / "sparse").stat().st_blocks * 512 < MIB
+    assert outside.stat().st_ctime_ns == before.st_ctime_ns
+    assert sorted(os.listdir(target.parent)) == ["copied.json", "data", "lost+found", "seeded"]
+    assert len(snapshots.objects.stored) == 2  # small files share a pack
+    assert not any(word in data for data in snapshots.objects.stored.values() for word in (b"secret", b"sparse"))
+
+
+def test_a_snapshot_of_format_1_is_restored(target: Path) -> None:
+    snapshots = Snapshots()
+    snapshots.objects.stored = {
+        str(path.relative_to(GOLDEN / "v1")): path.read_bytes() for path in GOLDEN.glob("v1/*/*")
+    }
+    expected = json.loads((GOLDEN / "v1.json").read_text())
+    snapshots.restore(Reference(1, expected["root"]), target)
+    assert described(target) == expected["files"]
+
+
+def test_only_changes_are_read_uploaded_and_downloaded(source: Path, target: Path) -> None:
+    (source / "large").write_bytes(noise(12 * MIB))
+    (source / "old").mkdir()
+    (source / "old/kept").write_bytes(noise(6 * MIB, 1))
+    time.sleep(0.02)  # a tick of the file clock
+    snapshots = Snapshots()
+    first = snapshots.take(source)
+    snapshots.restore(first, target)
+
+    second = snapshots.take(source, first)
+    assert (snapshots.progress.total_bytes, snapshots.progress.size_bytes) == (0, 18 * MIB)
+    assert snapshots.objects.written_bytes < 4096
+
+    overwrite(source / "large", 7 * MIB, b"changed")
+    (source / "old").rename(source / "new")
+    third = snapshots.take(source, second)
+    assert snapshots.objects.written_bytes < 2 * MIB + 8192
+    snapshots.restore(third, target)
+    assert snapshots.objects.read_bytes < 2 * MIB + 8192
+    assert described(target) == described(source)
+
+    (source / "large").write_bytes(b"inserted" + (source / "large").read_bytes())
+    snapshots.take(source, third)
+    assert snapshots.objects.written_bytes < 2 * MIB + 8192
+
+
+def test_a_second_write_through_a_mapping_is_noticed(source: Path, target: Path) -> None:
+    (source / "mapped").write_bytes(bytes(10 * MIB))
+    snapshots = Snapshots()
+    with (source / "mapped").open("r+b") as file, mmap.mmap(file.fileno(), 0) as mapped:
+        mapped[0] = 1
+        time.sleep(0.02)
+        first = snapshots.take(source)
+        mapped[0] = 2  # to a page that was dirty, which changes no time unless the page was protected again
+        snapshots.restore(snapshots.take(source, first), target)
+    assert (target / "mapped").read_bytes()[0] == 2
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_a_restore_on_top_of_any_other_gives_the_snapshot(
+    source: Path, target: Path, seed: int, tmp_path: Path
+) -> None:
+    rng, snapshots, taken = random.Random(seed), Snapshots(), []
+    (outside := tmp_path / "outside").mkdir()
+    for _ in range(6):
+        for _ in range(10):
+            change_something(source, rng, outside)
+        taken.append((snapshots.take(source, taken[-1][0] if taken else None), described(source)))
+    for snapshot, expected in [*taken, *rng.sample(taken, len(taken))]:
+        snapshots.restore(snapshot, target)
+        assert described(target) == expected
+    assert os.listdir(outside) == []
+
+
+def change_something(data: Path, rng: random.Random, outside: Path) -> None:
+    directories = [data, *(path for path in sorted(data.iterdir()) if stat.S_ISDIR(path.lstat().st_mode))]
+    files = [path for each in directories for path in sorted(each.iterdir()) if stat.S_ISREG(path.lstat().st_mode)]
+    path, action = rng.choice(directories) / rng.choice("abcd"), rng.randrange(8)
+    if action < 2 and files:
+        overwrite(file := rng.choice(files), rng.randrange(MIB), rng.randbytes(5000))
+        os.truncate(file, rng.randrange(MIB))
+        os.setxattr(file, f"user.{rng.choice('xy')}", rng.randbytes(2))
+        return
+    if os.path.lexists(path):
+        shutil.rmtree(path) if stat.S_ISDIR(path.lstat().st_mode) else path.unlink()
+    files = [file for file in files if file.exists()]
+    if action == 2:
+        path.symlink_to(rng.choice([outside, outside / "file"]))
+    elif action == 3:
+        path.mkdir()
+    elif action in (4, 5) and files:
+        (os.link if action == 4 else os.rename)(rng.choice(files), path)
+    else:
+        path.write_bytes(noise(300_000, rng.randrange(3)))
+
+
+# Writes a rising number to the start of one file, then to a mapped page at the end of another, then to a renamed file.
+WRITER = """
+import itertools, mmap, os
+first, second = os.open("a", os.O_RDWR), mmap.mmap(os.open("b", os.O_RDWR), 0)
+for n in itertools.count(1):
+    os.pwrite(first, b"%9d" % n, 0)
+    second[-9:] = b"%9d" % n
+    with open("new", "w") as file:
+        file.write(str(n))
+    os.rename("new", "c")
+    if n == 1:
+        print(flush=True)
+"""
+
+
+@pytest.mark.parametrize("kind", ["source", "xfs"])
+def test_a_snapshot_of_a_busy_volume_is_one_moment(kind: str, target: Path, request: pytest.FixtureRequest) -> None:
+    data, snapshots, snapshot = request.getfixturevalue(kind), Snapshots(), None
+    (data / "a").write_bytes(noise(10 * MIB))
+    (data / "b").write_bytes(noise(10 * MIB, 1))
+    with subprocess.Popen([sys.executable, "-c", WRITER], cwd=data, stdout=subprocess.PIPE) as writer:
+        try:
+            writer.stdout.readline()
+            for _ in range(3):
+                snapshot = snapshots.take(data, snapshot)
+                assert snapshots.progress.pause_ms > 0
+                snapshots.restore(snapshot, target)
+                a, b, c = ((target / name).read_bytes() for name in "abc")
+                assert int(a[:9]) >= int(b[-9:]) >= int(c) >= int(a[:9]) - 1
+                assert (a[9:], b[:-9]) == (noise(10 * MIB)[9:], noise(10 * MIB, 1)[:-9])
+        finally:
+            writer.kill()
+
+
+def test_on_xfs_the_pause_covers_only_rewritten_blocks(
+    xfs: Path, target: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (table := xfs / "table").write_bytes(noise(6 * MIB))
+    expected, staged = {}, []
+    clone, close = reflinks.Clones.add, staging.Stage.close
+
+    def clone_then_write(self: reflinks.Clones, original: int) -> bool:
+        cloned = clone(self, original)
+        os.truncate(table, 5 * MIB + 1)
+        overwrite(table, 2 * MIB, b"after the clone")
+        overwrite(table, 7 * MIB, b"beyond a hole")
+        expected.update(described(xfs))
+        return cloned
+
+    monkeypatch.setattr(reflinks.Clones, "add", clone_then_write)
+    monkeypatch.setattr(staging.Stage, "close", lambda self: (staged.append(self.size_bytes), close(self)))
+    snapshots = Snapshots()
+    snapshots.restore(snapshots.take(xfs), target)
+    assert described(target) == expected
+    assert 0 < staged[0] <= MIB
+
+
+def test_clones_are_given_up_before_the_volume_is_full(xfs: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (xfs / "table").write_bytes(noise(6 * MIB))
+    upload = capture._Capture._upload
+
+    def fill_then_upload(self: capture._Capture, segments: list[staging.Segment]) -> object:
+        with (xfs / "filler").open("wb") as file:
+            os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(xfs).free - 16 * MIB)
+        while os.fstat(segments[0].source).st_size:
+            time.sleep(0.01)
+        return upload(self, segments)
+
+    monkeypatch.setattr(capture._Capture, "_upload", fill_then_upload)
+    with pytest.raises(FailedPrecondition, match="too little free space"):
+        Snapshots().take(xfs)
+
+
+def test_an_interrupted_restore_resumes(source: Path, target: Path) -> None:
+    (source / "large").write_bytes(noise(26 * MIB))
+    snapshots = Snapshots()
+    snapshot = snapshots.take(source)
+    locations = (root := snapshots.repository.root(snapshot)).locations
+    pieces = snapshots.repository.entries(root)[1].pieces
+    last = max({locations[piece.id].pack for piece in pieces} - {locations[pieces[-1].id].pack})
+
+    def fail(verb: str, name: str) -> None:
+        if name.endswith(last):
+            raise Unavailable("the link broke")
+
+    snapshots.objects.before = fail
+    with pytest.raises(Unavailable):
+        snapshots.restore(snapshot, target)
+    snapshots.objects.before = lambda verb, name: None
+    snapshots.restore(snapshot, target)
+    assert 8 * MIB < snapshots.objects.read_bytes < 12 * MIB
+    assert described(target) == described(source)
+
+
+def test_any_altered_or_missing_object_fails_the_restore(source: Path, target: Path) -> None:
+    (source / "file").write_bytes(noise(100_000))
+    snapshots = Snapshots()
+    snapshot = snapshots.take(source)
+    whole = dict(snapshots.objects.stored)
+    for name, data in whole.items():
+        flipped = [data[:at] + bytes([data[at] ^ 1]) + data[at + 1 :] for at in (0, len(data) // 2, len(data) - 1)]
+        for damaged in (*flipped, data[:-1], None):
+            snapshots.objects.stored = {key: value for key, value in (whole | {name: damaged}).items() if value}
+            with pytest.raises(Corrupt, match="the snapshot is damaged"):
+                snapshots.restore(snapshot, target)
+
+
+def test_a_snapshot_does_not_depend_on_what_the_bucket_has_lost(source: Path, target: Path) -> None:
+    (source / "file").write_bytes(noise(9 * MIB))
+    snapshots = Snapshots()
+    first = snapshots.take(source)
+    del snapshots.objects.stored[max(snapshots.objects.stored, key=lambda name: len(snapshots.objects.stored[name]))]
+    second = snapshots.take(source, first)
+    snapshots.restore(second, target)
+    snapshots.objects.stored.clear()
+    (target / "file").unlink()
+    snapshots.restore(snapshots.take(source, second), target)
+    assert described(target) == described(source)
+
+
+def test_pruning_frees_deleted_data_even_in_a_pack_that_is_partly_used(source: Path, target: Path) -> None:
+    (source / "deleted").write_bytes(noise(5 * MIB))
+    (source / "kept").write_bytes(noise(MIB, 1))
+    snapshots = Snapshots()
+    latest = snapshots.take(source)
+    (source / "deleted").unlink()
+    for _ in range(2):
+        latest = snapshots.take(source, latest)
+    assert prune(snapshots.repository, horizon=latest.id + 1, keep=[latest]) > 5 * MIB
+    assert sum(snapshots.objects.sizes().values()) < MIB + 8192
+    snapshots.restore(latest, target)
+    assert described(target) == described(source)
