@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from pathlib import Path
 from typing import Any, Final, Protocol
 
@@ -49,7 +49,7 @@ Call = Callable[[str, Any], Awaitable[Any]]
 class NodeVolumes(Protocol):
     """What the supervisor knows."""
 
-    tasks: Mapping[str, VolumeTask]  # by id
+    tasks: dict[str, VolumeTask]  # by id
 
     async def changed(self) -> None:
         """Returns at the next change of the tasks, volumes or replicas."""
