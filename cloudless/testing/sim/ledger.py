@@ -195,7 +195,7 @@ class Ledger:
                 if age_ms > HEARD_MS_MAX or not world.both_ways(agent.name, name) or world.network.quality.loss:
                     continue
                 holders.append(name)
-                known = known or (leader is not None and (name == leader.name or world.linked(name, leader.name)))
+                known = known or (leader is not None and self._can_tell(name, leader.name, now_s))
             if holders:
                 self._connected[agent.identity] = self._lasting(self._connected.get(agent.identity), now_s)
                 self._holders[agent.identity] = holders
@@ -203,6 +203,12 @@ class Ledger:
                 self._known[agent.identity] = self._lasting(self._known.get(agent.identity), now_s)
             for name, instance_id in others:
                 self._taken(agent, name, instance_id)
+
+    def _can_tell(self, holder: str, leader: str, now_s: float) -> bool:
+        """Whether the leader must know of the holder's agents. After a partition it first has to subscribe again."""
+        if holder == leader:
+            return True
+        return self._world.linked(holder, leader) and self._blind_until_s[leader, holder] < now_s
 
     def _look_at_observers(self) -> None:
         """Which coordinators do not hear of others' agents, and have a reason: one of the two was down or stood still,
