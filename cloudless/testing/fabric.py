@@ -68,6 +68,8 @@ def running_fabric(
 ) -> Iterator[LocalFabric]:
     """Coordinators and agents as real processes, ready; everything is removed at the end. `isolated`: no agent finds
     another's images in containerd. `in_process_ctl`: see `InProcessCtlFabric`; the set-up always runs that way."""
+    if agent_hosts is None:  # no link can fail, so a silent agent is one that a busy machine has stalled
+        coordinator_settings = {"session-silence-misses-min": "15", **(coordinator_settings or {})}
     with ExitStack() as stack:
         address, snapshotter = "", "overlayfs"
         if with_containerd:

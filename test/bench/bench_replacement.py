@@ -15,6 +15,7 @@ import time
 from pathlib import Path
 
 from cloudless.api.v1 import control_pb2, types_pb2
+from cloudless.config import SessionConfig
 from cloudless.dev.bench import Report, sample
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_image
@@ -59,9 +60,12 @@ def main() -> None:
     parser.add_argument("--nodes", type=int, default=5)
     count = parser.parse_args().nodes
     plans = [AgentPlan(name=f"n{at}", index=at, settings={"owner-share": "0.15"}) for at in range(1, count + 1)]
+    settings = {"session-silence-misses-min": str(SessionConfig().silence_misses_min)}  # test fabrics wait longer
     with (
         tempfile.TemporaryDirectory() as scratch,
-        running_fabric(Path(scratch), tag="clrepl", agents=plans, subnet_prefix="10.197") as fabric,
+        running_fabric(
+            Path(scratch), tag="clrepl", agents=plans, subnet_prefix="10.197", coordinator_settings=settings
+        ) as fabric,
     ):
         archive, manifest = Path(scratch, "box.tar"), Path(scratch, "web.yaml")
         build_image(archive, IMAGE, cmd=["/bin/sh"])

@@ -163,11 +163,12 @@ def until(fabric: LocalFabric, wanted: str) -> None:
     fabric.wait_for(lambda: phase(fabric) == wanted, what=f"the rollout to be {wanted}", timeout_s=60)
 
 
-def served(load: Load, version: str) -> None:
+def served(fabric: LocalFabric, load: Load, version: str) -> None:
     """Nothing but this version is served, and nothing failed on the way there."""
-    time.sleep(0.3)
+    fabric.wait_for(lambda: not any(r.stopping for r in workload_replicas(fabric)), what="the old replicas to go")
+    time.sleep(0.3)  # for responses that are in flight
     load.answers.clear()
-    time.sleep(0.5)
+    fabric.wait_for(lambda: sum(load.answers.copy().values()) >= 50, what="fifty responses")
     assert set(load.answers) == {version}
     assert load.failures == []
 
@@ -175,19 +176,17 @@ def served(load: Load, version: str) -> None:
 def test_a_rolling_update_costs_no_request(fabric: LocalFabric, load: Load) -> None:
     apply(fabric, "v2", wait=True)
     until(fabric, "COMPLETE")
-    served(load, "v2")
+    served(fabric, load, "v2")
 
 
 def test_a_canary_serves_beside_the_old_version_and_then_alone(fabric: LocalFabric, load: Load) -> None:
     apply(fabric, "v3", "strategy: Canary, canary: {steps: [{weight: 34, pause: manual}]}")
     until(fabric, "AWAITING_PROMOTION")
     load.answers.clear()
-    time.sleep(1.0)
-    assert load.answers["v3"]
-    assert load.answers["v1"]
+    fabric.wait_for(lambda: load.answers["v3"] and load.answers["v1"], what="responses of both versions")
     fabric.ctl("rollout", "promote", "web")
     until(fabric, "COMPLETE")
-    served(load, "v3")
+    served(fabric, load, "v3")
 
 
 def test_the_new_colour_takes_over_when_it_is_promoted(fabric: LocalFabric, load: Load) -> None:
@@ -197,7 +196,7 @@ def test_the_new_colour_takes_over_when_it_is_promoted(fabric: LocalFabric, load
     assert len(ready) == 6
     fabric.ctl("rollout", "promote", "web")
     until(fabric, "COMPLETE")
-    served(load, "v4")
+    served(fabric, load, "v4")
 
 
 def workload_replicas(fabric: LocalFabric) -> list[Any]:
@@ -209,7 +208,7 @@ def test_a_drained_device_costs_no_request(fabric: LocalFabric, load: Load) -> N
     victim = workload_replicas(fabric)[0].node_id
     fabric.ctl("drain", victim, "--timeout", "60s")
     assert all(replica.node_id != victim for replica in workload_replicas(fabric))
-    served(load, "v1")
+    served(fabric, load, "v1")
     fabric.ctl("uncordon", victim)
 
 
@@ -219,6 +218,6 @@ def test_a_version_that_never_becomes_ready_goes_away_by_itself(fabric: LocalFab
     assert load.answers["v5"] == 0
     assert fabric.ctl("rollout", "status", "web", "--timeout", "60s", check=False).returncode, "that is no success"
     fabric.ctl("wait", "workload/web", "--for", "available", "--timeout", "60s")
-    served(load, "v1")
+    served(fabric, load, "v1")
     history = fabric.ctl("rollout", "history", "web").stdout
     assert "rolled back" in history

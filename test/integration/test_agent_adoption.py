@@ -20,6 +20,7 @@ kind: Workload
 metadata: {name: count}
 spec:
   type: service
+  disruption: {offlineGrace: 2m}  # `auto` would replace the replica of a killed agent after 1.5 s
   replicas: 1
   containers:
     - name: count

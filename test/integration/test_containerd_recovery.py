@@ -149,7 +149,8 @@ async def gone(pid):
 
 
 async def test_events_end_with_the_connection_and_come_again(machine, runtime):
-    await launch(runtime, make())
+    sandbox = make()
+    await launch(runtime, sandbox)
     events = runtime.events()
     waiting = asyncio.ensure_future(anext(events))
     await asyncio.sleep(0.05)
@@ -160,9 +161,13 @@ async def test_events_end_with_the_connection_and_come_again(machine, runtime):
     await answering(runtime)
     again = runtime.events()
     waiting = asyncio.ensure_future(anext(again))
-    await asyncio.sleep(0.05)
-    await runtime.stop_container("r1", "main", grace_ms=0)
-    event = await asyncio.wait_for(waiting, 60)
+    async with asyncio.timeout(60):
+        attempt = 0
+        while not waiting.done():  # nothing tells when containerd has taken the subscription
+            await runtime.stop_container("r1", "main", grace_ms=0)
+            attempt += 1
+            await runtime.start_container(sandbox, sandbox.spec.containers[0], attempt=attempt)
+    event = waiting.result()
     assert (event.replica_id, event.container) == ("r1", "main")
     await again.aclose()
 

@@ -277,7 +277,8 @@ def test_logs_tail_and_exec_with_stdin_and_exit_code(fabric, apply):
 
 def test_a_killed_agent_adopts_what_runs(fabric, apply):
     script = "i=0; while true; do i=$((i+1)); echo tick $i; sleep 0.05; done"
-    apply("ticker", command=["/bin/sh", "-c", script], extra="placement: {nodeSelector: {node: n2}}")
+    extra = "placement: {nodeSelector: {node: n2}}\n  disruption: {offlineGrace: 2m}"  # `auto` waits only 1.5 s
+    apply("ticker", command=["/bin/sh", "-c", script], extra=extra)
     before = one_replica(fabric, "ticker")
     pid = fabric.ctl("exec", before["id"], "--", "sh", "-c", "cat /proc/1/stat | cut -d' ' -f22").stdout
     fabric.kill("agent-n2")

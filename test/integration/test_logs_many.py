@@ -28,6 +28,7 @@ apiVersion: cloudless.dev/v1
 kind: Workload
 metadata: {name: count, labels: {app: count}}
 spec:
+  disruption: {offlineGrace: 2m}  # `auto` would replace the replica of a killed agent after 1.5 s
   replicas: 2
   containers:
     - {name: main, process: ["/bin/sh", "-c", "i=0; while :; do echo line $i; i=$((i+1)); sleep 0.1; done"]}

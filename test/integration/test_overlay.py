@@ -31,6 +31,7 @@ apiVersion: cloudless.dev/v1
 kind: Workload
 metadata: {{name: pair}}
 spec:
+  disruption: {{offlineGrace: 2m}}  # `auto` would replace the replica of a killed agent after 1.5 s
   replicas: 2
   placement: {{antiAffinity: [{{workload: pair, topologyKey: node, required: true}}]}}
   termination: {{gracePeriod: 1s}}

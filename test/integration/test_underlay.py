@@ -19,6 +19,7 @@ import socket, sys
 here = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
 here.bind((sys.argv[1], 4000))
 print("bound", flush=True)
+sys.stdin.read()  # until the datagram was sent
 here.settimeout(float(sys.argv[2]))
 try:
     here.recv(10)
@@ -35,13 +36,15 @@ def run_on(net, host):
     return [*(net.enter(host) if host != "gateway" else []), sys.executable, "-c"]
 
 
-def one_way(net, source, target):
+def one_way(net, source, target, *, wait_s=60.0):
     """Whether a datagram arrives, whatever the way back."""
     address = net.gateway if target == "gateway" else net.address(target)
-    receiver = subprocess.Popen([*run_on(net, target), RECEIVE, address, "0.5"], stdout=subprocess.PIPE)
+    command = [*run_on(net, target), RECEIVE, address, str(wait_s)]
+    receiver = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     try:
         assert receiver.stdout.readline() == b"bound\n"
         subprocess.run([*run_on(net, source), SEND, address], capture_output=True)
+        receiver.stdin.close()
         return receiver.wait() == 0
     finally:
         receiver.kill()
@@ -58,19 +61,19 @@ def test_hosts_reach_each_other_until_they_are_cut_and_again_after_the_heal():
         assert reaches(net, "a", "b")
         assert reaches(net, "gateway", "c")
         net.split(("a",), ("b", "c"))
-        assert not reaches(net, "a", "b")
+        assert not one_way(net, "a", "b", wait_s=0.5)
         assert reaches(net, "b", "c")
         assert reaches(net, "gateway", "a")
         net.heal()
         assert reaches(net, "a", "b")
         net.cut("a", "gateway")
-        assert not reaches(net, "a", "gateway")
+        assert not one_way(net, "a", "gateway", wait_s=0.5)
 
 
 def test_a_cut_is_one_way():
     with Underlay(("a", "b")) as net:
         net.cut("a", "b")
-        assert not one_way(net, "a", "b")
+        assert not one_way(net, "a", "b", wait_s=0.5)
         assert one_way(net, "b", "a")
 
 
