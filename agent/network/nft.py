@@ -17,6 +17,9 @@ from cloudless.errors import FailedPrecondition, Internal
 _PROGRAM: Final = "nft"
 _TIMEOUT_S: Final = 20
 _FAILURE_S: Final = 60.0
+# nft allocates about 0.5 MiB for each table on the machine, and starts over whenever another process commits. If glibc
+# returns that memory in between, each attempt faults it in again, and on a busy machine no attempt finishes in time.
+_KEEP_HEAP: Final = {"MALLOC_TRIM_THRESHOLD_": str(2**28), "MALLOC_MMAP_THRESHOLD_": str(2**25)}
 T = TypeVar("T")
 
 
@@ -24,7 +27,13 @@ def run(script: str) -> None:
     """Blocks for about 10 ms. Raises Internal where nft refuses the script, FailedPrecondition where there is none."""
     try:
         done = subprocess.run(
-            [_PROGRAM, "-f", "-"], input=script, text=True, capture_output=True, timeout=_TIMEOUT_S, check=False
+            [_PROGRAM, "-f", "-"],
+            input=script,
+            text=True,
+            capture_output=True,
+            timeout=_TIMEOUT_S,
+            check=False,
+            env={**os.environ, **_KEEP_HEAP},
         )
     except FileNotFoundError:
         raise FailedPrecondition(

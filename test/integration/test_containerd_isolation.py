@@ -82,8 +82,8 @@ async def runtime(place):
     runtime = ContainerdRuntime(place.config, data_dir=place.data_dir, clock=SystemClock(), node_name="n1")
     await runtime.start()
     yield runtime
-    for view in await runtime.list():
-        await runtime.remove_sandbox(view.replica_id)
+    # Together, so that forty replicas share their runs of nft.
+    await asyncio.gather(*(runtime.remove_sandbox(view.replica_id) for view in await runtime.list()))
     await runtime.close()
     assert place.replica_leftovers() == []
 
