@@ -48,8 +48,9 @@ class Subjects:
     """Of one method."""
 
     def __init__(self, rpc: MethodDescriptor, rule: Rule) -> None:
-        start = rpc.input_type.fields_by_name.get("start")
-        fields = (rpc.input_type if start is None else start.message_type).fields_by_name
+        field = rpc.input_type.fields_by_name.get("start")
+        start = None if field is None else field.message_type  # a `start` that is a number opens no stream
+        fields = (rpc.input_type if start is None else start).fields_by_name
         service = re.sub(r"Service$", "", rpc.containing_service.name)
         candidates = ("Replica" if rpc.name.endswith("Replica") else "", service, rpc.name)
         noun = next((noun for text in candidates for noun in _NOUNS if noun in text), "")
