@@ -81,6 +81,8 @@ class Connection(web.RequestHandler):
         self._connections.remove(self)
         if self._stalled:
             self._stalled.cancel()
+        if self._last_body is not None and not self._last_body.is_eof():
+            self._last_body.set_exception(ConnectionResetError())  # or aiohttp waits for the rest of a refused body
         super().connection_lost(exc)
 
     def data_received(self, data: bytes) -> None:

@@ -54,6 +54,6 @@ def translate(error: errors.CloudlessError) -> S3Error:
         return S3Error(error.reason, str(error))
     if error.reason == "StaleBucket":
         return S3Error("OperationAborted", "the bucket was deleted and created again during the request; retry it")
-    if error.reason in ("TicketExpired", "InlineRefused"):
+    if error.reason in ("TicketExpired", "InlineRefused", "TooFewCopies"):
         return S3Error("ServiceUnavailable", str(error))
     return S3Error(next((code for kind, code in _BY_CLASS if isinstance(error, kind)), "InternalError"), str(error))

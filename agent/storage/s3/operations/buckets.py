@@ -10,9 +10,10 @@ from cloudless.agent.storage.s3.errors import S3Error, not_implemented
 from cloudless.agent.storage.s3.request import number
 from cloudless.api.v1 import s3_gateway_pb2 as pb
 from cloudless.api.v1.bucket_pb2 import BucketSpec
+from cloudless.resources.bucket.model import ENABLED, SUSPENDED
 
 REGION: Final = "us-east-1"
-_VERSIONING: Final = {"Enabled": "enabled", "Suspended": "suspended"}
+_VERSIONING: Final = {"Enabled": ENABLED, "Suspended": SUSPENDED}
 
 
 async def list_all(call: Call) -> None:

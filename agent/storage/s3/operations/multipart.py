@@ -41,7 +41,8 @@ async def abort(call: Call) -> None:
 async def parts_of(call: Call, bucket: OpenBucket, *, limit: int, after: int = 0) -> pb.ListPartsResponse:
     key, upload_id = call.request.key, call.request.query["uploadId"]
     request = pb.ListPartsRequest(access=bucket.access, key=key, upload_id=upload_id, after_number=after, limit=limit)
-    return await call.objects("ListParts", request)
+    response: pb.ListPartsResponse = await call.objects("ListParts", request)
+    return response
 
 
 def checksum_fields(upload: pb.UploadRecord) -> dict[str, str]:

@@ -33,7 +33,8 @@ class Found:
 
     async def extents(self, start: int, stop: int) -> Sequence[pb.Extent]:
         request = pb.ListExtentsRequest(access=self.bucket.access, data_id=self.record.data_id, start=start, stop=stop)
-        return (await self.call.objects("ListExtents", request)).extents
+        response: pb.ListExtentsResponse = await self.call.objects("ListExtents", request)
+        return response.extents
 
     def read(self, start: int, stop: int) -> AsyncGenerator[bytes, None]:
         return self.call.backend.reader.read(self.bucket.target.cipher, self.first_extents, self.extents, start, stop)

@@ -73,7 +73,9 @@ async def commit_object(
         )
         return await call.objects("PutObject", request)
 
-    return (await call.backend.writer.commit(bucket.target, stored.blob, send)).object
+    response: pb.PutObjectResponse = await call.backend.writer.commit(bucket.target, stored.blob, send)
+    response.object.attributes.CopyFrom(described)  # the response leaves out what the gateway knows
+    return response.object
 
 
 async def commit_part(call: Call, bucket: OpenBucket, stored: Stored, number: int) -> pb.PartRecord:
@@ -89,4 +91,5 @@ async def commit_part(call: Call, bucket: OpenBucket, stored: Stored, number: in
         )
         return await call.objects("PutPart", request)
 
-    return (await call.backend.writer.commit(bucket.target, stored.blob, send)).part
+    response: pb.PutPartResponse = await call.backend.writer.commit(bucket.target, stored.blob, send)
+    return response.part
