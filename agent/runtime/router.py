@@ -12,6 +12,7 @@ import contextlib
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from pathlib import Path
 
+from cloudless.agent.runtime import bucket_variables
 from cloudless.agent.runtime.wasm.modules import is_module
 from cloudless.agent.runtime_api import (
     BLOB_NOT_FOUND,
@@ -48,6 +49,7 @@ class RouterRuntime:
     name = "router"
 
     def __init__(self, runtimes: Sequence[Runtime]) -> None:
+        self.s3_endpoint: bucket_variables.Endpoint = bucket_variables.no_endpoint
         self._runtimes = tuple(runtimes)
         self._holders: dict[str, Runtime] = {}
         self._tried: dict[str, Runtime] = {}  # could not make a replica's sandbox, and may have it all the same
@@ -156,12 +158,15 @@ class RouterRuntime:
 
     async def prepare_image(self, sandbox: Sandbox, container: Container, *, tell: Callable[[str, str], None]) -> str:
         runtime = self._holders.get(sandbox.replica_id) or self._for(sandbox.spec)
-        source = self._source(runtime)
+        source, container = self._source(runtime), bucket_variables.with_sources(sandbox, container)
         return await runtime.prepare_image(_narrowed(sandbox, source), narrowed(container, source), tell=tell)
 
     async def start_container(self, sandbox: Sandbox, container: Container, *, attempt: int) -> ContainerView:
         runtime = self._holders.get(sandbox.replica_id) or self._for(sandbox.spec)
-        source = self._source(runtime)
+        source, container = self._source(runtime), bucket_variables.with_sources(sandbox, container)
+        context = sandbox.spec.security_context
+        own_network = source is Source.IMAGE and not (context and context.host_network)
+        sandbox = await bucket_variables.with_endpoint(sandbox, self.s3_endpoint, own_network=own_network)
         return await runtime.start_container(_narrowed(sandbox, source), narrowed(container, source), attempt=attempt)
 
     async def stop_container(self, replica_id: str, container: str, *, grace_ms: int) -> None:

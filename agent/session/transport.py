@@ -14,6 +14,7 @@ from cloudless.agent.images.reference import PullSecrets
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1 import session_pb2_grpc, volume_task_pb2_grpc
 from cloudless.clock import Clock
+from cloudless.core.bucket_access import REPLICA_KEY_PREFIX
 from cloudless.core.registry_credentials import Credential
 from cloudless.errors import CloudlessError, Unavailable
 from cloudless.identity.channel import SESSION_OPTIONS, error_from_rpc, open_channel, write_to
@@ -92,6 +93,15 @@ class Connection:
         """Calls a method of VolumeTaskService."""
         stub = volume_task_pb2_grpc.VolumeTaskServiceStub(self._channel)  # type: ignore[no-untyped-call]
         return await self._ask(getattr(stub, method), request, timeout_s=_SECRET_DATA_TIMEOUT_S)
+
+    async def bucket_key(self, replica_id: str) -> tuple[str, str]:
+        """The id and secret of a replica's S3 access key. Raises NotFound (NoSuchBucket, InvalidAccessKeyId)."""
+        from cloudless.api.v1 import s3_gateway_pb2, s3_gateway_pb2_grpc  # most nodes never need them
+
+        stub = s3_gateway_pb2_grpc.S3GatewayServiceStub(self._channel)  # type: ignore[no-untyped-call]
+        request = s3_gateway_pb2.ResolveAccessKeyRequest(access_key_id=REPLICA_KEY_PREFIX + replica_id)
+        answer = await self._ask(stub.ResolveAccessKey, request, timeout_s=_SECRET_DATA_TIMEOUT_S)
+        return request.access_key_id, answer.secret_access_key
 
     async def _ask(self, method: Any, request: Any, *, timeout_s: float = _SECRETS_TIMEOUT_S) -> Any:
         try:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 from typing import Any, Final, Literal
 
-Kind = Literal["cpu", "bytes", "bitrate", "duration", "pause", "grace", "port", "scalar_string", "mode"]
+Kind = Literal["cpu", "bytes", "bitrate", "duration", "age", "pause", "grace", "port", "scalar_string", "mode"]
 
 KEY: Final = "key"
 KIND: Final = "kind"

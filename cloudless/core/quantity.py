@@ -13,6 +13,7 @@ from typing import Final
 _NUMBER: Final = r"(\d+(?:\.\d+)?)"
 _MAX: Final = 2**63 - 1
 _LENGTH_MAX: Final = 32
+_DAY_MS: Final = 86_400_000
 _CONTEXT: Final = Context(prec=80)  # 32 digits times the largest unit, exactly
 
 _BYTE_UNITS: Final = {
@@ -86,6 +87,20 @@ def parse_duration(text: str) -> int:
     for number, unit in re.findall(_NUMBER + "(ns|us|ms|s|m|h)", text):
         total_ns = _CONTEXT.add(total_ns, _times(number, _DURATION_UNITS_NS[unit]))
     return _exact(_CONTEXT.divide(total_ns, Decimal(10**6)), text=text, unit="millisecond (1ms)")
+
+
+def parse_age(text: str) -> int:
+    """Milliseconds of a duration that may start with whole days: `30d`, `1d12h`, `90m`."""
+    found = re.fullmatch(r"([0-9]{1,6})d(.*)", text)
+    try:
+        return parse_duration(text) if found is None else int(found[1]) * _DAY_MS + parse_duration(found[2] or "0")
+    except QuantityError:
+        raise QuantityError(f"{text[:40]!r} is not a duration such as 30d or 12h") from None
+
+
+def format_age(ms: int) -> str:
+    days, rest = divmod(ms, _DAY_MS)
+    return f"{days}d{format_duration(rest) if rest else ''}" if days else format_duration(ms)
 
 
 def parse_pause(text: str) -> int:

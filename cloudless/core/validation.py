@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from cloudless.core.annotation_rules import annotation_violations
+from cloudless.core.bucket_access import bucket_use_violations
 from cloudless.core.container_rules import (
     container_violations,
     containers_violations,
@@ -155,6 +156,7 @@ def _spec(spec: WorkloadSpec) -> Iterator[Violation]:
         yield from validate_name(spec.service_account, "spec.serviceAccount")
         if any(container.module for container in all_containers(spec)):
             yield Violation("spec.serviceAccount", "a Wasm module cannot open connections to the API", "remove it")
+    yield from bucket_use_violations(spec)
     yield from volumes_violations(spec, "spec")
     yield from downward_violations(spec)
     yield from pull_secret_violations(spec.image_pull_secrets, "spec.imagePullSecrets")

@@ -24,6 +24,7 @@ _WRITERS: Final[Mapping[str, Callable[[int], str]]] = {
     "bytes": quantity.format_bytes,
     "bitrate": quantity.format_bitrate,
     "duration": quantity.format_duration,
+    "age": quantity.format_age,
     "pause": quantity.format_pause,
     "grace": quantity.format_grace,
     "mode": "0{:03o}".format,

@@ -70,20 +70,36 @@ class BucketSpec(_message.Message):
     def __init__(self, replication_factor: _Optional[int] = ..., storage_class: _Optional[str] = ..., quota_bytes: _Optional[int] = ..., versioning: _Optional[str] = ..., expiry: _Optional[_Iterable[_Union[ExpiryRule, _Mapping]]] = ..., cors: _Optional[_Iterable[_Union[CorsRule, _Mapping]]] = ..., tags: _Optional[_Iterable[_Union[BucketTag, _Mapping]]] = ...) -> None: ...
 
 class Bucket(_message.Message):
-    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "uid")
+    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "uid", "status")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     UPDATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     UID_FIELD_NUMBER: _ClassVar[int]
+    STATUS_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: BucketSpec
     revision: int
     created_at_ms: int
     updated_at_ms: int
     uid: int
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[BucketSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., uid: _Optional[int] = ...) -> None: ...
+    status: BucketStatus
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[BucketSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., uid: _Optional[int] = ..., status: _Optional[_Union[BucketStatus, _Mapping]] = ...) -> None: ...
+
+class BucketStatus(_message.Message):
+    __slots__ = ("objects", "versions", "uploads", "size_bytes", "storage_nodes")
+    OBJECTS_FIELD_NUMBER: _ClassVar[int]
+    VERSIONS_FIELD_NUMBER: _ClassVar[int]
+    UPLOADS_FIELD_NUMBER: _ClassVar[int]
+    SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    STORAGE_NODES_FIELD_NUMBER: _ClassVar[int]
+    objects: int
+    versions: int
+    uploads: int
+    size_bytes: int
+    storage_nodes: int
+    def __init__(self, objects: _Optional[int] = ..., versions: _Optional[int] = ..., uploads: _Optional[int] = ..., size_bytes: _Optional[int] = ..., storage_nodes: _Optional[int] = ...) -> None: ...
 
 class BucketKey(_message.Message):
     __slots__ = ("id", "namespace", "bucket", "read_only", "name", "owner", "token_id", "created_at_ms", "expires_at_ms", "revision")
@@ -242,6 +258,22 @@ class RevokeBucketKeyRequest(_message.Message):
 class RevokeBucketKeyResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
+
+class ListS3EndpointsRequest(_message.Message):
+    __slots__ = ("namespace",)
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    def __init__(self, namespace: _Optional[str] = ...) -> None: ...
+
+class ListS3EndpointsResponse(_message.Message):
+    __slots__ = ("endpoints", "nodes", "starting")
+    ENDPOINTS_FIELD_NUMBER: _ClassVar[int]
+    NODES_FIELD_NUMBER: _ClassVar[int]
+    STARTING_FIELD_NUMBER: _ClassVar[int]
+    endpoints: _containers.RepeatedScalarFieldContainer[str]
+    nodes: _containers.RepeatedScalarFieldContainer[str]
+    starting: bool
+    def __init__(self, endpoints: _Optional[_Iterable[str]] = ..., nodes: _Optional[_Iterable[str]] = ..., starting: bool = ...) -> None: ...
 
 class PutBucket(_message.Message):
     __slots__ = ("metadata", "spec", "expected_revision", "data_key")

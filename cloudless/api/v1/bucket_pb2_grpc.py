@@ -74,6 +74,11 @@ class BucketServiceStub(object):
                 request_serializer=cloudless_dot_api_dot_v1_dot_bucket__pb2.RevokeBucketKeyRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_bucket__pb2.RevokeBucketKeyResponse.FromString,
                 _registered_method=True)
+        self.ListS3Endpoints = channel.unary_unary(
+                '/cloudless.api.v1.BucketService/ListS3Endpoints',
+                request_serializer=cloudless_dot_api_dot_v1_dot_bucket__pb2.ListS3EndpointsRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_bucket__pb2.ListS3EndpointsResponse.FromString,
+                _registered_method=True)
 
 
 class BucketServiceServicer(object):
@@ -133,6 +138,13 @@ class BucketServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListS3Endpoints(self, request, context):
+        """Lists the URLs of the S3 gateways, for clients outside the fabric.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_BucketServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -175,6 +187,11 @@ def add_BucketServiceServicer_to_server(servicer, server):
                     servicer.RevokeBucketKey,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_bucket__pb2.RevokeBucketKeyRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_bucket__pb2.RevokeBucketKeyResponse.SerializeToString,
+            ),
+            'ListS3Endpoints': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListS3Endpoints,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_bucket__pb2.ListS3EndpointsRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_bucket__pb2.ListS3EndpointsResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -393,6 +410,33 @@ class BucketService(object):
             '/cloudless.api.v1.BucketService/RevokeBucketKey',
             cloudless_dot_api_dot_v1_dot_bucket__pb2.RevokeBucketKeyRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_bucket__pb2.RevokeBucketKeyResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListS3Endpoints(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.BucketService/ListS3Endpoints',
+            cloudless_dot_api_dot_v1_dot_bucket__pb2.ListS3EndpointsRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_bucket__pb2.ListS3EndpointsResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import re
 from typing import Final
 
+from cloudless.core.bucket_access import is_internal as is_internal
 from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
@@ -15,7 +15,6 @@ HOT: Final = "hot"
 COLD: Final = "cold"
 ENABLED: Final = "enabled"
 SUSPENDED: Final = "suspended"
-_INTERNAL: Final = re.compile(r"volume-[0-9a-f]{32}")
 
 
 @quick_frozen
@@ -34,9 +33,9 @@ class ExpiryRule:
     disabled: bool = False
     prefix: str = ""
     tags: tuple[BucketTag, ...] = ()
-    after_ms: int = quantity("duration", key="after")
-    noncurrent_after_ms: int = quantity("duration", key="noncurrentAfter")
-    uploads_after_ms: int = quantity("duration", key="uploadsAfter")
+    after_ms: int = quantity("age", key="after")
+    noncurrent_after_ms: int = quantity("age", key="noncurrentAfter")
+    uploads_after_ms: int = quantity("age", key="uploadsAfter")
 
 
 @quick_frozen
@@ -65,6 +64,15 @@ class BucketSpec:
 
 
 @quick_frozen
+class BucketStatus:
+    objects: int = 0
+    versions: int = 0  # noncurrent versions and delete markers
+    uploads: int = 0  # incomplete multipart uploads
+    size_bytes: int = 0  # of objects, versions and uploaded parts
+    storage_nodes: int = 0  # with fewer than the replication factor, the bucket is degraded
+
+
+@quick_frozen
 class Bucket:
     metadata: Metadata = Metadata()
     spec: BucketSpec = BucketSpec()
@@ -72,6 +80,7 @@ class Bucket:
     created_at_ms: int = 0
     updated_at_ms: int = 0
     uid: int = 0  # the log index of its creation; a later bucket of the same name has another
+    status: BucketStatus | None = None  # only in responses
 
 
 @quick_frozen
@@ -93,8 +102,3 @@ class BucketKey:
 def with_defaults(spec: BucketSpec) -> BucketSpec:
     factor, storage_class = spec.replication_factor or REPLICATION_FACTOR, spec.storage_class or HOT
     return replace(spec, replication_factor=factor, storage_class=storage_class)
-
-
-def is_internal(name: str) -> bool:
-    """Whether the name is reserved for a bucket that holds the snapshots of a volume."""
-    return _INTERNAL.fullmatch(name) is not None

@@ -1,4 +1,4 @@
-"""Validates buckets. Names, tags and rules follow Amazon S3's documentation."""
+"""Validates buckets. Tags and rules follow Amazon S3's documentation."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from cloudless.core.bucket_access import validate_bucket_name as validate_bucket_name
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.core.validation import validate_metadata
@@ -19,7 +20,6 @@ from cloudless.resources.bucket.model import (
     BucketTag,
     CorsRule,
     ExpiryRule,
-    is_internal,
 )
 
 REPLICATION_FACTOR_MAX: Final = 7
@@ -30,34 +30,14 @@ RULES_BYTES_MAX: Final = 32 * 1024  # every coordinator holds all buckets in mem
 AGE_MS_MAX: Final = 1000 * 365 * 86_400_000
 METHODS: Final = ("GET", "PUT", "POST", "DELETE", "HEAD")
 
-_NAME: Final = re.compile(r"[a-z0-9]([a-z0-9-]*[a-z0-9])?(\.[a-z0-9]([a-z0-9-]*[a-z0-9])?)*")
-_ADDRESS: Final = re.compile(r"[0-9]+(\.[0-9]+){3}")
 _HEADER: Final = re.compile(r"[0-9A-Za-z!#$%&'*+.^_`|~-]+")  # a token of RFC 9110
 _ORIGIN: Final = re.compile(r"[!-~]+")
-# SDKs take names with these parts for access points and other kinds of bucket.
-_RESERVED_PREFIXES: Final = ("xn--", "sthree-")
-_RESERVED_SUFFIXES: Final = ("-s3alias", "--ol-s3", ".mrap", "--x-s3", "--table-s3")
 
 
 def validate_bucket(metadata: Metadata, spec: BucketSpec) -> Iterator[Violation]:
     yield from validate_bucket_name(metadata.name, "metadata.name")
     yield from validate_metadata(replace(metadata, name="checked"))
     yield from validate_bucket_spec(spec)
-
-
-def validate_bucket_name(name: str, path: str) -> Iterator[Violation]:
-    if not 3 <= len(name) <= 63 or not _NAME.fullmatch(name) or _ADDRESS.fullmatch(name):
-        yield Violation(
-            path,
-            f"{name[:80]!r} is not a valid bucket name" if name else "a name is required",
-            "use 3 to 63 lower-case letters, digits, hyphens and dots, with a letter or digit at each end and beside "
-            "each dot; not an IP address",
-        )
-    elif name.startswith(_RESERVED_PREFIXES) or name.endswith(_RESERVED_SUFFIXES):
-        parts = f"start with {', '.join(_RESERVED_PREFIXES)} or end in {', '.join(_RESERVED_SUFFIXES)}"
-        yield Violation(path, f"the name {name!r} is reserved", f"a name must not {parts}")
-    elif is_internal(name):
-        yield Violation(path, f"the name {name!r} is reserved for volume snapshots")
 
 
 def validate_bucket_spec(spec: BucketSpec) -> Iterator[Violation]:

@@ -31,6 +31,7 @@ from cloudless.core.security_rules import (
 from cloudless.core.sources import Source, sources_for
 from cloudless.core.spec import ResourceAmounts, TaintEffect, Toleration, WorkloadSpec, all_containers, secrets_of
 from cloudless.core.spec_schema import spec_schema_of
+from cloudless.core.storage_node import STORAGE_FEATURE
 from cloudless.resources.networkpolicy.model import FEATURE as NETWORK_POLICY_FEATURE
 
 _RUNTIMES_FOR: Final = {
@@ -288,9 +289,11 @@ def _needed_features(spec: WorkloadSpec) -> set[str]:
         needed.add("containerd.volumes")
     if any(volume.config or volume.secret for volume in volumes):
         needed.add("containerd.volume-files")
-    if only_images and any(map(secrets_of, all_containers(spec))):
+    if spec.bucket is not None:
+        needed.add(STORAGE_FEATURE)
+    if only_images and (spec.bucket or any(map(secrets_of, all_containers(spec)))):
         needed.add("containerd.secret-variables")
-    if sources in ((Source.MODULE,), (Source.PROCESS,)) and secret_names(spec):
+    if sources in ((Source.MODULE,), (Source.PROCESS,)) and (spec.bucket or secret_names(spec)):
         needed.add("wasm.secrets" if Source.MODULE in sources else "process.secrets")
     if any(volume.ephemeral is not None and volume.ephemeral.from_image for volume in spec.volumes):
         needed.add("containerd.volume-from-image")

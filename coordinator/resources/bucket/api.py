@@ -3,12 +3,15 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from functools import partial
 from typing import Any, Final
 
 from cloudless.api.v1 import bucket_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
+from cloudless.coordinator.core.object_store import usage_of
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.storage_nodes import holders
 from cloudless.coordinator.resources.bucket import gateway_api, key_api, sealing
 from cloudless.coordinator.resources.bucket.keys import bucket_not_found
 from cloudless.coordinator.resources.bucket.state import TABLE, DeleteBucket
@@ -28,9 +31,10 @@ from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.core import defaults
+from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.core.validation import validate_name
-from cloudless.resources.bucket.model import Bucket, BucketSpec
+from cloudless.resources.bucket.model import Bucket, BucketSpec, BucketStatus, is_internal
 from cloudless.resources.bucket.rules import validate_bucket, validate_bucket_name
 
 _BUCKETS: Final = Collection.of(TABLE)
@@ -57,14 +61,14 @@ class Buckets:
             result, state = await sealing.write_sealed(self._backend, put), self._backend.state
         # Another call may have deleted it already.
         bucket = state.table(Bucket).get((metadata.namespace, metadata.name)) or Bucket(metadata, spec, result.revision)
-        return bucket_pb2.PutBucketResponse(bucket=_to_proto(bucket), changed=result.changed)
+        return bucket_pb2.PutBucketResponse(bucket=_renderer(state)(bucket), changed=result.changed)
 
     async def GetBucket(self, request: Any, context: Any) -> Any:
         namespace, name = key = _key(request)
         bucket = self._backend.state.table(Bucket).get(key)
         if bucket is None:
             raise bucket_not_found(namespace, name)
-        return bucket_pb2.GetBucketResponse(bucket=_to_proto(bucket))
+        return bucket_pb2.GetBucketResponse(bucket=_renderer(self._backend.state)(bucket))
 
     async def ListBuckets(self, request: Any, context: Any) -> Any:
         snapshot, options = self._backend.store.snapshot, request.options
@@ -72,22 +76,24 @@ class Buckets:
             _BUCKETS,
             snapshot.state,
             index=snapshot.index,
-            query=listing.query(current(), options),
+            query=listing.query(current(), options, where=_is_shown),
             page_size=options.page_size,
             page_token=options.page_token,
-            render=_to_proto,
+            render=_renderer(snapshot.state),
         )
         return bucket_pb2.ListBucketsResponse(
             buckets=page.items, next_page_token=page.next_page_token, revision=page.revision
         )
 
     async def WatchBuckets(self, request: Any, context: Any) -> AsyncIterator[Any]:
-        query = listing.query(current(), request.options)
+        query = listing.query(current(), request.options, where=_is_shown)
         async for event in watching.watch(self._backend.store, _BUCKETS, query, from_revision=request.from_revision):
             response = bucket_pb2.WatchBucketsResponse(revision=event.revision)
             if isinstance(event, watching.Present):
-                response.bucket.CopyFrom(_to_proto(event.item))
+                response.bucket.CopyFrom(_renderer(self._backend.state)(event.item))
             elif isinstance(event, watching.Gone):
+                if is_internal(event.key[1]):
+                    continue
                 response.deleted_namespace, response.deleted_name = event.key[0], event.key[1]
             else:
                 response.synced = True
@@ -105,8 +111,19 @@ def _key(request: Any) -> tuple[str, str]:
     return namespace, request.name
 
 
-def _to_proto(bucket: Bucket) -> Any:
-    return to_proto(bucket, bucket_pb2.Bucket)
+def _is_shown(bucket: Bucket) -> bool:
+    return not is_internal(bucket.metadata.name)
+
+
+def _renderer(state: State) -> Callable[[Bucket], Any]:
+    nodes = sum(not holder.gone and not holder.draining for holder in holders(state).values())
+
+    def render(bucket: Bucket) -> Any:
+        usage = usage_of(state, bucket)
+        status = BucketStatus(usage.objects, usage.versions, usage.uploads, usage.size_bytes, nodes)
+        return to_proto(replace(bucket, status=status), bucket_pb2.Bucket)
+
+    return render
 
 
 SERVICERS: Final = (

@@ -14,13 +14,13 @@ from typing import Any, Final, NamedTuple
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.resources.bucket import keys
 from cloudless.coordinator.resources.bucket.state import bucket_named
+from cloudless.core.bucket_access import GATEWAY_LABEL as GATEWAY_LABEL
+from cloudless.core.bucket_access import REPLICA_KEY_PREFIX
 from cloudless.core.model import Node, Replica, ReplicaPhase
 from cloudless.core.spec import BucketUse
 from cloudless.errors import FailedPrecondition, NotFound, PermissionDenied
 from cloudless.resources.bucket.model import Bucket, BucketKey, is_internal
 
-GATEWAY_LABEL: Final = "storage.cloudless.io/gateway"
-REPLICA_KEY_PREFIX: Final = "CLR-"  # followed by the replica's id
 INTERNAL_KEY_PREFIX: Final = "CLI-"  # followed by the bucket's name
 _ENDED: Final = (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED, ReplicaPhase.LOST)
 

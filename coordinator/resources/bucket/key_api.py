@@ -1,4 +1,4 @@
-"""The RPCs of BucketService for S3 access keys."""
+"""The RPCs of BucketService for S3 access keys and endpoints."""
 # ruff: noqa: N802
 
 from __future__ import annotations
@@ -7,7 +7,8 @@ from typing import Any, Final
 
 from cloudless.api.v1 import bucket_pb2
 from cloudless.api.v1.convert import to_proto
-from cloudless.coordinator.resources.bucket import keys, sealing
+from cloudless.coordinator.core.storage_nodes import STARTING, holders, s3_endpoints
+from cloudless.coordinator.resources.bucket import grants, keys, sealing
 from cloudless.coordinator.resources.secret.encryption import Envelope
 from cloudless.coordinator.rpc.access import in_namespace, namespace_or_default, operate, view
 from cloudless.coordinator.rpc.backend import Backend, refuse_violations
@@ -73,6 +74,14 @@ class BucketKeys:
         await backend.write(keys.RemoveBucketKey(namespace, key.id if key else ""))
         return bucket_pb2.RevokeBucketKeyResponse()
 
+    async def ListS3Endpoints(self, request: Any, context: Any) -> Any:
+        state = self._backend.state
+        return bucket_pb2.ListS3EndpointsResponse(
+            endpoints=s3_endpoints(state),
+            nodes=sorted(node.id for node in state.nodes.values() if grants.is_gateway(node)),
+            starting=any(holder.refusing == STARTING for holder in holders(state).values()),
+        )
+
 
 def _note(key: BucketKey) -> None:
     access = "read-only" if key.read_only else "read-write"
@@ -104,5 +113,6 @@ SERVICER: Final = Servicer(
         Method("IssueBucketKey", operate(in_namespace), WRITE, "POST /v1/bucket-keys", audit=Audit.SECRET),
         Method("ListBucketKeys", view(in_namespace), READ, "GET /v1/bucket-keys"),
         Method("RevokeBucketKey", operate(in_namespace), WRITE, "DELETE /v1/bucket-keys/{id}"),
+        Method("ListS3Endpoints", view(in_namespace), READ, "GET /v1/s3-endpoints"),
     ),
 )

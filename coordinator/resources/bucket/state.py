@@ -120,7 +120,7 @@ def delete_bucket(t: Transition, command: DeleteBucket) -> ApplyResult:
         )
     if not usage_of(t.state, bucket).empty:
         raise FailedPrecondition(
-            f"bucket {namespace}/{name} has objects, versions or incomplete uploads",
+            f"bucket {namespace}/{name} has objects or versions",
             reason="BucketNotEmpty",
             remedy=f"`cloudlessctl bucket rm s3://{name} --recursive --all-versions -n {namespace}` deletes them",
         )

@@ -1,20 +1,86 @@
-"""The table columns of buckets."""
+"""The Bucket kind: its columns and description."""
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Iterator
+from typing import Any, Final
 
 from cloudless.api.v1 import bucket_pb2
+from cloudless.core.quantity import format_age
+from cloudless.ctl.app import App
+from cloudless.ctl.output.table import safe
 from cloudless.ctl.output.times import age
+from cloudless.ctl.resources.cells import rough_bytes
+from cloudless.ctl.resources.describe import block, labels, pair
 from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.standard import standard
 from cloudless.ctl.resources.stub import Stub
+from cloudless.ctl.resources.volume.resource import workloads_in
 from cloudless.resources import registered
 
-BUCKET: Final = standard(
-    Stub(registered("Bucket"), "Bucket", bucket_pb2),
-    (
-        Column("NAME", lambda bucket, _: bucket.metadata.name),
-        Column("AGE", lambda bucket, at: age(bucket.created_at_ms, at.now_ms)),
-    ),
+STUB: Final = Stub(registered("Bucket"), "Bucket", bucket_pb2)
+
+
+def _is_degraded(bucket: Any) -> bool:
+    return bool(bucket.status.storage_nodes < bucket.spec.replication_factor)
+
+
+def _copies(bucket: Any) -> str:
+    factor = bucket.spec.replication_factor
+    return f"{bucket.status.storage_nodes}/{factor} (degraded)" if _is_degraded(bucket) else str(factor)
+
+
+def _size(bucket: Any) -> str:
+    size, quota = bucket.status.size_bytes, bucket.spec.quota_bytes
+    return rough_bytes(size) + (f" of {rough_bytes(quota)}" if quota else "")
+
+
+def _status(bucket: Any) -> dict[str, Any]:
+    status = bucket.status
+    return {
+        "objects": status.objects,
+        "versions": status.versions,
+        "uploads": status.uploads,
+        "sizeBytes": status.size_bytes,
+        "storageNodes": status.storage_nodes,
+        "degraded": _is_degraded(bucket),
+    }
+
+
+def _describe(app: App, bucket: Any) -> Iterator[str]:
+    namespace, name, spec, status = bucket.metadata.namespace, bucket.metadata.name, bucket.spec, bucket.status
+    yield pair("Name", name)
+    yield pair("Namespace", namespace)
+    yield pair("Labels", labels(bucket.metadata.labels))
+    yield pair("Class", spec.storage_class)
+    yield pair("Copies", _copies(bucket))
+    if _is_degraded(bucket):
+        yield pair("", f"each copy needs a storage node of its own, and the fabric has {status.storage_nodes}")
+    yield pair("Versioning", spec.versioning or "off")
+    yield pair("Size", _size(bucket))
+    yield pair("Objects", f"{status.objects}; {status.versions} earlier versions, {status.uploads} incomplete uploads")
+    users = [each.metadata.name for each in workloads_in(app, namespace) if each.spec.bucket.name == name]
+    yield pair("Workloads", ", ".join(users) or "none")
+    yield pair("Tags", labels({tag.key: tag.value for tag in spec.tags}))
+    yield pair("Created", f"{age(bucket.created_at_ms, app.clock.now_ms())} ago")
+    yield from block("Expiry", (safe(_expiry(rule)) for rule in spec.expiry))
+    yield from block("CORS", (safe(f"{', '.join(rule.methods)} from {', '.join(rule.origins)}") for rule in spec.cors))
+
+
+def _expiry(rule: Any) -> str:
+    ages = (("objects", rule.after_ms), ("versions", rule.noncurrent_after_ms), ("uploads", rule.uploads_after_ms))
+    scope = " ".join((f"{rule.prefix}*", *(f"{tag.key}={tag.value}" for tag in rule.tags)))
+    what = ", ".join(f"{noun} after {format_age(age_ms)}" for noun, age_ms in ages if age_ms)
+    return f"{scope}: {what}" + (" (disabled)" if rule.disabled else "")
+
+
+_COLUMNS: Final = (
+    Column("NAME", lambda bucket, _: bucket.metadata.name),
+    Column("CLASS", lambda bucket, _: bucket.spec.storage_class),
+    Column("COPIES", lambda bucket, _: _copies(bucket)),
+    Column("OBJECTS", lambda bucket, _: str(bucket.status.objects)),
+    Column("SIZE", lambda bucket, _: _size(bucket)),
+    Column("AGE", lambda bucket, at: age(bucket.created_at_ms, at.now_ms)),
+    Column("VERSIONING", lambda bucket, _: bucket.spec.versioning or "off", wide=True),
 )
+BUCKET: Final = standard(STUB, _COLUMNS, describe=_describe, status=_status)

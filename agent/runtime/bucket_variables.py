@@ -1,0 +1,49 @@
+"""Gives the containers of a replica that names a bucket its endpoint and access key.
+
+They become the first two sources of the container's `envFrom`, so explicit variables win, and the runtime keeps the key
+as it keeps any secret. This happens after the assignment was journaled.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Mapping
+from typing import Final, Protocol
+
+from cloudless.agent.runtime_api import Sandbox
+from cloudless.core.bucket_access import REGION
+from cloudless.core.model import ConfigMapData
+from cloudless.core.replacing import replace
+from cloudless.core.spec import Container, EnvReference, EnvSource
+from cloudless.errors import FailedPrecondition
+
+SOURCE: Final = "=bucket"  # no secret or config map can have this name
+_SOURCES: Final = (EnvSource(config_map_ref=EnvReference(SOURCE)), EnvSource(secret_ref=EnvReference(SOURCE)))
+
+
+class Endpoint(Protocol):
+    def __call__(self, *, own_network: bool) -> Awaitable[str]:
+        """The URL of this node's S3 gateway, for a replica with or without a network of its own."""
+
+
+async def no_endpoint(*, own_network: bool) -> str:
+    raise FailedPrecondition("this runtime has no S3 gateway", reason="StorageUnsupported")
+
+
+def with_sources(sandbox: Sandbox, container: Container) -> Container:
+    return container if sandbox.spec.bucket is None else replace(container, env_from=_SOURCES + container.env_from)
+
+
+async def with_endpoint(sandbox: Sandbox, endpoint: Endpoint, *, own_network: bool) -> Sandbox:
+    if sandbox.spec.bucket is None:
+        return sandbox
+    variables = {
+        "AWS_ENDPOINT_URL": await endpoint(own_network=own_network),
+        "AWS_REGION": REGION,
+        "CLOUDLESS_BUCKET": sandbox.spec.bucket.name,
+    }
+    return replace(sandbox, config_maps=(*sandbox.config_maps, ConfigMapData(SOURCE, variables)))
+
+
+def key_variables(access_key_id: str, secret: str) -> Mapping[str, bytes]:
+    """What `ReadSecret` returns for `SOURCE`."""
+    return {"AWS_ACCESS_KEY_ID": access_key_id.encode(), "AWS_SECRET_ACCESS_KEY": secret.encode()}

@@ -1,0 +1,113 @@
+"""`bucket`: creates buckets, hands out access keys, and lists, copies and removes objects."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Annotated
+
+import typer
+
+from cloudless.core import quantity
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import pairs, usage
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command, group
+from cloudless.ctl.commands import delete as delete_
+from cloudless.ctl.commands import describe as describe_
+from cloudless.ctl.commands import get as get_
+from cloudless.ctl.commands.bucket import access, copying, objects
+from cloudless.ctl.resources.bucket.resource import STUB
+from cloudless.errors import AlreadyExists, Conflict
+
+bucket = group("bucket", "Manage buckets, their objects and access keys.")
+_Names = Annotated[tuple[str, ...], typer.Argument(metavar="NAME...", autocompletion=options.names_of("bucket"))]
+
+
+@command("create")
+def create(
+    app: App,
+    *,
+    name: Annotated[str, typer.Argument(metavar="NAME")],
+    copies: Annotated[int, typer.Option("--replication-factor", metavar="N", min=1, help="Copies of each object.")] = 3,
+    storage_class: Annotated[
+        str, typer.Option("--class", metavar="CLASS", help="hot, or cold for 4+2 shards on six stable nodes.")
+    ] = "hot",
+    quota: Annotated[
+        str, typer.Option("--quota", metavar="SIZE", help="Most data, such as 100Gi.  [default: unlimited]")
+    ] = "",
+    versioning: Annotated[bool, typer.Option("--versioning", help="Keep replaced and deleted objects.")] = False,
+    expire_after: Annotated[
+        str, typer.Option("--expire-after", metavar="DURATION", help="Delete objects at this age, such as 30d.")
+    ] = "",
+    labels: Annotated[
+        tuple[str, ...], typer.Option("--label", metavar="KEY=VALUE", help="Label of the bucket; repeatable.")
+    ] = (),
+) -> None:
+    """Create a bucket. As in S3, its name is unique across namespaces.
+
+    S3 clients use it with the variables from `bucket credentials`, and a workload with `bucket: {name: NAME}` in its
+    spec.
+
+    \b
+    cloudlessctl bucket create photos
+    cloudlessctl bucket create logs --quota 50Gi --expire-after 30d
+    """
+    from cloudless.core.spec import Metadata
+    from cloudless.resources.bucket.manifest import BucketManifest
+    from cloudless.resources.bucket.model import ENABLED, BucketSpec, ExpiryRule
+
+    age_ms = _positive(quantity.parse_age, expire_after, "--expire-after")
+    spec = BucketSpec(
+        copies,
+        storage_class,
+        _positive(quantity.parse_bytes, quota, "--quota"),
+        ENABLED if versioning else "",
+        (ExpiryRule("expire-after", after_ms=age_ms),) if age_ms else (),
+    )
+    document = BucketManifest("", 0, Metadata(name, app.namespace, pairs(labels, "--label")), spec)
+    try:
+        STUB.put(app, document, expected_revision=0)
+    except Conflict:
+        raise AlreadyExists(
+            f"bucket {name!r} already exists in namespace {app.namespace}",
+            remedy=f"to change it: cloudlessctl edit bucket {name}",
+        ) from None
+    app.print(f"bucket/{name} created")
+
+
+@command("describe")
+def describe(app: App, *, names: _Names) -> None:
+    """Show the settings and use of buckets, and how many node losses their data survives.
+
+    \b
+    cloudlessctl bucket describe photos
+    """
+    describe_.show(app, tuple(f"bucket/{name}" for name in names))
+
+
+@command("delete")
+def delete(app: App, *, names: _Names, ignore_not_found: options.IgnoreNotFound = False) -> int:
+    """Delete buckets and their access keys. A bucket that has objects, or that a workload names, is refused.
+
+    \b
+    cloudlessctl bucket rm s3://photos --recursive --all-versions
+    cloudlessctl bucket delete photos
+    """
+    return delete_.run(app, tuple(f"bucket/{name}" for name in names), ignore_not_found=ignore_not_found)
+
+
+for _command in (create, get_.lister("buckets"), describe, delete, objects.ls, copying.cp, objects.rm):
+    bucket.add_command(_command)
+for _command in (access.credentials, access.keys, access.revoke):
+    bucket.add_command(_command)
+
+
+def _positive(parse: Callable[[str], int], text: str, flag: str) -> int:
+    """0 if the flag was left out."""
+    try:
+        value = parse(text) if text else 0
+    except ValueError as error:
+        raise usage(f"{flag}: {error}") from None
+    if text and value <= 0:
+        raise usage(f"{flag} must be more than 0")
+    return value

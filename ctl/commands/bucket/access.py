@@ -1,0 +1,159 @@
+"""`bucket credentials`, `bucket keys` and `bucket revoke`."""
+
+from __future__ import annotations
+
+import hashlib
+import shlex
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+
+from cloudless.api.v1 import bucket_pb2
+from cloudless.core.bucket_access import REGION
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands.bucket import gateway
+from cloudless.ctl.output import formats, table
+from cloudless.ctl.output.times import age, instant
+from cloudless.errors import FailedPrecondition
+
+_Bucket = Annotated[str, typer.Argument(metavar="[BUCKET]", autocompletion=options.names_of("bucket"))]
+
+
+@command("credentials")
+def credentials(
+    app: App,
+    *,
+    bucket: _Bucket = "",
+    all_buckets: Annotated[
+        bool, typer.Option("--all-buckets", help="For every bucket of the namespace; may create and delete buckets.")
+    ] = False,
+    read_only: Annotated[bool, typer.Option("--read-only", help="May only read and list objects.")] = False,
+    name: Annotated[
+        str, typer.Option("--name", metavar="NAME", help="Name of the key, to revoke it apart from your others.")
+    ] = "default",
+    endpoint: gateway.Endpoint = "",
+    ca_file: Annotated[
+        str,
+        typer.Option(
+            "--ca-file",
+            metavar="FILE",
+            click_type=options.PathType(),
+            help="Where to write the trust bundle.  [default: beside the contexts file]",
+        ),
+    ] = "",
+    format: Annotated[str, typer.Option("-o", "--output", metavar="FORMAT", help="env, json or yaml.")] = "env",
+) -> None:
+    """Print the endpoint and an access key for S3 clients.
+
+    The first call creates the key, and later ones return it again. It works while you are an operator of the namespace.
+    If you use a token or a login, the key ends with that.
+
+    \b
+    eval "$(cloudlessctl bucket credentials photos -o env)"
+    aws s3 sync ./photos s3://photos
+    cloudlessctl bucket credentials photos --read-only --name tv -o json
+    """
+    if format not in ("env", "json", "yaml"):
+        raise usage(f"-o: unknown format {format!r}", "use env, json or yaml")
+    if bool(bucket) == all_buckets:
+        raise usage("give either a bucket or --all-buckets")
+    request = bucket_pb2.IssueBucketKeyRequest(
+        namespace=app.namespace, bucket=bucket, all_buckets=all_buckets, read_only=read_only, name=name
+    )
+    access = gateway.obtain(app, request, endpoint=endpoint)
+    key, bundle_file = access.key, str(_write_bundle(app, access.bundle, ca_file))
+    if format != "env":
+        found = {"secretAccessKey": access.secret, "endpointUrl": access.endpoint, "region": REGION}
+        formats.print_data(app, format, _plain(key) | found | {"caBundle": bundle_file})
+        return
+    if key.expires_at_ms:
+        app.note(f"# access key {key.id} ends with your token, at {instant(key.expires_at_ms)}")
+    variables = {
+        "AWS_ACCESS_KEY_ID": key.id,
+        "AWS_SECRET_ACCESS_KEY": access.secret,
+        "AWS_ENDPOINT_URL": access.endpoint,
+        "AWS_REGION": REGION,
+        "AWS_CA_BUNDLE": bundle_file,
+    }
+    for variable, value in variables.items():
+        app.print(f"export {variable}={shlex.quote(value)}")
+
+
+def _write_bundle(app: App, bundle: str, given: str) -> Path:
+    """The default file is named after its content, so the files of several fabrics never replace each other."""
+    from cloudless.ctl.commands.bucket.local_files import to_path
+
+    data = bundle.encode()
+    path = Path(given or app.config_path.parent / f"ca-{hashlib.sha256(data).hexdigest()[:12]}.pem").absolute()
+    try:
+        if not (path.is_file() and path.read_bytes() == data):
+            path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            with to_path(str(path)) as target:
+                target.file.write(data)
+                target.commit()
+    except OSError as error:
+        raise FailedPrecondition(
+            f"cannot write the trust bundle to {path}: {error.strerror}",
+            reason="CannotWrite",
+            remedy="choose another place with --ca-file",
+        ) from None
+    return path
+
+
+@command("keys")
+def keys(
+    app: App, *, bucket: _Bucket = "", format: options.DataOutput = "table", no_headers: options.NoHeaders = False
+) -> None:
+    """List the access keys of the namespace, or those for one bucket, without their secrets.
+
+    `ls`, `cp` and `rm` use a key named cloudlessctl. The keys of replicas are not listed.
+
+    \b
+    cloudlessctl bucket keys photos
+    """
+    formats.check_data(format)
+    request = bucket_pb2.ListBucketKeysRequest(namespace=app.namespace, bucket=bucket)
+    found, now_ms = app.client.call("Bucket", "ListBucketKeys", request).keys, app.clock.now_ms()
+    if format != "table":
+        formats.print_data(app, format, {"items": [_plain(key) for key in found]})
+    elif not found:
+        app.note("No access keys found.")
+    else:
+        header = ("ID", "BUCKET", "ACCESS", "NAME", "OWNER", "EXPIRES", "AGE")
+        table.show(app, header, [_row(key, now_ms) for key in found], show_header=not no_headers)
+
+
+@command("revoke")
+def revoke(app: App, *, ids: Annotated[tuple[str, ...], typer.Argument(metavar="ID...")]) -> None:
+    """Revoke access keys, and the URLs that they signed. Revoking someone else's key needs the admin role.
+
+    \b
+    cloudlessctl bucket revoke CLKJ4QX7A2MZP5RT6WBN
+    """
+    for key_id in ids:
+        request = bucket_pb2.RevokeBucketKeyRequest(namespace=app.namespace, id=key_id)
+        app.client.call("Bucket", "RevokeBucketKey", request, write=True)
+        app.print(f"access key {key_id} revoked")
+
+
+def _row(key: Any, now_ms: int) -> tuple[str, ...]:
+    access = "read-only" if key.read_only else "read-write"
+    expires = instant(key.expires_at_ms) if key.expires_at_ms else "never"
+    return key.id, key.bucket or "*", access, key.name, key.owner, expires, age(key.created_at_ms, now_ms)
+
+
+def _plain(key: Any) -> dict[str, Any]:
+    return {
+        "accessKeyId": key.id,
+        "namespace": key.namespace,
+        "bucket": key.bucket or "*",
+        "readOnly": key.read_only,
+        "name": key.name,
+        "owner": key.owner,
+        "createdAt": instant(key.created_at_ms),
+        "expiresAt": instant(key.expires_at_ms) if key.expires_at_ms else None,
+    }

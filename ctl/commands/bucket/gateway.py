@@ -1,0 +1,113 @@
+"""Gets an access key, and finds an S3 gateway that answers."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from functools import partial
+from typing import Annotated, Any, Final, NamedTuple
+from urllib.parse import urlsplit
+
+import typer
+
+from cloudless.api.v1 import bucket_pb2
+from cloudless.core.bucket_access import GATEWAY_LABEL
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
+from cloudless.ctl.output.progress import Progress
+from cloudless.errors import FailedPrecondition, Unavailable
+
+Endpoint = Annotated[
+    str, typer.Option("--endpoint", metavar="URL", help="URL of an S3 gateway.  [default: the first that answers]")
+]
+
+_CONNECT_TIMEOUT_S: Final = 3.0
+_START_WAIT_MS: Final = 15_000  # for storage nodes; without them, the first objects would get fewer copies
+_POLL_S: Final = 0.25
+
+
+class Access(NamedTuple):
+    endpoint: str
+    key: Any  # a BucketKey
+    secret: str
+    bundle: str  # PEM; verifies the gateway
+
+
+def obtain(app: App, request: Any, *, endpoint: str) -> Access:
+    """Takes an IssueBucketKeyRequest. Raises FailedPrecondition (NoGateway), Unavailable (GatewayUnreachable)."""
+    if endpoint:
+        _check(endpoint)
+    if not _gateways(app).nodes:
+        raise FailedPrecondition(
+            "no node serves S3 to clients outside the fabric",
+            reason="NoGateway",
+            remedy=f"as an administrator, choose a node that may see all buckets' data: cloudlessctl label node NAME "
+            f"{GATEWAY_LABEL}=true",
+        )
+    # The key comes first: gateways start with the fabric's first bucket or key.
+    answer = app.client.call("Bucket", "IssueBucketKey", request, write=True)
+    bundle = app.context.bundle if app.rotated is None else app.rotated.bundle_pem.decode()
+    return Access(endpoint or _answering(app, bundle), answer.key, answer.secret_access_key, bundle)
+
+
+def _check(endpoint: str) -> None:
+    try:
+        url = urlsplit(endpoint)
+        valid = url.scheme in ("http", "https") and url.hostname and url.port != 0
+    except ValueError:
+        valid = False
+    if not valid:
+        raise usage(f"--endpoint: {endpoint[:200]!r} is not a URL", "write it as https://HOST:PORT")
+
+
+def _gateways(app: App) -> Any:
+    return app.client.call("Bucket", "ListS3Endpoints", bucket_pb2.ListS3EndpointsRequest(namespace=app.namespace))
+
+
+def _answering(app: App, bundle: str) -> str:
+    start_ms, timeout_ms = app.clock.monotonic_ms(), app.settings.request_timeout_ms
+    with Progress(app) as progress:
+        while True:
+            gateways, waited_ms = _gateways(app), app.clock.monotonic_ms() - start_ms
+            problems = ["no gateway has reported an address"]
+            if gateways.endpoints and (not gateways.starting or waited_ms >= min(_START_WAIT_MS, timeout_ms)):
+                found, problems = _first_answering(list(gateways.endpoints), bundle)
+                if found:
+                    return found
+            if waited_ms >= timeout_ms:
+                raise Unavailable(
+                    f"no S3 gateway answers ({'; '.join(problems[:5])})",
+                    reason="GatewayUnreachable",
+                    remedy=f"see `cloudlessctl describe node {gateways.nodes[0] if gateways.nodes else 'NAME'}`, or "
+                    "give an address that reaches it with --endpoint",
+                )
+            progress.show("waiting for an S3 gateway")
+            time.sleep(_POLL_S)
+
+
+def _first_answering(endpoints: Sequence[str], bundle: str) -> tuple[str, list[str]]:
+    from concurrent.futures import ThreadPoolExecutor
+
+    pool, problems = ThreadPoolExecutor(8), []
+    try:
+        for endpoint, problem in zip(endpoints, pool.map(partial(_problem, bundle=bundle), endpoints), strict=True):
+            if not problem:
+                return endpoint, []
+            problems.append(f"{endpoint}: {problem}")
+    finally:
+        pool.shutdown(wait=False, cancel_futures=True)
+    return "", problems
+
+
+def _problem(endpoint: str, *, bundle: str) -> str:
+    """Empty if a server with a certificate of this fabric answers there."""
+    import socket
+    import ssl
+
+    try:
+        url, context = urlsplit(endpoint), ssl.create_default_context(cadata=bundle)
+        with socket.create_connection((url.hostname, url.port or 443), _CONNECT_TIMEOUT_S) as connection:
+            context.wrap_socket(connection, server_hostname=url.hostname).close()
+    except (OSError, ValueError) as error:
+        return getattr(error, "verify_message", "") or getattr(error, "strerror", "") or str(error)
+    return ""
