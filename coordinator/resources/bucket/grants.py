@@ -98,7 +98,9 @@ def _grant(state: State, node: Node, access_key_id: str, now_ms: int) -> Grant |
             return None
         # Also covers the assignment, in case an id is used again.
         use, subject = bucket_use(state, replica), f"replica/{replica.id}/{replica.node_id}/{replica.created_at_ms}"
-        return use and Grant(replica.namespace, use.name, use.read_only, f"replica/{replica.id}", subject)
+        if use is None:
+            return None
+        return Grant(replica.namespace, use.name, use.read_only, f"replica/{replica.id}", subject)
     if access_key_id.startswith(INTERNAL_KEY_PREFIX):
         name = access_key_id.removeprefix(INTERNAL_KEY_PREFIX)
         bucket, write = bucket_named(state, name), bucket_grants(state, node.id).get(name)

@@ -69,7 +69,7 @@ class KeyController:
     def _due(self) -> bool:
         backend = self._backend
         state, interval_ms = backend.state, backend.config.master_key.rotation_interval_ms
-        sealed = state.table(SecretRecord) or state.table(SealedKey)
+        sealed = len(state.table(SecretRecord)) + len(state.table(SealedKey))
         if not interval_ms or not sealed or versions.schema_of_all(state) < 15:
             return False
         return backend.store.now_ms() >= keys_of(state).rotated_at_ms + interval_ms
