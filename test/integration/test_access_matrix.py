@@ -60,6 +60,8 @@ EXPECTED = {
     "user node": "ListCoordinators Check Watch",
     "node": """
         Connect Channel RenewCertificate FetchBlob ReachReplica GetPullCredentials GetSecretData IssueReplicaToken
+        GetObject ListExtents PutObject TagObject DeleteObjects ListObjects CreateUpload PutPart ListParts ListUploads
+        CompleteUpload AbortUpload
     """,
     "coordinator": "FetchIdentity AddLearner Observe RelayChannel",
     "secret-token": "ValidateAccessToken GetSecretValue",
