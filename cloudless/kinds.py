@@ -148,6 +148,12 @@ def _is_registry(text: str) -> bool:
     return (_is_host(text) and ":" not in text) or _is_host_port(text, lowest=1)
 
 
+def _s3_endpoint(text: str) -> None:
+    """Its error does not repeat the text, which may hold a password."""
+    if text and not re.fullmatch(r"https?://[A-Za-z0-9._:\[\]-]+(/[^?#@\s]*)?", text):
+        raise ValueError("use an http or https URL without credentials, for example https://s3.example.com:9000")
+
+
 def _key_source(text: str) -> None:
     """Its errors do not repeat the text, which may be a key."""
     kind, _, place = text.partition(":")
@@ -192,6 +198,7 @@ SIZE_OR_NONE: Final = Kind("SIZE", _accept)
 CPUS: Final = Kind("CPUS", _accept)
 FILE: Final = Kind("FILE", _accept)
 KEY_SOURCE: Final = Kind("SOURCE", _key_source)
+S3_ENDPOINT: Final = Kind("URL", _s3_endpoint)
 FOLDER: Final = Kind("DIR", _accept)
 LISTENER: Final = Kind("HOST:PORT", _listener)
 OPTIONAL_LISTENER: Final = Kind("HOST:PORT", lambda text: _listener(text) if text else None)

@@ -24,6 +24,7 @@ from cloudless.config.agent import (
 from cloudless.config.coordinator import (
     AuditConfig,
     BackupConfig,
+    BackupS3Config,
     CoordinatorConfig,
     EtcdConfig,
     IdentityConfig,
@@ -44,6 +45,7 @@ __all__ = [
     "AgentMetricsConfig",
     "AuditConfig",
     "BackupConfig",
+    "BackupS3Config",
     "CoordinatorConfig",
     "CtlConfig",
     "EtcdConfig",

@@ -100,6 +100,23 @@ class StoreConfig:
 
 
 @dataclasses.dataclass(frozen=True)
+class BackupS3Config:
+    """An external S3 bucket that also gets each scheduled backup, encrypted."""
+
+    endpoint: str = setting("", "URL of the S3 endpoint; empty: backups are not uploaded.", kinds.S3_ENDPOINT)
+    bucket: str = setting("", "Name of an existing bucket.")
+    prefix: str = setting("", "Directory in the bucket, for this fabric only.")
+    region: str = setting("us-east-1", "Region of the bucket.")
+    credentials_file: Path = setting(
+        Path(),
+        "File with the lines AWS_ACCESS_KEY_ID=, AWS_SECRET_ACCESS_KEY= and PASSWORD=, which encrypts the backups.",
+        kinds.FILE,
+    )
+    ca_file: Path = setting(Path(), "CA certificate of the endpoint (PEM); empty: the system's CAs.", kinds.FILE)
+    keep: int = setting(14, "Number of this coordinator's backups to keep in the bucket.", kinds.at_least(1))
+
+
+@dataclasses.dataclass(frozen=True)
 class BackupConfig:
     """Scheduled backups, which each coordinator makes of what it has."""
 
@@ -112,6 +129,7 @@ class BackupConfig:
         "Directory for scheduled backups, which contain the fabric's keys; empty: DATA_DIR/backups.",
         kinds.FOLDER,
     )
+    s3: BackupS3Config = BackupS3Config()
 
 
 @dataclasses.dataclass(frozen=True)

@@ -72,9 +72,17 @@ class BackupFolder:
         self._remove_old(path, now_ms)
         return path
 
+    def surplus(self, names: Iterable[str], *, newest: str, keep: int, now_ms: int) -> list[str]:
+        """Those of this coordinator that are older than the newest `keep`. Reads nothing."""
+        others = sorted((one for one in self._parsed(names) if one.path.name != newest), key=self._age_order(now_ms))
+        return [old.path.name for old in others[: max(0, len(others) + 1 - keep)]]
+
     def _stored(self) -> list[StoredBackup]:
+        return self._parsed(OsFilesystem().list_names(self.directory))
+
+    def _parsed(self, names: Iterable[str]) -> list[StoredBackup]:
         found = []
-        for name in OsFilesystem().list_names(self.directory):
+        for name in names:
             if (match := self._whole.fullmatch(name)) is None:
                 continue
             try:
@@ -103,9 +111,9 @@ class BackupFolder:
                 (self.directory / name).unlink(missing_ok=True)
 
     def _remove_old(self, written: Path, now_ms: int) -> None:
-        others = sorted((one for one in self._stored() if one.path != written), key=self._age_order(now_ms))
-        for old in others[: max(0, len(others) + 1 - self._keep)]:
-            old.path.unlink(missing_ok=True)
+        names = OsFilesystem().list_names(self.directory)
+        for old in self.surplus(names, newest=written.name, keep=self._keep, now_ms=now_ms):
+            (self.directory / old).unlink(missing_ok=True)
 
 
 def holds(path: Path, made: Contents, *, or_newer: bool) -> bool:

@@ -17,11 +17,13 @@ from prometheus_client import Counter, Gauge
 
 from cloudless.clock import Clock
 from cloudless.config import CoordinatorConfig
-from cloudless.coordinator.backup import purge
+from cloudless.coordinator.backup import purge, upload
 from cloudless.coordinator.backup.create import Contents, ReadIdentity, read_contents
 from cloudless.coordinator.backup.directory import BackupFolder, holds
+from cloudless.coordinator.core.commands import RecordEvent
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.store.store import Store
+from cloudless.core.model import Severity
 from cloudless.errors import CloudlessError
 from cloudless.observe.counters import from_zero
 
@@ -61,6 +63,10 @@ class ScheduledBackups:
         settings = config.backup
         directory = settings.directory if settings.directory != Path() else config.data_dir / FOLDER
         self._folder = BackupFolder(directory, config.id, keep=settings.keep, ahead_ms=settings.interval_ms)
+        upload.check_settings(settings)
+        self._uploads = upload.BackupUploads(settings, self._folder, clock, self._announce_failed_upload)
+        self._s3 = settings.s3
+        self._actor = f"coordinator/{config.id}"
         self._interval_ms = settings.interval_ms
         self._data_dir = config.data_dir
         self._writing = asyncio.Lock()
@@ -74,12 +80,18 @@ class ScheduledBackups:
 
     @property
     def status(self) -> BackupStatus:
-        return BackupStatus(self._interval_ms, self._last_at_ms, self._failure)
+        return BackupStatus(self._interval_ms, self._last_at_ms, self._failure or self._uploads.failure)
 
     async def run(self) -> None:
         """Makes one whenever it is due; never returns, whatever fails."""
         if self._interval_ms == 0:
             await asyncio.Event().wait()
+        async with asyncio.TaskGroup() as group:
+            if self._s3.endpoint:
+                group.create_task(self._uploads.run())
+            await self._keep_current()
+
+    async def _keep_current(self) -> None:
         self._current(await self._newest_at_ms())
         while True:
             delay_ms = self._delay_ms()
@@ -94,6 +106,7 @@ class ScheduledBackups:
                 self._failed(error)
             else:
                 self._failure, self._failures = "", 0
+                self._uploads.poke()
 
     async def purge(self, index: int) -> list[str]:
         """Deletes the backups in the data directory that were taken up to this entry, after writing a new one. Returns
@@ -111,7 +124,19 @@ class ScheduledBackups:
             for path in old:
                 path.unlink(missing_ok=True)
             left = [str(path) for path in await asyncio.to_thread(purge.recoveries_up_to, self._data_dir, index)]
+            if self._s3.endpoint:
+                self._uploads.poke()
+                left.append(f"the earlier backups in s3://{self._s3.bucket}/{self._s3.prefix}")
             return [*left, f"the earlier backups in {own}"] if elsewhere else left
+
+    async def _announce_failed_upload(self, cause: str) -> None:
+        event = RecordEvent(
+            type="cluster.backup_upload_failed",
+            severity=Severity.WARNING,
+            resource=self._actor,
+            description=cause[:500],
+        )
+        await self._store.propose(event, actor=self._actor)
 
     async def _newest_at_ms(self) -> int:
         try:

@@ -44,12 +44,7 @@ def backup(
     cloudlessctl cluster backup --stale survivor.backup
     """
     formats.check_data(format)
-    if path.exists() and not force:
-        raise FailedPrecondition(
-            f"{path} already exists", reason="FileExists", remedy="choose another name, or overwrite it with --force"
-        )
-    if not path.parent.is_dir():
-        raise NotFound(f"directory {path.parent} does not exist", reason="NoSuchFile")
+    check_target(path, force=force)
     client = _newest(app) if app.stale else app.client
     request = control_pb2.BackupRequest(format_max=file.FORMAT)
     answers, cancel = client.stream("Cluster", "Backup", request, timeout_ms=_BACKUP_TIMEOUT_MS)
@@ -69,6 +64,22 @@ def backup(
         formats.print_data(app, format, _data(path, info))
         return
     app.print(f"{path}: entry {info.index} of {info.trust_domain}, {received} bytes, state {info.state_hash}")
+
+
+def check_target(path: Path, *, force: bool) -> None:
+    if path.exists() and not force:
+        raise FailedPrecondition(
+            f"{path} already exists", reason="FileExists", remedy="choose another name, or overwrite it with --force"
+        )
+    if not path.parent.is_dir():
+        raise NotFound(f"directory {path.parent} does not exist", reason="NoSuchFile")
+
+
+def print_backup(app: App, path: Path, info: file.BackupInfo, format: str) -> None:
+    if format == "table":
+        _say(app, path, info)
+    else:
+        formats.print_data(app, format, _data(path, info))
 
 
 def _newest(app: App) -> Client:

@@ -16,6 +16,7 @@ from cloudless.ctl.commands.admin_context import admin_context
 from cloudless.ctl.commands.backup import backup, recover, restore
 from cloudless.ctl.commands.ca import ca
 from cloudless.ctl.commands.doctor.command import of_coordinators
+from cloudless.ctl.commands.fetch_backup import fetch_backup
 from cloudless.ctl.output import formats, table
 from cloudless.ctl.output.times import instant, span
 from cloudless.ctl.resources.describe import pair
@@ -201,6 +202,7 @@ for _command in (
     promote,
     transfer_leader,
     backup,
+    fetch_backup,
     restore,
     recover,
     admin_context,

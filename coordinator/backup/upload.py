@@ -1,0 +1,128 @@
+"""Copies this coordinator's newest scheduled backup to an external S3 bucket, and deletes its older ones there.
+
+It compares the directory with the bucket, so a restart or a failure causes only a delay. It never holds up the local
+backups.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import contextlib
+import threading
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Final
+
+import structlog
+from prometheus_client import Counter
+
+from cloudless import remote_backup
+from cloudless.clock import Clock
+from cloudless.config import BackupConfig
+from cloudless.coordinator.backup.directory import BackupFolder
+from cloudless.errors import CloudlessError, InvalidArgument
+from cloudless.observe.counters import from_zero
+from cloudless.s3_endpoint import S3Directory
+
+UPLOADS: Final = from_zero(
+    Counter("cloudless_backup_uploads_total", "Attempts to upload a scheduled backup, by result.", ["result"]),
+    "uploaded", "present", "failed",
+)  # fmt: skip
+RETRY_DELAY_S_MIN: Final = 30.0
+RETRY_DELAY_S_MAX: Final = 30 * 60.0
+
+log = structlog.get_logger(__name__)
+
+
+def check_settings(settings: BackupConfig) -> None:
+    """Raises InvalidArgument."""
+    s3 = settings.s3
+    required = {"endpoint": s3.endpoint, "bucket": s3.bucket, "credentials_file": s3.credentials_file != Path()}
+    if s3 != type(s3)() and (absent := [f"backup.s3.{name}" for name, value in required.items() if not value]):
+        raise InvalidArgument(f"uploading backups also needs {' and '.join(absent)}", reason="BadSetting")
+    if s3.endpoint and not settings.interval_ms:
+        raise InvalidArgument("backup.s3 uploads scheduled backups, but backup.interval is 0", reason="BadSetting")
+
+
+class BackupUploads:
+    """Event loop only. `announce` records an event for a failure, and may raise CloudlessError."""
+
+    def __init__(
+        self, settings: BackupConfig, folder: BackupFolder, clock: Clock, announce: Callable[[str], Awaitable[None]]
+    ) -> None:
+        self.failure = ""  # of the last attempt
+        self._s3 = settings.s3
+        self._folder = folder
+        self._clock = clock
+        self._announce = announce
+        self._due = asyncio.Event()
+
+    def poke(self) -> None:
+        """The newest backup may have changed."""
+        self._due.set()
+
+    async def run(self) -> None:
+        """Never returns, whatever fails."""
+        delay_s, announced = RETRY_DELAY_S_MIN, ""
+        while True:
+            self._due.clear()
+            try:
+                await _in_daemon_thread(self._upload)
+            except Exception as error:
+                cause = str(error) if isinstance(error, CloudlessError | OSError) else type(error).__name__
+                self.failure = f"it is not uploaded: {cause}"
+                UPLOADS.labels("failed").inc()
+                reason = error.reason if isinstance(error, CloudlessError) else type(error).__name__
+                if reason != announced:  # once for each cause: an endpoint may be away for days
+                    log.warning("backup.upload_failed", cause=cause)
+                    with contextlib.suppress(CloudlessError):
+                        await self._announce(cause)
+                        announced = reason
+                await asyncio.sleep(delay_s)
+                delay_s = min(2 * delay_s, RETRY_DELAY_S_MAX)
+            else:
+                self.failure, delay_s, announced = "", RETRY_DELAY_S_MIN, ""
+                await self._due.wait()
+
+    def _upload(self) -> None:
+        s3, now_ms = self._s3, self._clock.now_ms()
+        # Read each time, so that new keys need no restart.
+        destination = remote_backup.destination(
+            endpoint=s3.endpoint,
+            bucket=s3.bucket,
+            prefix=s3.prefix,
+            region=s3.region,
+            credentials_file=s3.credentials_file,
+            ca_file=None if s3.ca_file == Path() else s3.ca_file,
+        )
+        if not self._folder.directory.exists() or (newest := self._folder.newest(now_ms=now_ms)) is None:
+            return
+        suffix = remote_backup.SUFFIX
+        with contextlib.closing(S3Directory(destination.location)) as bucket:
+            names = [name.removesuffix(suffix) for name in bucket.sizes("fabric-") if name.endswith(suffix)]
+            if not (present := newest.path.name in names):
+                with newest.path.open("rb") as file:
+                    pieces = iter(lambda: file.read(remote_backup.BLOCK_BYTES), b"")
+                    bucket.upload(newest.path.name + suffix, remote_backup.encrypt(pieces, destination.password))
+                log.info("backup.uploaded", url=bucket.url + newest.path.name + suffix)
+            for old in self._folder.surplus(names, newest=newest.path.name, keep=s3.keep, now_ms=now_ms):
+                bucket.delete(old + suffix)
+        UPLOADS.labels("present" if present else "uploaded").inc()
+
+
+async def _in_daemon_thread(work: Callable[[], None]) -> None:
+    """An endpoint that hangs must not keep the process from exiting, as the loop's own threads would."""
+    done: concurrent.futures.Future[None] = concurrent.futures.Future()
+
+    def run() -> None:
+        if done.set_running_or_notify_cancel():
+            try:
+                work()
+            except Exception as error:
+                done.set_exception(error)
+            else:
+                done.set_result(None)
+
+    threading.Thread(target=run, name="backup-upload", daemon=True).start()
+    await asyncio.wrap_future(done)

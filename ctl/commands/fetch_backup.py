@@ -1,0 +1,99 @@
+"""`cluster fetch-backup`: lists and downloads the backups that coordinators uploaded to an S3 bucket."""
+
+from __future__ import annotations
+
+import contextlib
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from cloudless import backup as file
+from cloudless.core.quantity import format_bytes
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands.backup import check_target, print_backup
+from cloudless.ctl.output import formats, table
+from cloudless.ctl.output.progress import Progress
+from cloudless.errors import NotFound
+
+_FILE = options.PathType(dir_okay=False)
+
+
+@command("fetch-backup")
+def fetch_backup(
+    app: App,
+    *,
+    source: Annotated[str, typer.Argument(metavar="s3://BUCKET[/PREFIX][/NAME]")],
+    path: Annotated[Path | None, typer.Argument(metavar="[FILE]", click_type=_FILE)] = None,
+    endpoint: Annotated[str, typer.Option("--endpoint", metavar="URL", help="The S3 endpoint.")],
+    credentials_file: Annotated[
+        Path,
+        typer.Option(
+            "--credentials-file",
+            metavar="FILE",
+            click_type=_FILE,
+            help="Has the lines AWS_ACCESS_KEY_ID=, AWS_SECRET_ACCESS_KEY= and PASSWORD=, as for the coordinator.",
+        ),
+    ],
+    region: Annotated[str, typer.Option("--region", metavar="REGION", help="The bucket's region.")] = "us-east-1",
+    ca_file: Annotated[
+        Path | None, typer.Option("--ca-file", metavar="FILE", click_type=_FILE, help="The endpoint's CA certificate.")
+    ] = None,
+    force: Annotated[bool, typer.Option("--force", help="Overwrite the file.")] = False,
+    format: options.DataOutput = "table",
+) -> None:
+    """List or download the backups that coordinators uploaded to an S3 bucket.
+
+    Without FILE, it lists them. With FILE, it downloads the named backup or the newest one, decrypts it and verifies
+    it, ready for `cluster restore`. It needs no coordinator. Store the file like a private key.
+
+    \b
+    cloudlessctl cluster fetch-backup s3://backups/home --endpoint https://s3.example --credentials-file s3.env
+    cloudlessctl cluster fetch-backup s3://backups/home fabric.backup --endpoint https://s3.example \\
+        --credentials-file s3.env
+    """
+    from cloudless import remote_backup
+    from cloudless.s3_endpoint import S3Directory
+
+    formats.check_data(format)
+    bucket, _, prefix = source.removeprefix("s3://").partition("/")
+    if not source.startswith("s3://") or not bucket:
+        raise usage("the source must look like s3://BUCKET/PREFIX")
+    directory, _, name = prefix.rpartition("/")
+    prefix, name = (directory, name) if remote_backup.NAME.fullmatch(name) else (prefix, "")
+    if path is not None:
+        check_target(path, force=force)
+    destination = remote_backup.destination(
+        endpoint=endpoint,
+        bucket=bucket,
+        prefix=prefix,
+        region=region,
+        credentials_file=credentials_file,
+        ca_file=ca_file,
+    )
+    with contextlib.closing(S3Directory(destination.location)) as objects:
+        listed = objects.sizes(name or "fabric-")
+        sizes = {each: listed[each] for each in sorted(listed) if remote_backup.NAME.fullmatch(each)}
+        if not sizes:
+            raise NotFound(
+                f"there is no backup at {objects.url}{name}",
+                reason="NoSuchBackup",
+                remedy="use the coordinator's backup.s3.bucket and backup.s3.prefix",
+            )
+        if path is None:
+            if format == "table":
+                table.show(app, ("NAME", "SIZE"), [(each, format_bytes(size)) for each, size in sizes.items()])
+            else:
+                formats.print_data(app, format, {"items": [{"name": n, "bytes": size} for n, size in sizes.items()]})
+            return
+        name, received = max(sizes), 0
+        with file.BackupWriter(path) as writer, Progress(app) as progress:
+            for piece in remote_backup.decrypt(objects.download(name), destination.password):
+                writer.write(piece)
+                received += len(piece)
+                progress.show(f"received {received / 1e6:.1f} MB of {sizes[name] / 1e6:.1f} MB")
+            info = writer.finish()
+    print_backup(app, path, info, format)
