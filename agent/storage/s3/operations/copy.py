@@ -43,7 +43,7 @@ async def copy_object(call: Call) -> None:
     algorithm = algorithm or ("" if old.checksum.composite else checksums.algorithm_named(old.checksum.algorithm))
 
     async def work() -> tuple[pb.ObjectRecord, write.Stored]:
-        stored = await _copy_range(source, bucket, 0, source.record.size, algorithm, keep_etag=True)
+        stored = await _copy_range(source, bucket, 0, source.record.size, algorithm)
         return await write.commit_object(call, bucket, stored, described, condition), stored
 
     record, stored = await _keeping_alive(call, source, work())
@@ -60,7 +60,7 @@ async def copy_part(call: Call) -> None:
     start, stop = _source_range(call.request.headers.get("x-amz-copy-source-range"), source.record.size)
 
     async def work() -> tuple[pb.PartRecord, write.Stored]:
-        stored = await _copy_range(source, bucket, start, stop, algorithm, keep_etag=False)
+        stored = await _copy_range(source, bucket, start, stop, algorithm)
         return await write.commit_part(call, bucket, stored, number), stored
 
     part, stored = await _keeping_alive(call, source, work())
@@ -112,10 +112,7 @@ def _replaces(headers: Mapping[str, str], subject: str) -> bool:
     return directive == "REPLACE"
 
 
-async def _copy_range(
-    source: read.Found, bucket: OpenBucket, start: int, stop: int, algorithm: str, *, keep_etag: bool
-) -> write.Stored:
-    """`keep_etag`: the range is the whole source, whose ETag will do even if it is not an MD5."""
+async def _copy_range(source: read.Found, bucket: OpenBucket, start: int, stop: int, algorithm: str) -> write.Stored:
     if stop - start > write.BODY_BYTES_MAX:
         raise S3Error("InvalidRequest", "one request copies at most 5 GiB; copy a larger object in parts")
     call, record, digests = source.call, source.record, checksums.Digests(algorithm)
@@ -134,9 +131,9 @@ async def _copy_range(
             blob = await call.backend.writer.write(bucket.target, pieces)
             return write.Stored(blob, digests.etag, digests.checksum)
         blob, known = await call.backend.writer.copy(bucket.target, extents), record.attributes.checksum
-        if keep_etag and (not algorithm or (algorithm == known.algorithm and not known.composite)):
+        if stop - start == record.size and not record.part_count and algorithm in ("", known.algorithm):
             return write.Stored(blob, record.etag, known if algorithm else None)
-        async for _ in pieces:
+        async for _ in pieces:  # only to compute the ETag and the checksum
             pass
         return write.Stored(blob, digests.etag, digests.checksum)
 
