@@ -28,7 +28,7 @@ from cloudless.agent.logs import retention
 from cloudless.agent.logs.recorder import LogBook
 from cloudless.agent.logs.retention import KeptLogs
 from cloudless.agent.logs.watcher import LogWatcher
-from cloudless.agent.node_network import NodeNetwork
+from cloudless.agent.node_network import NodeNetwork, has_replica_networks
 from cloudless.agent.owner.enforcer import OwnerRules
 from cloudless.agent.owner.watcher import OwnerWatch
 from cloudless.agent.runtime import service_accounts
@@ -41,6 +41,7 @@ from cloudless.agent.session.transport import Connection, GrpcStream
 from cloudless.agent.snapshots.tasks import VolumeTasks
 from cloudless.agent.state.journal import Journal, fabric_of
 from cloudless.agent.state.signed_assignments import Grants
+from cloudless.agent.storage.launcher import NodeFacts, StorageLauncher
 from cloudless.agent.supervisor.config_watch import follow_config
 from cloudless.agent.supervisor.leases import Tenure, boottime_ms
 from cloudless.agent.supervisor.node_limits import NodeLimits
@@ -76,6 +77,8 @@ class Agent:
         self._device = DeviceWatch(config, self._clock)
         self._owner: OwnerWatch | None = None
         self._session: Session | None = None
+        self._storage = StorageLauncher(config, boot_id=_boot_id())
+        self._device.storage_features = self._storage.features
 
     def reload(self) -> None:
         """Reads again what the owner allows."""
@@ -90,7 +93,9 @@ class Agent:
         """Runs until `stop`. Raises a CloudlessError when it cannot start."""
         config = self._config
         # Before the enrolment: a start that fails on a taken port must not cost the join token.
-        serving = await metrics_server.serve(config.metrics, health=lambda: not self._stopping.is_set())
+        serving = await metrics_server.serve(
+            config.metrics, health=lambda: not self._stopping.is_set(), prepare=self._storage.refresh_metrics
+        )
         try:
             credentials, learnt = await self._until_stopped(
                 enrollment.obtain(config, self._clock, jitter=self._random.random)
@@ -98,6 +103,7 @@ class Agent:
             name = credentials.spiffe_id.name
             structlog.contextvars.bind_contextvars(node=name)
             network = await NodeNetwork.open(config, credentials, addresses=lambda: self._device.known.addresses)
+            self._storage.subnets = network.subnets if has_replica_networks(config) else None
             neighbours = Neighbours(jitter=self._random.random)
             runtimes = Runtimes(
                 config,
@@ -248,15 +254,12 @@ class Agent:
             async with supervisor.volumes.copying(asked.volume_uid, asked.volume, upload=asked.upload):
                 yield await asyncio.to_thread(runtimes.volume_store.open, asked.volume_uid, name=asked.volume)
 
-        async def gateway() -> str:
-            raise FailedPrecondition("this node has no S3 gateway", reason="StorageUnavailable")
-
         volume_tasks = VolumeTasks(
             supervisor.volumes,
             runtimes.volume_store,
             router,
             call=lambda method, request: _connection(session).volume_task(method, request),
-            gateway=gateway,
+            gateway=self._storage.endpoint,
         )
 
         channels = ChannelServer(
@@ -297,6 +300,7 @@ class Agent:
             learn_causes=supervisor.causes.learn if tracing.on() else None,
             volumes=supervisor.volumes,
             learn_authority_step=trust.learn,
+            learn_storage_role=self._storage.want,
         )
         session = self._session = Session(connect, link_services, addresses=addresses, jitter=jitter)
         network.membership.tell_with(session.endpoints_changed)
@@ -311,6 +315,22 @@ class Agent:
             credentials=lambda: holder.credentials,
             coordinators=connected_first,
         )
+
+        def storage_facts() -> NodeFacts:
+            overlay = network.overlay
+            return NodeFacts(
+                credentials=holder.credentials,
+                coordinators=connected_first(),
+                addresses=device.known.addresses,
+                capacity_bytes=device.object_bytes,
+                resting=str(owner.verdict.reason),
+                meshed=overlay is not None and overlay.available,
+                avoided=overlay.relayed_by_coordinators() if overlay is not None else (),
+            )
+
+        def storage_changed() -> None:
+            device.take_storage()
+            session.device_changed()
 
         def fetch_blob() -> BlobStream:
             return _connection(session).fetch_blob()
@@ -374,6 +394,7 @@ class Agent:
             rules.run(),
             pressure.run(),
             limits.run(),
+            self._storage.run(storage_facts, features_changed=storage_changed),
             StorageWatch(supervisor, router).run(),
             follow_config(supervisor.running, router),
         ]

@@ -41,6 +41,8 @@ class Terms:
     disk_bytes: int = 0
     host_paths: tuple[str, ...] = ()
     devices: tuple[str, ...] = ()
+    allow_objects: bool = True
+    object_disk_bytes: int = 0
 
     @property
     def limits_capacity(self) -> bool:
@@ -50,6 +52,16 @@ class Terms:
         """The disk space lent for volumes. `offered_bytes`: the owner's share of the disk, half of which is left for
         images and replicas unless the owner states an amount."""
         return (self.disk_bytes or offered_bytes // 2 // 2**20 * 2**20) if self.allow_volumes else 0
+
+    def object_bytes(self, *, offered_bytes: int, phone: bool) -> int:
+        """The disk space lent for chunks. Unless the owner states an amount, it is a quarter of `offered_bytes`, within
+        what volumes leave. Then phones lend none, nor do owners who list namespaces: a chunk does not show its own."""
+        if not self.allow_objects or self.object_disk_bytes:
+            return self.object_disk_bytes if self.allow_objects else 0
+        if phone or self.namespaces:
+            return 0
+        left = offered_bytes - self.volume_bytes(offered_bytes=offered_bytes)
+        return max(0, min(offered_bytes // 4, left // 2)) // 2**20 * 2**20
 
     def allows_namespace(self, namespace: str) -> bool:
         return not self.namespaces or namespace in self.namespaces
@@ -119,6 +131,8 @@ def terms(
     disk_bytes: int = 0,
     host_paths: tuple[str, ...] = (),
     devices: tuple[str, ...] = (),
+    allow_objects: bool = True,
+    object_disk_bytes: int = 0,
 ) -> Terms:
     """Checked terms. Raises ValueError for invalid hours, paths or devices, and a resume level below the floor."""
     resume = battery_resume_percent
@@ -141,6 +155,8 @@ def terms(
         disk_bytes=disk_bytes,
         host_paths=host_path_entries(host_paths),
         devices=device_entries(devices),
+        allow_objects=allow_objects,
+        object_disk_bytes=object_disk_bytes,
     )
 
 

@@ -118,6 +118,16 @@ class Overlay:
             raise FailedPrecondition(f"this node is not in the overlay network: {why}", reason="OverlayUnavailable")
         return self._mesh
 
+    def relayed_by_coordinators(self) -> list[str]:
+        """The first address of each peer whose packets now go through a relay that is not a node."""
+        if self._mesh is None:
+            return []
+        neighbours = self._mesh.neighbours.values()
+        of_nodes = {endpoint for each in neighbours if each.peer.relays for endpoint in each.peer.endpoints}
+        relayed = (each for each in neighbours if each.current is not None and each.is_relayed)
+        peers = (each.peer for each in relayed if each.current and each.current.path.endpoint not in of_nodes)
+        return sorted(str(IPv4Network(peer.subnets[0])[1]) for peer in peers if peer.subnets)
+
     async def facts(self, away: Collection[str]) -> Facts:
         """What a diagnosis needs to know. It takes some seconds where there are nodes that cannot be reached. `away`:
         nodes that the coordinators do not hear."""

@@ -23,7 +23,7 @@ from cloudless.agent.session.client import Session
 from cloudless.agent.volumes.filesystems import FEATURE
 from cloudless.clock import Clock
 from cloudless.config import AgentConfig
-from cloudless.core.model import DeviceInfo, NodeUsage
+from cloudless.core.model import DeviceClass, DeviceInfo, Feature, NodeUsage
 
 log = structlog.get_logger(__name__)
 
@@ -36,6 +36,8 @@ class DeviceWatch:
 
     def __init__(self, config: AgentConfig, clock: Clock) -> None:
         self.known = DeviceInfo()
+        self.object_bytes = 0  # that the owner lends for chunks
+        self.storage_features: Callable[[int], Sequence[Feature]] = lambda object_bytes: ()
         self._config = config
         self._clock = clock
         self._overlay: Overlay | None = None
@@ -59,6 +61,15 @@ class DeviceWatch:
         if owner.terms is not None and any(each.name == FEATURE and each.available for each in known.features):
             lent_bytes = owner.terms.volume_bytes(offered_bytes=known.capacity.storage_bytes)
         self.known = dataclasses.replace(known, owner=dataclasses.replace(owner.told, volume_bytes=lent_bytes))
+        if owner.terms is not None:
+            phone = known.device_class is DeviceClass.PHONE
+            self.object_bytes = owner.terms.object_bytes(offered_bytes=known.capacity.storage_bytes, phone=phone)
+        self.take_storage()
+
+    def take_storage(self) -> None:
+        """Whether this node can run a storage process and hold chunks, as it is now."""
+        features = {each.name: each for each in (*self.known.features, *self.storage_features(self.object_bytes))}
+        self.known = dataclasses.replace(self.known, features=tuple(features[name] for name in sorted(features)))
 
     def take_overlay(self, overlay: Overlay | None) -> None:
         """What is true of the overlay now; None: there is none."""

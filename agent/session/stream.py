@@ -109,6 +109,7 @@ class LinkServices:
     learn_causes: Callable[[Mapping[str, str]], None] | None = None
     volumes: VolumeReports | None = None
     learn_authority_step: Callable[[int], None] = lambda step: None
+    learn_storage_role: Callable[[bool, bool], None] = lambda wanted, gateway: None
 
 
 class Link:
@@ -403,6 +404,8 @@ class Link:
                 case "heartbeat_ack":
                     self._learn_leader(leaderless=message.heartbeat_ack.leaderless)
                     self._services.learn_authority_step(message.heartbeat_ack.authority_step)
+                    if (ack := message.heartbeat_ack).HasField("storage"):
+                        self._services.learn_storage_role(ack.storage, ack.storage_gateway)
                     sent_s = self._beats_sent.pop(message.heartbeat_ack.sequence, None)
                     if sent_s is not None:
                         self._rtt_us = max(1, int((self._heard_s - sent_s) * 1e6))

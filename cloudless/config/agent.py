@@ -46,6 +46,13 @@ class OwnerTermsConfig:
         "data_dir at the first start.",
         kinds.SIZE_OR_NONE,
     )
+    allow_objects: bool = setting(True, "Hold chunks of the object store; if false, repair moves them to other nodes.")
+    object_disk_bytes: int = setting(
+        0,
+        "Disk space lent for the object store; 0: a quarter of the configured share of the space that was free in "
+        "data_dir at the first start, and none on phones or if namespaces is set.",
+        kinds.SIZE_OR_NONE,
+    )
     host_paths: tuple[str, ...] = setting(
         (), "Paths that workloads may mount, with everything below them: /srv/media, or /srv/media:ro for reading only."
     )
@@ -171,6 +178,48 @@ class MeshConfig:
 
 
 @dataclasses.dataclass(frozen=True)
+class StorageConfig:
+    """The listeners of the object store. They open only while the fabric has buckets. If a port is taken, another is
+    used."""
+
+    listen: str = setting(
+        "[::]:8446",
+        "TCP listen address at which other nodes store and read chunks; empty: this node holds none.",
+        kinds.OPTIONAL_LISTENER,
+    )
+    advertise: tuple[str, ...] = setting(
+        (),
+        "HOST or HOST:PORT at which other nodes reach storage.listen; empty: the device's addresses.",
+        kinds.ADVERTISED,
+    )
+    s3_listen: str = setting(
+        "[::]:8447",
+        "HTTPS listen address of the S3 API, on a node with the label storage.cloudless.io/gateway=true; empty: off.",
+        kinds.OPTIONAL_LISTENER,
+    )
+    s3_advertise: tuple[str, ...] = setting(
+        (),
+        "HOST or HOST:PORT at which S3 clients reach storage.s3_listen, and for which its certificate is valid; empty: "
+        "the device's addresses.",
+        kinds.ADVERTISED,
+    )
+    s3_certificate_file: Path = setting(
+        Path(),
+        "Certificate chain (PEM) of storage.s3_listen, reloaded when it changes; empty: one from the fabric's CA.",
+        kinds.FILE,
+    )
+    s3_key_file: Path = setting(Path(), "Private key (PEM) of that certificate; empty: in the same file.", kinds.FILE)
+    s3_plain_listen: str = setting(
+        "",
+        "Unencrypted HTTP listen address of the S3 API on a gateway node, for a reverse proxy; empty: off.",
+        kinds.OPTIONAL_LISTENER,
+    )
+    s3_local_port: int = setting(
+        8448, "HTTP port of the S3 API on loopback and for this node's replicas; 0: any.", kinds.between(0, 65535)
+    )
+
+
+@dataclasses.dataclass(frozen=True)
 class RegistriesConfig:
     """Where images are pulled from."""
 
@@ -246,6 +295,7 @@ class AgentConfig:
     pressure: PressureConfig = PressureConfig()
     runtime: RuntimeConfig = RuntimeConfig()
     mesh: MeshConfig = MeshConfig()
+    storage: StorageConfig = StorageConfig()
     registries: RegistriesConfig = RegistriesConfig()
     log: LogConfig = LogConfig()
     metrics: AgentMetricsConfig = AgentMetricsConfig()

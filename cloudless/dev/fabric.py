@@ -35,6 +35,7 @@ _POLL_S = 0.02
 _POLL_S_MAX = 0.1
 _CALL_S = 20.0
 _PROBE_S = 5.0  # of a call that is repeated, and may go to a frozen coordinator
+_LOOPBACK_STORAGE = {"storage-listen": "127.0.0.1:0", "storage-s3-listen": "127.0.0.1:0", "storage-s3-local-port": "0"}
 
 
 @dataclass(frozen=True)
@@ -47,6 +48,7 @@ class AgentPlan:
     zone: str = ""
     runtimes: tuple[str, ...] = ("containerd", "process")
     settings: dict[str, str] = field(default_factory=dict)  # more flags: "owner-memory": "1Gi"
+    labels: dict[str, str] = field(default_factory=dict)  # of its join token
 
 
 class Hosts(Protocol):
@@ -356,6 +358,8 @@ class LocalFabric:
             arguments = ["token", "create", "--node", plan.name, "--region", plan.region, "-o", "json"]
             if plan.zone:
                 arguments += ["--zone", plan.zone]
+            for key, value in plan.labels.items():
+                arguments += ["--label", f"{key}={value}"]
             _write_secret(token_file, json.loads(self.ctl(*arguments).stdout)["jwt"])
         flags = {
             "data-dir": str(data),
@@ -372,6 +376,7 @@ class LocalFabric:
             "runtime-process-address": f"127.0.{self.subnet_prefix.rpartition('.')[2]}.{plan.index}",
             "metrics-listen": "127.0.0.1:0",
             **({"mesh-listen": "0.0.0.0:0"} if self._agent_hosts is None else {}),  # they share the machine's ports
+            **(_LOOPBACK_STORAGE if self._agent_hosts is None else {}),
             **plan.settings,
         }
         enter = [] if self._agent_hosts is None else self._agent_hosts.enter(plan.name)

@@ -23,6 +23,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from cloudless.clock import Clock
 from cloudless.core.authority import STABLE, Authority, AuthorityRoot
+from cloudless.core.host_names import parse_address
 from cloudless.errors import AlreadyExists, Corrupt, FailedPrecondition, InvalidArgument, NotFound
 from cloudless.identity import ca_files
 from cloudless.identity import csr as requests
@@ -320,6 +321,34 @@ class CertificateAuthority:
         """
         if expected.kind != COORDINATOR and (dns_names or ip_addresses):
             raise ValueError("only a coordinator's certificate carries DNS names or addresses")
+        names: list[x509.GeneralName] = [x509.UniformResourceIdentifier(str(expected))]
+        names += [x509.DNSName(name) for name in dns_names]
+        names += [x509.IPAddress(ipaddress.ip_address(address)) for address in ip_addresses]
+        usages = [ExtendedKeyUsageOID.CLIENT_AUTH]
+        if expected.kind == COORDINATOR:
+            usages.append(ExtendedKeyUsageOID.SERVER_AUTH)
+        return self._sign(csr_der, expected, ttl_ms, subject=expected.name, names=names, usages=usages)
+
+    def sign_server(self, csr_der: bytes, requester: SpiffeId, ttl_ms: int, hosts: Sequence[str]) -> IssuedCertificate:
+        """Signs a leaf for a TLS server at these DNS names and addresses. It has no SPIFFE id and is not valid for
+        clients, so it authenticates no member. Raises as `sign_csr`."""
+        names: list[x509.GeneralName] = []
+        for host in hosts:
+            address = parse_address(host)
+            names.append(x509.DNSName(host) if address is None else x509.IPAddress(address))
+        usages = [ExtendedKeyUsageOID.SERVER_AUTH]
+        return self._sign(csr_der, requester, ttl_ms, subject="Cloudless S3 gateway", names=names, usages=usages)
+
+    def _sign(
+        self,
+        csr_der: bytes,
+        expected: SpiffeId,
+        ttl_ms: int,
+        *,
+        subject: str,
+        names: list[x509.GeneralName],
+        usages: list[x509.ObjectIdentifier],
+    ) -> IssuedCertificate:
         if expected.trust_domain != self.trust_domain:
             raise ValueError(f"{expected} is not in the trust domain {self.trust_domain}")
         info, key = requests.open_csr(csr_der)
@@ -347,16 +376,10 @@ class CertificateAuthority:
         # Certificates have whole seconds.
         begin_ms = begin_ms // 1000 * 1000
         expires_at_ms = max(min(now_ms + ttl_ms, issuing_expires_at_ms) // 1000 * 1000, begin_ms + 1000)
-        names: list[x509.GeneralName] = [x509.UniformResourceIdentifier(str(expected))]
-        names += [x509.DNSName(name) for name in dns_names]
-        names += [x509.IPAddress(ipaddress.ip_address(address)) for address in ip_addresses]
-        usages = [ExtendedKeyUsageOID.CLIENT_AUTH]
-        if expected.kind == COORDINATOR:
-            usages.append(ExtendedKeyUsageOID.SERVER_AUTH)
         serial = x509.random_serial_number()
         leaf = (
             x509.CertificateBuilder()
-            .subject_name(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, expected.name)]))
+            .subject_name(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, subject)]))
             .issuer_name(issuing.subject)
             .public_key(key)
             .serial_number(serial)

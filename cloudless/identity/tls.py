@@ -74,6 +74,12 @@ def accepting(
     return first
 
 
+def load_pem(context: ssl.SSLContext, chain_and_key: bytes) -> None:
+    """Makes a context present this certificate chain. Raises as `MutualTls.of`."""
+    with _readable(chain_and_key) as path:
+        context.load_cert_chain(path)
+
+
 def failure_reason(error: BaseException) -> str:
     """What a failed handshake says about the other side, as a refusal's reason; "" where it says nothing (it hung up).
 

@@ -95,7 +95,9 @@ class SessionHub:
         network: NetworkConfig = NetworkConfig(),  # noqa: B008 (frozen)
         new_channel_id: Callable[[], str] = lambda: secrets.token_urlsafe(24),
         jitter: Callable[[], float] = random.random,
+        storage_role: Callable[[str], tuple[bool, bool]] = lambda node_id: (False, False),
     ) -> None:
+        self._storage_role = storage_role  # whether a node should run a storage process, and as a gateway
         self._store = store
         self._clock = clock
         self._config = config
@@ -236,6 +238,7 @@ class SessionHub:
             call=lambda other: self._call_back(other, node_id),
             address=address,
             is_other=is_other,
+            storage_role=self._storage_role,
         )
         self._replace(node_id, session)
         cause = "failed"

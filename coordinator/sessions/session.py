@@ -75,7 +75,9 @@ class AgentSession:
         call: Callable[[str], None] = lambda node_id: None,
         address: str = "",
         is_other: Callable[[Node], bool] = lambda node: False,
+        storage_role: Callable[[str], tuple[bool, bool]] = lambda node_id: (False, False),
     ) -> None:
+        self._storage_role = storage_role
         self.node_id = node_id
         self._is_other = is_other  # whether the node of this name, as the log has it, is another device
         self.address = address
@@ -342,6 +344,8 @@ class AgentSession:
                 self._heartbeat_ack = None
                 step = authority_of(self._store.snapshot.state).step
                 ack = session_pb2.HeartbeatAck(sequence=sequence, leaderless=self._leaderless(), authority_step=step)
+                if self._current.is_set():
+                    ack.storage, ack.storage_gateway = self._storage_role(self.node_id)
                 await self._send(heartbeat_ack=ack)
                 if self._granting is not None and self._granting.renewal_due() and not ack.leaderless:
                     await self._send(lease_renewal=self._granting.renewal())

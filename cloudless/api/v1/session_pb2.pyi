@@ -216,14 +216,18 @@ class Heartbeat(_message.Message):
     def __init__(self, sequence: _Optional[int] = ..., usage: _Optional[_Union[_types_pb2.NodeUsage, _Mapping]] = ..., wall_clock_ms: _Optional[int] = ...) -> None: ...
 
 class HeartbeatAck(_message.Message):
-    __slots__ = ("sequence", "leaderless", "authority_step")
+    __slots__ = ("sequence", "leaderless", "authority_step", "storage", "storage_gateway")
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     LEADERLESS_FIELD_NUMBER: _ClassVar[int]
     AUTHORITY_STEP_FIELD_NUMBER: _ClassVar[int]
+    STORAGE_FIELD_NUMBER: _ClassVar[int]
+    STORAGE_GATEWAY_FIELD_NUMBER: _ClassVar[int]
     sequence: int
     leaderless: bool
     authority_step: int
-    def __init__(self, sequence: _Optional[int] = ..., leaderless: bool = ..., authority_step: _Optional[int] = ...) -> None: ...
+    storage: bool
+    storage_gateway: bool
+    def __init__(self, sequence: _Optional[int] = ..., leaderless: bool = ..., authority_step: _Optional[int] = ..., storage: bool = ..., storage_gateway: bool = ...) -> None: ...
 
 class ReplicaReport(_message.Message):
     __slots__ = ("sequence", "full", "replicas")

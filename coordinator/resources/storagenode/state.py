@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.storage_nodes import storage_node
@@ -96,5 +97,9 @@ def _put(t: Transition, before: StorageNode, record: StorageNode) -> ApplyResult
     return t.accepted("updated" if before.node_id else "created")
 
 
-COMMANDS = ()
-TABLES = ()
+COMMANDS: Final = (
+    CommandType(ReportStorageNode, report_storage_node, since=16),
+    CommandType(MarkStorageNode, mark_storage_node, since=16),
+    CommandType(RemoveStorageNode, remove_storage_node, since=16),
+)
+TABLES: Final = (TABLE,)

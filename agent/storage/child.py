@@ -1,0 +1,80 @@
+"""One run of the storage process, as the agent sees it."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import sys
+from collections.abc import Sequence
+from typing import Final
+
+import msgspec
+
+from cloudless.agent.storage import orders
+from cloudless.agent.storage.orders import Orders, Setup
+
+_STOP_TIMEOUT_S: Final = 5.0
+_METRICS_TIMEOUT_S: Final = 2.0
+_UNREAD_BYTES_MAX: Final = 2**20
+
+
+class Child:
+    def __init__(self, process: asyncio.subprocess.Process) -> None:
+        assert process.stdin is not None
+        assert process.stdout is not None
+        self.pid = process.pid
+        self.metrics = ""  # its latest, in Prometheus' text format
+        self.failure = ""  # its last words
+        self._process, self._input, self._output = process, process.stdin, process.stdout
+        self._told: Orders | None = None
+        self._answered = asyncio.Event()
+        self.ended = asyncio.create_task(self._read())  # its result is the exit status
+
+    @classmethod
+    async def start(cls, setup: Setup, sockets: Sequence[int]) -> Child:
+        """Raises OSError."""
+        process = await asyncio.create_subprocess_exec(
+            *(sys.executable, "-P", "-m", "cloudless.agent.storage.process"),
+            stdin=asyncio.subprocess.PIPE,
+            stdout=asyncio.subprocess.PIPE,
+            pass_fds=sockets,
+            limit=orders.LINE_BYTES_MAX,
+        )
+        child = cls(process)
+        child._write(orders.line(setup))
+        return child
+
+    def tell(self, latest: Orders) -> None:
+        if latest != self._told and self._write(orders.line(latest)):
+            self._told = latest
+
+    async def refresh_metrics(self) -> None:
+        self._answered.clear()
+        if self._write(orders.METRICS):
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(_METRICS_TIMEOUT_S):
+                    await self._answered.wait()
+
+    async def stop(self) -> None:
+        self._input.close()
+        try:
+            await asyncio.wait([self.ended], timeout=_STOP_TIMEOUT_S)
+        finally:
+            if self._process.returncode is None:
+                with contextlib.suppress(ProcessLookupError):
+                    self._process.kill()
+
+    def _write(self, line: bytes) -> bool:
+        transport = self._input.transport
+        if transport.is_closing() or transport.get_write_buffer_size() > _UNREAD_BYTES_MAX:
+            return False
+        self._input.write(line)
+        return True
+
+    async def _read(self) -> int:
+        async for line in self._output:
+            with contextlib.suppress(msgspec.DecodeError):
+                said = msgspec.json.decode(line, type=dict[str, str])
+                self.metrics, self.failure = said.get("metrics", self.metrics), said.get("failure", "")
+                self._answered.set()
+        return await self._process.wait()

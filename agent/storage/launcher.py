@@ -1,0 +1,249 @@
+"""Runs the storage process while the coordinators want one on this node. This module is the agent's side, and imports
+none of the process's libraries.
+
+The agent opens the listening sockets. It keeps those of its own replicas, so their connections wait while the process
+starts. When the set of sockets changes, the process is restarted.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hashlib
+import os
+import socket
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+import structlog
+from prometheus_client import REGISTRY, Counter, Gauge, Metric
+from prometheus_client.parser import text_string_to_metric_families
+
+from cloudless.agent.network.addresses import gateway
+from cloudless.agent.network.subnets import Subnets
+from cloudless.agent.storage import listeners, support
+from cloudless.agent.storage.child import Child
+from cloudless.agent.storage.listeners import BRIDGE, CHUNKS, HTTPS, LOOPBACK, PLAIN
+from cloudless.agent.storage.orders import Orders, Setup
+from cloudless.config import AgentConfig
+from cloudless.core.model import Feature
+from cloudless.core.storage_node import HOLDER_FEATURE, STORAGE_FEATURE
+from cloudless.errors import CloudlessError, FailedPrecondition
+from cloudless.identity.credentials import Credentials
+
+log = structlog.get_logger(__name__)
+
+RUNNING = Gauge("cloudless_storage_process_running", "1 while this node runs a storage process.")
+FAILURES = Counter("cloudless_storage_process_failures_total", "Times that the storage process ended unexpectedly.")
+
+_LOOK_INTERVAL_S: Final = 0.5
+_RETRY_DELAY_S_MIN: Final = 0.5
+_RETRY_DELAY_S_MAX: Final = 60.0
+_HEALTHY_AFTER_S: Final = 60.0
+_FAILURES_REPORTED: Final = 4  # in a row; then the node's features say that it has no storage process
+_DISK_THRESHOLD_BYTES_MAX: Final = 2**30
+
+
+@dataclass(frozen=True, slots=True)
+class NodeFacts:
+    """What the launcher needs to know of the rest of the agent, as of now."""
+
+    credentials: Credentials
+    coordinators: Sequence[str]
+    addresses: Sequence[str]  # the device's own
+    capacity_bytes: int
+    resting: str
+    meshed: bool  # other nodes reach its subnet through the overlay
+    avoided: Sequence[str]
+
+
+class StorageLauncher:
+    """Event loop only."""
+
+    def __init__(self, config: AgentConfig, *, boot_id: str) -> None:
+        self.subnets: Subnets | None = None  # None: replicas here have no networks of their own
+        self._config = config
+        self._machine = hashlib.sha256(boot_id.encode()).hexdigest()[:16] if boot_id else ""
+        self._wanted = self._gateway = False
+        self._told = asyncio.Event()
+        self._local: dict[str, socket.socket] = {}  # by host
+        self._opening = asyncio.Lock()
+        self._bound: dict[str, tuple[str, int]] = {}  # of the running process, by role
+        self._child: Child | None = None
+        self._problem = ""  # why the process keeps failing
+        self._changed: Callable[[], None] = lambda: None
+
+    def want(self, wanted: bool, is_gateway: bool) -> None:
+        """What a coordinator says."""
+        self._wanted, self._gateway = wanted, is_gateway
+        if wanted:
+            self._told.set()
+
+    def features(self, capacity_bytes: int) -> tuple[Feature, ...]:
+        if problem := support.missing() or self._problem:
+            return Feature(STORAGE_FEATURE, False, problem), Feature(HOLDER_FEATURE, False, "no storage process")
+        holds = capacity_bytes > 0 and bool(self._config.storage.listen)
+        why_not = "the owner lends no disk space" if self._config.storage.listen else "storage.listen is empty"
+        return Feature(STORAGE_FEATURE, True), Feature(HOLDER_FEATURE, holds, "" if holds else why_not)
+
+    async def endpoint(self, *, own_network: bool = False) -> str:
+        """The URL of this node's S3 gateway: for a replica that has a network of its own, or else on loopback. Raises
+        FailedPrecondition."""
+        if problem := support.missing():
+            raise FailedPrecondition(
+                f"this node cannot serve buckets: {problem}",
+                reason="StorageUnsupported",
+                remedy="run the workload on another node",
+            )
+        if own_network and self.subnets is not None:
+            listener = await self._local_socket(BRIDGE, str(gateway(await self.subnets.first()).ip))
+        else:
+            listener = await self._local_socket(LOOPBACK, "127.0.0.1")
+        return f"http://{listeners.join(*listener.getsockname()[:2])}"
+
+    async def refresh_metrics(self) -> None:
+        if self._child is not None:
+            await self._child.refresh_metrics()
+
+    def collect(self) -> Iterator[Metric]:
+        """The process's metrics, for the agent's registry."""
+        if self._child is not None:
+            yield from text_string_to_metric_families(self._child.metrics)
+
+    async def run(self, facts: Callable[[], NodeFacts], *, features_changed: Callable[[], None]) -> None:
+        """Ends by cancellation, and the process with it."""
+        self._changed = features_changed
+        loop, failures = asyncio.get_running_loop(), 0
+        REGISTRY.register(self)
+        try:
+            while True:
+                while not self._wanted or support.missing():
+                    self._told.clear()
+                    await self._told.wait()
+                began_s = loop.time()
+                try:
+                    cause = await self._run_once(facts)
+                except (CloudlessError, OSError) as error:
+                    cause = str(error)
+                failures = 0 if not cause else 1 if loop.time() - began_s >= _HEALTHY_AFTER_S else failures + 1
+                if cause:
+                    FAILURES.inc()
+                    delay_s = min(_RETRY_DELAY_S_MIN * 2.0 ** min(failures - 1, 16), _RETRY_DELAY_S_MAX)
+                    log.error("storage.process_failed", cause=cause, failures=failures, retry_in_ms=int(delay_s * 1000))
+                    if failures >= _FAILURES_REPORTED:
+                        self._report(f"its process keeps failing: {cause}"[:200])
+                    await asyncio.sleep(delay_s)
+                    self._report("")  # or the coordinators would refuse the next attempt's session
+        finally:
+            REGISTRY.unregister(self)
+            for listener in self._local.values():
+                listener.close()
+
+    def _report(self, problem: str) -> None:
+        if problem != self._problem:
+            self._problem = problem
+            self._changed()
+
+    async def _run_once(self, facts: Callable[[], NodeFacts]) -> str:
+        """Returns why the process ended; empty if it was stopped."""
+        await self._open_local()
+        public = self._public(facts())
+        local = list(self._local.values())
+        child = self._child = await self._start(public, local)
+        RUNNING.set(1)
+        log.info("storage.process_started", pid=child.pid, **{k: listeners.join(*v) for k, v in self._bound.items()})
+        try:
+            while self._wanted and local == list(self._local.values()) and public == self._public(now := facts()):
+                child.tell(self._orders(now))
+                if (await asyncio.wait([child.ended], timeout=_LOOK_INTERVAL_S))[0]:
+                    return child.failure or f"it exited with status {child.ended.result()}"
+                await self._open_local()
+            return ""
+        finally:
+            self._child = None
+            RUNNING.set(0)
+            await child.stop()
+
+    async def _open_local(self) -> None:
+        await self._local_socket(LOOPBACK, "127.0.0.1")
+        if self.subnets is not None:
+            for subnet in sorted({*self.subnets.own, *self.subnets.used}):
+                await self._local_socket(BRIDGE, str(gateway(subnet).ip))
+
+    async def _local_socket(self, role: str, host: str) -> socket.socket:
+        async with self._opening:
+            if host not in self._local:
+                address = listeners.join(host, self._config.storage.s3_local_port)
+                self._local[host] = await asyncio.to_thread(listeners.listen, self._config.data_dir, role, address)
+            return self._local[host]
+
+    def _public(self, facts: NodeFacts) -> dict[str, str]:
+        """The addresses to listen on, by role. A holder that lends no more keeps serving what it has."""
+        config = self._config.storage
+        holds = facts.capacity_bytes > 0 or (self._config.data_dir / "chunks").is_dir()
+        addresses = {
+            CHUNKS: config.listen if holds else "",
+            HTTPS: config.s3_listen if self._gateway else "",
+            PLAIN: config.s3_plain_listen if self._gateway else "",
+        }
+        return {role: address for role, address in addresses.items() if address}
+
+    async def _start(self, public: dict[str, str], local: Sequence[socket.socket]) -> Child:
+        config, numbers = self._config, {}
+        self._bound = {}
+        with contextlib.ExitStack() as stack:  # only the process keeps them: while it is down, others are refused
+            for role, address in public.items():
+                listener = await asyncio.to_thread(listeners.listen, config.data_dir, role, address)
+                stack.enter_context(listener)
+                numbers[role], self._bound[role] = listener.fileno(), listener.getsockname()[:2]
+            http = [*(each.fileno() for each in local), *([numbers[PLAIN]] if PLAIN in numbers else [])]
+            own_certificate = bool(config.storage.s3_certificate_file.name)
+            setup = Setup(
+                agent_pid=os.getpid(),
+                data_dir=str(config.data_dir),
+                log_level=config.log.level,
+                log_format=config.log.format,
+                machine=self._machine,
+                reserve_bytes=reserve_bytes(config),
+                chunk_socket=numbers.get(CHUNKS, -1),
+                https_socket=numbers.get(HTTPS, -1),
+                http_sockets=tuple(http),
+                certificate_file=str(config.storage.s3_certificate_file) if own_certificate else "",
+                key_file=str(config.storage.s3_key_file) if config.storage.s3_key_file.name else "",
+            )
+            return await Child.start(setup, sorted({*numbers.values(), *http}))
+
+    def _orders(self, facts: NodeFacts) -> Orders:
+        config, bound = self._config.storage, self._bound
+        addresses: tuple[str, ...] = ()
+        if CHUNKS in bound:
+            addresses = listeners.advertised(bound[CHUNKS], config.advertise, facts.addresses)
+            host, port = bound[CHUNKS]
+            if facts.meshed and self.subnets is not None and self.subnets.own and host in ("::", "0.0.0.0"):  # noqa: S104
+                addresses += (listeners.join(str(gateway(self.subnets.own[0]).ip), port),)
+        endpoints = []
+        if HTTPS in bound:
+            names = listeners.advertised(bound[HTTPS], config.s3_advertise, facts.addresses)
+            endpoints += [f"https://{name}" for name in names]
+        if PLAIN in bound:
+            hosts = [listeners.split(name)[0] for name in config.s3_advertise]
+            endpoints += [f"http://{name}" for name in listeners.advertised(bound[PLAIN], hosts, facts.addresses)]
+        credentials = facts.credentials
+        return Orders(
+            key_pem=credentials.key_pem,
+            chain_pem=credentials.chain_pem,
+            bundle_pem=credentials.bundle_pem,
+            coordinators=tuple(facts.coordinators),
+            capacity_bytes=facts.capacity_bytes,
+            resting=facts.resting,
+            addresses=addresses,
+            s3_endpoints=tuple(endpoints),
+            avoided=tuple(facts.avoided),
+        )
+
+
+def reserve_bytes(config: AgentConfig) -> int:
+    """Twice the threshold of disk pressure, so that chunks never cause the eviction of replicas."""
+    stat = os.statvfs(config.data_dir)
+    return 2 * (config.pressure.disk_bytes or min(stat.f_blocks * stat.f_frsize // 20, _DISK_THRESHOLD_BYTES_MAX))

@@ -1,0 +1,47 @@
+"""What the agent tells its storage process, as lines of JSON on its standard input: `Setup` once, then `Orders` on
+change, or `METRICS`. It answers that with {"metrics": text}, and writes {"failure": cause} before it exits with an
+error. The end of its input stops it."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+METRICS: Final = b"metrics\n"
+LINE_BYTES_MAX: Final = 16 * 2**20
+
+
+class Setup(msgspec.Struct, frozen=True):
+    """Sockets are inherited file descriptors that listen already; -1: there is none."""
+
+    agent_pid: int
+    data_dir: str
+    log_level: str
+    log_format: str
+    machine: str
+    reserve_bytes: int
+    chunk_socket: int  # only on a holder
+    https_socket: int  # only on a gateway node
+    http_sockets: tuple[int, ...]
+    certificate_file: str
+    key_file: str
+
+
+class Orders(msgspec.Struct, frozen=True):
+    key_pem: bytes
+    chain_pem: bytes
+    bundle_pem: bytes
+    coordinators: tuple[str, ...]  # that of the agent's session first
+    capacity_bytes: int
+    resting: str  # see `interfaces.Terms`
+    addresses: tuple[str, ...]  # host:port of the chunk server
+    s3_endpoints: tuple[str, ...]
+    avoided: tuple[str, ...]  # overlay addresses of the nodes that this one reaches only through a coordinator
+
+    def __repr__(self) -> str:
+        return "Orders()"  # never the key
+
+
+def line(message: Setup | Orders | dict[str, str]) -> bytes:
+    return msgspec.json.encode(message) + b"\n"

@@ -1,0 +1,106 @@
+"""The storage process's entry point. Only the agent starts it, and speaks to it as `orders` describes."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ctypes
+import gc
+import os
+import resource
+import signal
+import sys
+from collections.abc import Iterator
+from typing import Final
+
+import msgspec
+import uvloop
+from prometheus_client import REGISTRY, Metric, ProcessCollector, disable_created_metrics, generate_latest
+
+from cloudless.agent.storage import orders
+from cloudless.agent.storage.node import StorageNode
+from cloudless.agent.storage.orders import Orders, Setup
+from cloudless.config import LogConfig
+from cloudless.errors import CloudlessError
+from cloudless.observe import log as logging_setup
+
+_PR_SET_PDEATHSIG: Final = 1
+_M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD, _M_ARENA_MAX = -1, -3, -8
+_OPEN_FILES: Final = 16384
+
+
+class _OwnMetrics:
+    """Those that the agent does not have itself."""
+
+    def collect(self) -> Iterator[Metric]:
+        return (each for each in REGISTRY.collect() if each.name.startswith(("cloudless_storage_", "cloudless_s3_")))
+
+
+def _say(**message: str) -> None:
+    with contextlib.suppress(OSError):
+        sys.stdout.buffer.write(orders.line(message))
+        sys.stdout.buffer.flush()
+
+
+def _tune(agent_pid: int) -> None:
+    libc = ctypes.CDLL(None)
+    # The end of the input stops a process that works. This also stops one that hangs.
+    libc.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
+    if os.getppid() != agent_pid:
+        sys.exit(0)
+    # By default glibc maps and unmaps each buffer of a chunk's size, and the page faults cost more than the hashing.
+    if hasattr(libc, "mallopt"):
+        libc.mallopt(_M_MMAP_THRESHOLD, 4 * 2**20)
+        libc.mallopt(_M_TRIM_THRESHOLD, 32 * 2**20)
+        libc.mallopt(_M_ARENA_MAX, 1)
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, _OPEN_FILES)), hard))
+    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # its memory holds the keys of buckets
+    gc.freeze()
+
+
+async def _run() -> None:
+    loop, lines = asyncio.get_running_loop(), asyncio.StreamReader(orders.LINE_BYTES_MAX)
+    await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(lines), sys.stdin)
+    if not (line := await lines.readline()):
+        return
+    setup = msgspec.json.decode(line, type=Setup)
+    _tune(setup.agent_pid)
+    logging_setup.configure(LogConfig(setup.log_level, setup.log_format), "storage")
+    disable_created_metrics()  # type: ignore[no-untyped-call]
+    ProcessCollector(namespace="cloudless_storage")
+    if not (line := await lines.readline()):
+        return
+    node = StorageNode(setup, msgspec.json.decode(line, type=Orders))
+
+    async def listen() -> None:
+        async for line in lines:
+            if line == orders.METRICS:
+                _say(metrics=generate_latest(_OwnMetrics()).decode())
+            else:
+                node.obey(msgspec.json.decode(line, type=Orders))
+
+    running, listening = asyncio.create_task(node.run()), asyncio.create_task(listen())
+    done, _ = await asyncio.wait((running, listening), return_when=asyncio.FIRST_COMPLETED)
+    running.cancel()
+    await asyncio.wait([running])
+    for task in done:
+        task.result()
+
+
+def main() -> int:
+    # A terminal and systemd signal the whole group. The agent stops this process when it has stopped using it.
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, signal.SIG_IGN)
+    try:
+        uvloop.run(_run())
+    except (CloudlessError, OSError) as error:
+        _say(failure=str(error))
+        return 1
+    return 0
+
+
+if __name__ == "__main__":
+    status = main()
+    sys.stderr.flush()
+    os._exit(status)  # gRPC would wait seconds for its threads

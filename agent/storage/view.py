@@ -1,0 +1,83 @@
+"""The storage map as this node last heard it: a `StorageView`."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+from typing import Final
+
+from cloudless.api.v1 import storage_pb2 as pb
+from cloudless.api.v1.convert import from_proto
+from cloudless.core.chunk_placement import Holder
+from cloudless.errors import Unavailable
+
+_TICKET_TIMEOUT_S: Final = 30.0
+_TICKET_ASK_S: Final = 1.0
+_NEW_CLIENT_S: Final = 5.0  # a node that has just connected may be faster than the map that names it
+
+
+class MapView:
+    """`monotonic_ms` should count the time in which the device was suspended."""
+
+    def __init__(self, node_id: str, monotonic_ms: Callable[[], int]) -> None:
+        self.node_id = node_id
+        self.holders: dict[str, Holder] = {}  # replaced on change, never altered
+        self.keys: dict[str, str] = {}  # the key hash of each client
+        self.ticket = 0
+        self.inline_max_bytes = 0
+        self.probe: tuple[str, ...] = ()
+        self.known = asyncio.Event()
+        self.report_due = asyncio.Event()  # the session sends a report, and gets a ticket in return
+        self.on_change: Callable[[], None] = lambda: None
+        self._monotonic_ms = monotonic_ms
+        self._offset_ms = 0
+        self._clients: dict[str, str] = {}  # by key hash
+        self._heard = asyncio.Event()
+
+    def now_ms(self) -> int:
+        return self._monotonic_ms() + self._offset_ms
+
+    def take(self, message: pb.ConnectStorageResponse) -> None:
+        # Not the highest so far: the log's index falls when a backup is restored.
+        self.ticket, self.inline_max_bytes = message.ticket, message.inline_max_bytes
+        self._offset_ms = message.wall_clock_ms - self._monotonic_ms()
+        self.probe = tuple(message.probe)
+        if message.HasField("map"):
+            self._take_map(message.map)
+            self.known.set()
+        heard, self._heard = self._heard, asyncio.Event()
+        heard.set()
+        self.on_change()
+
+    async def wait_for_ticket(self, above: int) -> None:
+        try:
+            async with asyncio.timeout(_TICKET_TIMEOUT_S):
+                while self.ticket <= above:
+                    self.report_due.set()
+                    await self._heard.wait()
+                    if self.ticket <= above:
+                        await asyncio.sleep(_TICKET_ASK_S)
+        except TimeoutError:
+            raise Unavailable("no coordinator has issued a new upload ticket", reason="NoTicket") from None
+
+    async def client_of(self, key: str) -> str:
+        """The node that has the key with this hash; empty if it is no client."""
+        if key not in self._clients:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(_NEW_CLIENT_S):
+                    while key not in self._clients:
+                        await self._heard.wait()
+        return self._clients.get(key, "")
+
+    def _take_map(self, changes: pb.StorageMap) -> None:
+        holders = {} if changes.full else dict(self.holders)
+        if changes.full:
+            self.keys.clear()
+        for node_id in changes.removed:
+            holders.pop(node_id, None)
+            self.keys.pop(node_id, None)
+        holders.update((each.node_id, from_proto(each, Holder)) for each in changes.holders)
+        self.keys.update((each.node_id, each.public_key_sha256) for each in changes.clients)
+        self.holders = holders
+        self._clients = {key: node_id for node_id, key in self.keys.items() if key}
