@@ -15,7 +15,7 @@ SOAK_TABLE_SEEDS ?= 5000
 SOAK_SEEDS ?= 5200
 SOAK_VOLUME_SEEDS ?= 1000
 SOAK_ROUNDS ?= 5
-PARSERS := audit codec manifest compose registry image copy seccomp policy overlay fastpath http2 dns proxy gateway s3
+PARSERS := audit codec manifest compose registry image copy seccomp policy overlay fastpath http2 dns proxy gateway s3 snapshot
 COORDINATORS ?= 1
 # 1.6, 1.7 or 2: the containerd that demo, test, chaos and bench run against
 CONTAINERD ?= $(CONTAINERD_SERIES)

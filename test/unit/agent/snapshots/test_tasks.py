@@ -1,0 +1,162 @@
+"""A node's snapshot tasks, with real volumes and worker processes, and a stand-in for the coordinator."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import fcntl
+import os
+import threading
+from collections.abc import AsyncIterator, Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from cloudless.agent.core import volumes as rules
+from cloudless.agent.core.volumes import StoredVolume
+from cloudless.agent.snapshots import freeze_guard, freezer
+from cloudless.agent.snapshots.progress import Progress
+from cloudless.agent.snapshots.tasks import VolumeTasks
+from cloudless.agent.snapshots.worker import PatientObjects
+from cloudless.agent.supervisor.volumes import Volumes
+from cloudless.agent.volumes.store import VolumeStore
+from cloudless.api.v1 import volume_task_pb2 as pb
+from cloudless.core.model import AssignedVolume
+from cloudless.core.replacing import replace
+from cloudless.core.volume_tasks import CaptureTask, RestoreTask, SnapshotRef, VolumeTask
+from cloudless.errors import FailedPrecondition, Unavailable
+from cloudless.s3_endpoint import S3Location
+from cloudless.testing.fakes import s3
+from cloudless.testing.snapshot_volumes import KEY, MIB, new_volume, volume_store
+
+pytestmark = pytest.mark.timeout(300)
+
+SOURCE = AssignedVolume("source", "default", "data", 16 * MIB)
+TARGET = replace(SOURCE, uid="target", restoring=True)
+LAST_CAPTURE = VolumeTask("last", "r", "source", capture=CaptureTask(7, epoch=3, stopped=True))
+RESTORE = VolumeTask("restore", "r", "target", restore=RestoreTask())
+
+
+class Node:
+    def __init__(self, store: VolumeStore, location: S3Location) -> None:
+        self.volumes = Volumes(store, replicas=list, epochs_changed=lambda: None)
+        self.reports: dict[str, pb.VolumeTaskStatus] = {}
+        self._store, self._location = store, location
+
+    async def call(self, method: str, request: Any) -> Any:
+        if method == "OpenVolumeTask":
+            keys = {"access_key_id": s3.KEY_ID, "secret_access_key": s3.SECRET_KEY}
+            return pb.OpenVolumeTaskResponse(repository_key=KEY, bucket=s3.BUCKET, **keys)
+        self.reports[request.status.task_id] = request.status
+        return pb.ReportVolumeTaskResponse(recorded=True)
+
+    async def gateway(self) -> str:
+        return self._location.endpoint
+
+    @contextlib.asynccontextmanager
+    async def agent(self) -> AsyncIterator[None]:
+        (ready := asyncio.Event()).set()
+        tasks = VolumeTasks(self.volumes, self._store, None, call=self.call, gateway=self.gateway)
+        async with asyncio.TaskGroup() as group:
+            running = [group.create_task(self.volumes.run(ready)), group.create_task(tasks.run())]
+            yield
+            for each in running:
+                each.cancel()
+
+    async def result(self, task: VolumeTask) -> pb.VolumeTaskStatus:
+        self.volumes.assign_tasks([task])
+        await until(lambda: task.id in self.reports and self.reports[task.id].state != pb.VOLUME_TASK_STATE_RUNNING)
+        return self.reports[task.id]
+
+
+async def until(condition: Callable[[], object]) -> None:
+    async with asyncio.timeout(120):
+        while not condition():
+            await asyncio.sleep(0.02)
+
+
+def test_a_move_includes_the_last_upload_and_never_opens_a_partial_copy(tmp_path: Path) -> None:
+    objects, reading, released = s3.MemoryObjects(), threading.Event(), threading.Event()
+
+    async def move(node: Node, data: Path) -> None:
+        node.volumes.assign([SOURCE, replace(TARGET, create=True)])
+        async with node.volumes.copying("source", "data", upload=True):
+            node.volumes.assign_tasks([LAST_CAPTURE])
+            await until(lambda: "last" in node.reports and "users to stop" in node.reports["last"].step)
+            with pytest.raises(FailedPrecondition, match="is moving"):
+                await node.volumes.copying("source", "data", upload=True).__aenter__()
+            (data / "late").write_text("written last")
+        taken = await node.result(LAST_CAPTURE)
+        assert (taken.state, taken.files, taken.size_bytes, taken.epoch) == (pb.VOLUME_TASK_STATE_DONE, 1, 12, 3)
+        assert taken.transferred_bytes == objects.written_bytes
+
+        await until(lambda: "target" in store.uids())
+        node.volumes.assign([SOURCE, TARGET])
+        restore = replace(RESTORE, restore=RestoreTask(SnapshotRef(7, taken.root)))
+        objects.before = lambda verb, name: (reading.set(), released.wait(120))
+        node.volumes.assign_tasks([restore])
+        await until(reading.is_set)
+        node.volumes.assign_tasks([])
+        with pytest.raises(FailedPrecondition, match="only partly restored"):
+            VolumeStore(tmp_path).open("target", name="data")  # also after a restart, whatever the coordinator says
+        released.set()
+        assert (await node.result(replace(restore, id="again"))).state == pb.VOLUME_TASK_STATE_DONE
+        assert (store.open("target", name="data") / "late").read_text() == "written last"
+
+    async def run(data: Path) -> None:
+        async with (node := Node(store, location)).agent():
+            await move(node, data)
+
+    with volume_store(tmp_path) as store, s3.served(objects) as location:
+        asyncio.run(run(new_volume(store, "source", 16 * MIB)))
+
+
+def test_an_agent_thaws_what_an_earlier_one_left_frozen(tmp_path: Path) -> None:
+    async def run() -> None:
+        async with (node := Node(store, location)).agent():
+            assert (await node.result(RESTORE)).reason == "VolumeMissing"
+
+    with volume_store(tmp_path) as store, s3.served(s3.MemoryObjects()) as location:
+        top = os.open(mount := new_volume(store, "source", 16 * MIB).parent, os.O_RDONLY)
+        fcntl.ioctl(top, freeze_guard._FIFREEZE, 0)
+        os.close(top)
+        try:
+            asyncio.run(run())
+        finally:
+            assert not freezer.thaw(mount)
+
+
+@pytest.mark.parametrize(
+    ("task", "assigned", "expected"),
+    [
+        (RESTORE, TARGET, ""),
+        (RESTORE, replace(TARGET, create=True), "waiting for the volume to be created"),
+        (RESTORE, replace(TARGET, size_bytes=32 * MIB), "waiting for the volume to grow"),
+        (RESTORE, SOURCE, "VolumeInUse"),
+        (RESTORE, replace(TARGET, deleted=True), "VolumeMissing"),
+        (LAST_CAPTURE, TARGET, "VolumeRestoring"),
+        (LAST_CAPTURE, SOURCE, "waiting for the volume's users to stop"),
+        (replace(LAST_CAPTURE, capture=CaptureTask(7)), SOURCE, ""),
+    ],
+)
+def test_what_a_task_waits_for(task: VolumeTask, assigned: AssignedVolume, expected: str) -> None:
+    try:
+        found = rules.task_obstacle(task, assigned, StoredVolume("", size_bytes=16 * MIB), written=True, error="")
+    except FailedPrecondition as error:
+        found = error.reason
+    assert found == expected
+
+
+def test_a_request_is_retried_for_a_limited_time() -> None:
+    objects, progress, failures = s3.MemoryObjects(), Progress(), [Unavailable("down"), Unavailable("down")]
+
+    def fail(verb: str, name: str) -> None:
+        if failures:
+            raise failures.pop()
+
+    objects.before = fail
+    with pytest.raises(Unavailable):
+        PatientObjects(objects, progress, patience_s=0).put("name", b"data")
+    PatientObjects(objects, progress).put("name", b"data")
+    assert (objects.stored, progress.transferred_bytes, progress.message) == ({"name": b"data"}, 4, "")
