@@ -73,7 +73,7 @@ class RepairController:
         cause = ""
         while True:
             state = store.snapshot.state
-            used = bool(state.table(StorageNode) or health_of(state).revision)
+            used = bool(state.table(StorageNode) or state.table(Bucket) or health_of(state).revision)
             if used:
                 metrics.publish(state, store.snapshot.index)
             if not (used and store.leading):

@@ -1,0 +1,173 @@
+"""`storage status`, `scrub`, `collect` and `resume`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from cloudless.api.v1 import repair_pb2
+from cloudless.ctl.app import App
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command, group
+from cloudless.ctl.output import formats, table
+from cloudless.ctl.output.times import age, span
+from cloudless.ctl.resources.bucket.health import condition, counted
+from cloudless.ctl.resources.cells import rough_bytes
+from cloudless.ctl.resources.describe import pair
+
+storage = group("storage", "Show the object store's health, and start its maintenance.")
+
+_WORK: Final = {"repair": "copying", "move": "moving", "recode": "recoding", "trim": "removing surplus copies of"}
+_WAITING: Final = {
+    "NodeAway": "for an absent node to return",
+    "NoTarget": "for another node that can take a copy",
+    "Metered": "for an unmetered link",
+    "NoSource": "for a node that has the data",
+}
+
+
+@command("status")
+def status(app: App, *, format: options.DataOutput = "table") -> None:
+    """Show how many node losses each bucket survives, and what repair is doing.
+
+    SURVIVES counts the copies on online nodes. A bucket is Degraded while that is less than its replication factor
+    promises. The copies of a node that is Away still count for repair; those of a node that is Gone are replaced.
+
+    \b
+    cloudlessctl storage status
+    cloudlessctl storage status -o json
+    """
+    formats.check_data(format)
+    answer = app.client.call("Repair", "GetStorageStatus", repair_pb2.GetStorageStatusRequest())
+    if format != "table":
+        data = formats.plain(answer)
+        for each, health in zip(data["buckets"], answer.buckets, strict=True):
+            each["condition"] = condition(health)
+        formats.print_data(app, format, data)
+        return
+    if not answer.buckets and not answer.holders:
+        app.print("No node holds data. Holders start with the first bucket: `cloudlessctl bucket create NAME`.")
+        return
+    now_ms = app.clock.now_ms()
+    for line in (*_repair(answer, now_ms), _collection(answer, now_ms)):
+        app.print(line)
+    if answer.buckets:
+        app.print()
+        header = ("NAMESPACE", "BUCKET", "STATUS", "SURVIVES", "CHUNKS", "DEGRADED", "RECODED", "PENDING")
+        table.show(app, header, [_bucket_row(each) for each in answer.buckets])
+    if answer.holders:
+        app.print()
+        header = ("NODE", "STATE", "ZONE", "USED", "LENT", "CHUNKS", "SCRUBBED", "NOTES")
+        table.show(app, header, [_holder_row(each, now_ms) for each in answer.holders])
+
+
+def _repair(answer: Any, now_ms: int) -> Iterator[str]:
+    lines = [f"{_WORK.get(each.name, each.name)} {counted(each.chunks, 'chunk')}" for each in answer.work]
+    lines += [f"waiting {_WAITING.get(w.name, f'({w.name})')}: {counted(w.chunks, 'chunk')}" for w in answer.waiting]
+    if answer.paused:
+        lines.append("paused unless urgent, because many nodes vanished together")
+    lines = lines or ["idle"]
+    if not answer.current:
+        since = f"as of {age(answer.surveyed_at_ms, now_ms)} ago; " if answer.surveyed_at_ms else ""
+        lines.append(f"{since}recent changes are being counted")
+    for number, line in enumerate(lines):
+        yield pair("" if number else "Repair", line)
+
+
+def _collection(answer: Any, now_ms: int) -> str:
+    if answer.collection_suspended:
+        return pair("Collection", "suspended after a restore; see `cloudlessctl storage resume --help`")
+    last = f"last sweep {age(answer.collected_at_ms, now_ms)} ago" if answer.collected_at_ms else "no sweep yet"
+    due_ms = answer.next_collection_at_ms
+    return pair("Collection", f"{last}; " + (f"next in {span(due_ms - now_ms)}" if due_ms else "no garbage is known"))
+
+
+def _bucket_row(health: Any) -> list[object]:
+    survives = counted(health.survives, "loss", "losses") if health.chunks and health.survives >= 0 else "-"
+    counts = (health.chunks, health.degraded, health.recoded, health.pending)
+    return [health.namespace, health.name, condition(health), survives, *counts]
+
+
+def _holder_row(holder: Any, now_ms: int) -> list[object]:
+    notes = [holder.refusing] if holder.refusing else []
+    if holder.absent_since_ms and holder.refusing != "Starting":
+        notes.append(f"absent for {age(holder.absent_since_ms, now_ms)}")
+        if holder.state == "Away":
+            notes.append(f"replaced in {span(holder.gone_at_ms - now_ms)}")
+    if holder.draining:
+        notes.append(f"draining, {holder.health.moving} to move" if holder.health.moving else "draining")
+    if holder.metered:
+        notes.append("metered")
+    if holder.tasks:
+        notes.append(counted(holder.tasks, "task"))
+    if holder.scrub.damaged:
+        notes.append(f"last scrub found {holder.scrub.damaged} damaged")
+    scrubbed = f"{age(holder.scrub.finished_at_ms, now_ms)} ago" if holder.HasField("scrub") else "-"
+    return [
+        holder.node_id,
+        holder.state,
+        holder.zone or "-",
+        rough_bytes(holder.used_bytes),
+        rough_bytes(holder.capacity_bytes),
+        holder.health.chunks,
+        "pending" if holder.scrub_pending else scrubbed,
+        ", ".join(notes) or "-",
+    ]
+
+
+@command("scrub")
+def scrub(app: App, *, format: options.DataOutput = "table") -> None:
+    """Make every holder read and verify all its chunks now.
+
+    Damaged copies are replaced. Holders also scrub once every repair.scrub_interval. `storage status` shows when each
+    has finished.
+
+    \b
+    cloudlessctl storage scrub
+    """
+    answer = _start(app, format, "StartScrub")
+    _show(app, format, answer, f"scrub requested of {counted(answer.holders, 'holder')}")
+
+
+@command("collect")
+def collect(app: App, *, format: options.DataOutput = "table") -> None:
+    """Make every holder compare its chunks with the metadata now, and discard its garbage.
+
+    This also finds missing files. It does not shorten the times that protect running transfers: the space of a deleted
+    object is freed one to three hours later.
+
+    \b
+    cloudlessctl storage collect
+    """
+    answer = _start(app, format, "StartCollection")
+    _show(app, format, answer, f"collection requested of {counted(answer.holders, 'holder')}")
+
+
+@command("resume")
+def resume(app: App, *, format: options.DataOutput = "table") -> None:
+    """Resume garbage collection after a restore.
+
+    A restored backup does not know the objects that were written after it, so collection discards their chunks. Resume
+    it when you are sure that you will not restore a newer backup.
+
+    \b
+    cloudlessctl storage resume
+    """
+    answer = _start(app, format, "ResumeCollection")
+    _show(app, format, answer, "collection resumed" if answer.was_suspended else "collection was not suspended")
+
+
+def _start(app: App, format: str, method: str) -> Any:
+    formats.check_data(format)
+    return app.client.call("Repair", method, getattr(repair_pb2, f"{method}Request")(), write=True)
+
+
+def _show(app: App, format: str, answer: Any, text: str) -> None:
+    if format == "table":
+        app.print(text)
+    else:
+        formats.print_data(app, format, formats.plain(answer))
+
+
+for _command in (status, scrub, collect, resume):
+    storage.add_command(_command)

@@ -1,0 +1,53 @@
+"""Puts the health of a bucket's data into words."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from cloudless.api.v1 import repair_pb2
+from cloudless.ctl.app import App
+from cloudless.ctl.output.times import age
+from cloudless.ctl.resources.describe import pair
+
+
+def condition(health: Any) -> str:
+    """One word for a `BucketHealth`."""
+    if health.lost:
+        return "DataLost"
+    return "Unavailable" if health.unavailable else "Degraded" if health.degraded else "Healthy"
+
+
+def counted(count: int, noun: str, plural: str = "") -> str:
+    return f"{count:,} {noun if count == 1 else plural or noun + 's'}"
+
+
+def survival(health: Any) -> str:
+    if not health.chunks:
+        return "no chunks are stored"
+    if health.lost:
+        return f"no node has {health.lost:,} of its {counted(health.chunks, 'chunk')}"
+    if health.unavailable:
+        return f"{counted(health.unavailable, 'chunk')} cannot be read until a node returns"
+    text = f"survives {counted(health.survives, 'node loss', 'node losses')}"
+    more = health.survives_with_absent > health.survives
+    return f"{text}, and {health.survives_with_absent} once the absent nodes return" if more else text
+
+
+def describe_health(app: App, namespace: str, name: str) -> Iterator[str]:
+    """Lines for `describe bucket`."""
+    request = repair_pb2.GetBucketHealthRequest(namespace=namespace, name=name)
+    answer = app.client.call("Repair", "GetBucketHealth", request)
+    health, too_few = answer.health, answer.holders < answer.replication_factor
+    word = condition(health)
+    yield pair("Health", f"{'Degraded' if too_few and word == 'Healthy' else word}: {survival(health)}")
+    if too_few:
+        yield pair("", f"it asks for {answer.replication_factor} copies, but has {counted(answer.holders, 'holder')}")
+    if health.chunks:
+        yield pair("Chunks", f"{health.chunks:,}; {health.degraded:,} degraded, {health.recoded:,} recoded 4+2")
+    if health.pending:
+        yield pair("Repair", f"working on {counted(health.pending, 'chunk')}")
+    else:
+        yield pair("Repair", "waiting; `cloudlessctl storage status` shows for what" if health.degraded else "idle")
+    if answer.surveyed_at_ms and not answer.current:
+        yield pair("", f"as of {age(answer.surveyed_at_ms, app.clock.now_ms())} ago; later changes are being counted")

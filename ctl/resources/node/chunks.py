@@ -1,0 +1,63 @@
+"""Reports the object store's chunks on a node that is drained or removed."""
+
+from __future__ import annotations
+
+import time
+from typing import Any, Final
+
+from cloudless.api.v1 import repair_pb2
+from cloudless.core.storage_node import STORAGE_FEATURE
+from cloudless.ctl.app import App
+from cloudless.ctl.output.progress import Progress
+from cloudless.errors import CloudlessError, DeadlineExceeded
+
+_POLL_S: Final = 0.5
+_SURVEY_WAIT_MS: Final = 15_000
+
+
+def storage_status(app: App) -> Any:
+    """None if the coordinators have no object store, or the user may not see it."""
+    try:
+        return app.client.call("Repair", "GetStorageStatus", repair_pb2.GetStorageStatusRequest())
+    except CloudlessError as error:
+        if error.retryable:
+            raise
+        return None
+
+
+def held_chunks(app: App, node: Any, *, current: bool = False) -> Any:
+    """The node's `HolderHealth`; None if it is no holder. `current` waits a little for a survey of recent changes."""
+    if not any(feature.name == STORAGE_FEATURE for feature in node.device.features):
+        return None
+    end_ms = app.clock.monotonic_ms() + _SURVEY_WAIT_MS
+    while (status := storage_status(app)) is not None:
+        holder = next((each for each in status.holders if each.node_id == node.id), None)
+        if holder is None:
+            return None
+        if not current or status.current or app.clock.monotonic_ms() >= end_ms:
+            return holder.health
+        time.sleep(_POLL_S)
+    return None
+
+
+def wait_until_moved(app: App, node: Any, *, timeout_ms: int) -> Any:
+    """Until repair has moved all chunks that can go elsewhere. Returns as `held_chunks`. Raises DeadlineExceeded."""
+    end_ms = app.clock.monotonic_ms() + timeout_ms
+    with Progress(app) as progress:
+        while (health := held_chunks(app, node)) is not None and (health.moving or not health.leaving):
+            if app.clock.monotonic_ms() >= end_ms:
+                progress.clear()
+                raise DeadlineExceeded(
+                    f"{health.moving or health.chunks:,} chunks are still being moved off {node.id}",
+                    reason="NotDrained",
+                    remedy="the drain continues; `cloudlessctl storage status` shows its progress",
+                )
+            progress.show(f"node/{node.id}: {health.moving or health.chunks:,} chunks left to move")
+            time.sleep(_POLL_S)
+    return health
+
+
+def stake(health: Any) -> str:
+    """What the object store loses with the node."""
+    sole = f", and is the only source of {health.sole:,}" if health.sole else ""
+    return f"copies of {health.chunks:,} chunks of the object store{sole}"
