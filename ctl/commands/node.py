@@ -21,10 +21,11 @@ from cloudless.ctl.commands import describe as describe_
 from cloudless.ctl.commands import get as get_
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import instant
+from cloudless.ctl.resources.node.chunks import held_chunks, stake
 from cloudless.ctl.resources.node.data import HeldVolume, erased_with_replicas, volumes_on
 from cloudless.ctl.resources.node.drain import Drain
 from cloudless.ctl.resources.node.resource import NODE, exact_node
-from cloudless.errors import CloudlessError, NotFound
+from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
 
 node = group("node", "Manage nodes.")
 _Names = Annotated[tuple[str, ...], typer.Argument(metavar="NODE...", autocompletion=options.names_of("node"))]
@@ -141,6 +142,8 @@ def drain(
     Persistent volumes stay on the node. A replica that uses one stops, and starts again when the node is uncordoned.
     Ephemeral and image volumes are erased with the replicas that move.
 
+    Chunks of the object store are copied to other holders first, if there are any that can take them.
+
     \b
     cloudlessctl drain pi-1 --timeout 30m
     """
@@ -226,23 +229,32 @@ def remove(
     abandon_volumes: Annotated[
         bool, typer.Option("--abandon-volumes", help="Remove a node even if it holds volumes. Their data is lost.")
     ] = False,
+    abandon_objects: Annotated[
+        bool, typer.Option("--abandon-objects", help="Remove a node even if objects cannot be read without it.")
+    ] = False,
     ignore_not_found: options.IgnoreNotFound = False,
     format: options.DataOutput = "table",
 ) -> int:
     """Remove nodes from the fabric. They need a new join token to rejoin.
 
     A node that holds persistent volumes is removed only with --abandon-volumes. Copy their data off first with cp.
+    A node with the last copy of an object is removed only with --abandon-objects. Drain it first.
 
     \b
     cloudlessctl node remove old-laptop
     """
     _check(format)
-    results = [_remove(app, name, force=force, abandon=abandon_volumes) for name in [_bare(name) for name in names]]
+    results = [
+        _remove(app, name, force=force, abandon=abandon_volumes, abandon_objects=abandon_objects)
+        for name in [_bare(name) for name in names]
+    ]
     results = [each for each in results if not (ignore_not_found and isinstance(each.error, NotFound))]
     for each in results:
         if each.volumes:
             verb = "holds" if each.error else "was removed with"
             app.note(f"warning: node/{each.name} {verb} the volumes {'; '.join(map(str, each.volumes))}")
+        if each.chunks is not None and each.chunks.chunks and each.error is None:
+            app.note(f"warning: node/{each.name} held {stake(each.chunks)}; see `cloudlessctl storage status`")
         if each.error is not None:
             missing = isinstance(each.error, NotFound)
             cause = f"node {each.name!r} was not found" if missing else f"node/{each.name}: {each.error.message}"
@@ -258,22 +270,31 @@ class _Removal:
     name: str
     volumes: Sequence[HeldVolume]
     error: CloudlessError | None
+    chunks: Any = None  # a HolderHealth
 
     def data(self) -> dict[str, Any]:
         failure = {"error": self.error.message} if self.error else {}
-        return {"name": self.name, "removed": not self.error, "volumes": [v.data() for v in self.volumes], **failure}
+        chunks = {} if self.chunks is None else {"chunks": formats.plain(self.chunks)}
+        volumes = [volume.data() for volume in self.volumes]
+        return {"name": self.name, "removed": not self.error, "volumes": volumes, **chunks, **failure}
 
 
-def _remove(app: App, name: str, *, force: bool, abandon: bool) -> _Removal:
+def _remove(app: App, name: str, *, force: bool, abandon: bool, abandon_objects: bool) -> _Removal:
     volumes: list[HeldVolume] = []
+    chunks = None
     with suppress(NotFound):  # the removal says so, with what may have been meant
-        volumes = volumes_on(app, exact_node(app, name).node)
+        found = exact_node(app, name).node
+        volumes, chunks = volumes_on(app, found), held_chunks(app, found, current=True)
+    if chunks is not None and chunks.sole and not abandon_objects:
+        remedy = f"`cloudlessctl drain {name}` moves them to other holders; --abandon-objects accepts their loss"
+        refusal = FailedPrecondition(f"it holds {stake(chunks)}", reason="NodeHoldsObjects", remedy=remedy)
+        return _Removal(name, volumes, refusal, chunks)
     request = control_pb2.RemoveNodeRequest(id=name, force=force, abandon_volumes=abandon)
     try:
         app.client.call("Node", "RemoveNode", request, write=True)
     except CloudlessError as error:
-        return _Removal(name, volumes, error)
-    return _Removal(name, volumes, None)
+        return _Removal(name, volumes, error, chunks)
+    return _Removal(name, volumes, None, chunks)
 
 
 for _command in (list_, describe, approve, cordon, uncordon, drain, label, taint, remove):

@@ -16,9 +16,11 @@ from cloudless.ctl.cli.tree import command
 from cloudless.ctl.client.client import gather
 from cloudless.ctl.commands.doctor import coordinators
 from cloudless.ctl.commands.doctor import nodes as node_findings
+from cloudless.ctl.commands.doctor.storage import of_storage
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import span
 from cloudless.ctl.resources import Query
+from cloudless.ctl.resources.node.chunks import storage_status
 from cloudless.ctl.resources.node.resource import NODE
 from cloudless.errors import CloudlessError, DeadlineExceeded
 from cloudless.findings import OK, PROBLEM, WARNING, Finding, exit_code, in_words
@@ -43,8 +45,9 @@ class Asked:
 def doctor(app: App, *, format: options.DataOutput = "table") -> int:
     """Diagnose problems in the fabric and suggest fixes.
 
-    Checks your certificate and clock, the coordinators, and the status that each node reports. For more checks, run
-    `cloudless-agent doctor` on the device. Exits with status 1 if it finds a problem; warnings do not count.
+    Checks your certificate and clock, the coordinators, the object store, and the status that each node reports. For
+    more checks, run `cloudless-agent doctor` on the device. Exits with status 1 if it finds a problem; warnings do not
+    count.
 
     \b
     cloudlessctl doctor
@@ -55,7 +58,7 @@ def doctor(app: App, *, format: options.DataOutput = "table") -> int:
     asked = ask_all(app)
     findings = [*_certificate(app), *_own_clock(asked), *_compare(asked), *_set_back(app, asked)]
     if versions := [one.status.version for one in asked if one.status is not None]:
-        findings += _nodes(app, versions)
+        findings += [*_nodes(app, versions), *_storage(app)]
     return _show(app, findings, format)
 
 
@@ -126,6 +129,14 @@ def _nodes(app: App, versions: list[str]) -> list[Finding]:
         *node_findings.of_all(views, now_ms=app.clock.now_ms()),
         *node_findings.of_versions(views, coordinators=versions),
     ]
+
+
+def _storage(app: App) -> list[Finding]:
+    try:
+        status = storage_status(app)
+    except CloudlessError:
+        return []  # the findings about the coordinators have the cause
+    return [] if status is None else of_storage(status)
 
 
 def _compare(asked: list[Asked]) -> list[Finding]:

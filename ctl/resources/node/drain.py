@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import plain
+from cloudless.ctl.resources.node import chunks
 from cloudless.ctl.resources.node import wait as waiting
 from cloudless.ctl.resources.node.data import budget_holds, volumes_on
 from cloudless.errors import DeadlineExceeded
@@ -25,6 +26,7 @@ class Drain:
         self._erased = erased
         self._quiet = quiet
         self._volumes = volumes_on(app, node)
+        self._chunks = chunks.held_chunks(app, node)  # None: it is no holder
         self._moved: int | None = None  # None: not drained yet
         self._stopped: dict[waiting.Key, int] = {}
 
@@ -32,14 +34,22 @@ class Drain:
         self._print(f"node/{self._node.id} draining")
         for volume in self._volumes:
             self._app.note(f"note: volume {volume} stays on {self._node.id}")
+        if self._chunks is not None and self._chunks.chunks:
+            self._app.note(f"note: {self._node.id} holds {chunks.stake(self._chunks)}; they move where they can")
         if self._erased:
             named = ", ".join(f"{each.name} of {each.replica_id}" for each in self._erased[:_NAMED_MAX])
             more = f" and {len(self._erased) - _NAMED_MAX} more" if len(self._erased) > _NAMED_MAX else ""
             self._app.note(f"warning: erased with the replicas that move: {named}{more}")
 
     def finish(self, *, timeout_ms: int) -> None:
-        """Waits until no replica runs on the node. Raises DeadlineExceeded."""
+        """Waits until no replica runs on the node, and its chunks have moved. Raises DeadlineExceeded."""
+        end_ms = self._app.clock.monotonic_ms() + timeout_ms
         name, left = self._node.id, self._wait(timeout_ms)
+        if self._chunks is not None:
+            left_ms = end_ms - self._app.clock.monotonic_ms()
+            self._chunks = chunks.wait_until_moved(self._app, self._node, timeout_ms=left_ms)
+        if self._chunks is not None and self._chunks.chunks:
+            self._app.note(f"warning: {name} keeps {chunks.stake(self._chunks)}: no other node can take them now")
         self._stopped = waiting.nowhere(self._app, left)
         pinned = {key for key in left.values() if self._is_pinned(key)}  # their successors may not be on record yet
         self._stopped |= {key: list(left.values()).count(key) for key in sorted(pinned)}
@@ -64,6 +74,7 @@ class Drain:
             "stopped": stopped,
             "volumes": [volume.data() for volume in self._volumes],
             "erased": [plain(each) for each in self._erased],
+            **({} if self._chunks is None else {"chunks": plain(self._chunks)}),
         }
 
     def _wait(self, timeout_ms: int) -> dict[str, waiting.Key]:
