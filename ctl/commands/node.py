@@ -21,11 +21,11 @@ from cloudless.ctl.commands import describe as describe_
 from cloudless.ctl.commands import get as get_
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import instant
-from cloudless.ctl.resources.node.chunks import held_chunks, stake
+from cloudless.ctl.resources.node.chunks import held_chunks, refuse_last_copy, stake
 from cloudless.ctl.resources.node.data import HeldVolume, erased_with_replicas, volumes_on
 from cloudless.ctl.resources.node.drain import Drain
 from cloudless.ctl.resources.node.resource import NODE, exact_node
-from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
+from cloudless.errors import CloudlessError, NotFound
 
 node = group("node", "Manage nodes.")
 _Names = Annotated[tuple[str, ...], typer.Argument(metavar="NODE...", autocompletion=options.names_of("node"))]
@@ -285,12 +285,10 @@ def _remove(app: App, name: str, *, force: bool, abandon: bool, abandon_objects:
     with suppress(NotFound):  # the removal says so, with what may have been meant
         found = exact_node(app, name).node
         volumes, chunks = volumes_on(app, found), held_chunks(app, found, current=True)
-    if chunks is not None and chunks.sole and not abandon_objects:
-        remedy = f"`cloudlessctl drain {name}` moves them to other holders; --abandon-objects accepts their loss"
-        refusal = FailedPrecondition(f"it holds {stake(chunks)}", reason="NodeHoldsObjects", remedy=remedy)
-        return _Removal(name, volumes, refusal, chunks)
     request = control_pb2.RemoveNodeRequest(id=name, force=force, abandon_volumes=abandon)
     try:
+        if not abandon_objects:
+            refuse_last_copy(name, chunks)
         app.client.call("Node", "RemoveNode", request, write=True)
     except CloudlessError as error:
         return _Removal(name, volumes, error, chunks)

@@ -84,6 +84,7 @@ class HolderCalls:
         first, stop = request.first_prefix, request.first_prefix + request.count
         if not 0 <= first < stop <= min(PREFIXES, first + DIGESTS_MAX):
             raise InvalidArgument(f"ask for 1 to {DIGESTS_MAX} prefixes below {PREFIXES}", reason="BadPrefixes")
+        await self._store.read_barrier()
         disk_index = self._disk_index(node_id)
 
         def read(view: View) -> list[bytes]:
@@ -94,6 +95,7 @@ class HolderCalls:
     async def compare_chunks(self, node_id: str, request: pb.CompareChunksRequest) -> pb.CompareChunksResponse:
         _check_names(request.names)
         _check_names([request.first, request.last])
+        await self._store.read_barrier()
         # The horizon is taken before the rows are read: a row that is added later has a ticket that is not below it.
         snapshot, disk_index, fleet = self._store.snapshot, self._disk_index(node_id), self._fleet()
         response = pb.CompareChunksResponse(index=snapshot.index, horizon=horizon_of(snapshot.state))

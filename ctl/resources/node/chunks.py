@@ -9,7 +9,7 @@ from cloudless.api.v1 import repair_pb2
 from cloudless.core.storage_node import STORAGE_FEATURE
 from cloudless.ctl.app import App
 from cloudless.ctl.output.progress import Progress
-from cloudless.errors import CloudlessError, DeadlineExceeded
+from cloudless.errors import CloudlessError, DeadlineExceeded, FailedPrecondition
 
 _POLL_S: Final = 0.5
 _SURVEY_WAIT_MS: Final = 15_000
@@ -61,3 +61,13 @@ def stake(health: Any) -> str:
     """What the object store loses with the node."""
     sole = f", and is the only source of {health.sole:,}" if health.sole else ""
     return f"copies of {health.chunks:,} chunks of the object store{sole}"
+
+
+def refuse_last_copy(name: str, health: Any) -> None:
+    """Raises FailedPrecondition if objects would be lost with the node."""
+    if health is not None and health.sole:
+        raise FailedPrecondition(
+            f"it holds {stake(health)}",
+            reason="NodeHoldsObjects",
+            remedy=f"`cloudlessctl drain {name}` moves them; `node remove --abandon-objects` accepts their loss",
+        )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Any, Final
 
 from cloudless.api.v1 import control_pb2
@@ -10,7 +11,7 @@ from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.times import age
 from cloudless.ctl.resources import kinds
 from cloudless.ctl.resources.cells import labels, rough_bytes, rough_cpu
-from cloudless.ctl.resources.node import device
+from cloudless.ctl.resources.node import chunks, device
 from cloudless.ctl.resources.node.describe import describe
 from cloudless.ctl.resources.node.device import node_status
 from cloudless.ctl.resources.resource import Column, Query, Resource, Watch
@@ -27,6 +28,8 @@ def _get_node(app: App, name: str) -> Any:
 
 
 def _remove_node(app: App, _namespace: str, name: str, force: bool) -> None:
+    with suppress(NotFound):  # the removal reports that
+        chunks.refuse_last_copy(name, chunks.held_chunks(app, exact_node(app, name).node, current=True))
     app.client.call("Node", "RemoveNode", control_pb2.RemoveNodeRequest(id=name, force=force), write=True)
 
 
