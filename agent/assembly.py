@@ -31,7 +31,7 @@ from cloudless.agent.logs.watcher import LogWatcher
 from cloudless.agent.node_network import NodeNetwork, has_replica_networks
 from cloudless.agent.owner.enforcer import OwnerRules
 from cloudless.agent.owner.watcher import OwnerWatch
-from cloudless.agent.runtime import service_accounts
+from cloudless.agent.runtime import bucket_variables, service_accounts
 from cloudless.agent.runtime.parent_cgroup import ParentCgroup
 from cloudless.agent.runtime_discovery import Runtimes
 from cloudless.agent.session.client import Session
@@ -118,6 +118,7 @@ class Agent:
                 proxy=network.proxy,
                 device=lambda: self._device.known,
             )
+            runtimes.router.s3_endpoint = self._storage.endpoint
             try:
                 await self._until_stopped(runtimes.open())
                 metrics = serving.address if serving else ""
@@ -441,11 +442,15 @@ class Agent:
             ) from None
 
     async def _secret_data(self, namespace: str, name: str, replica_id: str) -> Mapping[str, bytes]:
+        of_bucket = name == bucket_variables.SOURCE
         try:
+            if of_bucket:
+                return bucket_variables.key_variables(*await _connection(self._session).bucket_key(replica_id))
             return await _connection(self._session).secret_data(namespace, name, replica_id)
         except (Unavailable, DeadlineExceeded) as error:
+            what = "the bucket's access key" if of_bucket else f"secret {namespace}/{name}"
             raise FailedPrecondition(
-                f"cannot fetch secret {namespace}/{name} from a coordinator: {error.message}",
+                f"cannot fetch {what} from a coordinator: {error.message}",
                 reason="SecretUnavailable",
                 remedy="wait until a coordinator is reachable",
             ) from None

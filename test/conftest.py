@@ -26,6 +26,7 @@ SLOW = {
     "integration/test_application_network.py",
     "integration/test_applications.py",
     "integration/test_bounded_input.py",
+    "integration/test_buckets.py",
     "integration/test_ca_rotation.py",
     "integration/test_compose.py",
     "integration/test_compose_project.py",
@@ -106,6 +107,7 @@ IN_MEMORY = {
     "integration/test_stored_defaults.py",
     "integration/test_three_coordinators.py",
     "unit/coordinator/backup/*.py",
+    "unit/resources/bucket/test_bucket_api.py",
 }
 _TMPFS = "/dev/shm"
 _WARNING = re.compile(r'"level": "(warning|error|critical)"')

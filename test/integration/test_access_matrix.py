@@ -34,6 +34,7 @@ EXPECTED = {
         ListNetworkPolicies WatchNetworkPolicies GetDisruptionBudget ListDisruptionBudgets WatchDisruptionBudgets
         GetAutoscaler ListAutoscalers WatchAutoscalers GetServiceAccount ListServiceAccounts WatchServiceAccounts
         GetQuota ListQuotas WatchQuotas
+        GetBucket ListBuckets WatchBuckets ListBucketKeys ListS3Endpoints
     """,
     "operator": """
         CreateWorkload UpdateWorkload ApplyWorkloads DeleteWorkload ScaleWorkload RestartWorkload ControlRollout
@@ -42,6 +43,7 @@ EXPECTED = {
         DeleteDisruptionBudget PutAutoscaler DeleteAutoscaler PutServiceAccount DeleteServiceAccount
         PutSecret GetSecret ListSecrets DeleteSecret CreateSecret UpdateSecret RollbackSecret ListSecretVersions
         GenerateAccessToken ListAccessTokens RevokeAccessToken
+        PutBucket DeleteBucket IssueBucketKey RevokeBucketKey
     """,
     "admin": "PutPolicy DeletePolicy ListAuditRecords GetSecretAuditLog",
     "viewer*": "GetNode ListNodes WatchNodes GetPath Ping DiagnoseNetwork Simulate ListImages",
@@ -60,6 +62,7 @@ EXPECTED = {
     "user node": "ListCoordinators Check Watch",
     "node": """
         Connect Channel RenewCertificate FetchBlob ReachReplica GetPullCredentials GetSecretData IssueReplicaToken
+        ResolveAccessKey OpenBucket ListS3Buckets CreateS3Bucket ConfigureS3Bucket DeleteS3Bucket GetCorsRules
         GetObject ListExtents PutObject TagObject DeleteObjects ListObjects CreateUpload PutPart ListParts ListUploads
         CompleteUpload AbortUpload
     """,

@@ -1,5 +1,6 @@
 """Buckets and access keys through a real coordinator."""
 
+import asyncio
 import base64
 import os
 
@@ -112,10 +113,12 @@ async def test_who_gets_and_revokes_keys_and_what_is_audited(tmp_path):
         await admin("RevokeBucketKey", id=other.key.id)
         assert await reason(gateway("ResolveAccessKey", access_key_id=first.key.id)) == "InvalidAccessKeyId"
 
-        await member.coordinator.backend.audit_recorder.commit()
-        records = (await admin("ListAuditRecords", all_namespaces=True)).records
-        about = {(each.action, each.outcome) for each in records if each.resource == f"accesskey/{first.key.id}"}
-        assert about == {("IssueBucketKey", "ok"), ("RevokeBucketKey", "denied"), ("RevokeBucketKey", "ok")}
+        expected, about = {("IssueBucketKey", "ok"), ("RevokeBucketKey", "denied"), ("RevokeBucketKey", "ok")}, set()
+        async with asyncio.timeout(60):
+            while about != expected:  # a denial is recorded in the background
+                await asyncio.sleep(0.05)
+                records = (await admin("ListAuditRecords", all_namespaces=True)).records
+                about = {(r.action, r.outcome) for r in records if r.resource == f"accesskey/{first.key.id}"}
         assert "ResolveAccessKey" not in str(records)
         assert first.secret_access_key not in str(records)
 
