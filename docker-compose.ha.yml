@@ -28,7 +28,7 @@ services:
 
   admission:
     command:
-      - node vps eu-central dc1
+      - node vps eu-central dc1 storage.cloudless.io/gateway=true
       - node laptop home office
       - node gateway home garage
       - coordinator c2 coordinator-2

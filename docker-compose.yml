@@ -58,7 +58,10 @@ services:
   admission:
     image: cloudless-coordinator
     entrypoint: [admit]
-    command: ["node vps eu-central dc1", "node laptop home office", "node gateway home garage"]
+    command:
+      - node vps eu-central dc1 storage.cloudless.io/gateway=true
+      - node laptop home office
+      - node gateway home garage
     user: "0:0"  # root owns the volumes
     volumes: [admin:/etc/cloudless:ro, vps:/join/vps, laptop:/join/laptop, gateway:/join/gateway]
     logging: *logging
@@ -75,8 +78,11 @@ services:
       CLOUDLESS_LABELS: disk=ssd
       CLOUDLESS_OWNER_CPU: "1"
       CLOUDLESS_OWNER_MEMORY: 1Gi
+      CLOUDLESS_STORAGE_S3_ADVERTISE: 127.0.0.1:${S3_PORT:-8447},vps
     volumes: [vps:/var/lib/cloudless]
-    ports: ["127.0.0.1:${HELLO_PORT:-8080}:8080"]  # serves deployments/docker/hello.yaml
+    ports:
+      - 127.0.0.1:${HELLO_PORT:-8080}:8080  # serves deployments/docker/hello.yaml
+      - 127.0.0.1:${S3_PORT:-8447}:8447  # the S3 API, once there is a bucket
     mem_limit: 1536m
     cpus: 1.0
 

@@ -3,9 +3,9 @@
     python -m cloudless.agent.purge --yes --data-dir /var/lib/cloudless/agent
 
 It takes the agent's settings (flags, environment, `--config`). It removes containers, images and the containerd
-namespace, processes, networks with their bridge and nftables table, cgroups and logs. It keeps the identity and the
-journal in the data directory, and leaves net.ipv4.ip_forward unchanged. Persistent volumes are unmounted and kept,
-unless `--delete-volumes` is given. The agent must not be running.
+namespace, processes, networks with their bridge and nftables table, cgroups, logs and the object store's chunks. It
+keeps the identity and the journal in the data directory, and leaves net.ipv4.ip_forward unchanged. Persistent volumes
+are unmounted and kept, unless `--delete-volumes` is given. The agent must not be running.
 """
 
 from __future__ import annotations
@@ -28,6 +28,7 @@ from cloudless.agent.runtime.containerd.storage import Storage
 from cloudless.agent.runtime.containerd.sub_paths import SubPaths
 from cloudless.agent.runtime.process.runtime import ProcessRuntime
 from cloudless.agent.runtime.wasm.runtime import WasmRuntime
+from cloudless.agent.storage.holder import layout
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.clock import SystemClock
 from cloudless.config import AgentConfig, load
@@ -76,6 +77,7 @@ async def remove_all(config: AgentConfig, *, delete_volumes: bool = False) -> li
         await WasmRuntime(modules, clock=SystemClock(), cgroup_prefix=runtime.cgroup_prefix).purge()
     await asyncio.to_thread(cgroups.remove, runtime.cgroup_prefix)
     await asyncio.to_thread(shutil.rmtree, config.data_dir / retention.FOLDER, ignore_errors=True)
+    await asyncio.to_thread(layout.remove, config.data_dir / layout.DIRECTORY)
     await asyncio.to_thread(empty_spool, config.data_dir / "spool")
     # an agent waits for a runtime that it has used before; there is nothing of it to wait for any more
     await asyncio.to_thread((config.data_dir / "runtimes").unlink, missing_ok=True)
@@ -91,7 +93,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         )
         if not confirmed:
             print(  # noqa: T201 - this is a program
-                f"This removes every container, image and network of the agent in {config.data_dir}: add --yes",
+                f"This removes every container, image, network and chunk of the agent in {config.data_dir}: add --yes",
                 file=sys.stderr,
             )
             return 2

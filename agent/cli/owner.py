@@ -39,7 +39,7 @@ _EXAMPLES: Final = """examples:
   cloudless-agent owner show
   cloudless-agent owner set --share 0.5 --hours '22:00-06:00,Sat-Sun 00:00-24:00'
   cloudless-agent owner set --battery-floor-percent 40 --allow-metered false
-  cloudless-agent owner set --disk 100Gi
+  cloudless-agent owner set --disk 100Gi --object-disk 200Gi
   cloudless-agent owner set --host-paths /srv/media:ro,/srv/backup --devices '/dev/ttyUSB*'
   cloudless-agent owner set --unset hours
   cloudless-agent owner pause --for 2h
@@ -226,6 +226,8 @@ def _as_json(config: AgentConfig, terms: Terms) -> dict[str, Any]:
         "allowPrivileged": terms.allow_privileged,
         "allowVolumes": terms.allow_volumes,
         "diskBytes": terms.disk_bytes,
+        "allowObjects": terms.allow_objects,
+        "objectDiskBytes": terms.object_disk_bytes,
         "hostPaths": terms.host_paths,
         "devices": terms.devices,
     }
@@ -257,6 +259,7 @@ def _described(config: AgentConfig, terms: Terms) -> list[tuple[str, str]]:
         ("namespaces", ", ".join(terms.namespaces) or "all"),
         ("privileged", "allowed" if terms.allow_privileged else "not allowed"),
         ("volumes", _volumes(terms)),
+        ("objects", _objects(terms)),
         ("host paths", ", ".join(terms.host_paths) or "none"),
         ("devices", ", ".join(terms.devices) or "none"),
     ]
@@ -268,6 +271,16 @@ def _volumes(terms: Terms) -> str:
     if terms.disk_bytes:
         return f"at most {quantity.format_bytes(terms.disk_bytes)} of disk space"
     return f"at most {terms.share / 2:.0%} of the disk space that was free at the first start"
+
+
+def _objects(terms: Terms) -> str:
+    if not terms.allow_objects:
+        return "no disk space"
+    if terms.object_disk_bytes:
+        return f"at most {quantity.format_bytes(terms.object_disk_bytes)} of disk space"
+    if terms.namespaces:
+        return "no disk space, because namespaces are limited"
+    return f"at most {terms.share / 4:.0%} of the disk space that was free at the first start; none on a phone"
 
 
 def _hours(config: AgentConfig, terms: Terms) -> str:

@@ -24,6 +24,7 @@ from cloudless.agent.network.addresses import gateway
 from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.storage import listeners, support
 from cloudless.agent.storage.child import Child
+from cloudless.agent.storage.holder import layout
 from cloudless.agent.storage.listeners import BRIDGE, CHUNKS, HTTPS, LOOPBACK, PLAIN
 from cloudless.agent.storage.orders import Orders, Setup
 from cloudless.config import AgentConfig
@@ -181,7 +182,7 @@ class StorageLauncher:
     def _public(self, facts: NodeFacts) -> dict[str, str]:
         """The addresses to listen on, by role. A holder that lends no more keeps serving what it has."""
         config = self._config.storage
-        holds = facts.capacity_bytes > 0 or (self._config.data_dir / "chunks").is_dir()
+        holds = facts.capacity_bytes > 0 or (self._config.data_dir / layout.DIRECTORY / layout.FORMAT_FILE).exists()
         addresses = {
             CHUNKS: config.listen if holds else "",
             HTTPS: config.s3_listen if self._gateway else "",

@@ -11,6 +11,7 @@ import resource
 import signal
 import sys
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Final
 
 import msgspec
@@ -56,6 +57,8 @@ def _tune(agent_pid: int) -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, _OPEN_FILES)), hard))
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # its memory holds the keys of buckets
+    with contextlib.suppress(OSError):  # the agent may be shielded from the OOM killer; this process can be restarted
+        Path("/proc/self/oom_score_adj").write_text("0")
     gc.freeze()
 
 

@@ -38,7 +38,12 @@ INTERRUPTED = 130  # exit code, as of a shell
 REPLICAS = 3
 _AGENTS = tuple(
     AgentPlan(
-        name=name, index=index, region="home", zone=zone, settings={"device-class": device, "owner-share": "0.25"}
+        name=name,
+        index=index,
+        region="home",
+        zone=zone,
+        settings={"device-class": device, "owner-share": "0.25"},
+        labels={"storage.cloudless.io/gateway": "true"} if name == "vps" else {},
     )
     for index, (name, zone, device) in enumerate(
         (("desk", "study", "desktop"), ("laptop", "kitchen", "laptop"), ("vps", "cellar", "vps")), start=1
@@ -138,6 +143,7 @@ def up(coordinators: int) -> int:
         f"cloudlessctl exec -it {first} -- sh",
         f"cloudlessctl scale workload/{WORKLOAD} --replicas {2 if reason else 5}",  # processes share a device's ports
         "cloudlessctl drain desk                  # watch: cloudlessctl events -w",
+        "cloudlessctl bucket create photos        # then: cloudlessctl bucket credentials --help",
         DOWN,
     ):
         print(f"  {line}")

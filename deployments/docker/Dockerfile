@@ -33,7 +33,7 @@ RUN apt-get update -q \
  && rm -rf /var/lib/apt/lists/*
 COPY deployments/docker/containerd.toml /etc/containerd/config.toml
 ENV CLOUDLESS_DATA_DIR=/var/lib/cloudless/agent
-EXPOSE 8445/udp
+EXPOSE 8445/udp 8446 8447
 ENTRYPOINT ["device"]
 
 FROM programs AS coordinator

@@ -11,6 +11,7 @@ note            the scrubber's position
 
 from __future__ import annotations
 
+import contextlib
 import json
 import secrets
 import shutil
@@ -47,6 +48,16 @@ def read_disk_id(root: Path, trust_domain: str = "") -> str:
             remedy="move or delete that directory",
         )
     return disk_id
+
+
+def remove(root: Path) -> None:
+    """The description goes first, so that what an interruption leaves counts as another disk."""
+    (root / FORMAT_FILE).unlink(missing_ok=True)
+    if root.is_dir():
+        for entry in root.iterdir():  # the directory itself may be a mount point
+            shutil.rmtree(entry) if entry.is_dir() else entry.unlink()
+        with contextlib.suppress(OSError):
+            root.rmdir()
 
 
 def prepare(root: Path, trust_domain: str) -> str:
