@@ -42,6 +42,7 @@ from cloudless.coordinator.resources.object.expiry import Expiry
 from cloudless.coordinator.resources.repair.controller import RepairController
 from cloudless.coordinator.resources.secret import key_api
 from cloudless.coordinator.resources.secret.key_controller import KeyController
+from cloudless.coordinator.resources.volumesnapshot.controller import volume_loop
 from cloudless.coordinator.rpc import audit
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.peers import GrpcPeers
@@ -182,6 +183,9 @@ class Coordinator:
         )
         stack.push_async_callback(reconciler.stop)
         reconciler.start()
+        volumes = volume_loop(store, rng=random.Random(self._random.getrandbits(256)))  # noqa: S311
+        stack.push_async_callback(volumes.stop)
+        volumes.start()
         self.presence = Presence(
             store,
             directory,

@@ -34,6 +34,7 @@ class CaptureTask:
     max_pause_ms: int = 0  # 0: the node's default
     hook: SnapshotHook | None = None
     stopped: bool = False  # the last step of a move: wait until nothing uses the volume; no pause limit applies
+    ahead: bool = False  # only the parent of that last step: it need not be consistent, so nothing is frozen
 
 
 @quick_frozen

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from cloudless.coordinator.core.config_maps import config_maps_of, nodes_using
 from cloudless.coordinator.core.outcome import Change
@@ -11,6 +11,8 @@ from cloudless.coordinator.core.policy.signing import asks_for_signatures, signa
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.volumes.attachments import current_attachments
 from cloudless.coordinator.core.volumes.inventory import nodes_holding
+from cloudless.coordinator.core.volumes.tasks import nodes_with_new_tasks
+from cloudless.coordinator.core.volumes.transfers import with_volume_lease
 from cloudless.coordinator.core.workloads.runs import is_result
 from cloudless.core.label_matching import replica_labels
 from cloudless.core.model import Assignment, Replica, SignatureDemand
@@ -37,7 +39,7 @@ def assignments_for(state: State, node_id: str) -> tuple[Assignment, ...]:
     """
     assignments = []
     for replica in state.replicas_on(node_id):
-        spec = state.spec_of(replica) or WorkloadSpec()
+        spec = with_volume_lease(state, replica, state.spec_of(replica) or WorkloadSpec())
         assignments.append(
             Assignment(
                 replica_id=replica.id,
@@ -98,9 +100,9 @@ def _secrets(
     }
 
 
-def nodes_to_tell(before: State, after: State, changes: Iterable[Change]) -> tuple[str, ...]:
+def nodes_to_tell(before: State, after: State, changes: Sequence[Change]) -> tuple[str, ...]:
     """The nodes, by id, whose assignments may differ between two states. Reports of what runs change none."""
-    nodes: set[str] = set()
+    nodes = nodes_with_new_tasks(before, after, changes)
     config_maps: dict[str, set[str]] = {}  # by namespace
     for change in changes:
         if change.kind == "replica":

@@ -24,6 +24,7 @@ from cloudless.coordinator.core.assignments import assignments_for
 from cloudless.coordinator.core.authority import authority_of
 from cloudless.coordinator.core.health.liveness import LEFT
 from cloudless.coordinator.core.volumes.inventory import assigned_volumes
+from cloudless.coordinator.core.volumes.tasks import assigned_tasks
 from cloudless.coordinator.sessions.assignment_signer import Granting
 from cloudless.coordinator.sessions.overlay_map import NetworkMaps
 from cloudless.coordinator.sessions.service_catalog import Catalogue
@@ -36,6 +37,7 @@ from cloudless.coordinator.sessions.status_recorder import (
 )
 from cloudless.coordinator.sessions.tracing import assigning
 from cloudless.core.model import AssignedVolume, Assignment, Node, NodeUsage
+from cloudless.core.volume_tasks import VolumeTask
 from cloudless.errors import CloudlessError, InvalidArgument, PermissionDenied, ResourceExhausted, Unavailable
 from cloudless.identity.signing import Signer
 from cloudless.streams import MessageStream
@@ -120,6 +122,7 @@ class AgentSession:
         self._assignments_due = True
         self._assignments: tuple[Assignment, ...] | None = None
         self._volumes: tuple[AssignedVolume, ...] = ()
+        self._volume_tasks: tuple[VolumeTask, ...] = ()
         self._granting: Granting | None = None  # None: an agent of an earlier version
         if signer is not None and hello.signed_assignments:
             self._granting = Granting(signer, node_id, clock)
@@ -363,7 +366,8 @@ class AgentSession:
         theirs = node is None or self._is_other(node)
         assignments = () if theirs else assignments_for(snapshot.state, self.node_id)
         volumes = () if theirs else assigned_volumes(snapshot.state, self.node_id)
-        if assignments == self._assignments and volumes == self._volumes:
+        tasks = () if theirs else assigned_tasks(snapshot.state, self.node_id)
+        if assignments == self._assignments and volumes == self._volumes and tasks == self._volume_tasks:
             return
         if self._catalogue is not None and self._catalogue.catch_up(snapshot.state, snapshot.index, self.node_id):
             await self._send_catalogue(self._catalogue)
@@ -375,7 +379,7 @@ class AgentSession:
             traceparent_at=self._store.traceparent,
         ) as traceparents:
             if self._granting is not None:
-                granted = self._granting.grant(snapshot.index, assignments, volumes)
+                granted = self._granting.grant(snapshot.index, assignments, volumes, tasks)
                 for part in self._granting.config_maps.parts():
                     await self._send(config_map_part=part)
                 await self._send(signed_assignments=granted, traceparents=traceparents)
@@ -384,7 +388,7 @@ class AgentSession:
                 for assignment in assignments:
                     fill(assignment, message.assignments.add())
                 await self._send(assignments=message, traceparents=traceparents)
-        self._assignments, self._volumes = assignments, volumes
+        self._assignments, self._volumes, self._volume_tasks = assignments, volumes, tasks
         ASSIGNMENT_SETS.inc()
         log.debug("session.assigned", node=self.node_id, revision=snapshot.index, replicas=len(assignments))
 

@@ -109,6 +109,14 @@ def show(
         _data(app, format, shown, single=len(found) == 1)
 
 
+def show_items(app: App, resource: Resource, items: list[Any], query: Query, *, format: str, no_headers: bool) -> None:
+    """As `show`, for the items that the caller has chosen from a query."""
+    if format in _TABLES:
+        _table(app, resource, items, format=format, no_headers=no_headers, query=query)
+    else:
+        _data(app, format, [(resource, item) for item in items], single=False)
+
+
 def _show_types(
     app: App,
     types: list[str],

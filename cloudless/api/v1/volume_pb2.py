@@ -25,51 +25,70 @@ _sym_db = _symbol_database.Default()
 from cloudless.api.v1 import control_pb2 as cloudless_dot_api_dot_v1_dot_control__pb2
 from cloudless.api.v1 import spec_pb2 as cloudless_dot_api_dot_v1_dot_spec__pb2
 from cloudless.api.v1 import types_pb2 as cloudless_dot_api_dot_v1_dot_types__pb2
+from cloudless.api.v1 import volume_task_pb2 as cloudless_dot_api_dot_v1_dot_volume__task__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x63loudless/api/v1/volume.proto\x12\x10\x63loudless.api.v1\x1a\x1e\x63loudless/api/v1/control.proto\x1a\x1b\x63loudless/api/v1/spec.proto\x1a\x1c\x63loudless/api/v1/types.proto\".\n\nVolumeSpec\x12\x12\n\nsize_bytes\x18\x01 \x01(\x03\x12\x0c\n\x04node\x18\x02 \x01(\t\"\xd0\x01\n\x0cVolumeStatus\x12,\n\x05phase\x18\x01 \x01(\x0e\x32\x1d.cloudless.api.v1.VolumePhase\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x0b\n\x03uid\x18\x03 \x01(\t\x12\r\n\x05\x65poch\x18\x04 \x01(\x03\x12\x12\n\nsize_bytes\x18\x05 \x01(\x03\x12\x17\n\x0fnode_size_bytes\x18\x06 \x01(\x03\x12\x12\n\nused_bytes\x18\x07 \x01(\x03\x12\x0f\n\x07message\x18\x08 \x01(\t\x12\x13\n\x0b\x61ttachments\x18\t \x03(\t\"\xee\x01\n\x10PersistentVolume\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12*\n\x04spec\x18\x02 \x01(\x0b\x32\x1c.cloudless.api.v1.VolumeSpec\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x04 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x05 \x01(\x03\x12.\n\x06status\x18\x06 \x01(\x0b\x32\x1e.cloudless.api.v1.VolumeStatus\x12\x10\n\x08\x64\x65leting\x18\x07 \x01(\x08\"\xb3\x01\n\x10PutVolumeRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12*\n\x04spec\x18\x02 \x01(\x0b\x32\x1c.cloudless.api.v1.VolumeSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x42\x14\n\x12_expected_revision\"X\n\x11PutVolumeResponse\x12\x32\n\x06volume\x18\x01 \x01(\x0b\x32\".cloudless.api.v1.PersistentVolume\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\"3\n\x10GetVolumeRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"G\n\x11GetVolumeResponse\x12\x32\n\x06volume\x18\x01 \x01(\x0b\x32\".cloudless.api.v1.PersistentVolume\"D\n\x12ListVolumesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\"u\n\x13ListVolumesResponse\x12\x33\n\x07volumes\x18\x01 \x03(\x0b\x32\".cloudless.api.v1.PersistentVolume\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\"\\\n\x13WatchVolumesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\"\x9d\x01\n\x14WatchVolumesResponse\x12\x32\n\x06volume\x18\x01 \x01(\x0b\x32\".cloudless.api.v1.PersistentVolume\x12\x19\n\x11\x64\x65leted_namespace\x18\x02 \x01(\t\x12\x14\n\x0c\x64\x65leted_name\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0e\n\x06synced\x18\x05 \x01(\x08\"6\n\x13\x44\x65leteVolumeRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x16\n\x14\x44\x65leteVolumeResponse\"\x9b\x01\n\tPutVolume\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12*\n\x04spec\x18\x02 \x01(\x0b\x32\x1c.cloudless.api.v1.VolumeSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x14\n\x12_expected_revision\"/\n\x0c\x44\x65leteVolume\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x86\x01\n\rReportVolumes\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x34\n\x07volumes\x18\x02 \x03(\x0b\x32#.cloudless.api.v1.VolumeObservation\x12.\n\x06growth\x18\x03 \x03(\x0b\x32\x1e.cloudless.api.v1.VolumeGrowth\"C\n\x0cVolumeGrowth\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x12\n\nsize_bytes\x18\x03 \x01(\x03*\xab\x01\n\x0bVolumePhase\x12\x1c\n\x18VOLUME_PHASE_UNSPECIFIED\x10\x00\x12\x18\n\x14VOLUME_PHASE_PENDING\x10\x01\x12\x19\n\x15VOLUME_PHASE_CREATING\x10\x02\x12\x16\n\x12VOLUME_PHASE_READY\x10\x03\x12\x15\n\x11VOLUME_PHASE_LOST\x10\x04\x12\x1a\n\x16VOLUME_PHASE_UNCLAIMED\x10\x05\x32\xd7\x03\n\rVolumeService\x12T\n\tPutVolume\x12\".cloudless.api.v1.PutVolumeRequest\x1a#.cloudless.api.v1.PutVolumeResponse\x12T\n\tGetVolume\x12\".cloudless.api.v1.GetVolumeRequest\x1a#.cloudless.api.v1.GetVolumeResponse\x12Z\n\x0bListVolumes\x12$.cloudless.api.v1.ListVolumesRequest\x1a%.cloudless.api.v1.ListVolumesResponse\x12_\n\x0cWatchVolumes\x12%.cloudless.api.v1.WatchVolumesRequest\x1a&.cloudless.api.v1.WatchVolumesResponse0\x01\x12]\n\x0c\x44\x65leteVolume\x12%.cloudless.api.v1.DeleteVolumeRequest\x1a&.cloudless.api.v1.DeleteVolumeResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x63loudless/api/v1/volume.proto\x12\x10\x63loudless.api.v1\x1a\x1e\x63loudless/api/v1/control.proto\x1a\x1b\x63loudless/api/v1/spec.proto\x1a\x1c\x63loudless/api/v1/types.proto\x1a\"cloudless/api/v1/volume_task.proto\"\xd9\x01\n\nVolumeSpec\x12\x12\n\nsize_bytes\x18\x01 \x01(\x03\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x33\n\tsnapshots\x18\x03 \x01(\x0b\x32 .cloudless.api.v1.SnapshotPolicy\x12.\n\x06source\x18\x04 \x01(\x0b\x32\x1e.cloudless.api.v1.VolumeSource\x12\x32\n\x08\x66\x61ilover\x18\x05 \x01(\x0b\x32 .cloudless.api.v1.FailoverPolicy\x12\x10\n\x08on_drain\x18\x06 \x01(\t\"\xd8\x01\n\x0eSnapshotPolicy\x12\x10\n\x08schedule\x18\x01 \x01(\t\x12\x11\n\ttime_zone\x18\x02 \x01(\t\x12\x0c\n\x04keep\x18\x03 \x01(\x05\x12\x13\n\x0bkeep_for_ms\x18\x04 \x01(\x03\x12,\n\x04hook\x18\x05 \x01(\x0b\x32\x1e.cloudless.api.v1.SnapshotHook\x12\x14\n\x0cmax_pause_ms\x18\x06 \x01(\x03\x12:\n\x0b\x64\x65stination\x18\x07 \x01(\x0b\x32%.cloudless.api.v1.SnapshotDestination\"g\n\x13SnapshotDestination\x12\x10\n\x08\x65ndpoint\x18\x01 \x01(\t\x12\x0e\n\x06region\x18\x02 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x03 \x01(\t\x12\x0e\n\x06prefix\x18\x04 \x01(\t\x12\x0e\n\x06secret\x18\x05 \x01(\t\" \n\x0cVolumeSource\x12\x10\n\x08snapshot\x18\x01 \x01(\t\"\"\n\x0e\x46\x61iloverPolicy\x12\x10\n\x08\x61\x66ter_ms\x18\x01 \x01(\x03\"\x86\x01\n\x0cTaskProgress\x12\x0c\n\x04step\x18\x01 \x01(\t\x12\x12\n\ndone_bytes\x18\x02 \x01(\x03\x12\x13\n\x0btotal_bytes\x18\x03 \x01(\x03\x12\x0f\n\x07message\x18\x04 \x01(\t\x12\x16\n\x0e\x61\x64vanced_at_ms\x18\x05 \x01(\x03\x12\x16\n\x0ereported_at_ms\x18\x06 \x01(\x03\"\xb1\x01\n\nVolumeFill\x12\x10\n\x08snapshot\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\x03\x12\x15\n\rstarted_at_ms\x18\x03 \x01(\x03\x12\x16\n\x0e\x66inished_at_ms\x18\x04 \x01(\x03\x12\x0f\n\x07\x66\x61ilure\x18\x05 \x01(\t\x12\x30\n\x08progress\x18\x06 \x01(\x0b\x32\x1e.cloudless.api.v1.TaskProgress\x12\x13\n\x0bsnapshot_id\x18\x07 \x01(\x03\"\xed\x03\n\x0eVolumeTransfer\x12\n\n\x02id\x18\x01 \x01(\x03\x12,\n\x04kind\x18\x02 \x01(\x0e\x32\x1e.cloudless.api.v1.TransferKind\x12.\n\x05phase\x18\x03 \x01(\x0e\x32\x1f.cloudless.api.v1.TransferPhase\x12\x11\n\tautomatic\x18\x04 \x01(\x08\x12\x0f\n\x07volumes\x18\x05 \x03(\t\x12\x11\n\tfrom_node\x18\x06 \x01(\t\x12\x0f\n\x07to_node\x18\x07 \x01(\t\x12\x0c\n\x04\x63opy\x18\x08 \x01(\t\x12\x10\n\x08snapshot\x18\t \x01(\t\x12\x16\n\x0esnapshot_at_ms\x18\n \x01(\x03\x12\x0e\n\x06rounds\x18\x0b \x01(\x05\x12\x10\n\x08\x66\x61ilures\x18\x0c \x01(\x05\x12\x0f\n\x07wait_ms\x18\r \x01(\x03\x12\x15\n\rstarted_at_ms\x18\x0e \x01(\x03\x12\x16\n\x0ephase_since_ms\x18\x0f \x01(\x03\x12\x15\n\rstopped_at_ms\x18\x10 \x01(\x03\x12\x11\n\tworkloads\x18\x11 \x03(\t\x12\x10\n\x08replicas\x18\x12 \x01(\x05\x12\x10\n\x08pause_ms\x18\x13 \x01(\x03\x12\x0f\n\x07message\x18\x14 \x01(\t\x12\x30\n\x08progress\x18\x15 \x01(\x0b\x32\x1e.cloudless.api.v1.TaskProgress\"\x81\x03\n\x0cVolumeStatus\x12,\n\x05phase\x18\x01 \x01(\x0e\x32\x1d.cloudless.api.v1.VolumePhase\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x0b\n\x03uid\x18\x03 \x01(\t\x12\r\n\x05\x65poch\x18\x04 \x01(\x03\x12\x12\n\nsize_bytes\x18\x05 \x01(\x03\x12\x17\n\x0fnode_size_bytes\x18\x06 \x01(\x03\x12\x12\n\nused_bytes\x18\x07 \x01(\x03\x12\x0f\n\x07message\x18\x08 \x01(\t\x12\x13\n\x0b\x61ttachments\x18\t \x03(\t\x12\x32\n\x08transfer\x18\n \x01(\x0b\x32 .cloudless.api.v1.VolumeTransfer\x12*\n\x04\x66ill\x18\x0b \x01(\x0b\x32\x1c.cloudless.api.v1.VolumeFill\x12\x0f\n\x07history\x18\x0c \x01(\t\x12\x0f\n\x07\x63opy_of\x18\r \x01(\t\x12\x11\n\tkept_from\x18\x0e \x01(\t\x12\x1a\n\x12scheduled_until_ms\x18\x0f \x01(\x03\"\xee\x01\n\x10PersistentVolume\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12*\n\x04spec\x18\x02 \x01(\x0b\x32\x1c.cloudless.api.v1.VolumeSpec\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x04 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x05 \x01(\x03\x12.\n\x06status\x18\x06 \x01(\x0b\x32\x1e.cloudless.api.v1.VolumeStatus\x12\x10\n\x08\x64\x65leting\x18\x07 \x01(\x08\"\xb3\x01\n\x10PutVolumeRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12*\n\x04spec\x18\x02 \x01(\x0b\x32\x1c.cloudless.api.v1.VolumeSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x42\x14\n\x12_expected_revision\"X\n\x11PutVolumeResponse\x12\x32\n\x06volume\x18\x01 \x01(\x0b\x32\".cloudless.api.v1.PersistentVolume\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\"3\n\x10GetVolumeRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"G\n\x11GetVolumeResponse\x12\x32\n\x06volume\x18\x01 \x01(\x0b\x32\".cloudless.api.v1.PersistentVolume\"D\n\x12ListVolumesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\"u\n\x13ListVolumesResponse\x12\x33\n\x07volumes\x18\x01 \x03(\x0b\x32\".cloudless.api.v1.PersistentVolume\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\"\\\n\x13WatchVolumesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\"\x9d\x01\n\x14WatchVolumesResponse\x12\x32\n\x06volume\x18\x01 \x01(\x0b\x32\".cloudless.api.v1.PersistentVolume\x12\x19\n\x11\x64\x65leted_namespace\x18\x02 \x01(\t\x12\x14\n\x0c\x64\x65leted_name\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0e\n\x06synced\x18\x05 \x01(\x08\"6\n\x13\x44\x65leteVolumeRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x16\n\x14\x44\x65leteVolumeResponse\"\x9b\x01\n\tPutVolume\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12*\n\x04spec\x18\x02 \x01(\x0b\x32\x1c.cloudless.api.v1.VolumeSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x14\n\x12_expected_revision\"/\n\x0c\x44\x65leteVolume\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x86\x01\n\rReportVolumes\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x34\n\x07volumes\x18\x02 \x03(\x0b\x32#.cloudless.api.v1.VolumeObservation\x12.\n\x06growth\x18\x03 \x03(\x0b\x32\x1e.cloudless.api.v1.VolumeGrowth\"C\n\x0cVolumeGrowth\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x12\n\nsize_bytes\x18\x03 \x01(\x03*\xc7\x01\n\x0bVolumePhase\x12\x1c\n\x18VOLUME_PHASE_UNSPECIFIED\x10\x00\x12\x18\n\x14VOLUME_PHASE_PENDING\x10\x01\x12\x19\n\x15VOLUME_PHASE_CREATING\x10\x02\x12\x16\n\x12VOLUME_PHASE_READY\x10\x03\x12\x15\n\x11VOLUME_PHASE_LOST\x10\x04\x12\x1a\n\x16VOLUME_PHASE_UNCLAIMED\x10\x05\x12\x1a\n\x16VOLUME_PHASE_RESTORING\x10\x06*|\n\x0cTransferKind\x12\x1d\n\x19TRANSFER_KIND_UNSPECIFIED\x10\x00\x12\x16\n\x12TRANSFER_KIND_MOVE\x10\x01\x12\x19\n\x15TRANSFER_KIND_RESTORE\x10\x02\x12\x1a\n\x16TRANSFER_KIND_FAILOVER\x10\x03*\xf1\x01\n\rTransferPhase\x12\x1e\n\x1aTRANSFER_PHASE_UNSPECIFIED\x10\x00\x12\x1a\n\x16TRANSFER_PHASE_WAITING\x10\x01\x12\x1a\n\x16TRANSFER_PHASE_COPYING\x10\x02\x12\x1b\n\x17TRANSFER_PHASE_STOPPING\x10\x03\x12\x1a\n\x16TRANSFER_PHASE_SENDING\x10\x04\x12\x1b\n\x17TRANSFER_PHASE_STARTING\x10\x05\x12\x17\n\x13TRANSFER_PHASE_DONE\x10\x06\x12\x19\n\x15TRANSFER_PHASE_FAILED\x10\x07\x32\xd7\x03\n\rVolumeService\x12T\n\tPutVolume\x12\".cloudless.api.v1.PutVolumeRequest\x1a#.cloudless.api.v1.PutVolumeResponse\x12T\n\tGetVolume\x12\".cloudless.api.v1.GetVolumeRequest\x1a#.cloudless.api.v1.GetVolumeResponse\x12Z\n\x0bListVolumes\x12$.cloudless.api.v1.ListVolumesRequest\x1a%.cloudless.api.v1.ListVolumesResponse\x12_\n\x0cWatchVolumes\x12%.cloudless.api.v1.WatchVolumesRequest\x1a&.cloudless.api.v1.WatchVolumesResponse0\x01\x12]\n\x0c\x44\x65leteVolume\x12%.cloudless.api.v1.DeleteVolumeRequest\x1a&.cloudless.api.v1.DeleteVolumeResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.api.v1.volume_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_VOLUMEPHASE']._serialized_start=1977
-  _globals['_VOLUMEPHASE']._serialized_end=2148
-  _globals['_VOLUMESPEC']._serialized_start=142
-  _globals['_VOLUMESPEC']._serialized_end=188
-  _globals['_VOLUMESTATUS']._serialized_start=191
-  _globals['_VOLUMESTATUS']._serialized_end=399
-  _globals['_PERSISTENTVOLUME']._serialized_start=402
-  _globals['_PERSISTENTVOLUME']._serialized_end=640
-  _globals['_PUTVOLUMEREQUEST']._serialized_start=643
-  _globals['_PUTVOLUMEREQUEST']._serialized_end=822
-  _globals['_PUTVOLUMERESPONSE']._serialized_start=824
-  _globals['_PUTVOLUMERESPONSE']._serialized_end=912
-  _globals['_GETVOLUMEREQUEST']._serialized_start=914
-  _globals['_GETVOLUMEREQUEST']._serialized_end=965
-  _globals['_GETVOLUMERESPONSE']._serialized_start=967
-  _globals['_GETVOLUMERESPONSE']._serialized_end=1038
-  _globals['_LISTVOLUMESREQUEST']._serialized_start=1040
-  _globals['_LISTVOLUMESREQUEST']._serialized_end=1108
-  _globals['_LISTVOLUMESRESPONSE']._serialized_start=1110
-  _globals['_LISTVOLUMESRESPONSE']._serialized_end=1227
-  _globals['_WATCHVOLUMESREQUEST']._serialized_start=1229
-  _globals['_WATCHVOLUMESREQUEST']._serialized_end=1321
-  _globals['_WATCHVOLUMESRESPONSE']._serialized_start=1324
-  _globals['_WATCHVOLUMESRESPONSE']._serialized_end=1481
-  _globals['_DELETEVOLUMEREQUEST']._serialized_start=1483
-  _globals['_DELETEVOLUMEREQUEST']._serialized_end=1537
-  _globals['_DELETEVOLUMERESPONSE']._serialized_start=1539
-  _globals['_DELETEVOLUMERESPONSE']._serialized_end=1561
-  _globals['_PUTVOLUME']._serialized_start=1564
-  _globals['_PUTVOLUME']._serialized_end=1719
-  _globals['_DELETEVOLUME']._serialized_start=1721
-  _globals['_DELETEVOLUME']._serialized_end=1768
-  _globals['_REPORTVOLUMES']._serialized_start=1771
-  _globals['_REPORTVOLUMES']._serialized_end=1905
-  _globals['_VOLUMEGROWTH']._serialized_start=1907
-  _globals['_VOLUMEGROWTH']._serialized_end=1974
-  _globals['_VOLUMESERVICE']._serialized_start=2151
-  _globals['_VOLUMESERVICE']._serialized_end=2622
+  _globals['_VOLUMEPHASE']._serialized_start=3569
+  _globals['_VOLUMEPHASE']._serialized_end=3768
+  _globals['_TRANSFERKIND']._serialized_start=3770
+  _globals['_TRANSFERKIND']._serialized_end=3894
+  _globals['_TRANSFERPHASE']._serialized_start=3897
+  _globals['_TRANSFERPHASE']._serialized_end=4138
+  _globals['_VOLUMESPEC']._serialized_start=179
+  _globals['_VOLUMESPEC']._serialized_end=396
+  _globals['_SNAPSHOTPOLICY']._serialized_start=399
+  _globals['_SNAPSHOTPOLICY']._serialized_end=615
+  _globals['_SNAPSHOTDESTINATION']._serialized_start=617
+  _globals['_SNAPSHOTDESTINATION']._serialized_end=720
+  _globals['_VOLUMESOURCE']._serialized_start=722
+  _globals['_VOLUMESOURCE']._serialized_end=754
+  _globals['_FAILOVERPOLICY']._serialized_start=756
+  _globals['_FAILOVERPOLICY']._serialized_end=790
+  _globals['_TASKPROGRESS']._serialized_start=793
+  _globals['_TASKPROGRESS']._serialized_end=927
+  _globals['_VOLUMEFILL']._serialized_start=930
+  _globals['_VOLUMEFILL']._serialized_end=1107
+  _globals['_VOLUMETRANSFER']._serialized_start=1110
+  _globals['_VOLUMETRANSFER']._serialized_end=1603
+  _globals['_VOLUMESTATUS']._serialized_start=1606
+  _globals['_VOLUMESTATUS']._serialized_end=1991
+  _globals['_PERSISTENTVOLUME']._serialized_start=1994
+  _globals['_PERSISTENTVOLUME']._serialized_end=2232
+  _globals['_PUTVOLUMEREQUEST']._serialized_start=2235
+  _globals['_PUTVOLUMEREQUEST']._serialized_end=2414
+  _globals['_PUTVOLUMERESPONSE']._serialized_start=2416
+  _globals['_PUTVOLUMERESPONSE']._serialized_end=2504
+  _globals['_GETVOLUMEREQUEST']._serialized_start=2506
+  _globals['_GETVOLUMEREQUEST']._serialized_end=2557
+  _globals['_GETVOLUMERESPONSE']._serialized_start=2559
+  _globals['_GETVOLUMERESPONSE']._serialized_end=2630
+  _globals['_LISTVOLUMESREQUEST']._serialized_start=2632
+  _globals['_LISTVOLUMESREQUEST']._serialized_end=2700
+  _globals['_LISTVOLUMESRESPONSE']._serialized_start=2702
+  _globals['_LISTVOLUMESRESPONSE']._serialized_end=2819
+  _globals['_WATCHVOLUMESREQUEST']._serialized_start=2821
+  _globals['_WATCHVOLUMESREQUEST']._serialized_end=2913
+  _globals['_WATCHVOLUMESRESPONSE']._serialized_start=2916
+  _globals['_WATCHVOLUMESRESPONSE']._serialized_end=3073
+  _globals['_DELETEVOLUMEREQUEST']._serialized_start=3075
+  _globals['_DELETEVOLUMEREQUEST']._serialized_end=3129
+  _globals['_DELETEVOLUMERESPONSE']._serialized_start=3131
+  _globals['_DELETEVOLUMERESPONSE']._serialized_end=3153
+  _globals['_PUTVOLUME']._serialized_start=3156
+  _globals['_PUTVOLUME']._serialized_end=3311
+  _globals['_DELETEVOLUME']._serialized_start=3313
+  _globals['_DELETEVOLUME']._serialized_end=3360
+  _globals['_REPORTVOLUMES']._serialized_start=3363
+  _globals['_REPORTVOLUMES']._serialized_end=3497
+  _globals['_VOLUMEGROWTH']._serialized_start=3499
+  _globals['_VOLUMEGROWTH']._serialized_end=3566
+  _globals['_VOLUMESERVICE']._serialized_start=4141
+  _globals['_VOLUMESERVICE']._serialized_end=4612
 # @@protoc_insertion_point(module_scope)

@@ -1,6 +1,7 @@
 from cloudless.api.v1 import control_pb2 as _control_pb2
 from cloudless.api.v1 import spec_pb2 as _spec_pb2
 from cloudless.api.v1 import types_pb2 as _types_pb2
+from cloudless.api.v1 import volume_task_pb2 as _volume_task_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
@@ -18,23 +19,187 @@ class VolumePhase(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     VOLUME_PHASE_READY: _ClassVar[VolumePhase]
     VOLUME_PHASE_LOST: _ClassVar[VolumePhase]
     VOLUME_PHASE_UNCLAIMED: _ClassVar[VolumePhase]
+    VOLUME_PHASE_RESTORING: _ClassVar[VolumePhase]
+
+class TransferKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    TRANSFER_KIND_UNSPECIFIED: _ClassVar[TransferKind]
+    TRANSFER_KIND_MOVE: _ClassVar[TransferKind]
+    TRANSFER_KIND_RESTORE: _ClassVar[TransferKind]
+    TRANSFER_KIND_FAILOVER: _ClassVar[TransferKind]
+
+class TransferPhase(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    TRANSFER_PHASE_UNSPECIFIED: _ClassVar[TransferPhase]
+    TRANSFER_PHASE_WAITING: _ClassVar[TransferPhase]
+    TRANSFER_PHASE_COPYING: _ClassVar[TransferPhase]
+    TRANSFER_PHASE_STOPPING: _ClassVar[TransferPhase]
+    TRANSFER_PHASE_SENDING: _ClassVar[TransferPhase]
+    TRANSFER_PHASE_STARTING: _ClassVar[TransferPhase]
+    TRANSFER_PHASE_DONE: _ClassVar[TransferPhase]
+    TRANSFER_PHASE_FAILED: _ClassVar[TransferPhase]
 VOLUME_PHASE_UNSPECIFIED: VolumePhase
 VOLUME_PHASE_PENDING: VolumePhase
 VOLUME_PHASE_CREATING: VolumePhase
 VOLUME_PHASE_READY: VolumePhase
 VOLUME_PHASE_LOST: VolumePhase
 VOLUME_PHASE_UNCLAIMED: VolumePhase
+VOLUME_PHASE_RESTORING: VolumePhase
+TRANSFER_KIND_UNSPECIFIED: TransferKind
+TRANSFER_KIND_MOVE: TransferKind
+TRANSFER_KIND_RESTORE: TransferKind
+TRANSFER_KIND_FAILOVER: TransferKind
+TRANSFER_PHASE_UNSPECIFIED: TransferPhase
+TRANSFER_PHASE_WAITING: TransferPhase
+TRANSFER_PHASE_COPYING: TransferPhase
+TRANSFER_PHASE_STOPPING: TransferPhase
+TRANSFER_PHASE_SENDING: TransferPhase
+TRANSFER_PHASE_STARTING: TransferPhase
+TRANSFER_PHASE_DONE: TransferPhase
+TRANSFER_PHASE_FAILED: TransferPhase
 
 class VolumeSpec(_message.Message):
-    __slots__ = ("size_bytes", "node")
+    __slots__ = ("size_bytes", "node", "snapshots", "source", "failover", "on_drain")
     SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
+    SNAPSHOTS_FIELD_NUMBER: _ClassVar[int]
+    SOURCE_FIELD_NUMBER: _ClassVar[int]
+    FAILOVER_FIELD_NUMBER: _ClassVar[int]
+    ON_DRAIN_FIELD_NUMBER: _ClassVar[int]
     size_bytes: int
     node: str
-    def __init__(self, size_bytes: _Optional[int] = ..., node: _Optional[str] = ...) -> None: ...
+    snapshots: SnapshotPolicy
+    source: VolumeSource
+    failover: FailoverPolicy
+    on_drain: str
+    def __init__(self, size_bytes: _Optional[int] = ..., node: _Optional[str] = ..., snapshots: _Optional[_Union[SnapshotPolicy, _Mapping]] = ..., source: _Optional[_Union[VolumeSource, _Mapping]] = ..., failover: _Optional[_Union[FailoverPolicy, _Mapping]] = ..., on_drain: _Optional[str] = ...) -> None: ...
+
+class SnapshotPolicy(_message.Message):
+    __slots__ = ("schedule", "time_zone", "keep", "keep_for_ms", "hook", "max_pause_ms", "destination")
+    SCHEDULE_FIELD_NUMBER: _ClassVar[int]
+    TIME_ZONE_FIELD_NUMBER: _ClassVar[int]
+    KEEP_FIELD_NUMBER: _ClassVar[int]
+    KEEP_FOR_MS_FIELD_NUMBER: _ClassVar[int]
+    HOOK_FIELD_NUMBER: _ClassVar[int]
+    MAX_PAUSE_MS_FIELD_NUMBER: _ClassVar[int]
+    DESTINATION_FIELD_NUMBER: _ClassVar[int]
+    schedule: str
+    time_zone: str
+    keep: int
+    keep_for_ms: int
+    hook: _volume_task_pb2.SnapshotHook
+    max_pause_ms: int
+    destination: SnapshotDestination
+    def __init__(self, schedule: _Optional[str] = ..., time_zone: _Optional[str] = ..., keep: _Optional[int] = ..., keep_for_ms: _Optional[int] = ..., hook: _Optional[_Union[_volume_task_pb2.SnapshotHook, _Mapping]] = ..., max_pause_ms: _Optional[int] = ..., destination: _Optional[_Union[SnapshotDestination, _Mapping]] = ...) -> None: ...
+
+class SnapshotDestination(_message.Message):
+    __slots__ = ("endpoint", "region", "bucket", "prefix", "secret")
+    ENDPOINT_FIELD_NUMBER: _ClassVar[int]
+    REGION_FIELD_NUMBER: _ClassVar[int]
+    BUCKET_FIELD_NUMBER: _ClassVar[int]
+    PREFIX_FIELD_NUMBER: _ClassVar[int]
+    SECRET_FIELD_NUMBER: _ClassVar[int]
+    endpoint: str
+    region: str
+    bucket: str
+    prefix: str
+    secret: str
+    def __init__(self, endpoint: _Optional[str] = ..., region: _Optional[str] = ..., bucket: _Optional[str] = ..., prefix: _Optional[str] = ..., secret: _Optional[str] = ...) -> None: ...
+
+class VolumeSource(_message.Message):
+    __slots__ = ("snapshot",)
+    SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
+    snapshot: str
+    def __init__(self, snapshot: _Optional[str] = ...) -> None: ...
+
+class FailoverPolicy(_message.Message):
+    __slots__ = ("after_ms",)
+    AFTER_MS_FIELD_NUMBER: _ClassVar[int]
+    after_ms: int
+    def __init__(self, after_ms: _Optional[int] = ...) -> None: ...
+
+class TaskProgress(_message.Message):
+    __slots__ = ("step", "done_bytes", "total_bytes", "message", "advanced_at_ms", "reported_at_ms")
+    STEP_FIELD_NUMBER: _ClassVar[int]
+    DONE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    TOTAL_BYTES_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    ADVANCED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    REPORTED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    step: str
+    done_bytes: int
+    total_bytes: int
+    message: str
+    advanced_at_ms: int
+    reported_at_ms: int
+    def __init__(self, step: _Optional[str] = ..., done_bytes: _Optional[int] = ..., total_bytes: _Optional[int] = ..., message: _Optional[str] = ..., advanced_at_ms: _Optional[int] = ..., reported_at_ms: _Optional[int] = ...) -> None: ...
+
+class VolumeFill(_message.Message):
+    __slots__ = ("snapshot", "id", "started_at_ms", "finished_at_ms", "failure", "progress", "snapshot_id")
+    SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    STARTED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    FINISHED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    FAILURE_FIELD_NUMBER: _ClassVar[int]
+    PROGRESS_FIELD_NUMBER: _ClassVar[int]
+    SNAPSHOT_ID_FIELD_NUMBER: _ClassVar[int]
+    snapshot: str
+    id: int
+    started_at_ms: int
+    finished_at_ms: int
+    failure: str
+    progress: TaskProgress
+    snapshot_id: int
+    def __init__(self, snapshot: _Optional[str] = ..., id: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., failure: _Optional[str] = ..., progress: _Optional[_Union[TaskProgress, _Mapping]] = ..., snapshot_id: _Optional[int] = ...) -> None: ...
+
+class VolumeTransfer(_message.Message):
+    __slots__ = ("id", "kind", "phase", "automatic", "volumes", "from_node", "to_node", "copy", "snapshot", "snapshot_at_ms", "rounds", "failures", "wait_ms", "started_at_ms", "phase_since_ms", "stopped_at_ms", "workloads", "replicas", "pause_ms", "message", "progress")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    PHASE_FIELD_NUMBER: _ClassVar[int]
+    AUTOMATIC_FIELD_NUMBER: _ClassVar[int]
+    VOLUMES_FIELD_NUMBER: _ClassVar[int]
+    FROM_NODE_FIELD_NUMBER: _ClassVar[int]
+    TO_NODE_FIELD_NUMBER: _ClassVar[int]
+    COPY_FIELD_NUMBER: _ClassVar[int]
+    SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
+    SNAPSHOT_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    ROUNDS_FIELD_NUMBER: _ClassVar[int]
+    FAILURES_FIELD_NUMBER: _ClassVar[int]
+    WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    STARTED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    PHASE_SINCE_MS_FIELD_NUMBER: _ClassVar[int]
+    STOPPED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    WORKLOADS_FIELD_NUMBER: _ClassVar[int]
+    REPLICAS_FIELD_NUMBER: _ClassVar[int]
+    PAUSE_MS_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    PROGRESS_FIELD_NUMBER: _ClassVar[int]
+    id: int
+    kind: TransferKind
+    phase: TransferPhase
+    automatic: bool
+    volumes: _containers.RepeatedScalarFieldContainer[str]
+    from_node: str
+    to_node: str
+    copy: str
+    snapshot: str
+    snapshot_at_ms: int
+    rounds: int
+    failures: int
+    wait_ms: int
+    started_at_ms: int
+    phase_since_ms: int
+    stopped_at_ms: int
+    workloads: _containers.RepeatedScalarFieldContainer[str]
+    replicas: int
+    pause_ms: int
+    message: str
+    progress: TaskProgress
+    def __init__(self, id: _Optional[int] = ..., kind: _Optional[_Union[TransferKind, str]] = ..., phase: _Optional[_Union[TransferPhase, str]] = ..., automatic: bool = ..., volumes: _Optional[_Iterable[str]] = ..., from_node: _Optional[str] = ..., to_node: _Optional[str] = ..., copy: _Optional[str] = ..., snapshot: _Optional[str] = ..., snapshot_at_ms: _Optional[int] = ..., rounds: _Optional[int] = ..., failures: _Optional[int] = ..., wait_ms: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., phase_since_ms: _Optional[int] = ..., stopped_at_ms: _Optional[int] = ..., workloads: _Optional[_Iterable[str]] = ..., replicas: _Optional[int] = ..., pause_ms: _Optional[int] = ..., message: _Optional[str] = ..., progress: _Optional[_Union[TaskProgress, _Mapping]] = ...) -> None: ...
 
 class VolumeStatus(_message.Message):
-    __slots__ = ("phase", "node_id", "uid", "epoch", "size_bytes", "node_size_bytes", "used_bytes", "message", "attachments")
+    __slots__ = ("phase", "node_id", "uid", "epoch", "size_bytes", "node_size_bytes", "used_bytes", "message", "attachments", "transfer", "fill", "history", "copy_of", "kept_from", "scheduled_until_ms")
     PHASE_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     UID_FIELD_NUMBER: _ClassVar[int]
@@ -44,6 +209,12 @@ class VolumeStatus(_message.Message):
     USED_BYTES_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     ATTACHMENTS_FIELD_NUMBER: _ClassVar[int]
+    TRANSFER_FIELD_NUMBER: _ClassVar[int]
+    FILL_FIELD_NUMBER: _ClassVar[int]
+    HISTORY_FIELD_NUMBER: _ClassVar[int]
+    COPY_OF_FIELD_NUMBER: _ClassVar[int]
+    KEPT_FROM_FIELD_NUMBER: _ClassVar[int]
+    SCHEDULED_UNTIL_MS_FIELD_NUMBER: _ClassVar[int]
     phase: VolumePhase
     node_id: str
     uid: str
@@ -53,7 +224,13 @@ class VolumeStatus(_message.Message):
     used_bytes: int
     message: str
     attachments: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, phase: _Optional[_Union[VolumePhase, str]] = ..., node_id: _Optional[str] = ..., uid: _Optional[str] = ..., epoch: _Optional[int] = ..., size_bytes: _Optional[int] = ..., node_size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., message: _Optional[str] = ..., attachments: _Optional[_Iterable[str]] = ...) -> None: ...
+    transfer: VolumeTransfer
+    fill: VolumeFill
+    history: str
+    copy_of: str
+    kept_from: str
+    scheduled_until_ms: int
+    def __init__(self, phase: _Optional[_Union[VolumePhase, str]] = ..., node_id: _Optional[str] = ..., uid: _Optional[str] = ..., epoch: _Optional[int] = ..., size_bytes: _Optional[int] = ..., node_size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., message: _Optional[str] = ..., attachments: _Optional[_Iterable[str]] = ..., transfer: _Optional[_Union[VolumeTransfer, _Mapping]] = ..., fill: _Optional[_Union[VolumeFill, _Mapping]] = ..., history: _Optional[str] = ..., copy_of: _Optional[str] = ..., kept_from: _Optional[str] = ..., scheduled_until_ms: _Optional[int] = ...) -> None: ...
 
 class PersistentVolume(_message.Message):
     __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "status", "deleting")

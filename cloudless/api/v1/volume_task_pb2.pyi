@@ -53,20 +53,22 @@ class SnapshotHook(_message.Message):
     def __init__(self, container: _Optional[str] = ..., command: _Optional[_Iterable[str]] = ..., timeout_ms: _Optional[int] = ...) -> None: ...
 
 class CaptureTask(_message.Message):
-    __slots__ = ("snapshot_id", "parent", "epoch", "max_pause_ms", "hook", "stopped")
+    __slots__ = ("snapshot_id", "parent", "epoch", "max_pause_ms", "hook", "stopped", "ahead")
     SNAPSHOT_ID_FIELD_NUMBER: _ClassVar[int]
     PARENT_FIELD_NUMBER: _ClassVar[int]
     EPOCH_FIELD_NUMBER: _ClassVar[int]
     MAX_PAUSE_MS_FIELD_NUMBER: _ClassVar[int]
     HOOK_FIELD_NUMBER: _ClassVar[int]
     STOPPED_FIELD_NUMBER: _ClassVar[int]
+    AHEAD_FIELD_NUMBER: _ClassVar[int]
     snapshot_id: int
     parent: SnapshotRef
     epoch: int
     max_pause_ms: int
     hook: SnapshotHook
     stopped: bool
-    def __init__(self, snapshot_id: _Optional[int] = ..., parent: _Optional[_Union[SnapshotRef, _Mapping]] = ..., epoch: _Optional[int] = ..., max_pause_ms: _Optional[int] = ..., hook: _Optional[_Union[SnapshotHook, _Mapping]] = ..., stopped: bool = ...) -> None: ...
+    ahead: bool
+    def __init__(self, snapshot_id: _Optional[int] = ..., parent: _Optional[_Union[SnapshotRef, _Mapping]] = ..., epoch: _Optional[int] = ..., max_pause_ms: _Optional[int] = ..., hook: _Optional[_Union[SnapshotHook, _Mapping]] = ..., stopped: bool = ..., ahead: bool = ...) -> None: ...
 
 class RestoreTask(_message.Message):
     __slots__ = ("snapshot",)

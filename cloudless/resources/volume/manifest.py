@@ -6,9 +6,11 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from cloudless.core.violations import Violation
+from cloudless.core.volume_tasks import SnapshotHook
 from cloudless.resources import registered
 from cloudless.resources.document import Document
 from cloudless.resources.volume.model import VolumeSpec, validate_volume
+from cloudless.resources.volume.policy import FailoverPolicy, SnapshotDestination, SnapshotPolicy, VolumeSource
 
 
 @dataclass(frozen=True, slots=True)
@@ -16,13 +18,51 @@ class VolumeManifest(Document):
     spec: VolumeSpec
 
     kind = registered("Volume")
-    field_docs = {"metadata": "Name, namespace and labels of the volume.", "spec": "Size and location of the volume."}
+    field_docs = {
+        "metadata": "Name, namespace and labels of the volume.",
+        "spec": "Size, location and snapshots of the volume.",
+    }
     spec_docs = {
         VolumeSpec: {
             "size_bytes": (
                 "Size, which can only be raised. When left out, the volume starts small and grows as it fills."
             ),
             "node": "Node to create the volume on at once; when left out, the node of the first replica that uses it.",
+            "snapshots": "Schedule, retention and destination of snapshots.",
+            "source": "The snapshot that a new volume starts as a copy of.",
+            "failover": "Continues from the latest snapshot on another node when this one is away. Off when left out.",
+            "on_drain": "move takes the volume along when its node is drained; stay leaves it. move when left out.",
+        },
+        SnapshotPolicy: {
+            "schedule": "Cron expression, such as @hourly. When left out, snapshots are taken only on request.",
+            "time_zone": "Time zone of the schedule, such as Europe/Berlin; UTC when left out.",
+            "keep": "How many scheduled snapshots are kept; 7 when left out.",
+            "keep_for_ms": "Age at which a scheduled snapshot is deleted, unless it is the latest.",
+            "hook": "A command that runs in a replica before each snapshot. If it fails, the snapshot fails.",
+            "max_pause_ms": "Longest time for which a snapshot may freeze the replicas; 10s when left out.",
+            "destination": "An S3 bucket outside the fabric. When left out, the fabric's own object store.",
+        },
+        SnapshotHook: {
+            "container": "The container to run it in; when left out, the first.",
+            "command": "The program and its arguments.",
+            "timeout_ms": "Time after which the command counts as failed; 30s when left out.",
+        },
+        SnapshotDestination: {
+            "endpoint": "URL of the S3 service, such as https://s3.example.com.",
+            "region": "Region for signing requests; us-east-1 when left out.",
+            "bucket": "Name of a bucket that exists.",
+            "prefix": "Start of the keys, such as backups/.",
+            "secret": (
+                "A Secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, the PASSWORD that encrypts the snapshots, "
+                "and optionally CA_PEM."
+            ),
+        },
+        VolumeSource: {"snapshot": "Name of a ready VolumeSnapshot in the same namespace."},
+        FailoverPolicy: {
+            "after_ms": (
+                "How long the node must be away, at least 1m. Replicas stop after half of this time without a "
+                "coordinator."
+            ),
         },
     }
 

@@ -12,8 +12,12 @@ from cloudless.core.spec import Metadata
 from cloudless.core.stateful_rules import volume_size_violations
 from cloudless.core.validation import validate_metadata, validate_name
 from cloudless.core.violations import Violation
+from cloudless.resources.volume.policy import FailoverPolicy, SnapshotPolicy, VolumeSource, policy_violations
+from cloudless.resources.volume.transfer import VolumeFill, VolumeTransfer
 
 INITIAL_BYTES: Final = 2**30  # of a volume without a size
+MOVE: Final = "move"  # values of `onDrain`
+STAY: Final = "stay"
 
 
 @quick_frozen
@@ -22,6 +26,10 @@ class VolumeSpec:
 
     size_bytes: int = quantity("bytes", key="size")
     node: str = ""
+    snapshots: SnapshotPolicy | None = None
+    source: VolumeSource | None = None
+    failover: FailoverPolicy | None = None
+    on_drain: str = ""
 
 
 class VolumePhase(StrEnum):
@@ -30,6 +38,7 @@ class VolumePhase(StrEnum):
     READY = "Ready"
     LOST = "Lost"  # its node no longer has it, or was removed; it is never created again
     UNCLAIMED = "Unclaimed"  # found on a node without a record, as after a restore; claimed by setting `spec.node`
+    RESTORING = "Restoring"  # its node is filling it from a snapshot
 
 
 @quick_frozen
@@ -43,6 +52,12 @@ class VolumeStatus:
     used_bytes: int = 0  # as last reported
     message: str = ""  # what is wrong; empty: nothing
     attachments: tuple[str, ...] = ()  # ids of the replicas that hold it; computed when read
+    transfer: VolumeTransfer | None = None  # the latest
+    fill: VolumeFill | None = None
+    history: str = ""  # the uid of the copy that began its contents, which a move keeps; empty: `uid`
+    copy_of: str = ""  # not empty: a transfer of that volume fills or discards this copy
+    kept_from: str = ""  # not empty: the copy that a failover of that volume left behind
+    scheduled_until_ms: int = 0  # up to when scheduled snapshots were asked for
 
 
 @quick_frozen
@@ -61,3 +76,6 @@ def validate_volume(metadata: Metadata, spec: VolumeSpec) -> Iterator[Violation]
     yield from volume_size_violations(spec.size_bytes, "spec.size")
     if spec.node:
         yield from validate_name(spec.node, "spec.node")
+    if spec.on_drain not in ("", MOVE, STAY):
+        yield Violation("spec.onDrain", f"{spec.on_drain[:40]!r} is not known", f"use {MOVE} or {STAY}")
+    yield from policy_violations(spec.snapshots, spec.source, spec.failover)

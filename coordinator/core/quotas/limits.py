@@ -50,6 +50,14 @@ def storage_excess(state: State, namespace: str, *, more_bytes: int, more_volume
     return excess(limits, used=namespace_use(state, namespace, limits), request=request) if limits else ""
 
 
+def count_excess(state: State, namespace: str, kind: str) -> str:
+    """As `excess`, for one more record of a kind that is created without a user's write."""
+    name = COUNTED[kind]
+    limits = {name: limit} if (limit := limits_of(state, namespace).get(name)) else {}
+    why = excess(limits, used=namespace_use(state, namespace, limits), request={name: 1}) if limits else ""
+    return why and f"it {why}"
+
+
 def storage_left(state: State, namespace: str) -> int | None:
     """Bytes by which the namespace's volumes may grow; None: no quota limits them."""
     limit = limits_of(state, namespace).get(STORAGE)

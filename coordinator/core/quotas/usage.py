@@ -14,6 +14,7 @@ from cloudless.core.service import Service
 from cloudless.core.spec import Container, Resources, WorkloadSpec, WorkloadType
 from cloudless.resources.quota import model
 from cloudless.resources.volume.model import PersistentVolume
+from cloudless.resources.volumesnapshot.model import VolumeSnapshot
 
 Use: TypeAlias = Counter[str]
 
@@ -42,9 +43,9 @@ def record_use(kind: str, record: Any) -> Use:
     if record is None or kind not in model.COUNTED:
         return Counter()
     use = Counter({model.COUNTED[kind]: 1})
+    if isinstance(record, PersistentVolume | VolumeSnapshot) and not record.updated_at_ms:
+        return Counter()  # no user has asked for it: a node has reported it, or a transfer needs it
     if isinstance(record, PersistentVolume):
-        if not record.updated_at_ms:
-            return Counter()  # a node has reported it, and no user has claimed it
         use[model.STORAGE] = record.status.size_bytes
     elif isinstance(record, Service):
         use[model.NODE_PORTS] = sum(bool(port.node_port) for port in record.ports)

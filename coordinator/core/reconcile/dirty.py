@@ -10,6 +10,7 @@ from cloudless.coordinator.core.quotas import limits
 from cloudless.coordinator.core.reconcile.dependencies import has_begun
 from cloudless.coordinator.core.scheduler.relations import label_sets, selects
 from cloudless.coordinator.core.state import State, WorkloadKey
+from cloudless.coordinator.core.volumes.transfers import workloads_on_draining
 from cloudless.coordinator.core.workloads.runs import is_result
 from cloudless.core.annotation_rules import rebalances
 from cloudless.core.model import ReplicaPhase
@@ -49,6 +50,8 @@ def dirty_keys(changes: Iterable[Change], state: State) -> set[WorkloadKey]:
                 keys.add((held.namespace, held.workload))
         elif change.kind in ("volume", policies.KIND, limits.KIND):
             room = True
+            if change.kind == "volume":
+                keys.update(workloads_on_draining(state, (change.namespace, change.key)))
         elif change.kind == "policy":
             keys.update(key for key in state.workloads if change.namespace in ("", key[0]))
     if room:

@@ -9,6 +9,7 @@ from cloudless.coordinator.core.fabric_time import Steadiness
 from cloudless.coordinator.core.reconcile.offline_grace import grace_ms
 from cloudless.coordinator.core.scheduler.filters import tolerates
 from cloudless.coordinator.core.state import State, spec_of_generation
+from cloudless.coordinator.core.volumes.transfers import awaits_move
 from cloudless.core.model import Node, NodeState, Replica, ReplicaPhase, WorkloadRecord
 from cloudless.core.spec import Backoff, TaintEffect, WorkloadSpec
 
@@ -152,7 +153,8 @@ def _placed(
         census.ready.add(replica.id)
         if deadlines.passed(deadlines.since(replica.phase_since_ms) + record.spec.rollout.min_ready_ms):
             census.available.add(replica.id)
-    if must_leave(node, spec_of_generation(record, replica.generation) or record.spec):
+    spec = spec_of_generation(record, replica.generation) or record.spec
+    if must_leave(node, spec) and (evicts(node, spec) or not awaits_move(state, replica)):
         (census.outdated_leaving if outdated else census.leaving).append(replica)
     else:
         (census.outdated if outdated else census.current).append(replica)

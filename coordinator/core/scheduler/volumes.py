@@ -14,8 +14,8 @@ from cloudless.coordinator.core.scheduler import attributes, filters, score
 from cloudless.coordinator.core.scheduler.filters import Filter, Part
 from cloudless.coordinator.core.scheduler.preferences import Preference
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.volumes.demand import volume_demand
-from cloudless.coordinator.core.volumes.inventory import claims, free_bytes, has_volumes, lent_bytes
+from cloudless.coordinator.core.volumes.demand import VolumeDemand, volume_demand
+from cloudless.coordinator.core.volumes.inventory import claims, free_bytes, has_volumes, lent_bytes, takes_snapshots
 from cloudless.coordinator.core.workloads import resources
 from cloudless.core.model import DeviceClass, Node, WorkloadRecord
 from cloudless.core.quantity import format_bytes
@@ -52,7 +52,7 @@ def volume_needs(state: State, record: WorkloadRecord, ordinal: int | None) -> V
     demand = volume_demand(state, namespace=namespace, workload=name, spec=record.spec, ordinal=ordinal)
     if demand.blocked:
         return VolumeNeeds(demand.blocked)
-    space = (Filter(SPACE, (Part(_NODE_ID, _space(state, demand.new_bytes)),)),) if demand.new_bytes else ()
+    space = (Filter(SPACE, (Part(_NODE_ID, _space(state, demand)),)),) if demand.new_bytes else ()
     if demand.node_id:
         pin = f"volume {demand.pinned_by} is on {demand.node_id}"
         there = Part(_NODE_ID, lambda node_id: None if node_id == demand.node_id else pin, demand.node_id)
@@ -72,13 +72,15 @@ def instability(node: Node) -> int:
     return _MOBILITY.get(node.device.device_class, 0) + (node.device.power_source == "battery") + absent + flaky
 
 
-def _space(state: State, new_bytes: int) -> filters.Check:
+def _space(state: State, demand: VolumeDemand) -> filters.Check:
     def check(node_id: str) -> str | None:
         node = state.nodes[node_id]
         if not lent_bytes(node):
             return "it lends no disk space for volumes"
-        if free_bytes(state, node) < new_bytes:
-            return f"less than {format_bytes(new_bytes)} of its lent disk space is free"
+        if free_bytes(state, node) < demand.new_bytes:
+            return f"less than {format_bytes(demand.new_bytes)} of its lent disk space is free"
+        if demand.clones and not takes_snapshots(node):
+            return "its agent cannot restore snapshots"
         return None
 
     return check

@@ -12,7 +12,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.core.volumes import table
 from cloudless.coordinator.core.volumes.demand import volume_demand
-from cloudless.coordinator.core.volumes.inventory import claims, free_bytes, volumes_on
+from cloudless.coordinator.core.volumes.inventory import claims, free_bytes, takes_snapshots, volumes_on
 from cloudless.coordinator.core.volumes.table import TABLE, VOLUMES_MAX
 from cloudless.core.model import Replica, Severity, VolumeAttachment
 from cloudless.core.quantity import format_bytes
@@ -32,6 +32,8 @@ def attach_obstacle(state: State, replica: Replica, spec: WorkloadSpec, node_id:
         return f"volume {demand.pinned_by} is on {demand.node_id}"
     if demand.new_bytes > free_bytes(state, state.nodes[node_id]):
         return f"{node_id} has no {format_bytes(demand.new_bytes)} left for volumes"
+    if demand.clones and not takes_snapshots(state.nodes[node_id]):
+        return f"{node_id} cannot restore snapshots"
     volumes = state.table(PersistentVolume)
     new = sum((replica.namespace, name) not in volumes for _, name in claims(replica.workload, spec, replica.ordinal))
     return f"the limit of {VOLUMES_MAX} volumes is reached" if new and len(volumes) + new > VOLUMES_MAX else ""

@@ -10,6 +10,7 @@ from cloudless.coordinator.core.volumes.inventory import claims, linked_volumes
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import WorkloadSpec
 from cloudless.resources.volume.model import INITIAL_BYTES, PersistentVolume, VolumePhase
+from cloudless.resources.volume.transfer import PAUSED
 
 
 @quick_frozen
@@ -18,6 +19,7 @@ class VolumeDemand:
     node_id: str = ""  # the only node that will do; empty: any
     pinned_by: str = ""  # the name of a volume on that node
     new_bytes: int = 0  # to reserve for the volumes that placing the replica binds; see `inventory.free_bytes`
+    clones: bool = False  # one of those starts from a snapshot
 
 
 NO_DEMAND: Final = VolumeDemand()
@@ -58,7 +60,8 @@ def volume_demand(
             if linked is not None and linked.status.node_id and not unusable(linked):
                 pins.setdefault(linked.status.node_id, name)
     node_id, pinned_by = next(iter(pins.items()), ("", ""))
-    return VolumeDemand("", node_id, pinned_by, sum(new.values()))
+    clones = any((namespace, name) in volumes and volumes[namespace, name].spec.source for name in new)
+    return VolumeDemand("", node_id, pinned_by, sum(new.values()), clones)
 
 
 def unusable(volume: PersistentVolume) -> str:
@@ -66,6 +69,10 @@ def unusable(volume: PersistentVolume) -> str:
     name, status = volume.metadata.name, volume.status
     if volume.deleting:
         return f"volume {name} is being deleted"
+    if status.copy_of:
+        return f"volume {name} is a temporary copy of volume {status.copy_of}"
+    if status.transfer is not None and status.transfer.phase in PAUSED:
+        return f"waits for the {str(status.transfer.kind).lower()} of volume {name}"
     if status.phase is VolumePhase.LOST:
         return f"volume {name} was lost on {status.node_id}; to start with an empty one, delete the volume"
     if status.phase is VolumePhase.UNCLAIMED:

@@ -13,6 +13,7 @@ from cloudless.core.ordinals import replica_volume_name
 from cloudless.core.remembered import remembered
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Volume, WorkloadSpec
+from cloudless.core.volume_tasks import FEATURE
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 
 
@@ -33,6 +34,16 @@ def volumes_on(state: State, node_id: str) -> tuple[PersistentVolume, ...]:
 def holds_data(volume: PersistentVolume) -> bool:
     """Whether removing the volume's node would lose data that nobody asked to delete."""
     return volume.status.phase in (VolumePhase.READY, VolumePhase.UNCLAIMED) and not volume.deleting
+
+
+def is_unfilled(volume: PersistentVolume) -> bool:
+    """Whether it is a clone without its contents yet, or a copy that a transfer has not switched to."""
+    fill = volume.status.fill
+    return bool(volume.status.copy_of) or (fill is not None and not fill.snapshot_id)
+
+
+def takes_snapshots(node: Node) -> bool:
+    return any(each.name == FEATURE and each.available for each in node.device.features)
 
 
 def lent_bytes(node: Node) -> int:
@@ -110,11 +121,12 @@ def assigned_volumes(state: State, node_id: str) -> tuple[AssignedVolume, ...]:
         AssignedVolume(
             uid=volume.status.uid,
             namespace=volume.metadata.namespace,
-            name=volume.metadata.name,
+            name=volume.status.copy_of or volume.metadata.name,
             size_bytes=volume.status.size_bytes,
             epoch=volume.status.epoch,
             create=volume.status.phase is VolumePhase.CREATING,
             deleted=volume.deleting and not holders(state, volume),
+            restoring=is_unfilled(volume),
         )
         for volume in volumes_on(state, node_id)
     )

@@ -100,7 +100,7 @@ def _is_news(volume: PersistentVolume, seen: VolumeObservation) -> bool:
         case VolumePresence.DELETED:
             return volume.deleting
         case VolumePresence.MISSING:
-            return status.phase in (VolumePhase.READY, VolumePhase.UNCLAIMED)
+            return status.phase in (VolumePhase.READY, VolumePhase.UNCLAIMED, VolumePhase.RESTORING)
         case VolumePresence.FAILED:
             return seen.message != status.message
     return (

@@ -12,8 +12,10 @@ from cloudless.core.model import Severity
 from cloudless.core.quantity import format_bytes
 from cloudless.core.replacing import replace
 from cloudless.resources.volume.model import INITIAL_BYTES, PersistentVolume, VolumePhase, VolumeSpec, VolumeStatus
+from cloudless.resources.volume.transfer import VolumeFill
 
 SCHEMA: Final = 14  # of log entries about volumes
+TRANSFER_SCHEMA: Final = 16  # of those about snapshots and transfers
 VOLUMES_MAX: Final = 5000  # every coordinator holds all records in memory
 
 
@@ -25,7 +27,20 @@ def _invariants(volumes: Map[Key, PersistentVolume], epoch: int) -> None:
         assert bool(status.node_id) == bool(status.uid) == (status.phase is not VolumePhase.PENDING), volume
 
 
-TABLE: Final = Table(kind="volume", record=PersistentVolume, field="volumes", since=8, invariants=_invariants)
+def is_plain(spec: VolumeSpec) -> bool:
+    """Whether it has only the fields that software without snapshots knows."""
+    return spec == VolumeSpec(spec.size_bytes, spec.node)
+
+
+def _snapshot_schema(volume: PersistentVolume) -> int:
+    status = volume.status
+    newer = status.transfer or status.fill or status.copy_of or status.kept_from or status.scheduled_until_ms
+    return 10 if newer or not is_plain(volume.spec) else 8
+
+
+TABLE: Final = Table(
+    kind="volume", record=PersistentVolume, field="volumes", since=8, needs=_snapshot_schema, invariants=_invariants
+)
 
 
 def pending_status(spec: VolumeSpec) -> VolumeStatus:
@@ -37,6 +52,9 @@ def bound(t: Transition, volume: PersistentVolume, node_id: str) -> PersistentVo
     seed = "/".join((t.state.trust_domain, str(t.index), str(t.now_ms), *TABLE.key(volume)))
     uid = hashlib.sha256(seed.encode()).hexdigest()[:32]
     volume = replace(volume, status=replace(volume.status, phase=VolumePhase.CREATING, node_id=node_id, uid=uid))
+    if volume.spec.source is not None:
+        fill = VolumeFill(volume.spec.source.snapshot, t.index, t.now_ms)
+        volume = replace(volume, status=replace(volume.status, fill=fill))
     emit(t, volume, "bound", f"{format_bytes(volume.status.size_bytes)} reserved on {node_id}")
     return volume
 

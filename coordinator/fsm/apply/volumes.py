@@ -10,7 +10,7 @@ from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.quotas.limits import storage_excess
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.core.volumes import table
-from cloudless.coordinator.core.volumes.inventory import free_bytes, holders, holds_data, volumes_on
+from cloudless.coordinator.core.volumes.inventory import free_bytes, holders, holds_data, is_unfilled, volumes_on
 from cloudless.coordinator.core.volumes.reports import is_well_formed, may_record
 from cloudless.coordinator.core.volumes.table import TABLE
 from cloudless.core.labels import is_dns_label, is_dns_name
@@ -49,7 +49,7 @@ def _observed(t: Transition, volume: PersistentVolume, seen: VolumeObservation) 
     elif seen.presence is VolumePresence.DELETED:
         if volume.deleting:
             table.remove(t, volume)
-    elif phase is VolumePhase.READY:
+    elif phase in (VolumePhase.READY, VolumePhase.RESTORING):
         _lose(t, volume, f"{volume.status.node_id} no longer has its data")
     elif phase is VolumePhase.UNCLAIMED:
         _unbind(t, volume)
@@ -61,9 +61,10 @@ def _present(t: Transition, volume: PersistentVolume, seen: VolumeObservation) -
         table.emit(t, volume, "created", f"created on {status.node_id}")
     elif status.phase is VolumePhase.LOST:
         table.emit(t, volume, "returned", f"{status.node_id} has its data again")
+    phase = VolumePhase.RESTORING if is_unfilled(volume) else VolumePhase.READY
     return replace(
         status,
-        phase=status.phase if status.phase is VolumePhase.UNCLAIMED else VolumePhase.READY,
+        phase=status.phase if status.phase is VolumePhase.UNCLAIMED else phase,
         # After a restore, the node knows an epoch and a size that the log has forgotten.
         epoch=max(seen.epoch + 1, t.index) if seen.epoch > status.epoch else status.epoch,
         size_bytes=max(status.size_bytes, seen.size_bytes),
@@ -95,7 +96,10 @@ def _unbind(t: Transition, volume: PersistentVolume) -> None:
     if volume.deleting or not volume.updated_at_ms:
         table.remove(t, volume)
     else:
-        t.put(TABLE, replace(volume, status=table.pending_status(volume.spec)))
+        status = table.pending_status(volume.spec)
+        if volume.spec.source is not None:  # a clone keeps the size of its snapshot
+            status = replace(status, size_bytes=volume.status.size_bytes)
+        t.put(TABLE, replace(volume, status=status))
 
 
 def _unknown(t: Transition, node: Node, seen: VolumeObservation) -> None:
@@ -147,7 +151,7 @@ def abandon_volumes(t: Transition, node: Node) -> None:
     for volume in volumes_on(t.state, node.id):
         if volume.deleting or volume.status.phase in (VolumePhase.CREATING, VolumePhase.UNCLAIMED):
             _unbind(t, volume)
-        elif volume.status.phase is VolumePhase.READY:
+        elif volume.status.phase in (VolumePhase.READY, VolumePhase.RESTORING):
             _lose(t, volume, f"node {node.id} was removed")
 
 

@@ -12,6 +12,7 @@ from __future__ import annotations
 from typing import Any, Final, NamedTuple
 
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.volumes.tasks import bucket_grants
 from cloudless.coordinator.resources.bucket import keys
 from cloudless.coordinator.resources.bucket.state import bucket_named
 from cloudless.core.bucket_access import GATEWAY_LABEL as GATEWAY_LABEL
@@ -23,10 +24,6 @@ from cloudless.resources.bucket.model import Bucket, BucketKey, is_internal
 
 INTERNAL_KEY_PREFIX: Final = "CLI-"  # followed by the bucket's name
 _ENDED: Final = (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED, ReplicaPhase.LOST)
-
-
-def bucket_grants(state: State, node_id: str) -> dict[str, bool]:
-    return {}  # replace by the import from core.volumes.tasks
 
 
 class Grant(NamedTuple):

@@ -10,7 +10,7 @@ from typing import Any, Final
 from cloudless.api.v1 import volume_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.volumes.inventory import volume_view
+from cloudless.coordinator.core.volumes.transfers import shown
 from cloudless.coordinator.resources.volume.state import TABLE, DeleteVolume, PutVolume
 from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.access import (
@@ -29,7 +29,7 @@ from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.core import defaults
 from cloudless.core.spec import Metadata
 from cloudless.core.validation import validate_metadata
-from cloudless.errors import NotFound
+from cloudless.errors import FailedPrecondition, NotFound
 from cloudless.resources.volume.model import PersistentVolume, VolumeSpec, validate_volume
 
 _VOLUMES: Final = Collection.of(TABLE)
@@ -46,10 +46,17 @@ class Volumes:
         )
         refuse_violations(validate_volume(metadata, spec))
         put = PutVolume(metadata, spec, request.expected_revision if request.HasField("expected_revision") else None)
-        if request.dry_run:
-            result, state = self._backend.dry_run(put)
-        else:
-            result, state = await self._backend.write(put), self._backend.state
+        try:
+            if request.dry_run:
+                result, state = self._backend.dry_run(put)
+            else:
+                result, state = await self._backend.write(put), self._backend.state
+        except FailedPrecondition as error:
+            if error.reason != "VolumeBound":
+                raise
+            # The remedy that apply gives is replicated state, and older than moves.
+            remedy = f"cloudlessctl volume move {metadata.name} --to {spec.node}"
+            raise FailedPrecondition(error.message, reason=error.reason, remedy=remedy) from None
         # Another call may have deleted it already.
         volume = state.table(PersistentVolume).get((metadata.namespace, metadata.name)) or PersistentVolume(
             metadata, spec, result.revision
@@ -103,7 +110,7 @@ def _key(request: Any) -> tuple[str, str]:
 
 
 def _to_proto(state: State, volume: PersistentVolume) -> Any:
-    return to_proto(volume_view(state, volume), volume_pb2.PersistentVolume)
+    return to_proto(shown(state, volume), volume_pb2.PersistentVolume)
 
 
 SERVICERS: Final = (

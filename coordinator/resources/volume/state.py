@@ -11,14 +11,15 @@ from cloudless.coordinator.core.preconditions import expect_revision
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.core.volumes import table
 from cloudless.coordinator.core.volumes.inventory import free_bytes, holders, lent_bytes, users
-from cloudless.coordinator.core.volumes.table import TABLE, VOLUMES_MAX
+from cloudless.coordinator.core.volumes.snapshots import ready_snapshot, require_snapshots
+from cloudless.coordinator.core.volumes.table import TABLE, TRANSFER_SCHEMA, VOLUMES_MAX
 from cloudless.core.model import Severity
 from cloudless.core.quantity import format_bytes
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.errors import FailedPrecondition, NotFound, ResourceExhausted
-from cloudless.resources.volume.model import PersistentVolume, VolumePhase, VolumeSpec
+from cloudless.resources.volume.model import PersistentVolume, VolumePhase, VolumeSpec, VolumeStatus
 
 __all__ = ["COMMANDS", "TABLE", "DeleteVolume", "PutVolume"]
 
@@ -54,12 +55,14 @@ def put_volume(t: Transition, command: PutVolume) -> ApplyResult:
             remedy=f"wait until node {before.status.node_id} has removed its data, then create it again",
         )
     volume = replace(before or PersistentVolume(created_at_ms=t.now_ms), metadata=metadata, spec=spec)
-    if volume.status.node_id:
-        volume = _updated(t, volume, resource)
+    if before is not None and before.status.node_id:
+        volume = _updated(t, volume, before.spec, resource)
     else:
-        volume = replace(volume, status=table.pending_status(spec))
+        volume = replace(volume, status=_pending_status(t, volume, resource))
         if spec.node:
             _check_space(t, spec.node, volume.status.size_bytes, resource)
+            if spec.source is not None:
+                require_snapshots(t.state.nodes[spec.node])
             volume = table.bound(t, volume, spec.node)
     if volume == before:
         return t.accepted("unchanged", revision=volume.revision)
@@ -70,17 +73,44 @@ def put_volume(t: Transition, command: PutVolume) -> ApplyResult:
     return t.accepted("created" if before is None else "updated")
 
 
-def _updated(t: Transition, volume: PersistentVolume, resource: str) -> PersistentVolume:
+def _pending_status(t: Transition, volume: PersistentVolume, resource: str) -> VolumeStatus:
+    spec, status = volume.spec, table.pending_status(volume.spec)
+    if spec.source is None:
+        return status
+    needed_bytes = ready_snapshot(t.state, volume.metadata.namespace, spec.source.snapshot).status.volume_size_bytes
+    if 0 < spec.size_bytes < needed_bytes:
+        raise FailedPrecondition(
+            f"{resource} is smaller than the volume of snapshot {spec.source.snapshot}",
+            reason="VolumeTooSmall",
+            remedy=f"leave the size out, or use at least {format_bytes(needed_bytes)}",
+        )
+    return replace(status, size_bytes=spec.size_bytes or needed_bytes)
+
+
+def _updated(t: Transition, volume: PersistentVolume, earlier: VolumeSpec, resource: str) -> PersistentVolume:
     """A bound volume with the status that its new spec leads to."""
     spec, status = volume.spec, volume.status
-    if spec.node not in ("", status.node_id):
+    if status.copy_of:
+        raise FailedPrecondition(
+            f"{resource} is a temporary copy of volume {status.copy_of}",
+            reason="VolumeIsCopy",
+            remedy="use another name",
+        )
+    if spec.source not in (None, earlier.source):
+        raise FailedPrecondition(
+            f"{resource} exists, and spec.source applies only to a new volume",
+            reason="VolumeExists",
+            remedy="to replace its contents, use cloudlessctl volume restore",
+        )
+    # `spec.node` says where it was created, so its manifest still applies after a move.
+    if spec.node not in ("", status.node_id) and not (status.transfer and spec.node == earlier.node):
         raise FailedPrecondition(
             f"{resource} is on node {status.node_id} and cannot move to {spec.node}",
             reason="VolumeBound",
             remedy="create another volume there, and copy the data with cloudlessctl cp",
         )
     if spec.node and status.phase is VolumePhase.UNCLAIMED:
-        volume = replace(volume, status=replace(status, phase=VolumePhase.READY))
+        volume = replace(volume, status=replace(status, phase=VolumePhase.READY, kept_from=""))
         table.emit(t, volume, "claimed", f"uses the data found on {status.node_id}")
     if spec.size_bytes > status.size_bytes and status.phase is not VolumePhase.LOST:
         _check_space(t, status.node_id, spec.size_bytes - status.size_bytes, resource)
@@ -129,6 +159,6 @@ def delete_volume(t: Transition, command: DeleteVolume) -> ApplyResult:
 
 
 COMMANDS: Final = (
-    CommandType(PutVolume, put_volume, since=14),
+    CommandType(PutVolume, put_volume, since=14, needs=lambda put: 14 if table.is_plain(put.spec) else TRANSFER_SCHEMA),
     CommandType(DeleteVolume, delete_volume, since=14),
 )

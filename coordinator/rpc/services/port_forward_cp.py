@@ -26,6 +26,7 @@ from cloudless.coordinator.sessions.channels import Channel
 from cloudless.core.model import ReplicaPhase
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
+from cloudless.resources.volume.transfer import PAUSED
 
 PORT_MAX: Final = 65_535
 PATH_BYTES_MAX: Final = 4096
@@ -58,6 +59,12 @@ class Inside(Interactive):
         asked = session_pb2.CopyOpen(path=start.path, upload=start.upload, contents=start.contents)
         if start.volume:
             status = self._ready_volume(namespace_or_default(start.namespace), start.volume).status
+            if start.upload and status.transfer is not None and status.transfer.phase in PAUSED:
+                raise FailedPrecondition(
+                    f"volume {start.volume} cannot be written during its {str(status.transfer.kind).lower()}",
+                    reason="TransferInProgress",
+                    remedy="try again when `cloudlessctl describe volume` shows that it has ended",
+                )
             node_id, asked.volume, asked.volume_uid = status.node_id, start.volume, status.uid
             asked.keep_owners = start.keep_owners
         else:

@@ -7,9 +7,10 @@ from dataclasses import replace
 from typing import Any, Final
 
 from cloudless.api.v1 import control_pb2, volume_pb2
-from cloudless.core.quantity import format_bytes
+from cloudless.core.quantity import format_bytes, parse_bytes
 from cloudless.ctl.app import App
-from cloudless.ctl.output.formats import field_word
+from cloudless.ctl.arguments import usage
+from cloudless.ctl.output.formats import field_word, plain
 from cloudless.ctl.output.times import age
 from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.ctl.resources.describe import block, labels, pair, rows
@@ -17,10 +18,23 @@ from cloudless.ctl.resources.event.describe import recent_events
 from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.standard import standard
 from cloudless.ctl.resources.stub import Query, Stub
+from cloudless.ctl.resources.volume.protection import describe_snapshots, describe_transfer, origin
+from cloudless.ctl.resources.volume.transfer import is_running
 from cloudless.errors import CloudlessError
 from cloudless.resources import registered
 
 STUB: Final = Stub(registered("Volume"), "Volume", volume_pb2)
+_OF_TRANSFERS: Final = ("transfer", "fill", "copyOf", "keptFrom")
+
+
+def size_of(text: str, what: str) -> int:
+    try:
+        size_bytes = parse_bytes(text)
+    except ValueError as error:
+        raise usage(f"{what}: {error}") from None
+    if size_bytes <= 0:
+        raise usage(f"{what} must be more than 0")
+    return size_bytes
 
 
 def phase(volume: Any) -> str:
@@ -90,7 +104,13 @@ def _status(volume: Any) -> dict[str, Any]:
         "usedBytes": status.used_bytes,
         "message": status.message,
         "attachments": list(status.attachments),
+        **{key: value for key, value in plain(status).items() if key in _OF_TRANSFERS and value},
     }
+
+
+def _shown_phase(volume: Any) -> str:
+    transfer = volume.status.transfer
+    return phase(volume) + (f",{field_word(transfer, 'kind')}" if is_running(transfer) else "")
 
 
 def _describe(app: App, volume: Any) -> Iterator[str]:
@@ -99,8 +119,9 @@ def _describe(app: App, volume: Any) -> Iterator[str]:
     yield pair("Namespace", namespace)
     yield pair("Labels", labels(volume.metadata.labels))
     yield pair("Phase", phase(volume))
-    if status.message:
-        yield pair("Message", status.message)
+    for message in filter(None, (status.message, origin(volume))):
+        yield pair("Message", message)
+    yield from describe_transfer(volume, now_ms)
     yield pair("Node", _node(volume, _unreachable_nodes(app, [volume])) or "none: that of its first replica")
     yield pair("Size", _size(volume) + ("" if volume.spec.size_bytes else ", grows as it fills"))
     if 0 < volume.spec.size_bytes < status.size_bytes:
@@ -113,6 +134,7 @@ def _describe(app: App, volume: Any) -> Iterator[str]:
     )
     yield pair("UID", status.uid)
     yield pair("Created", f"{age(volume.created_at_ms, now_ms)} ago")
+    yield from describe_snapshots(app, volume)
     events = recent_events(app, namespace, f"volume/{namespace}/{name}")
     cells = [(age(event.time_ms, now_ms), event.type, event.description) for event in events]
     yield from block("Events", rows(("AGE", "TYPE", "DESCRIPTION"), cells))
@@ -120,13 +142,13 @@ def _describe(app: App, volume: Any) -> Iterator[str]:
 
 _COLUMNS: Final = (
     Column("NAME", lambda volume, _: volume.metadata.name),
-    Column("PHASE", lambda volume, _: phase(volume)),
+    Column("PHASE", lambda volume, _: _shown_phase(volume)),
     Column("NODE", lambda volume, at: _node(volume, at.away)),
     Column("SIZE", lambda volume, _: _size(volume)),
     Column("USED", lambda volume, _: _used(volume)),
     Column("REPLICAS", lambda volume, _: ",".join(volume.status.attachments)),
     Column("AGE", lambda volume, at: age(volume.created_at_ms, at.now_ms)),
-    Column("MESSAGE", lambda volume, _: volume.status.message, wide=True),
+    Column("MESSAGE", lambda volume, _: volume.status.message or origin(volume), wide=True),
 )
 VOLUME: Final = replace(
     standard(STUB, _COLUMNS, describe=_describe, status=_status), unreachable_nodes=_unreachable_nodes

@@ -17,7 +17,7 @@ def created(app: App, namespace: str, name: str, *, timeout_ms: int, bound: bool
     """The volume, once it is no longer being created. `bound`: also waits for it to get a node. Raises
     DeadlineExceeded, NotFound."""
     end_ms = app.clock.monotonic_ms() + timeout_ms
-    while phase(volume := STUB.get(app, namespace, name)) in (("Pending", "Creating") if bound else ("Creating",)):
+    while phase(volume := STUB.get(app, namespace, name)) in ("Creating", "Restoring", "Pending" if bound else ""):
         if app.clock.monotonic_ms() >= end_ms:
             cause = f": {volume.status.message}" if volume.status.message else ""
             raise DeadlineExceeded(

@@ -1,4 +1,4 @@
-"""`volume`: creates, grows and deletes persistent volumes."""
+"""`volume`: creates, grows and deletes persistent volumes; `snapshots` and `transfers` have the other commands."""
 
 from __future__ import annotations
 
@@ -9,13 +9,14 @@ import typer
 from cloudless.api.v1 import volume_pb2
 from cloudless.core import quantity
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import pairs, usage
+from cloudless.ctl.arguments import pairs
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands import delete as delete_
 from cloudless.ctl.commands import describe as describe_
 from cloudless.ctl.commands import get as get_
-from cloudless.ctl.resources.volume.resource import STUB
+from cloudless.ctl.commands.volume import snapshots, transfers
+from cloudless.ctl.resources.volume.resource import STUB, size_of
 from cloudless.errors import AlreadyExists, Conflict, FailedPrecondition
 
 volume = group("volume", "Manage persistent volumes.")
@@ -50,7 +51,7 @@ def create(
     from cloudless.resources.volume.manifest import VolumeManifest
     from cloudless.resources.volume.model import VolumeSpec
 
-    spec = VolumeSpec(_bytes(size, "--size") if size else 0, node)
+    spec = VolumeSpec(size_of(size, "--size") if size else 0, node)
     document = VolumeManifest("", 0, Metadata(name, app.namespace, pairs(labels, "--label")), spec)
     try:
         STUB.put(app, document, expected_revision=0)
@@ -76,7 +77,7 @@ def resize(
     \b
     cloudlessctl volume resize pgdata 20Gi
     """
-    size_bytes = _bytes(size, "SIZE")
+    size_bytes = size_of(size, "SIZE")
     record = STUB.get(app, app.namespace, name)
     if record.status.node_id and size_bytes < record.status.size_bytes:
         raise FailedPrecondition(
@@ -85,14 +86,15 @@ def resize(
             remedy="create a smaller volume, and copy the data with `cloudlessctl cp`",
         )
     # No expected revision: every report of its use changes that.
-    spec = volume_pb2.VolumeSpec(size_bytes=size_bytes, node=record.spec.node)
-    app.client.call("Volume", "PutVolume", volume_pb2.PutVolumeRequest(metadata=record.metadata, spec=spec), write=True)
+    request = volume_pb2.PutVolumeRequest(metadata=record.metadata, spec=record.spec)
+    request.spec.size_bytes = size_bytes
+    app.client.call("Volume", "PutVolume", request, write=True)
     app.print(f"volume/{name} resized to {quantity.format_bytes(size_bytes)}")
 
 
 @command("describe")
 def describe(app: App, *, names: _Names) -> None:
-    """Show the node, size, use and users of volumes.
+    """Show the node, size, use, users, snapshots and latest move of volumes.
 
     \b
     cloudlessctl volume describe pgdata
@@ -112,13 +114,7 @@ def delete(app: App, *, names: _Names, ignore_not_found: options.IgnoreNotFound 
 
 for _command in (create, get_.lister("volumes"), describe, resize, delete):
     volume.add_command(_command)
-
-
-def _bytes(text: str, what: str) -> int:
-    try:
-        size_bytes = quantity.parse_bytes(text)
-    except ValueError as error:
-        raise usage(f"{what}: {error}") from None
-    if size_bytes <= 0:
-        raise usage(f"{what} must be more than 0")
-    return size_bytes
+for _command in (snapshots.snapshot, snapshots.snapshots, transfers.restore, snapshots.clone):
+    volume.add_command(_command)
+for _command in (transfers.move, transfers.failover, transfers.cancel):
+    volume.add_command(_command)

@@ -1,0 +1,389 @@
+from cloudless.api.v1 import control_pb2 as _control_pb2
+from cloudless.api.v1 import spec_pb2 as _spec_pb2
+from cloudless.api.v1 import volume_pb2 as _volume_pb2
+from cloudless.api.v1 import volume_task_pb2 as _volume_task_pb2
+from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+
+DESCRIPTOR: _descriptor.FileDescriptor
+
+class SnapshotPhase(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    SNAPSHOT_PHASE_UNSPECIFIED: _ClassVar[SnapshotPhase]
+    SNAPSHOT_PHASE_PENDING: _ClassVar[SnapshotPhase]
+    SNAPSHOT_PHASE_CAPTURING: _ClassVar[SnapshotPhase]
+    SNAPSHOT_PHASE_READY: _ClassVar[SnapshotPhase]
+    SNAPSHOT_PHASE_FAILED: _ClassVar[SnapshotPhase]
+
+class SnapshotTrigger(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    SNAPSHOT_TRIGGER_UNSPECIFIED: _ClassVar[SnapshotTrigger]
+    SNAPSHOT_TRIGGER_MANUAL: _ClassVar[SnapshotTrigger]
+    SNAPSHOT_TRIGGER_SCHEDULE: _ClassVar[SnapshotTrigger]
+    SNAPSHOT_TRIGGER_MOVE: _ClassVar[SnapshotTrigger]
+
+class TransferStep(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    TRANSFER_STEP_UNSPECIFIED: _ClassVar[TransferStep]
+    TRANSFER_STEP_BEGIN: _ClassVar[TransferStep]
+    TRANSFER_STEP_COPY: _ClassVar[TransferStep]
+    TRANSFER_STEP_RESIZE: _ClassVar[TransferStep]
+    TRANSFER_STEP_STOP: _ClassVar[TransferStep]
+    TRANSFER_STEP_SEND: _ClassVar[TransferStep]
+    TRANSFER_STEP_SWITCH: _ClassVar[TransferStep]
+    TRANSFER_STEP_FINISH: _ClassVar[TransferStep]
+    TRANSFER_STEP_FAIL: _ClassVar[TransferStep]
+    TRANSFER_STEP_NOTE: _ClassVar[TransferStep]
+    TRANSFER_STEP_RESET: _ClassVar[TransferStep]
+SNAPSHOT_PHASE_UNSPECIFIED: SnapshotPhase
+SNAPSHOT_PHASE_PENDING: SnapshotPhase
+SNAPSHOT_PHASE_CAPTURING: SnapshotPhase
+SNAPSHOT_PHASE_READY: SnapshotPhase
+SNAPSHOT_PHASE_FAILED: SnapshotPhase
+SNAPSHOT_TRIGGER_UNSPECIFIED: SnapshotTrigger
+SNAPSHOT_TRIGGER_MANUAL: SnapshotTrigger
+SNAPSHOT_TRIGGER_SCHEDULE: SnapshotTrigger
+SNAPSHOT_TRIGGER_MOVE: SnapshotTrigger
+TRANSFER_STEP_UNSPECIFIED: TransferStep
+TRANSFER_STEP_BEGIN: TransferStep
+TRANSFER_STEP_COPY: TransferStep
+TRANSFER_STEP_RESIZE: TransferStep
+TRANSFER_STEP_STOP: TransferStep
+TRANSFER_STEP_SEND: TransferStep
+TRANSFER_STEP_SWITCH: TransferStep
+TRANSFER_STEP_FINISH: TransferStep
+TRANSFER_STEP_FAIL: TransferStep
+TRANSFER_STEP_NOTE: TransferStep
+TRANSFER_STEP_RESET: TransferStep
+
+class VolumeSnapshotSpec(_message.Message):
+    __slots__ = ("volume",)
+    VOLUME_FIELD_NUMBER: _ClassVar[int]
+    volume: str
+    def __init__(self, volume: _Optional[str] = ...) -> None: ...
+
+class VolumeSnapshotStatus(_message.Message):
+    __slots__ = ("phase", "trigger", "id", "repository", "root", "parent", "node_id", "volume_uid", "history", "volume_created_at_ms", "volume_size_bytes", "stopped", "started_at_ms", "finished_at_ms", "size_bytes", "files", "transferred_bytes", "pause_ms", "message", "progress", "location")
+    PHASE_FIELD_NUMBER: _ClassVar[int]
+    TRIGGER_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    REPOSITORY_FIELD_NUMBER: _ClassVar[int]
+    ROOT_FIELD_NUMBER: _ClassVar[int]
+    PARENT_FIELD_NUMBER: _ClassVar[int]
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    VOLUME_UID_FIELD_NUMBER: _ClassVar[int]
+    HISTORY_FIELD_NUMBER: _ClassVar[int]
+    VOLUME_CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    VOLUME_SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    STOPPED_FIELD_NUMBER: _ClassVar[int]
+    STARTED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    FINISHED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    FILES_FIELD_NUMBER: _ClassVar[int]
+    TRANSFERRED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    PAUSE_MS_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    PROGRESS_FIELD_NUMBER: _ClassVar[int]
+    LOCATION_FIELD_NUMBER: _ClassVar[int]
+    phase: SnapshotPhase
+    trigger: SnapshotTrigger
+    id: int
+    repository: str
+    root: str
+    parent: str
+    node_id: str
+    volume_uid: str
+    history: str
+    volume_created_at_ms: int
+    volume_size_bytes: int
+    stopped: bool
+    started_at_ms: int
+    finished_at_ms: int
+    size_bytes: int
+    files: int
+    transferred_bytes: int
+    pause_ms: int
+    message: str
+    progress: _volume_pb2.TaskProgress
+    location: str
+    def __init__(self, phase: _Optional[_Union[SnapshotPhase, str]] = ..., trigger: _Optional[_Union[SnapshotTrigger, str]] = ..., id: _Optional[int] = ..., repository: _Optional[str] = ..., root: _Optional[str] = ..., parent: _Optional[str] = ..., node_id: _Optional[str] = ..., volume_uid: _Optional[str] = ..., history: _Optional[str] = ..., volume_created_at_ms: _Optional[int] = ..., volume_size_bytes: _Optional[int] = ..., stopped: bool = ..., started_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., size_bytes: _Optional[int] = ..., files: _Optional[int] = ..., transferred_bytes: _Optional[int] = ..., pause_ms: _Optional[int] = ..., message: _Optional[str] = ..., progress: _Optional[_Union[_volume_pb2.TaskProgress, _Mapping]] = ..., location: _Optional[str] = ...) -> None: ...
+
+class VolumeSnapshot(_message.Message):
+    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "status", "deleting")
+    METADATA_FIELD_NUMBER: _ClassVar[int]
+    SPEC_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    UPDATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    STATUS_FIELD_NUMBER: _ClassVar[int]
+    DELETING_FIELD_NUMBER: _ClassVar[int]
+    metadata: _spec_pb2.Metadata
+    spec: VolumeSnapshotSpec
+    revision: int
+    created_at_ms: int
+    updated_at_ms: int
+    status: VolumeSnapshotStatus
+    deleting: bool
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[VolumeSnapshotSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., status: _Optional[_Union[VolumeSnapshotStatus, _Mapping]] = ..., deleting: bool = ...) -> None: ...
+
+class VolumeRepository(_message.Message):
+    __slots__ = ("metadata", "destination", "revision", "writer", "horizon", "pruner", "prune_id", "failed_at_ms", "failures")
+    METADATA_FIELD_NUMBER: _ClassVar[int]
+    DESTINATION_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    WRITER_FIELD_NUMBER: _ClassVar[int]
+    HORIZON_FIELD_NUMBER: _ClassVar[int]
+    PRUNER_FIELD_NUMBER: _ClassVar[int]
+    PRUNE_ID_FIELD_NUMBER: _ClassVar[int]
+    FAILED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    FAILURES_FIELD_NUMBER: _ClassVar[int]
+    metadata: _spec_pb2.Metadata
+    destination: _volume_pb2.SnapshotDestination
+    revision: int
+    writer: str
+    horizon: int
+    pruner: str
+    prune_id: int
+    failed_at_ms: int
+    failures: int
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., destination: _Optional[_Union[_volume_pb2.SnapshotDestination, _Mapping]] = ..., revision: _Optional[int] = ..., writer: _Optional[str] = ..., horizon: _Optional[int] = ..., pruner: _Optional[str] = ..., prune_id: _Optional[int] = ..., failed_at_ms: _Optional[int] = ..., failures: _Optional[int] = ...) -> None: ...
+
+class PutVolumeSnapshotRequest(_message.Message):
+    __slots__ = ("metadata", "spec", "expected_revision", "dry_run")
+    METADATA_FIELD_NUMBER: _ClassVar[int]
+    SPEC_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_REVISION_FIELD_NUMBER: _ClassVar[int]
+    DRY_RUN_FIELD_NUMBER: _ClassVar[int]
+    metadata: _spec_pb2.Metadata
+    spec: VolumeSnapshotSpec
+    expected_revision: int
+    dry_run: bool
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[VolumeSnapshotSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ...) -> None: ...
+
+class PutVolumeSnapshotResponse(_message.Message):
+    __slots__ = ("volumesnapshot", "changed")
+    VOLUMESNAPSHOT_FIELD_NUMBER: _ClassVar[int]
+    CHANGED_FIELD_NUMBER: _ClassVar[int]
+    volumesnapshot: VolumeSnapshot
+    changed: str
+    def __init__(self, volumesnapshot: _Optional[_Union[VolumeSnapshot, _Mapping]] = ..., changed: _Optional[str] = ...) -> None: ...
+
+class GetVolumeSnapshotRequest(_message.Message):
+    __slots__ = ("namespace", "name")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
+
+class GetVolumeSnapshotResponse(_message.Message):
+    __slots__ = ("volumesnapshot",)
+    VOLUMESNAPSHOT_FIELD_NUMBER: _ClassVar[int]
+    volumesnapshot: VolumeSnapshot
+    def __init__(self, volumesnapshot: _Optional[_Union[VolumeSnapshot, _Mapping]] = ...) -> None: ...
+
+class ListVolumeSnapshotsRequest(_message.Message):
+    __slots__ = ("options",)
+    OPTIONS_FIELD_NUMBER: _ClassVar[int]
+    options: _control_pb2.ListOptions
+    def __init__(self, options: _Optional[_Union[_control_pb2.ListOptions, _Mapping]] = ...) -> None: ...
+
+class ListVolumeSnapshotsResponse(_message.Message):
+    __slots__ = ("volumesnapshots", "next_page_token", "revision")
+    VOLUMESNAPSHOTS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    volumesnapshots: _containers.RepeatedCompositeFieldContainer[VolumeSnapshot]
+    next_page_token: str
+    revision: int
+    def __init__(self, volumesnapshots: _Optional[_Iterable[_Union[VolumeSnapshot, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., revision: _Optional[int] = ...) -> None: ...
+
+class WatchVolumeSnapshotsRequest(_message.Message):
+    __slots__ = ("options", "from_revision")
+    OPTIONS_FIELD_NUMBER: _ClassVar[int]
+    FROM_REVISION_FIELD_NUMBER: _ClassVar[int]
+    options: _control_pb2.ListOptions
+    from_revision: int
+    def __init__(self, options: _Optional[_Union[_control_pb2.ListOptions, _Mapping]] = ..., from_revision: _Optional[int] = ...) -> None: ...
+
+class WatchVolumeSnapshotsResponse(_message.Message):
+    __slots__ = ("volumesnapshot", "deleted_namespace", "deleted_name", "revision", "synced")
+    VOLUMESNAPSHOT_FIELD_NUMBER: _ClassVar[int]
+    DELETED_NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    DELETED_NAME_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    SYNCED_FIELD_NUMBER: _ClassVar[int]
+    volumesnapshot: VolumeSnapshot
+    deleted_namespace: str
+    deleted_name: str
+    revision: int
+    synced: bool
+    def __init__(self, volumesnapshot: _Optional[_Union[VolumeSnapshot, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: bool = ...) -> None: ...
+
+class DeleteVolumeSnapshotRequest(_message.Message):
+    __slots__ = ("namespace", "name")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
+
+class DeleteVolumeSnapshotResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class TransferVolumeRequest(_message.Message):
+    __slots__ = ("namespace", "name", "kind", "to_node", "snapshot", "skip_lease", "dry_run")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    TO_NODE_FIELD_NUMBER: _ClassVar[int]
+    SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
+    SKIP_LEASE_FIELD_NUMBER: _ClassVar[int]
+    DRY_RUN_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    kind: _volume_pb2.TransferKind
+    to_node: str
+    snapshot: str
+    skip_lease: bool
+    dry_run: bool
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., kind: _Optional[_Union[_volume_pb2.TransferKind, str]] = ..., to_node: _Optional[str] = ..., snapshot: _Optional[str] = ..., skip_lease: bool = ..., dry_run: bool = ...) -> None: ...
+
+class TransferVolumeResponse(_message.Message):
+    __slots__ = ("volumes",)
+    VOLUMES_FIELD_NUMBER: _ClassVar[int]
+    volumes: _containers.RepeatedCompositeFieldContainer[_volume_pb2.PersistentVolume]
+    def __init__(self, volumes: _Optional[_Iterable[_Union[_volume_pb2.PersistentVolume, _Mapping]]] = ...) -> None: ...
+
+class CancelVolumeTransferRequest(_message.Message):
+    __slots__ = ("namespace", "name")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
+
+class CancelVolumeTransferResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class PutVolumeSnapshot(_message.Message):
+    __slots__ = ("metadata", "spec", "expected_revision")
+    METADATA_FIELD_NUMBER: _ClassVar[int]
+    SPEC_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_REVISION_FIELD_NUMBER: _ClassVar[int]
+    metadata: _spec_pb2.Metadata
+    spec: VolumeSnapshotSpec
+    expected_revision: int
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[VolumeSnapshotSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ...) -> None: ...
+
+class DeleteVolumeSnapshot(_message.Message):
+    __slots__ = ("namespace", "name", "expected_revision")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_REVISION_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    expected_revision: int
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., expected_revision: _Optional[int] = ...) -> None: ...
+
+class ScheduleVolumeSnapshot(_message.Message):
+    __slots__ = ("namespace", "volume", "due_at_ms")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    VOLUME_FIELD_NUMBER: _ClassVar[int]
+    DUE_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    volume: str
+    due_at_ms: int
+    def __init__(self, namespace: _Optional[str] = ..., volume: _Optional[str] = ..., due_at_ms: _Optional[int] = ...) -> None: ...
+
+class BeginVolumeSnapshot(_message.Message):
+    __slots__ = ("namespace", "name")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
+
+class FailVolumeSnapshot(_message.Message):
+    __slots__ = ("namespace", "name", "id", "message")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    id: int
+    message: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., id: _Optional[int] = ..., message: _Optional[str] = ...) -> None: ...
+
+class RecordVolumeTask(_message.Message):
+    __slots__ = ("node_id", "status")
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    STATUS_FIELD_NUMBER: _ClassVar[int]
+    node_id: str
+    status: _volume_task_pb2.VolumeTaskStatus
+    def __init__(self, node_id: _Optional[str] = ..., status: _Optional[_Union[_volume_task_pb2.VolumeTaskStatus, _Mapping]] = ...) -> None: ...
+
+class RetryVolumeFill(_message.Message):
+    __slots__ = ("namespace", "name")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
+
+class PruneVolumeRepository(_message.Message):
+    __slots__ = ("namespace", "name", "node_id")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    node_id: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., node_id: _Optional[str] = ...) -> None: ...
+
+class StartVolumeTransfer(_message.Message):
+    __slots__ = ("namespace", "volumes", "kind", "automatic", "from_node", "to_node", "snapshots", "wait_ms", "obstacle")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    VOLUMES_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    AUTOMATIC_FIELD_NUMBER: _ClassVar[int]
+    FROM_NODE_FIELD_NUMBER: _ClassVar[int]
+    TO_NODE_FIELD_NUMBER: _ClassVar[int]
+    SNAPSHOTS_FIELD_NUMBER: _ClassVar[int]
+    WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    OBSTACLE_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    volumes: _containers.RepeatedScalarFieldContainer[str]
+    kind: _volume_pb2.TransferKind
+    automatic: bool
+    from_node: str
+    to_node: str
+    snapshots: _containers.RepeatedScalarFieldContainer[str]
+    wait_ms: int
+    obstacle: str
+    def __init__(self, namespace: _Optional[str] = ..., volumes: _Optional[_Iterable[str]] = ..., kind: _Optional[_Union[_volume_pb2.TransferKind, str]] = ..., automatic: bool = ..., from_node: _Optional[str] = ..., to_node: _Optional[str] = ..., snapshots: _Optional[_Iterable[str]] = ..., wait_ms: _Optional[int] = ..., obstacle: _Optional[str] = ...) -> None: ...
+
+class AdvanceVolumeTransfer(_message.Message):
+    __slots__ = ("namespace", "name", "transfer_id", "phase", "step", "to_node", "message")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    TRANSFER_ID_FIELD_NUMBER: _ClassVar[int]
+    PHASE_FIELD_NUMBER: _ClassVar[int]
+    STEP_FIELD_NUMBER: _ClassVar[int]
+    TO_NODE_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    transfer_id: int
+    phase: _volume_pb2.TransferPhase
+    step: TransferStep
+    to_node: str
+    message: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., transfer_id: _Optional[int] = ..., phase: _Optional[_Union[_volume_pb2.TransferPhase, str]] = ..., step: _Optional[_Union[TransferStep, str]] = ..., to_node: _Optional[str] = ..., message: _Optional[str] = ...) -> None: ...

@@ -1,0 +1,92 @@
+"""Volume snapshots and their validation. Each class has the fields of its message in volumesnapshot.proto."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from enum import StrEnum
+
+from cloudless.core.labels import is_dns_name
+from cloudless.core.quick import quick_frozen
+from cloudless.core.spec import Metadata
+from cloudless.core.validation import validate_metadata
+from cloudless.core.violations import Violation
+from cloudless.resources.volume.policy import SnapshotDestination
+from cloudless.resources.volume.transfer import TaskProgress
+
+
+@quick_frozen
+class VolumeSnapshotSpec:
+    """The volume that a snapshot is taken of."""
+
+    volume: str = ""
+
+
+class SnapshotPhase(StrEnum):
+    PENDING = "Pending"  # waits for its volume, or for an earlier snapshot of it
+    CAPTURING = "Capturing"
+    READY = "Ready"
+    FAILED = "Failed"
+
+
+class SnapshotTrigger(StrEnum):
+    MANUAL = "Manual"
+    SCHEDULE = "Schedule"
+    MOVE = "Move"
+
+
+@quick_frozen
+class VolumeSnapshotStatus:
+    phase: SnapshotPhase | None = None
+    trigger: SnapshotTrigger | None = None
+    id: int = 0  # the log index at which its capture began; 0 while it is pending
+    repository: str = ""
+    root: str = ""  # the digest that its node reported
+    parent: str = ""  # the snapshot that it is compared with while it is captured
+    node_id: str = ""
+    volume_uid: str = ""
+    history: str = ""  # as in VolumeStatus
+    volume_created_at_ms: int = 0  # tells its volume from a later one of the same name
+    volume_size_bytes: int = 0
+    stopped: bool = False  # taken while no replica ran, as the last step of a move
+    started_at_ms: int = 0  # it holds everything that was synced before this
+    finished_at_ms: int = 0
+    size_bytes: int = 0  # of its files
+    files: int = 0
+    transferred_bytes: int = 0  # that it added to the repository
+    pause_ms: int = 0  # for which the replicas were frozen
+    message: str = ""  # why it failed; of a pending one, what it waits for, computed when read
+    progress: TaskProgress | None = None  # while it is captured
+    location: str = ""  # where it is stored; computed when read
+
+
+@quick_frozen
+class VolumeSnapshot:
+    metadata: Metadata = Metadata()
+    spec: VolumeSnapshotSpec = VolumeSnapshotSpec()
+    revision: int = 0
+    created_at_ms: int = 0
+    updated_at_ms: int = 0
+    status: VolumeSnapshotStatus = VolumeSnapshotStatus()
+    deleting: bool = False  # until no capture, restore or clone needs it
+
+
+@quick_frozen
+class VolumeRepository:
+    """Stores the snapshots of one volume. Its name is its id. It exists until its last snapshot's data is deleted."""
+
+    metadata: Metadata = Metadata()
+    destination: SnapshotDestination | None = None  # None: the fabric's object store
+    revision: int = 0
+    writer: str = ""  # the node of its latest capture
+    horizon: int = 0  # the log index at which a snapshot was last deleted; 0: nothing is left to prune
+    pruner: str = ""  # the node that has the prune task; empty: none
+    prune_id: int = 0  # the log index at which it got the task
+    failed_at_ms: int = 0  # of the latest prune that failed
+    failures: int = 0  # of prunes in a row
+
+
+def validate_snapshot(metadata: Metadata, spec: VolumeSnapshotSpec) -> Iterator[Violation]:
+    yield from validate_metadata(metadata, dotted=True)
+    if not is_dns_name(spec.volume):
+        what = f"{spec.volume[:80]!r} is not a valid name" if spec.volume else "a volume is required"
+        yield Violation("spec.volume", what, "name a Volume of the same namespace")

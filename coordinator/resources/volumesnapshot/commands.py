@@ -1,0 +1,107 @@
+"""The log entries about snapshots and transfers. volumesnapshot.proto describes each."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+from cloudless.coordinator.core.commands import Command
+from cloudless.core.quick import quick_frozen
+from cloudless.core.spec import Metadata
+from cloudless.core.volume_tasks import VolumeTaskStatus
+from cloudless.resources.volume.transfer import TransferKind, TransferPhase
+from cloudless.resources.volumesnapshot.model import VolumeSnapshotSpec
+
+
+@quick_frozen
+class PutVolumeSnapshot(Command):
+    metadata: Metadata = Metadata()
+    spec: VolumeSnapshotSpec = VolumeSnapshotSpec()
+    expected_revision: int | None = None
+
+
+@quick_frozen
+class DeleteVolumeSnapshot(Command):
+    """A snapshot that a task may read stays, as `deleting`, until the controller repeats the command."""
+
+    namespace: str = ""
+    name: str = ""
+    expected_revision: int | None = None
+
+
+@quick_frozen
+class ScheduleVolumeSnapshot(Command):
+    namespace: str = ""
+    volume: str = ""
+    due_at_ms: int = 0
+
+
+@quick_frozen
+class BeginVolumeSnapshot(Command):
+    namespace: str = ""
+    name: str = ""
+
+
+@quick_frozen
+class FailVolumeSnapshot(Command):
+    namespace: str = ""
+    name: str = ""
+    id: int = 0
+    message: str = ""
+
+
+@quick_frozen
+class RecordVolumeTask(Command):
+    node_id: str = ""
+    status: VolumeTaskStatus = VolumeTaskStatus()
+
+
+@quick_frozen
+class RetryVolumeFill(Command):
+    namespace: str = ""
+    name: str = ""
+
+
+@quick_frozen
+class PruneVolumeRepository(Command):
+    namespace: str = ""
+    name: str = ""
+    node_id: str = ""
+
+
+@quick_frozen
+class StartVolumeTransfer(Command):
+    namespace: str = ""
+    volumes: tuple[str, ...] = ()
+    kind: TransferKind | None = None
+    automatic: bool = False
+    from_node: str = ""
+    to_node: str = ""  # may be empty for a failover
+    snapshots: tuple[str, ...] = ()  # one for each volume; none for a move
+    wait_ms: int = 0  # before a failover begins
+    obstacle: str = ""  # not empty: it is impossible, and this is recorded as the cause
+
+
+class TransferStep(StrEnum):
+    BEGIN = "Begin"  # a failover's wait is over
+    COPY = "Copy"  # another round of copying ahead
+    RESIZE = "Resize"  # the copies grow as their volumes did
+    STOP = "Stop"
+    SEND = "Send"
+    SWITCH = "Switch"
+    FINISH = "Finish"
+    FAIL = "Fail"
+    NOTE = "Note"  # only changes the message
+    RESET = "Reset"  # the drain or the absence is over, so its failed attempts no longer count
+
+
+@quick_frozen
+class AdvanceVolumeTransfer(Command):
+    """Changes nothing unless the volume's transfer has this id and is in this phase."""
+
+    namespace: str = ""
+    name: str = ""
+    transfer_id: int = 0
+    phase: TransferPhase | None = None
+    step: TransferStep | None = None
+    to_node: str = ""  # for BEGIN
+    message: str = ""

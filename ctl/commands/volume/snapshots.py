@@ -1,0 +1,199 @@
+"""`volume snapshot`, `snapshots` and `clone`."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from itertools import count
+from typing import Annotated, Any
+
+import typer
+
+from cloudless.api.v1 import spec_pb2, volume_pb2, volumesnapshot_pb2
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import duration_ms, pairs
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands import get as get_
+from cloudless.ctl.commands.volume.following import TIMEOUT, Volume, Wait, follow
+from cloudless.ctl.output import formats
+from cloudless.ctl.resources.cells import rough_bytes
+from cloudless.ctl.resources.stub import Query
+from cloudless.ctl.resources.volume import resource as volumes
+from cloudless.ctl.resources.volume.transfer import pause, progress
+from cloudless.ctl.resources.volumesnapshot.resource import STUB, VOLUMESNAPSHOT, message, phase, snapshots_of
+from cloudless.errors import AlreadyExists, Conflict, FailedPrecondition
+
+
+@command("snapshot")
+def snapshot(
+    app: App,
+    *,
+    volume: Volume,
+    name: Annotated[str, typer.Option("--name", metavar="NAME", help="Name.  [default: VOLUME.DATE-TIME]")] = "",
+    labels: Annotated[
+        tuple[str, ...], typer.Option("--label", metavar="KEY=VALUE", help="Label of the snapshot; repeatable.")
+    ] = (),
+    wait: Wait = True,
+    timeout: options.Timeout = TIMEOUT,
+    format: options.DataOutput = "table",
+) -> None:
+    """Take a snapshot of a volume, also while it is in use.
+
+    It holds the files as they would be after a power cut, and stores only what has changed since the last snapshot.
+    It is kept until you delete it, even if the volume is deleted. For a schedule, set the volume's spec.snapshots.
+
+    \b
+    cloudlessctl volume snapshot pgdata --name before-upgrade
+    cloudlessctl delete volumesnapshot before-upgrade
+    """
+    formats.check_data(format)
+    timeout_ms = duration_ms(timeout, "--timeout")
+    record = _ask(app, volume, name, pairs(labels, "--label"))
+    if wait:
+        record = _taken(app, record, timeout_ms)
+    status, shown = record.status, f"volumesnapshot/{record.metadata.name}"
+    if format != "table":
+        formats.print_data(app, format, VOLUMESNAPSHOT.data(record))
+    elif wait:
+        sizes = f"{rough_bytes(status.size_bytes)}, {rough_bytes(status.transferred_bytes)} added"
+        app.print(f"{shown} ready: {sizes}; replicas paused for {pause(status.pause_ms)}")
+    else:
+        app.print(f"{shown} created")
+
+
+@command("snapshots")
+def snapshots(
+    app: App,
+    *,
+    volume: Annotated[str, typer.Argument(metavar="[VOLUME]", autocompletion=options.names_of("volume"))] = "",
+    format: options.Output = "table",
+    selector: options.Selector = "",
+    all_namespaces: options.AllNamespaces = False,
+    no_headers: options.NoHeaders = False,
+) -> None:
+    """List the snapshots of one volume or of all, from the oldest.
+
+    \b
+    cloudlessctl volume snapshots pgdata -o wide
+    """
+    formats.check(format)
+    query = Query("" if all_namespaces else app.namespace, all_namespaces, selector)
+    get_.show_items(app, VOLUMESNAPSHOT, snapshots_of(app, query, volume), query, format=format, no_headers=no_headers)
+
+
+@command("clone")
+def clone(
+    app: App,
+    *,
+    source: Annotated[str, typer.Argument(metavar="SNAPSHOT", autocompletion=options.names_of("volumesnapshot"))],
+    name: Annotated[str, typer.Argument(metavar="NAME")],
+    size: Annotated[
+        str, typer.Option("--size", metavar="SIZE", help="Size.  [default: the original's, and grows as it fills]")
+    ] = "",
+    node: Annotated[
+        str, typer.Option("--node", metavar="NODE", help="Create it there now.  [default: with its first replica]")
+    ] = "",
+    wait: Wait = True,
+    timeout: options.Timeout = TIMEOUT,
+    format: options.DataOutput = "table",
+) -> None:
+    """Create a volume with the contents of a snapshot.
+
+    With volume/NAME in place of a snapshot, a snapshot of that volume is taken first. The new volume is filled when it
+    gets its node, and its replicas wait for that.
+
+    \b
+    cloudlessctl volume clone before-upgrade pgdata-test
+    cloudlessctl volume clone volume/pgdata pgdata-test --node nas
+    """
+    formats.check_data(format)
+    timeout_ms, size_bytes = duration_ms(timeout, "--timeout"), volumes.size_of(size, "--size") if size else 0
+    if source.startswith("volume/"):
+        source = _taken(app, _ask(app, source.removeprefix("volume/"), "", {}), timeout_ms).metadata.name
+        app.note(f"note: volumesnapshot/{source} is kept until you delete it")
+    origin = volume_pb2.VolumeSource(snapshot=source.removeprefix("volumesnapshot/"))
+    request = volume_pb2.PutVolumeRequest(
+        metadata=spec_pb2.Metadata(name=name, namespace=app.namespace),
+        spec=volume_pb2.VolumeSpec(size_bytes=size_bytes, node=node, source=origin),
+        expected_revision=0,
+    )
+    try:
+        record = app.client.call("Volume", "PutVolume", request, write=True).volume
+    except (AlreadyExists, Conflict):
+        raise AlreadyExists(
+            f"volume {name!r} already exists in namespace {app.namespace}",
+            remedy=f"to replace its contents: cloudlessctl volume restore {name} {origin.snapshot}",
+        ) from None
+    if wait and node:
+        record = _filled(app, name, timeout_ms)
+    if format != "table":
+        formats.print_data(app, format, volumes.VOLUME.data(record))
+    else:
+        app.print(f"volume/{name} created from snapshot {origin.snapshot}")
+    if not node:
+        app.note("note: it is filled on the node of its first replica")
+
+
+def _ask(app: App, volume: str, name: str, labels: dict[str, str]) -> Any:
+    volumes.STUB.get(app, app.namespace, volume)  # a snapshot of a misspelt volume would wait for it
+    stem = f"{volume[:200].rstrip('.-')}.{datetime.fromtimestamp(app.clock.now_ms() / 1000, UTC):%Y%m%d-%H%M%S}"
+    for number in count(1):
+        request = volumesnapshot_pb2.PutVolumeSnapshotRequest(
+            metadata=spec_pb2.Metadata(
+                name=name or (stem if number == 1 else f"{stem}-{number}"), namespace=app.namespace, labels=labels
+            ),
+            spec=volumesnapshot_pb2.VolumeSnapshotSpec(volume=volume),
+            expected_revision=0,
+        )
+        try:
+            return app.client.call("VolumeSnapshot", "PutVolumeSnapshot", request, write=True).volumesnapshot
+        except (AlreadyExists, Conflict):
+            if name:
+                break
+    raise AlreadyExists(
+        f"volume snapshot {name!r} already exists in namespace {app.namespace}", remedy="use another name"
+    )
+
+
+def _taken(app: App, record: Any, timeout_ms: int) -> Any:
+    """Raises FailedPrecondition (SnapshotFailed), DeadlineExceeded."""
+    name = record.metadata.name
+    if record.status.message:
+        app.note(f"waiting: {record.status.message}")
+    record = follow(
+        app,
+        f"volumesnapshot/{name}",
+        read=lambda: STUB.get(app, app.namespace, name),
+        doing=lambda each: (message(each) or phase(each)) if phase(each) in ("Pending", "Capturing") else "",
+        timeout_ms=timeout_ms,
+    )
+    if not record.status.root:
+        raise FailedPrecondition(
+            f"volumesnapshot/{name} failed: {record.status.message}",
+            reason="SnapshotFailed",
+            remedy=f"fix the cause, remove it with `cloudlessctl delete volumesnapshot {name}`, and try again",
+        )
+    return record
+
+
+def _filled(app: App, name: str, timeout_ms: int) -> Any:
+    """Raises FailedPrecondition (RestoreFailed), DeadlineExceeded."""
+
+    def doing(volume: Any) -> str:
+        fill, busy = volume.status.fill, volumes.phase(volume) in ("Creating", "Restoring")
+        return (volume.status.message or progress(fill.progress) or "restoring") if busy and not fill.failure else ""
+
+    record = follow(
+        app,
+        f"volume/{name}",
+        read=lambda: volumes.STUB.get(app, app.namespace, name),
+        doing=doing,
+        timeout_ms=timeout_ms,
+    )
+    if volumes.phase(record) != "Ready":
+        raise FailedPrecondition(
+            f"volume/{name} was not filled: {record.status.fill.failure or 'it is ' + volumes.phase(record)}",
+            reason="RestoreFailed",
+            remedy=f"its node tries again; see `cloudlessctl describe volume {name}`",
+        )
+    return record

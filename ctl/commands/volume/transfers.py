@@ -1,0 +1,178 @@
+"""`volume move`, `restore`, `failover` and `cancel`."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any
+
+import typer
+
+from cloudless.api.v1 import volume_pb2
+from cloudless.api.v1 import volumesnapshot_pb2 as pb
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import duration_ms, usage
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands.volume.following import TIMEOUT, Volume, Wait, follow
+from cloudless.ctl.output import formats
+from cloudless.ctl.output.times import span
+from cloudless.ctl.resources.volume.resource import STUB, VOLUME
+from cloudless.ctl.resources.volume.transfer import activity, is_running, kind_of, loss, outcome
+from cloudless.errors import FailedPrecondition
+
+_To = Annotated[
+    str,
+    typer.Option(
+        "--to", metavar="NODE", help="The node.  [default: the best that fits]", autocompletion=options.names_of("node")
+    ),
+]
+_Yes = Annotated[bool, typer.Option("-y", "--yes", help="Confirm the loss. Without it, the loss is only stated.")]
+
+
+@command("move")
+def move(
+    app: App,
+    *,
+    name: Volume,
+    to: _To = "",
+    wait: Wait = True,
+    timeout: options.Timeout = TIMEOUT,
+    format: options.DataOutput = "table",
+) -> None:
+    """Move a volume and its replicas to another node. No data is lost.
+
+    The data is copied while the replicas run. They then stop, the rest is sent, and they start on the new node. Volumes
+    that the same replicas use move together. If anything fails, the volume stays where it was.
+
+    \b
+    cloudlessctl volume move pgdata --to nas
+    """
+    request = pb.TransferVolumeRequest(name=name, kind=volume_pb2.TRANSFER_KIND_MOVE, to_node=to)
+    _run(app, request, confirmed=True, wait=wait, timeout=timeout, format=format)
+
+
+@command("restore")
+def restore(
+    app: App,
+    *,
+    name: Volume,
+    snapshot: Annotated[str, typer.Argument(metavar="SNAPSHOT", autocompletion=options.names_of("volumesnapshot"))],
+    to: Annotated[
+        str, typer.Option("--to", metavar="NODE", help="The node.  [default: its own, if it has the space]")
+    ] = "",
+    yes: _Yes = False,
+    wait: Wait = True,
+    timeout: options.Timeout = TIMEOUT,
+    format: options.DataOutput = "table",
+) -> None:
+    """Replace the contents of a volume with a snapshot.
+
+    Its replicas stop meanwhile. The present data is deleted only when the restore is complete, so the volume needs its
+    size a second time. To keep the present data, take a snapshot first, or use `volume clone`.
+
+    \b
+    cloudlessctl volume restore pgdata before-upgrade --yes
+    """
+    kind, snapshot = volume_pb2.TRANSFER_KIND_RESTORE, snapshot.removeprefix("volumesnapshot/")
+    request = pb.TransferVolumeRequest(name=name, kind=kind, to_node=to, snapshot=snapshot)
+    _run(app, request, confirmed=yes, wait=wait, timeout=timeout, format=format)
+
+
+@command("failover")
+def failover(
+    app: App,
+    *,
+    name: Volume,
+    snapshot: Annotated[
+        str, typer.Option("--snapshot", metavar="SNAPSHOT", help="The snapshot to start from.  [default: the latest]")
+    ] = "",
+    to: _To = "",
+    now: Annotated[
+        bool, typer.Option("--now", help="Do not wait for the volume's lease. Use it if the node is switched off.")
+    ] = False,
+    yes: _Yes = False,
+    wait: Wait = True,
+    timeout: options.Timeout = TIMEOUT,
+    format: options.DataOutput = "table",
+) -> None:
+    """Continue from a snapshot on another node, when a volume's node is away.
+
+    What was written after the snapshot is missing from then on. If the node returns, its copy is kept as a separate
+    volume until you delete it. To fail over automatically, set the volume's spec.failover.
+
+    \b
+    cloudlessctl volume failover pgdata
+    cloudlessctl volume failover pgdata --yes
+    """
+    kind, snapshot = volume_pb2.TRANSFER_KIND_FAILOVER, snapshot.removeprefix("volumesnapshot/")
+    request = pb.TransferVolumeRequest(name=name, kind=kind, to_node=to, snapshot=snapshot, skip_lease=now)
+    _run(app, request, confirmed=yes, wait=wait, timeout=timeout, format=format)
+
+
+@command("cancel")
+def cancel(app: App, *, name: Volume) -> None:
+    """Cancel a move, restore or failover that you began. The volume stays as it was.
+
+    \b
+    cloudlessctl volume cancel pgdata
+    """
+    request = pb.CancelVolumeTransferRequest(namespace=app.namespace, name=name)
+    app.client.call("VolumeTransfer", "CancelVolumeTransfer", request, write=True)
+    app.print(f"volume/{name} unchanged: its transfer was cancelled")
+
+
+def _run(app: App, request: Any, *, confirmed: bool, wait: bool, timeout: str, format: str) -> None:
+    formats.check_data(format)
+    timeout_ms = duration_ms(timeout, "--timeout")
+    request.namespace, request.dry_run = app.namespace, not confirmed
+    members = list(app.client.call("VolumeTransfer", "TransferVolume", request, write=confirmed).volumes)
+    now_ms = app.clock.now_ms()
+    losses = [
+        f"volume/{v.metadata.name} loses {loss(t, now_ms)}" for v in members if (t := v.status.transfer).snapshot_at_ms
+    ]
+    if not confirmed:
+        raise usage(f"nothing was changed: {'; '.join(losses)}", "add --yes to confirm")
+    for each in losses:
+        app.note(f"warning: {each}")
+    _announce(app, request.name, members)
+    if wait:
+        members = [_ended(app, each, timeout_ms) for each in members]
+    if format != "table":
+        formats.print_data(app, format, {"volumes": [VOLUME.data(each) for each in members]})
+        return
+    for each in members:
+        transfer = each.status.transfer
+        text = activity(transfer, now_ms) if is_running(transfer) else outcome(transfer)
+        app.print(f"volume/{each.metadata.name} {text}")
+        if wait and kind_of(transfer) == "failover" and transfer.copy:
+            app.note(f"note: the copy on {transfer.from_node} is kept as volume/{transfer.copy} until you delete it")
+
+
+def _announce(app: App, name: str, members: list[Any]) -> None:
+    transfer = members[0].status.transfer
+    if others := [each.metadata.name for each in members if each.metadata.name != name]:
+        app.note(f"note: the same replicas use {', '.join(others)}, so the {kind_of(transfer)} includes them")
+    if transfer.wait_ms:
+        app.note(f"waiting: {span(transfer.wait_ms)}, until the replicas on {transfer.from_node} must have stopped")
+    elif kind_of(transfer) == "failover" and members[0].status.attachments:
+        app.note(f"warning: if {transfer.from_node} is only cut off, its replicas go on running on the old copy")
+
+
+def _ended(app: App, started: Any, timeout_ms: int) -> Any:
+    """Raises FailedPrecondition (TransferFailed), DeadlineExceeded."""
+    name, transfer_id = started.metadata.name, started.status.transfer.id
+
+    def doing(volume: Any) -> str:
+        transfer = volume.status.transfer
+        return activity(transfer, app.clock.now_ms()) if transfer.id == transfer_id and is_running(transfer) else ""
+
+    volume = follow(
+        app, f"volume/{name}", read=lambda: STUB.get(app, app.namespace, name), doing=doing, timeout_ms=timeout_ms
+    )
+    transfer, remedy = volume.status.transfer, f"see the events in `cloudlessctl describe volume {name}`"
+    if transfer.id != transfer_id:
+        raise FailedPrecondition(f"another transfer of volume/{name} has begun", reason="TransferFailed", remedy=remedy)
+    if transfer.phase == volume_pb2.TRANSFER_PHASE_FAILED:
+        raise FailedPrecondition(
+            f"volume/{name} is unchanged: {outcome(transfer)}", reason="TransferFailed", remedy=remedy
+        )
+    return volume

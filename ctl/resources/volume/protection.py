@@ -1,0 +1,75 @@
+"""The lines of `describe volume` about snapshots, failover and the latest transfer."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from cloudless.core.quantity import format_duration
+from cloudless.ctl.app import App
+from cloudless.ctl.output.formats import field_word
+from cloudless.ctl.output.times import age
+from cloudless.ctl.resources.cells import rough_bytes
+from cloudless.ctl.resources.describe import block, pair, rows
+from cloudless.ctl.resources.stub import Query
+from cloudless.ctl.resources.volume.transfer import activity, is_running, kind_of, loss, outcome, progress
+from cloudless.ctl.resources.volumesnapshot import resource as snapshots
+from cloudless.errors import CloudlessError
+from cloudless.resources.volume.policy import KEEP
+
+_SNAPSHOTS_SHOWN: Final = 5
+
+
+def origin(volume: Any) -> str:
+    """What a volume is that no user has created, or what keeps a clone from being ready."""
+    status = volume.status
+    if status.copy_of:
+        return f"a temporary copy of volume {status.copy_of}"
+    if status.kept_from:
+        return f"the copy that volume {status.kept_from} left behind when it failed over"
+    if status.fill.snapshot and not status.fill.snapshot_id:
+        detail = status.fill.failure or progress(status.fill.progress)
+        return f"restoring snapshot {status.fill.snapshot}" + (f": {detail}" if detail else "")
+    return ""
+
+
+def describe_transfer(volume: Any, now_ms: int) -> Iterator[str]:
+    transfer = volume.status.transfer
+    if is_running(transfer):
+        yield pair("Transfer", activity(transfer, now_ms))
+    elif transfer.id:
+        yield pair("Transfer", f"{outcome(transfer)} ({age(transfer.phase_since_ms, now_ms)} ago)")
+    if transfer.id and kind_of(transfer) == "failover" and field_word(transfer, "phase") != "Failed":
+        if is_running(transfer):
+            yield pair("", f"loses {loss(transfer, now_ms)}")
+        elif transfer.copy:
+            yield pair("", f"the old copy was kept as volume {transfer.copy}")
+
+
+def describe_snapshots(app: App, volume: Any) -> Iterator[str]:
+    spec, now_ms = volume.spec, app.clock.now_ms()
+    policy, to = spec.snapshots, spec.snapshots.destination
+    try:
+        taken = snapshots.snapshots_of(app, Query(volume.metadata.namespace), volume.metadata.name)
+    except CloudlessError:
+        return  # an older coordinator has no snapshots
+    kept_for = f", for at most {format_duration(policy.keep_for_ms)}" if policy.keep_for_ms else ""
+    schedule = f"{policy.schedule} ({policy.time_zone or 'UTC'}); keeps {policy.keep or KEEP}{kept_for}"
+    yield pair("Schedule", schedule if policy.schedule else "none")
+    if to.endpoint:
+        yield pair("Destination", f"{to.endpoint.rstrip('/')}/{to.bucket}/{to.prefix}")
+    after = f"after {format_duration(spec.failover.after_ms)} without its node, from the latest snapshot"
+    yield pair("Failover", after if spec.HasField("failover") else "only on request")
+    yield pair("On drain", "stays" if spec.on_drain == "stay" else "moves")
+    cells = [
+        (
+            each.metadata.name,
+            snapshots.phase(each),
+            rough_bytes(each.status.size_bytes) if each.status.root else "",
+            age(snapshots.taken_at_ms(each), now_ms),
+            snapshots.message(each),
+        )
+        for each in taken[-_SNAPSHOTS_SHOWN:]
+    ]
+    more = [f"and {len(taken) - len(cells)} older ones"] if len(taken) > len(cells) else []
+    yield from block("Snapshots", [*rows(("NAME", "PHASE", "SIZE", "AGE", "MESSAGE"), cells), *more])

@@ -1,0 +1,59 @@
+"""Describes a volume's move, restore or failover in words."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from cloudless.core.quantity import format_duration
+from cloudless.ctl.output.formats import field_word
+from cloudless.ctl.output.times import age, span
+from cloudless.ctl.resources.cells import rough_bytes
+
+_DOING = {"Copying": "copying ahead", "Stopping": "stopping its replicas", "Starting": "starting its replicas"}
+
+
+def kind_of(transfer: Any) -> str:
+    return field_word(transfer, "kind").lower()
+
+
+def is_running(transfer: Any) -> bool:
+    return bool(transfer.id) and field_word(transfer, "phase") not in ("Done", "Failed")
+
+
+def progress(value: Any) -> str:
+    """Of a `TaskProgress`: `uploading, 12Mi of 40Mi`."""
+    amounts = f"{rough_bytes(value.done_bytes)} of {rough_bytes(value.total_bytes)}" if value.total_bytes else ""
+    return ", ".join(filter(None, (value.step, amounts, value.message)))
+
+
+def pause(ms: int) -> str:
+    return f"{ms / 1000:.1f}s" if 1000 <= ms < 60_000 else format_duration(ms if ms < 1000 else ms // 1000 * 1000)
+
+
+def loss(transfer: Any, now_ms: int) -> str:
+    return f"everything written after snapshot {transfer.snapshot}, taken {age(transfer.snapshot_at_ms, now_ms)} ago"
+
+
+def activity(transfer: Any, now_ms: int) -> str:
+    """What a running transfer is doing."""
+    phase, kind = field_word(transfer, "phase"), kind_of(transfer)
+    if phase == "Waiting":
+        left = span(max(0, transfer.started_at_ms + transfer.wait_ms - now_ms))
+        return transfer.message or f"fails over in {left} unless {transfer.from_node} has it again"
+    doing = _DOING.get(phase) or ("sending the rest" if kind == "move" else f"restoring {transfer.snapshot}")
+    detail = transfer.message or progress(transfer.progress)
+    return f"{kind} to {transfer.to_node}: {doing}" + (f" ({detail})" if detail else "")
+
+
+def outcome(transfer: Any) -> str:
+    """Of a transfer that has ended."""
+    kind = kind_of(transfer)
+    if field_word(transfer, "phase") == "Failed":
+        return f"{kind} {'failed' if transfer.to_node else 'did not begin'}: {transfer.message}"
+    done = {
+        "move": f"moved from {transfer.from_node} to {transfer.to_node}",
+        "restore": f"restored from snapshot {transfer.snapshot}",
+        "failover": f"failed over from {transfer.from_node} to {transfer.to_node}, from snapshot {transfer.snapshot}",
+    }[kind]
+    paused = f"replicas paused for {pause(transfer.pause_ms)}" if transfer.pause_ms else ""
+    return "; ".join(filter(None, (done, paused, transfer.message)))

@@ -1,0 +1,79 @@
+"""The VolumeSnapshot kind: the files of a volume at one instant."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from cloudless.api.v1 import volumesnapshot_pb2
+from cloudless.ctl.app import App
+from cloudless.ctl.output.formats import field_word, plain
+from cloudless.ctl.output.times import age, instant
+from cloudless.ctl.resources.cells import rough_bytes
+from cloudless.ctl.resources.describe import labels, pair
+from cloudless.ctl.resources.resource import Column
+from cloudless.ctl.resources.standard import standard
+from cloudless.ctl.resources.stub import Query, Stub
+from cloudless.ctl.resources.volume.transfer import pause, progress
+from cloudless.resources import registered
+
+STUB: Final = Stub(registered("VolumeSnapshot"), "VolumeSnapshot", volumesnapshot_pb2)
+
+
+def phase(snapshot: Any) -> str:
+    return "Deleting" if snapshot.deleting else field_word(snapshot.status, "phase")
+
+
+def taken_at_ms(snapshot: Any) -> int:
+    return int(snapshot.status.started_at_ms or snapshot.created_at_ms)
+
+
+def snapshots_of(app: App, query: Query, volume: str = "") -> list[Any]:
+    """From the oldest. Without a `volume`, those of all volumes."""
+    found = (each for each in STUB.items(app, query)[0] if volume in ("", each.spec.volume))
+    return sorted(found, key=lambda each: (not each.status.id, each.status.id, each.metadata.name))
+
+
+def message(snapshot: Any) -> str:
+    return str(snapshot.status.message) or progress(snapshot.status.progress)
+
+
+def _if_ready(snapshot: Any, text: str) -> str:
+    return text if snapshot.status.root else ""
+
+
+def _describe(app: App, snapshot: Any) -> Iterator[str]:
+    status = snapshot.status
+    yield pair("Name", snapshot.metadata.name)
+    yield pair("Namespace", snapshot.metadata.namespace)
+    yield pair("Labels", labels(snapshot.metadata.labels))
+    yield pair("Volume", snapshot.spec.volume)
+    yield pair("Phase", phase(snapshot))
+    if message(snapshot):
+        yield pair("Message", message(snapshot))
+    yield pair("Trigger", field_word(status, "trigger"))
+    if status.id:
+        ago = age(status.started_at_ms, app.clock.now_ms())
+        yield pair("Taken", f"{instant(status.started_at_ms)} ({ago} ago) on {status.node_id}")
+        yield pair("Stored in", status.location)
+    if status.root:
+        yield pair("Size", f"{rough_bytes(status.size_bytes)} in {status.files} files")
+        yield pair("Added", rough_bytes(status.transferred_bytes))
+        yield pair("Pause", pause(status.pause_ms))
+        yield pair("Volume size", rough_bytes(status.volume_size_bytes))
+
+
+_COLUMNS: Final = (
+    Column("NAME", lambda each, _: each.metadata.name),
+    Column("VOLUME", lambda each, _: each.spec.volume),
+    Column("PHASE", lambda each, _: phase(each)),
+    Column("TRIGGER", lambda each, _: field_word(each.status, "trigger")),
+    Column("SIZE", lambda each, _: _if_ready(each, rough_bytes(each.status.size_bytes))),
+    Column("ADDED", lambda each, _: _if_ready(each, rough_bytes(each.status.transferred_bytes))),
+    Column("PAUSE", lambda each, _: _if_ready(each, pause(each.status.pause_ms))),
+    Column("AGE", lambda each, at: age(taken_at_ms(each), at.now_ms)),
+    Column("MESSAGE", lambda each, _: message(each), wide=True),
+)
+VOLUMESNAPSHOT: Final = standard(
+    STUB, _COLUMNS, describe=_describe, status=lambda each: plain(each.status) | {"phase": phase(each)}
+)
