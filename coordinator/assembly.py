@@ -42,6 +42,8 @@ from cloudless.coordinator.resources.object.expiry import Expiry
 from cloudless.coordinator.resources.repair.controller import RepairController
 from cloudless.coordinator.resources.secret import key_api
 from cloudless.coordinator.resources.secret.key_controller import KeyController
+from cloudless.coordinator.resources.storagenode import api as storage_api
+from cloudless.coordinator.resources.storagenode import rules as storage_rules
 from cloudless.coordinator.resources.volumesnapshot.controller import volume_loop
 from cloudless.coordinator.rpc import audit
 from cloudless.coordinator.rpc.backend import Backend
@@ -144,6 +146,7 @@ class Coordinator:
             network=config.network,
             signer=Signer(identity.certificate),
             services_network=config.network.services,
+            storage_role=lambda node_id: storage_rules.role(store.snapshot.state, node_id),
         )
         backups = ScheduledBackups(config, store, lambda: join.read_identity(config.data_dir), clock)
         recorder = Recorder(store, clock, coordinator_id=config.id)
@@ -217,6 +220,7 @@ class Coordinator:
         self._run(Cleanup(store).run(), "object-cleanup")
         self._run(Expiry(store).run(), "object-expiry")
         self._run(RepairController(store, config.repair).run(), "repair")
+        self._run(storage_api.sessions_of(backend).run(), "storage-nodes")
         self._run(recorder.run(), "audit-records")
         self._run(checkpoints.run(), "audit-checkpoints")
         self._run(lateness.watch(), "event-loop-lateness")
