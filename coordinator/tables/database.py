@@ -5,13 +5,15 @@ from __future__ import annotations
 import os
 import sqlite3
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
-from typing import Final, Protocol
+from typing import Final, Protocol, cast
 
 _CACHE_KIB: Final = 4096  # of each connection; the system's page cache does the rest
 _JOURNAL_BYTES: Final = 16 * 2**20  # to which the write-ahead journal shrinks after a large transaction
 _STATEMENTS: Final = 16  # prepared ones that are kept; one for many rows takes some 100 KiB
+_READER_STATEMENTS: Final = 64
+_IDLE_READERS_MAX: Final = 3
 JOURNAL_SUFFIXES: Final = ("-wal", "-shm", "-journal")
 
 
@@ -27,7 +29,7 @@ class Database(Protocol):
         ...
 
     def reader(self) -> sqlite3.Connection:
-        """A new connection, which keeps seeing the data that is committed now. The caller closes it."""
+        """A connection that keeps seeing the data that is committed now. The caller closes it, once."""
         ...
 
     def copy(self, reader: sqlite3.Connection, target: Path) -> None:
@@ -43,11 +45,31 @@ OpenDatabase = Callable[[Path], Database]
 """Opens the database in this file, and creates it (mode 0600) if there is none."""
 
 
+class _Reader(sqlite3.Connection):
+    """Closing it only ends its transaction, and keeps it for the next query: to open a connection and parse the schema
+    costs several times as much as a lookup."""
+
+    idle: list[_Reader]  # of its database; threads share it, through single list operations
+
+    def close(self) -> None:
+        with suppress(sqlite3.Error):
+            self.set_progress_handler(None, 0)
+            self.execute("ROLLBACK")
+            if len(self.idle) < _IDLE_READERS_MAX:
+                self.idle.append(self)
+                return
+        self.discard()
+
+    def discard(self) -> None:
+        super().close()
+
+
 class OsDatabase:
     """A file in SQLite's WAL mode, so that readers and the writer never wait for each other."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
+        self._idle: list[_Reader] = []
         _create(path)
         self.connection = _connect(path)
         try:
@@ -71,13 +93,16 @@ class OsDatabase:
             self.connection.execute("PRAGMA synchronous = NORMAL")
 
     def reader(self) -> sqlite3.Connection:
-        connection = _connect(self._path)
         try:
-            connection.execute("PRAGMA query_only = ON")
+            connection = self._idle.pop()
+        except IndexError:
+            connection = cast(_Reader, _connect(self._path, "PRAGMA query_only = ON", reader=True))
+            connection.idle = self._idle
+        try:
             connection.execute("BEGIN")
-            connection.execute("SELECT count(*) FROM sqlite_master").fetchone()  # the first read fixes the version
+            connection.execute("SELECT count(*) FROM sqlite_master").fetchall()  # the first read fixes the version
         except BaseException:
-            connection.close()
+            connection.discard()
             raise
         return connection
 
@@ -89,6 +114,8 @@ class OsDatabase:
             reader.backup(copied)
 
     def close(self) -> None:
+        while self._idle:
+            self._idle.pop().discard()
         self.connection.close()
 
 
@@ -103,8 +130,11 @@ def _create(path: Path) -> None:
         os.close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600))
 
 
-def _connect(path: Path, *first: str) -> sqlite3.Connection:
-    connection = sqlite3.connect(path, isolation_level=None, check_same_thread=False, cached_statements=_STATEMENTS)
+def _connect(path: Path, *first: str, reader: bool = False) -> sqlite3.Connection:
+    factory, statements = (_Reader, _READER_STATEMENTS) if reader else (sqlite3.Connection, _STATEMENTS)
+    connection = sqlite3.connect(
+        path, isolation_level=None, check_same_thread=False, factory=factory, cached_statements=statements
+    )
     try:
         for statement in first:
             connection.execute(statement)
