@@ -27,8 +27,9 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import snapshot as states
 from cloudless.coordinator.store.store import Snapshot, Store
 from cloudless.coordinator.wal import gc_tuning
-from cloudless.errors import ResourceExhausted
+from cloudless.errors import FailedPrecondition, ResourceExhausted
 from cloudless.observe import tracing
+from cloudless.resources.bucket.usage import BucketUsage
 
 BACKUPS: Final = Counter("cloudless_backup_total", "Backups by result.", ["result"])
 BACKUP_SECONDS: Final = Histogram("cloudless_backup_encode_duration_seconds", "Time to encode a backup's state.")
@@ -78,7 +79,14 @@ class Backups:
 
     @asynccontextmanager
     async def take(self, *, with_tables: bool = True) -> AsyncIterator[Backup]:
-        """A backup of the newest state here, while the block runs. Raises ResourceExhausted (BackupUnderWay)."""
+        """A backup of the newest state here, while the block runs. Raises ResourceExhausted (BackupUnderWay),
+        FailedPrecondition (BackupFormatTooOld)."""
+        if not with_tables and self._store.snapshot.state.table(BucketUsage):
+            raise FailedPrecondition(
+                "this client asks for a backup without the on-disk tables, whose restore would lose all objects",
+                reason="BackupFormatTooOld",
+                remedy="upgrade cloudlessctl; in a gRPC client, set BackupRequest.format_max to 2",
+            )
         if self._taking:
             raise ResourceExhausted(
                 "another backup is in progress on this coordinator",

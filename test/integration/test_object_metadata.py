@@ -48,10 +48,6 @@ async def test_objects_and_receipts_reach_a_new_member_and_a_restored_fabric(tmp
         async with first.channel(await first.node("other")) as channel:
             refused = await failure_of(ObjectServiceStub(channel).GetObject(pb.GetObjectRequest(access=access, key="k")))
         assert refused.reason == "InvalidAccessKeyId"
-        await first.coordinator.rpc.recorder.commit(counts=True)
-        actions = await first.store.tables.read(lambda view: view.query("SELECT action FROM audit"))
-        assert actions
-        assert ("PutObject",) not in actions
         expected = await _contents(client)
 
         await first.store.purge(first.store.applied_index)  # so that the new member needs a snapshot
@@ -71,6 +67,9 @@ async def test_objects_and_receipts_reach_a_new_member_and_a_restored_fabric(tmp
     async with running_coordinator(tmp_path, id="c3", data_dir=tmp_path / "c3") as restored:
         client = ObjectClient(restored.store)
         assert await _contents(client) == expected
+        actions = await restored.store.tables.read(lambda view: view.query("SELECT action FROM audit"))
+        assert ("AddCoordinator",) in actions
+        assert ("PutObject",) not in actions
         parts = [{"number": 1, "etag": etag_of("part")}]
         await client.call("CompleteUpload", key="open", upload_id=upload, parts=parts)
         newer = await client.put("large", condition={"if_match": response.object.etag})
