@@ -55,6 +55,7 @@ class Tables:
         self._queued_bytes = 0
         self._writing = asyncio.Lock()
         self._timer: asyncio.TimerHandle | None = None
+        self._timer_due_s = 0.0  # with uvloop, a timer that is due at once has no `when`
         self._tasks: set[asyncio.Task[Any]] = set()
         self._progress = asyncio.Event()  # replaced each time that it is set
         self._drain_callbacks: list[Callable[[], None]] = []
@@ -103,10 +104,10 @@ class Tables:
             return
         due_s = self._loop.time() + (delay_s if self._full is None else FULL_RETRY_S)
         if self._timer is not None:
-            if self._timer.when() <= due_s:
+            if self._timer_due_s <= due_s:
                 return
             self._timer.cancel()
-        self._timer = self._loop.call_at(due_s, self._due)
+        self._timer, self._timer_due_s = self._loop.call_at(due_s, self._due), due_s
 
     def _due(self) -> None:
         self._timer = None

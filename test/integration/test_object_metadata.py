@@ -46,7 +46,9 @@ async def test_objects_and_receipts_reach_a_new_member_and_a_restored_fabric(tmp
         async with first.channel(gateway) as channel:
             response = await ObjectServiceStub(channel).PutObject(put, metadata=metadata)
         async with first.channel(await first.node("other")) as channel:
-            refused = await failure_of(ObjectServiceStub(channel).GetObject(pb.GetObjectRequest(access=access, key="k")))
+            refused = await failure_of(
+                ObjectServiceStub(channel).GetObject(pb.GetObjectRequest(access=access, key="k"))
+            )
         assert refused.reason == "InvalidAccessKeyId"
         expected = await _contents(client)
 

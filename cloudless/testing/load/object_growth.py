@@ -69,7 +69,7 @@ def _memory_mib(field: str) -> float:
 
 class _Load:
     def __init__(self, client: ObjectClient) -> None:
-        self._client, self._rng = client, random.Random(1)  # noqa: S311
+        self._client, self._rng = client, random.Random(1)
         self._steps: list[int] = []  # how many objects each one proposed in bulk
 
     async def grow_to(self, count: int) -> dict[str, Any]:

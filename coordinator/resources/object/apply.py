@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import itertools
 import struct
-from collections.abc import Iterator
-from typing import Final
+from collections.abc import Callable, Iterator
+from typing import Any, Final
 
-from msgspec.structs import astuple
+import msgspec
 
-from cloudless.coordinator.core.disk_table import DeleteRange, DeleteRow, PutRow, RowChange
+from cloudless.coordinator.core.disk_table import DeleteRange, DeleteRow, PutRow, Row, RowChange
 from cloudless.coordinator.core.object_store import (
     USAGE,
     ChangedKeys,
@@ -42,6 +42,7 @@ from cloudless.resources.bucket.usage import BucketUsage
 
 WINDOW_ENTRIES: Final = 128
 _TRASH_DIGEST: Final = bytes(DIGEST_BYTES)  # stands for the whole trash in the window
+_columns: Final[Callable[[Any], Row]] = msgspec.structs.astuple
 
 
 def ticket_expired(ticket: int, horizon: int) -> bool:
@@ -102,9 +103,9 @@ def _row_changes(index: int, uid: int, change: ObjectChange, trash_numbers: Iter
         else:
             yield DeleteRow(tables.VERSIONS, (uid, old.key, old.rank))
     for version in change.versions:
-        yield PutRow(tables.OBJECTS if version.visible else tables.VERSIONS, (uid, *astuple(version)))
+        yield PutRow(tables.OBJECTS if version.visible else tables.VERSIONS, (uid, *_columns(version)))
     if change.started_upload is not None:
-        yield PutRow(tables.UPLOADS, (uid, *astuple(change.started_upload)))
+        yield PutRow(tables.UPLOADS, (uid, *_columns(change.started_upload)))
     if (ended := change.ended_upload) is not None:
         yield DeleteRow(tables.UPLOADS, (uid, ended.key, ended.data))
         for each in change.layout:
@@ -112,11 +113,11 @@ def _row_changes(index: int, uid: int, change: ObjectChange, trash_numbers: Iter
     if (part := change.part) is not None:
         # Nobody reads the parts of an incomplete upload, so a replaced one needs no time in the trash.
         yield DeleteRange(tables.EXTENTS, (uid, part.data, part.part), (uid, part.data, part.part + 1))
-        yield PutRow(tables.PARTS, (uid, *astuple(part)))
+        yield PutRow(tables.PARTS, (uid, *_columns(part)))
     if change.blob is not None:
         yield from _blob_rows(index, uid, change.blob)
     for gone in change.trash:
-        yield PutRow(tables.TRASH, (index, next(trash_numbers), uid, *astuple(gone)))
+        yield PutRow(tables.TRASH, (index, next(trash_numbers), uid, *_columns(gone)))
         if gone.last_part:
             yield DeleteRange(tables.PARTS, (uid, gone.data, gone.first_part), (uid, gone.data, gone.last_part + 1))
 

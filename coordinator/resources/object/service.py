@@ -185,4 +185,6 @@ class ObjectStore:
         def authorize(state: State) -> Bucket:
             return grants.authorize(state, caller.node_id, access, write=True, now_ms=self._store.now_ms())
 
-        return response.FromString(await self._committer.commit(Write(authorize, keys, decide, digest, caller.sent_s)))
+        encoded = await self._committer.commit(Write(authorize, keys, decide, digest, caller.sent_s))
+        decoded: M = response.FromString(encoded)
+        return decoded

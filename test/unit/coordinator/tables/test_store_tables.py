@@ -8,6 +8,7 @@ import shutil
 from pathlib import Path
 
 import pytest
+import uvloop
 
 from cloudless.clock import SystemClock
 from cloudless.config import StoreConfig
@@ -94,3 +95,16 @@ async def test_a_query_without_end_is_stopped(tmp_path: Path) -> None:
     with pytest.raises(DeadlineExceeded):
         await store.tables.read(lambda view: view.query(endless), timeout_s=0.01)
     await store.close()
+
+
+def test_concurrent_queries_wait_for_one_write_on_uvloop(tmp_path):
+    async def main():
+        store = await opened(tmp_path)
+        try:
+            for count in (1, 2):
+                await store.propose(Write("line"), actor="test")
+                assert await asyncio.gather(*(store.tables.read(verified_count) for _ in range(3))) == [count] * 3
+        finally:
+            await store.close()
+
+    uvloop.run(main())

@@ -35,7 +35,7 @@ def filled(count):
         statements.migrate(connection, table)
         connection.executemany(
             f"INSERT INTO {table.name} VALUES ({','.join('?' * len(table.columns))})", rows.get(table, ())
-        )  # noqa: S608
+        )
     return connection
 
 
