@@ -51,7 +51,7 @@ class ObjectClient:
         """Adds the nodes, the access key and the bucket."""
         await self.propose(c.CreateToken(JoinToken(id="t1", node_pattern="*", max_uses=99, expires_at_ms=2**50)))
         for node_id in nodes:
-            await self.propose(c.EnrollNode(token_id="t1", node_id=node_id, public_key_sha256=f"key of {node_id}"))
+            await self.propose(c.EnrollNode("t1", node_id, f"key of {node_id}"))
             await self.report_disk(node_id, "first")
         await self.propose(c.UpdateNode(nodes[0], set_labels={GATEWAY_LABEL: "true"}))
         await self.propose(c.PutUser(buckets.OWNER))
