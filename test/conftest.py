@@ -25,6 +25,7 @@ SLOW = {
     "integration/test_application_control.py",
     "integration/test_application_network.py",
     "integration/test_applications.py",
+    "integration/test_volume_moves.py",
     "integration/test_bounded_input.py",
     "integration/test_buckets.py",
     "integration/test_ca_rotation.py",

@@ -4,7 +4,8 @@
 2. Freeze the file system, list every file, and set aside the data that is not uploaded yet.
 3. Thaw, and upload the rest.
 
-The snapshot is the volume as it was during step 2.
+The snapshot is the volume as it was during step 2. The copy ahead of a move is only the parent of a later snapshot, and
+need not be consistent: it is one round of step 1 that includes the busy files.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from __future__ import annotations
 import contextlib
 import os
 import stat
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -25,7 +26,7 @@ from cloudless.agent.snapshots.progress import Progress
 from cloudless.agent.snapshots.repository import Reference, Repository, SnapshotWriter
 from cloudless.agent.snapshots.staging import Segment
 from cloudless.agent.snapshots.tree import CHANGED, Tree, data_ranges
-from cloudless.errors import Corrupt
+from cloudless.errors import Corrupt, FailedPrecondition
 
 CACHE_FILE: Final = "snapshot-cache.json"
 ROUNDS_MAX: Final = 4
@@ -51,6 +52,7 @@ def capture(
     parent: Reference | None,
     pause_ms_max: int,
     stopped: bool,
+    ahead: bool,
     progress: Progress,
 ) -> Reference:
     """`top`: a descriptor of the volume's file system. `work`: a directory of this volume on the node's own disk.
@@ -65,7 +67,9 @@ def capture(
         cache = FileCache(work / CACHE_FILE, repository.chunk_id(b""))
         taking = _Capture(tree, freezer, writer, cache, progress)
         try:
-            busy = taking.copy_ahead(stopped=stopped)
+            if ahead:
+                return taking.copy_roughly()
+            busy = taking.upload_still_files(stopped=stopped)
             clones = stack.enter_context(contextlib.closing(reflinks.Clones(top)))
             stage = stack.enter_context(contextlib.closing(staging.Stage(work)))
             return taking.finish(busy, clones, stage)
@@ -83,7 +87,7 @@ class _Capture:
         self._entries: list[Entry] = []
         self._inodes: dict[int, int] = {}  # the index of the first entry of each
 
-    def copy_ahead(self, *, stopped: bool) -> list[Found]:
+    def upload_still_files(self, *, stopped: bool) -> list[Found]:
         """Returns the files that are known to be left."""
         before_bytes, left = None, self._changed()
         for _ in range(ROUNDS_MAX):
@@ -91,18 +95,37 @@ class _Capture:
             if cost_bytes <= SMALL_BYTES or (before_bytes is not None and cost_bytes > 0.75 * before_bytes):
                 break
             self._progress.begin("copying", sum(_allocated(status) for _, _, status in left))
-            self._freezer.sync()
-            with self._freezer.frozen():
-                barrier_ns = file_clock_ns()
+            barrier_ns = self._barrier()
             for parents, name, _status in left:
                 with self._opened(parents, name) as file:
                     if file is not None and is_before(status := os.fstat(file), barrier_ns):
-                        whole = [Segment(*each, file, each[0]) for each in data_ranges(file, status.st_size)]
-                        self._cache.put(status, self._upload(whole), barrier_ns=barrier_ns)
+                        self._upload_live(file, status, barrier_ns)
             if stopped:
                 return []
             before_bytes, left = cost_bytes, self._changed()
         return left
+
+    def copy_roughly(self) -> Reference:
+        self._progress.begin("copying", sum(_allocated(status) for _, _, status in self._changed()))
+        try:
+            barrier_ns = self._barrier()
+        except FailedPrecondition:
+            barrier_ns = 0  # nothing is remembered, so the next snapshot reads these files again
+        for parents, name, status in self._tree.walk(live=True):
+            # The last step of the move adds everything else, which takes no time to send.
+            entry = Entry(parents, name, status.st_mode, status.st_uid, status.st_gid, status.st_mtime_ns)
+            if stat.S_ISDIR(status.st_mode):
+                self._entries.append(entry)
+            elif stat.S_ISREG(status.st_mode) and status.st_ino not in self._inodes:
+                with self._opened(parents, name) as file:
+                    if file is not None:
+                        opened = os.fstat(file)
+                        known = self._uploaded(opened)
+                        entry.pieces = self._upload_live(file, opened, barrier_ns) if known is None else known
+                        entry.size, entry.atime_ns = opened.st_size, opened.st_atime_ns
+                        self._inodes[opened.st_ino] = len(self._entries)
+                        self._entries.append(entry)
+        return self._write({})
 
     def finish(self, busy: Sequence[Found], clones: reflinks.Clones, stage: staging.Stage) -> Reference:
         self._progress.begin("pausing")
@@ -126,6 +149,19 @@ class _Capture:
                 clones.check()
             clones.release(one.status.st_ino)
             self._cache.put(one.status, one.entry.pieces, barrier_ns=barrier_ns)
+        return self._write(own_files)
+
+    def _barrier(self) -> int:
+        self._freezer.sync()
+        with self._freezer.frozen():
+            return file_clock_ns()
+
+    def _upload_live(self, file: int, status: os.stat_result, barrier_ns: int) -> list[Piece]:
+        pieces = self._upload([Segment(*each, file, each[0]) for each in data_ranges(file, status.st_size)])
+        self._cache.put(status, pieces, barrier_ns=barrier_ns)
+        return pieces
+
+    def _write(self, own_files: Mapping[str, bytes]) -> Reference:
         self._progress.files = len(self._entries) - 1
         self._progress.size_bytes = sum(piece.size for entry in self._entries for piece in entry.pieces)
         snapshot = self._writer.finish(self._entries, own_files)

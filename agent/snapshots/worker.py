@@ -105,6 +105,7 @@ def run(job: dict[str, Any], progress: Progress) -> None:
         parent=Reference(**taking["parent"]) if taking["parent"] else None,
         pause_ms_max=taking["max_pause_ms"] or PAUSE_MS_MAX,
         stopped=taking["stopped"],
+        ahead=taking["ahead"],
         progress=progress,
     ).root
 

@@ -42,9 +42,7 @@ exec "$@"
 
 def build_postgres_image(archive: Path, reference: str, *, variant: str = "") -> Path:
     """Writes the archive and returns its path. Images with different `variant`s have different digests."""
-    found = [(root, path) for root in _ROOTS for path in sorted(root.glob("usr/lib/postgresql/*/bin/postgres"))]
-    assert found, "PostgreSQL is missing: run scripts/setup --dev --system"
-    root, server = found[0]
+    root, server = _server()
     home = server.parents[1]
     binaries = [*(home / "bin" / name for name in _PROGRAMS), *(home / "lib" / name for name in _MODULES)]
     shared = [path for path in (root / "usr/share/postgresql" / home.name).rglob("*") if _is_needed(path)]
@@ -69,6 +67,17 @@ def build_postgres_image(archive: Path, reference: str, *, variant: str = "") ->
         "ExposedPorts": {"5432/tcp": {}},
     }
     return write_image(archive, reference, list(_members(files)), own, config=config)
+
+
+def program(name: str) -> Path:
+    """One of the image's programs, to run on this machine."""
+    return _server()[1].with_name(name)
+
+
+def _server() -> tuple[Path, Path]:
+    found = [(root, path) for root in _ROOTS for path in sorted(root.glob("usr/lib/postgresql/*/bin/postgres"))]
+    assert found, "PostgreSQL is missing: run scripts/setup --dev --system"
+    return found[0]
 
 
 def _is_needed(path: Path) -> bool:

@@ -51,7 +51,7 @@ class Snapshots:
         self.progress = Progress()
         self._last_id = 0
 
-    def take(self, data: Path, parent: Reference | None = None, *, pause_ms_max: int = 120_000) -> Reference:
+    def take(self, data: Path, parent: Reference | None = None, *, ahead: bool = False) -> Reference:
         self._last_id += 1
         with self._opened(data) as top:
             return capture(
@@ -60,8 +60,9 @@ class Snapshots:
                 data.parent.parent,
                 snapshot_id=self._last_id,
                 parent=parent,
-                pause_ms_max=pause_ms_max,
+                pause_ms_max=120_000,
                 stopped=False,
+                ahead=ahead,
                 progress=self.progress,
             )
 

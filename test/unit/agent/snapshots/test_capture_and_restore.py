@@ -25,6 +25,7 @@ from cloudless.agent.volumes.store import VolumeStore
 from cloudless.errors import Corrupt, FailedPrecondition, Unavailable
 from cloudless.testing.missing import missing
 from cloudless.testing.snapshot_volumes import MIB, Snapshots, described, new_volume, volume_store
+from cloudless.testing.soak import repetitions
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -162,7 +163,7 @@ def test_a_second_write_through_a_mapping_is_noticed(source: Path, target: Path)
     assert (target / "mapped").read_bytes()[0] == 2
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", range(repetitions(10)))
 def test_a_restore_on_top_of_any_other_gives_the_snapshot(
     source: Path, target: Path, seed: int, tmp_path: Path
 ) -> None:
@@ -232,6 +233,23 @@ def test_a_snapshot_of_a_busy_volume_is_one_moment(kind: str, target: Path, requ
                 assert (a[9:], b[:-9]) == (noise(10 * MIB)[9:], noise(10 * MIB, 1)[:-9])
         finally:
             writer.kill()
+
+
+def test_the_last_step_of_a_move_sends_only_what_the_copy_ahead_missed(source: Path, target: Path) -> None:
+    fill_with_every_kind(source, "/nonexistent")
+    (source / "a").write_bytes(noise(30 * MIB))
+    (source / "z").write_bytes(noise(4 * MIB, 1))
+    time.sleep(0.02)
+    snapshots = Snapshots()
+    snapshots.objects.before = lambda verb, name: overwrite(source / "a", 0, name.encode())  # after it was read
+    ahead = snapshots.take(source, ahead=True)
+    snapshots.objects.before = lambda verb, name: None
+    snapshots.restore(ahead, target)
+    last = snapshots.take(source, ahead)
+    assert snapshots.objects.written_bytes < MIB + 65536
+    snapshots.restore(last, target)
+    assert snapshots.objects.read_bytes < MIB + 65536
+    assert described(target) == described(source)
 
 
 def test_on_xfs_the_pause_covers_only_rewritten_blocks(
