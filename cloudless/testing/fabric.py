@@ -90,9 +90,8 @@ def running_fabric(
         )
         stack.callback(lambda: local.stop_together([local.coordinator_process(each) for each in local.coordinators()]))
         local.start_coordinators(coordinators)
-        if with_containerd:
-            for plan in agents:
-                stack.callback(local.purge_agent, plan)
+        for plan in agents:
+            stack.callback(local.purge_agent, plan)
         stack.callback(local.stop_together, [f"agent-{plan.name}" for plan in agents])
         for plan in agents:
             local.start_agent(plan)
