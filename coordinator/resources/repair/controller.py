@@ -17,7 +17,7 @@ from cloudless.config.repair import RepairConfig
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.resources.repair import metrics, planning, queries
-from cloudless.coordinator.resources.repair.fleet import INDEX_BYTES, Fleet, basis_of, fleet_of
+from cloudless.coordinator.resources.repair.fleet import INDEX_BYTES, Fleet, Standing, basis_of, fleet_of
 from cloudless.coordinator.resources.repair.planning import Copy, Plan
 from cloudless.coordinator.resources.repair.queries import Chunk
 from cloudless.coordinator.resources.repair.records import (
@@ -40,6 +40,7 @@ from cloudless.resources.bucket.model import Bucket
 log = structlog.get_logger(__name__)
 
 TICK_S: Final = 2.0
+_QUIET_S_MAX: Final = 60.0
 BATCH_TASKS_MAX: Final = 256
 BATCH_BYTES_MAX: Final = 32 << 20
 BATCH_LIFE_MS: Final = 900_000
@@ -116,15 +117,29 @@ class _Term:
         fleet = fleet_of(state, self._config, now_ms)
         await self._cancel_batches(state, fleet, now_ms)
         await self._begin_sweep(now_ms)
-        if self._survey_due(basis_of(state, fleet)):
+        basis = basis_of(state, fleet)
+        if self._survey_due(basis):
             await self._survey()
         batches = self._store.snapshot.state.table(RepairBatch)
         if not self._queue:
             await asyncio.sleep(TICK_S)
+            if basis == self._basis and not self._worked:
+                await until(self._store, lambda: self._store.snapshot.state is not state, self._quiet_s(state, fleet))
         elif await self._dispatch():
             await asyncio.sleep(0.01)
         else:
             await until(self._store, lambda: self._store.snapshot.state.table(RepairBatch) is not batches, TICK_S)
+
+    def _quiet_s(self, state: State, fleet: Fleet) -> float:
+        """How long nothing becomes due, unless the state changes."""
+        config, record, now_ms = self._config, maintenance_of(state), self._store.now_ms()
+        due_ms = [record.marked_at_ms + config.collection_interval_ms] if record.garbage else []
+        for member in fleet.members.values():
+            if member.standing is Standing.BRIEFLY_AWAY:
+                due_ms.append(member.absent_since_ms + config.urgent_delay_ms)
+            if member.standing in (Standing.BRIEFLY_AWAY, Standing.AWAY):
+                due_ms.append(member.gone_at_ms)
+        return min([_QUIET_S_MAX, self._again_s - self._now_s(), *((each - now_ms) / 1000 for each in due_ms)])
 
     async def _cancel_batches(self, state: State, fleet: Fleet, now_ms: int) -> None:
         for (_, node_id), batch in sorted(state.table(RepairBatch).items()):

@@ -91,10 +91,12 @@ def plan(
             return Plan(REPAIR, checks, urgent=survives(rows.near) < 1)
     # The last copy of a bucket that wants only one is no emergency, unless its node is leaving.
     urgent = survives(rows.near) < 1 and (policy.copies > 1 or not _whole(rows.staying))
-    free = [m for name, m in fleet.members.items() if m.takes_chunks and name not in failed]
+    free = [m for m in fleet.members.values() if m.takes_chunks]
     usable = free if urgent else [member for member in free if not member.holder.metered]
     shards = _shard_set(rows.staying)
     spare = _shard_targets(rows, shards, usable, fleet) if _codable(policy, size) else None
+    # Only now: a failure must not change the form, or every retry would first undo the shards of the last.
+    usable = [member for member in usable if member.holder.node_id not in failed]
     if spare is None:
         keep = _whole(rows.staying)
         missing = max(policy.copies - len(keep), min(2, policy.copies) - len(_whole(rows.near)) if urgent else 0)
@@ -105,7 +107,7 @@ def plan(
         missing = len(positions)
         if urgent and not missing:  # two are away
             positions = [next(copy.position for copy in shards if copy not in rows.near)]
-        ensure = _place(chunk, positions, spare, (), keep, fleet)
+        ensure = _place(chunk, positions, [member for member in spare if member in usable], (), keep, fleet)
         if urgent and not ensure:
             ensure = _place(chunk, [WHOLE] * (2 - len(_whole(rows.near))), usable, _whole(rows.valid), (), fleet)
     degraded = survives(rows.online) < promised(policy)
@@ -195,8 +197,10 @@ def _place(
     if not positions:
         return ()
     taken = {copy.node_id for copy in holding}
-    others = (member.holder for member in candidates if member.holder.node_id not in taken)
-    order = ranked(chunk, others, [fleet.members[copy.node_id].holder for copy in beside])
+    others = [member.holder for member in candidates if member.holder.node_id not in taken]
+    unmetered = [holder for holder in others if not holder.metered]
+    order = ranked(chunk, unmetered or others, [fleet.members[copy.node_id].holder for copy in beside])
+    positions = positions if unmetered else positions[:1]  # one may end the emergency
     return tuple((holder.node_id, position) for position, holder in zip(positions, order, strict=False))
 
 
