@@ -28,7 +28,7 @@ from cloudless.agent.logs import retention
 from cloudless.agent.logs.recorder import LogBook
 from cloudless.agent.logs.retention import KeptLogs
 from cloudless.agent.logs.watcher import LogWatcher
-from cloudless.agent.node_network import NodeNetwork, has_replica_networks
+from cloudless.agent.node_network import NodeNetwork
 from cloudless.agent.owner.enforcer import OwnerRules
 from cloudless.agent.owner.watcher import OwnerWatch
 from cloudless.agent.runtime import bucket_variables, service_accounts
@@ -41,6 +41,7 @@ from cloudless.agent.session.transport import Connection, GrpcStream
 from cloudless.agent.snapshots.tasks import VolumeTasks
 from cloudless.agent.state.journal import Journal, fabric_of
 from cloudless.agent.state.signed_assignments import Grants
+from cloudless.agent.storage.firewall import StorageFirewall
 from cloudless.agent.storage.launcher import NodeFacts, StorageLauncher
 from cloudless.agent.supervisor.config_watch import follow_config
 from cloudless.agent.supervisor.leases import Tenure, boottime_ms
@@ -103,7 +104,9 @@ class Agent:
             name = credentials.spiffe_id.name
             structlog.contextvars.bind_contextvars(node=name)
             network = await NodeNetwork.open(config, credentials, addresses=lambda: self._device.known.addresses)
-            self._storage.subnets = network.subnets if has_replica_networks(config) else None
+            if network.services is not None:
+                self._storage.subnets = network.subnets
+                self._storage.firewall = StorageFirewall(network.services.isolation)
             neighbours = Neighbours(jitter=self._random.random)
             runtimes = Runtimes(
                 config,

@@ -24,6 +24,7 @@ from typing import Final
 
 import grpc.aio
 
+from cloudless.agent.cli.doctor_storage import storage_findings
 from cloudless.agent.core.pressure import Limits, Reading, disk
 from cloudless.agent.device import System
 from cloudless.agent.device.features import device_features
@@ -76,6 +77,7 @@ def examine(config: AgentConfig) -> Iterator[Finding]:
     yield from _fabric(config)
     yield from _abilities(config)
     yield _disk(config)
+    yield from storage_findings(config)
 
 
 def _agent(config: AgentConfig) -> Finding:

@@ -2,8 +2,8 @@
 
 An nftables table filters the connections that a replica opens to other machines and to this host, after virtual IPs and
 host ports are translated. `isolation` filters traffic to replicas and prevents source address spoofing. DNS always
-works, because this host's resolver is open to its replicas. For a rule that allows a name, a set holds the addresses
-that the workload's replicas resolved for it.
+works, because this host's resolver is open to its replicas; so is its S3 gateway, which requires an access key. For a
+rule that allows a name, a set holds the addresses that the workload's replicas resolved for it.
 
 The kernel records denied connections in a set that `denied` reads.
 """
@@ -40,10 +40,11 @@ def leaving(
     inside: Collection[str],
     named: Mapping[str, frozenset[str]] = MappingProxyType({}),
     family: Family = IPV4,
+    s3: Collection[tuple[str, int]] = (),
 ) -> Table:
     """`held`: what each replica may, by its address; the others may go anywhere. `inside`: the fabric's networks; none:
     they are not known yet. What may be meant for one of them is dropped then, to succeed when it is tried again.
-    `named`: the addresses that each `host` of a rule stands for."""
+    `named`: the addresses that each `host` of a rule stands for. `s3`: address and port of this node's S3 gateway."""
     here, ip, kind = f'"{bridge}"', family.name, family.address_type
     fabric = ", ".join(map(family.address, inside))
     chains = {
@@ -52,6 +53,7 @@ def leaving(
             "ct state established,related accept",
             *((_NEIGHBOURS,) if family.embedding else ()),
             "fib daddr type local meta l4proto { tcp, udp } th dport 53 accept",
+            *(f"ip daddr {host} tcp dport {port} accept" for host, port in sorted(s3) if not family.embedding),
             *((f"fib daddr type != local {ip} daddr {{ {fabric} }} accept",) if inside else ()),
             f"fib daddr type != local fib daddr oifname {here} accept",
             f"{ip} saddr vmap @held",

@@ -47,13 +47,38 @@ def open_ways(bridge: str) -> None:
             log.info("network.forwarding_allowed", chain=old.name, bridge=bridge)
 
 
-def close_ways(bridge: str) -> None:
-    """Removes those rules. Repeatable. Raises as `open_ways`."""
+def open_storage(bridge: str, ports: Collection[tuple[str, int]], *, anew: bool) -> None:
+    """Appends rules for the TCP ports of the object store where they are missing, each for one of the agent's links.
+    `anew`: earlier ones may be for other ports. Raises as `open_ways`."""
+    comment = _storage_comment(bridge)
+    if anew:
+        _remove(comment)
     for chain in _shared_chains():
-        if found := netfilter.rules_with(table_name(bridge), chain):
+        if ports and chain.name == "INPUT" and chain.drops and not netfilter.rules_with(comment, chain):
+            rules = (f'iifname "{link}" tcp dport {port} counter accept comment "{comment}"' for link, port in ports)
+            nft.run("".join(f"add rule {chain.table} INPUT {rule}\n" for rule in rules))
+    accept = ("-m", "comment", "--comment", comment, "-j", "ACCEPT")
+    for old in _legacy_chains():
+        if old.chain == "INPUT" and old.drops and not old.with_comment(comment):
+            old.append(("-i", link, "-p", "tcp", "--dport", str(port), *accept) for link, port in ports)
+
+
+def close_ways(bridge: str) -> None:
+    """Removes all those rules. Repeatable. Raises as `open_ways`."""
+    _remove(table_name(bridge))
+    _remove(_storage_comment(bridge))
+
+
+def _storage_comment(bridge: str) -> str:
+    return f"{table_name(bridge)}:storage"
+
+
+def _remove(comment: str) -> None:
+    for chain in _shared_chains():
+        if found := netfilter.rules_with(comment, chain):
             nft.run("".join(f"delete rule {chain.table} {chain.name} handle {handle}\n" for handle in found))
     for old in _legacy_chains():
-        old.delete(old.with_comment(table_name(bridge)))
+        old.delete(old.with_comment(comment))
 
 
 def closed_chains(links: Collection[str]) -> tuple[str, ...]:

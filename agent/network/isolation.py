@@ -198,6 +198,7 @@ class Isolation:
         self._restrictions = restrictions
         self.bridge = bridge
         self.families = families(ipv6)
+        self.s3: frozenset[tuple[str, int]] = frozenset()  # the node's S3 gateway; takes effect with the next `write`
         self._ipv6 = ipv6
         self._residents: dict[str, Resident] = {}  # by replica
         self._by_address: dict[str, Resident] = {}
@@ -298,7 +299,8 @@ class Isolation:
         wanted = [packets(self.bridge, residents, beyond, family) for family in self.families]
         if not egress.why_not():  # else nobody asks it of this node
             wanted += [
-                egress.leaving(self.bridge, held, beyond.inside, known_hosts, family) for family in self.families
+                egress.leaving(self.bridge, held, beyond.inside, known_hosts, family, self.s3)
+                for family in self.families
             ]
         local = {id_: (each.namespace, str(each.address)) for id_, each in by_id.items()}
         around = Surroundings(local, beyond.inside, beyond.services, beyond.nodes)

@@ -24,6 +24,7 @@ from cloudless.agent.network.addresses import gateway
 from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.storage import listeners, support
 from cloudless.agent.storage.child import Child
+from cloudless.agent.storage.firewall import StorageFirewall
 from cloudless.agent.storage.holder import layout
 from cloudless.agent.storage.listeners import BRIDGE, CHUNKS, HTTPS, LOOPBACK, PLAIN
 from cloudless.agent.storage.orders import Orders, Setup
@@ -64,6 +65,7 @@ class StorageLauncher:
 
     def __init__(self, config: AgentConfig, *, boot_id: str) -> None:
         self.subnets: Subnets | None = None  # None: replicas here have no networks of their own
+        self.firewall: StorageFirewall | None = None
         self._config = config
         self._machine = hashlib.sha256(boot_id.encode()).hexdigest()[:16] if boot_id else ""
         self._wanted = self._gateway = False
@@ -99,6 +101,7 @@ class StorageLauncher:
             )
         if own_network and self.subnets is not None:
             listener = await self._local_socket(BRIDGE, str(gateway(await self.subnets.first()).ip))
+            await self._open_firewall()
         else:
             listener = await self._local_socket(LOOPBACK, "127.0.0.1")
         return f"http://{listeners.join(*listener.getsockname()[:2])}"
@@ -157,6 +160,7 @@ class StorageLauncher:
         try:
             while self._wanted and local == list(self._local.values()) and public == self._public(now := facts()):
                 child.tell(self._orders(now))
+                await self._open_firewall()
                 if (await asyncio.wait([child.ended], timeout=_LOOK_INTERVAL_S))[0]:
                     return child.failure or f"it exited with status {child.ended.result()}"
                 await self._open_local()
@@ -171,6 +175,11 @@ class StorageLauncher:
         if self.subnets is not None:
             for subnet in sorted({*self.subnets.own, *self.subnets.used}):
                 await self._local_socket(BRIDGE, str(gateway(subnet).ip))
+
+    async def _open_firewall(self) -> None:
+        if self.firewall is not None:
+            s3 = frozenset(each.getsockname()[:2] for host, each in self._local.items() if host != "127.0.0.1")
+            await self.firewall.allow(s3, chunk_port=self._bound.get(CHUNKS, ("", 0))[1])
 
     async def _local_socket(self, role: str, host: str) -> socket.socket:
         async with self._opening:

@@ -122,7 +122,7 @@ class Peer:
         waiting = sorted(self.addresses, key=lambda address: address != self._working)
         dialling: dict[asyncio.Task[_Connection], str] = {}
         causes: dict[str, str] = {}
-        self._silent = False
+        silent = False
         try:
             while waiting or dialling:
                 if waiting:
@@ -136,7 +136,7 @@ class Peer:
                         self._release(task.result())
                     except (OSError, ValueError) as error:
                         causes[address] = _cause(error)
-                        self._silent |= isinstance(error, TimeoutError)
+                        silent |= isinstance(error, TimeoutError)
                     else:
                         self._working, self._failure = address, None
                         return
@@ -146,7 +146,7 @@ class Peer:
                     task.result().writer.transport.abort()
         listed = ", ".join(f"{address}: {cause}" for address, cause in list(causes.items())[:3]) or "no usable address"
         self._failure = Unavailable(f"cannot connect ({listed})", reason="HolderUnreachable")
-        self._failed_s = self._loop.time()
+        self._failed_s, self._silent = self._loop.time(), silent
 
     async def _dial(self, address: str) -> _Connection:
         host, _, port = address.rpartition(":")

@@ -21,8 +21,8 @@ from cloudless.errors import CloudlessError, InvalidArgument, PermissionDenied, 
 REQUESTS = Counter("cloudless_storage_holder_requests_total", "Chunk requests of other nodes, by result.", ["result"])
 
 CONNECTIONS_MAX: Final = 2048
-REQUESTS_PER_CLIENT_MAX: Final = 64
-_AT_ONCE: Final = 96  # requests that hold a chunk in memory
+REQUESTS_PER_CLIENT_MAX: Final = 48  # above `peer.CONNECTIONS_MAX`: abandoned requests take a while to end
+_AT_ONCE: Final = 128  # requests that hold a chunk in memory
 _HANDSHAKE_TIMEOUT_S: Final = 20.0
 _REQUEST_TIMEOUT_S: Final = 120.0
 _IDLE_S: Final = 120.0
@@ -52,7 +52,7 @@ class ChunkServer:
             return _Connection(
                 self._http,
                 loop=loop,
-                access_log=None,
+                access_log=None,  # type: ignore[arg-type]
                 auto_decompress=False,
                 keepalive_timeout=_IDLE_S,
                 read_bufsize=CHUNK_BYTES_MAX,

@@ -1,0 +1,70 @@
+"""The checks of `cloudless-agent doctor` that concern the object store."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import ssl
+from collections.abc import Iterator
+
+from cloudless.agent.storage import listeners, support
+from cloudless.agent.storage.holder import layout
+from cloudless.agent.storage.launcher import reserve_bytes
+from cloudless.config import AgentConfig
+from cloudless.errors import CloudlessError
+from cloudless.findings import OK, PROBLEM, WARNING, Finding
+
+_CHECK = "objects"
+
+
+def storage_findings(config: AgentConfig) -> Iterator[Finding]:
+    """Nothing on a device that has had no part in the object store, and could have one."""
+    if why_not := support.missing():
+        text = f"this device can neither hold nor serve objects: {why_not}"
+        yield Finding(WARNING, _CHECK, text, "reinstall the agent on x86-64 or arm64 Linux, if it should")
+        return
+    yield from _certificate(config)
+    yield from _ports(config)
+    try:
+        yield from _chunks(config)
+    except (CloudlessError, OSError) as error:
+        yield Finding(PROBLEM, _CHECK, getattr(error, "message", str(error)), getattr(error, "remedy", ""))
+
+
+def _certificate(config: AgentConfig) -> Iterator[Finding]:
+    certificate, key = config.storage.s3_certificate_file, config.storage.s3_key_file
+    if certificate.name:
+        try:
+            ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(certificate, key if key.name else None, b"")
+        except OSError as error:
+            remedy = "storage.s3_certificate_file and storage.s3_key_file must be PEM files without a passphrase"
+            yield Finding(PROBLEM, _CHECK, f"cannot use {certificate}: {error.strerror}", remedy)
+
+
+def _ports(config: AgentConfig) -> Iterator[Finding]:
+    used, storage = listeners.remembered_ports(config.data_dir), config.storage
+    for role, setting, address in (
+        (listeners.CHUNKS, "storage.listen", storage.listen),
+        (listeners.HTTPS, "storage.s3_listen", storage.s3_listen),
+        (listeners.PLAIN, "storage.s3_plain_listen", storage.s3_plain_listen),
+    ):
+        if address and role in used and (port := listeners.split(address)[1]) not in (0, used[role]):
+            text = f"port {port} of {setting} was taken, so {used[role]} is used, which a firewall may block"
+            yield Finding(WARNING, _CHECK, text, f"set {setting} to a free port")
+
+
+def _chunks(config: AgentConfig) -> Iterator[Finding]:
+    root = config.data_dir / layout.DIRECTORY
+    if not layout.read_disk_id(root):
+        return
+    if damaged := len(os.listdir(root / "damaged")):
+        text = f"{damaged} chunk(s) in {root} failed verification, and the coordinators do not know yet"
+        yield Finding(WARNING, _CHECK, text, "check the disk (dmesg, smartctl); repair replaces the copies")
+    stat = os.statvfs(root)
+    if stat.f_bavail * stat.f_frsize <= reserve_bytes(config):
+        yield Finding(WARNING, _CHECK, f"the disk of {root} is too full for new chunks", "free disk space")
+    used = 0
+    with contextlib.suppress(OSError, ValueError, TypeError):
+        used = sum(json.loads((root / "usage.json").read_bytes()))
+    yield Finding(OK, _CHECK, f"about {used / 2**30:.1f} GiB of chunks in {root}")

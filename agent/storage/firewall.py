@@ -1,0 +1,48 @@
+"""Lets replicas reach their node's S3 gateway despite their egress rules and the host's firewall, and other nodes its
+chunk server through the overlay. The host's other links stay as its administrator has set them."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+import structlog
+
+from cloudless.agent.network import host_firewall, nft
+from cloudless.agent.network.addresses import mesh_link
+from cloudless.agent.network.isolation import Isolation
+from cloudless.errors import CloudlessError
+
+log = structlog.get_logger(__name__)
+
+_CHECK_INTERVAL_S: Final = 10.0  # a firewall that reloads drops the rules
+
+
+class StorageFirewall:
+    def __init__(self, isolation: Isolation) -> None:
+        self._isolation = isolation
+        self._allowed: object = None
+        self._due_s = 0.0
+        self._failure = ""
+        self._writing = asyncio.Lock()
+
+    async def allow(self, s3: frozenset[tuple[str, int]], *, chunk_port: int) -> None:
+        """Cheap to repeat. `s3` are addresses on the bridge; `chunk_port` is 0 if there is none."""
+        async with self._writing:
+            now_s, isolation = asyncio.get_running_loop().time(), self._isolation
+            anew = (s3, chunk_port) != self._allowed
+            if not anew and now_s < self._due_s:
+                return
+            self._allowed, self._due_s = (s3, chunk_port), now_s + _CHECK_INTERVAL_S
+            ports = sorted({(isolation.bridge, port) for _, port in s3})
+            ports += [(mesh_link(isolation.bridge), chunk_port)] if chunk_port else []
+            try:
+                if isolation.s3 != s3:
+                    isolation.s3 = s3
+                    if isolation.held():
+                        await isolation.write()
+                await nft.to_its_end(asyncio.to_thread(host_firewall.open_storage, isolation.bridge, ports, anew=anew))
+            except (CloudlessError, OSError) as error:
+                if str(error) != self._failure:
+                    log.warning("storage.ports_not_opened", cause=str(error))
+                self._failure = str(error)
