@@ -48,6 +48,8 @@ class Action(StrEnum):
 
 def next_action(assigned: AssignedVolume, stored: StoredVolume | None, *, in_use: bool) -> Action | None:
     """The next step towards `assigned`. A volume that has held data is never created again."""
+    if assigned.restoring and stored is not None and stored.epoch > assigned.epoch:
+        return None  # replicas have used it, which a restored backup of the coordinators does not know yet
     if assigned.deleted:
         return Action.DELETE if stored is not None and not in_use else None
     if stored is None:
@@ -137,6 +139,8 @@ def task_obstacle(
         raise FailedPrecondition(message, reason=reason)
     assert assigned is not None
     assert stored is not None
+    if task.restore is not None and stored.epoch > assigned.epoch:
+        return "waiting for the coordinators to learn that the volume has been used"
     if task.restore is not None and stored.size_bytes < assigned.size_bytes:
         if error:
             raise FailedPrecondition(f"cannot grow volume {assigned.name}: {error}", reason="VolumeFull")

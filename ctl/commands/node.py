@@ -139,7 +139,8 @@ def drain(
 
     Replacements start first. The node stays unschedulable until it is uncordoned.
 
-    Persistent volumes stay on the node. A replica that uses one stops, and starts again when the node is uncordoned.
+    Persistent volumes move with their replicas, which pause while the last changes are sent. If a volume cannot move,
+    its replicas stop, and start again when the node is uncordoned.
     Ephemeral and image volumes are erased with the replicas that move.
 
     Chunks of the object store are copied to other holders first, if there are any that can take them.
@@ -237,7 +238,7 @@ def remove(
 ) -> int:
     """Remove nodes from the fabric. They need a new join token to rejoin.
 
-    A node that holds persistent volumes is removed only with --abandon-volumes. Copy their data off first with cp.
+    A node that holds persistent volumes is removed only with --abandon-volumes. Drain it first to move them.
     A node with the last copy of an object is removed only with --abandon-objects. Drain it first.
 
     \b

@@ -387,3 +387,11 @@ class AdvanceVolumeTransfer(_message.Message):
     to_node: str
     message: str
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., transfer_id: _Optional[int] = ..., phase: _Optional[_Union[_volume_pb2.TransferPhase, str]] = ..., step: _Optional[_Union[TransferStep, str]] = ..., to_node: _Optional[str] = ..., message: _Optional[str] = ...) -> None: ...
+
+class KeepVolumeCopy(_message.Message):
+    __slots__ = ("namespace", "name")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...

@@ -56,7 +56,7 @@ class VolumeStatus:
     fill: VolumeFill | None = None
     history: str = ""  # the uid of the copy that began its contents, which a move keeps; empty: `uid`
     copy_of: str = ""  # not empty: a transfer of that volume fills or discards this copy
-    kept_from: str = ""  # not empty: the copy that a failover of that volume left behind
+    kept_from: str = ""  # not empty: a copy of that volume that was kept aside, as by a failover
     scheduled_until_ms: int = 0  # up to when scheduled snapshots were asked for
 
 

@@ -8,6 +8,8 @@ from typing import Final
 
 from cloudless.core.quick import quick_frozen
 
+FAILURES_MAX: Final = 3  # of a drain's moves in a row; then the drain stops the replicas, and tries again later
+
 
 @quick_frozen
 class TaskProgress:

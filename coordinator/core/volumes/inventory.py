@@ -39,7 +39,7 @@ def holds_data(volume: PersistentVolume) -> bool:
 def is_unfilled(volume: PersistentVolume) -> bool:
     """Whether it is a clone without its contents yet, or a copy that a transfer has not switched to."""
     fill = volume.status.fill
-    return bool(volume.status.copy_of) or (fill is not None and not fill.snapshot_id)
+    return fill is not None and (bool(volume.status.copy_of) or not fill.snapshot_id)
 
 
 def takes_snapshots(node: Node) -> bool:

@@ -65,6 +65,15 @@ def grown(t: Transition, volume: PersistentVolume, size_bytes: int) -> Persisten
     return replace(volume, status=replace(volume.status, size_bytes=size_bytes))
 
 
+def keep_aside(t: Transition, copy: PersistentVolume, why: str) -> None:
+    """Turns a transfer's copy into a volume that only a user can claim or delete."""
+    owner, name = copy.status.copy_of, copy.metadata.name
+    status = replace(copy.status, phase=VolumePhase.UNCLAIMED, fill=None, copy_of="", kept_from=owner)
+    t.put(TABLE, replace(copy, spec=VolumeSpec(), status=status, deleting=False))
+    text = f"its copy on {status.node_id} is kept as volume {name}: {why}"
+    emit(t, replace(copy, metadata=replace(copy.metadata, name=owner)), "copy_kept", text, Severity.WARNING)
+
+
 def remove(t: Transition, volume: PersistentVolume) -> None:
     t.remove(TABLE, TABLE.key(volume))
     emit(t, volume, "deleted", "deleted")

@@ -83,7 +83,7 @@ def _capture(state: State, volume: PersistentVolume, snapshot: VolumeSnapshot) -
     hook = None if status.trigger is SnapshotTrigger.MOVE else policy.hook  # a move stops the replicas instead
     return CaptureTask(
         snapshot_id=status.id,
-        parent=parent and _ref(parent),
+        parent=_ref(parent) if parent else None,
         epoch=volume.status.epoch,
         max_pause_ms=policy.max_pause_ms,
         hook=hook and replace(hook, timeout_ms=hook.timeout_ms or HOOK_TIMEOUT_MS),

@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Final
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
@@ -25,10 +24,8 @@ from cloudless.core.model import Replica, WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.spec import WorkloadSpec
 from cloudless.resources.volume.model import STAY, PersistentVolume, VolumePhase
-from cloudless.resources.volume.transfer import UNDECIDED, TaskProgress, TransferKind, VolumeTransfer
+from cloudless.resources.volume.transfer import FAILURES_MAX, UNDECIDED, TaskProgress, TransferKind, VolumeTransfer
 from cloudless.resources.volumesnapshot.model import VolumeSnapshot
-
-FAILURES_MAX: Final = 3  # of a drain's moves in a row; then the drain stops the replicas, and tries again later
 
 
 def undecided(volume: PersistentVolume) -> VolumeTransfer | None:
@@ -59,7 +56,7 @@ def awaits_move(state: State, replica: Replica) -> bool:
 def workloads_on_draining(state: State, key: Key) -> set[Key]:
     """The workloads for whose replicas a change of this volume may change `awaits_move`."""
     volume = state.table(PersistentVolume).get(key)
-    node = volume and state.nodes.get(volume.status.node_id)
+    node = state.nodes.get(volume.status.node_id) if volume else None
     if volume is None or node is None or not node.draining or not takes_snapshots(node):
         return set()
     return {(each.namespace, each.workload) for each in holders(state, volume)}
@@ -133,4 +130,6 @@ def shown(state: State, volume: PersistentVolume) -> PersistentVolume:
 def _progress(state: State, namespace: str, transfer: VolumeTransfer) -> TaskProgress | None:
     snapshot = state.table(VolumeSnapshot).get((namespace, transfer.snapshot))
     copy = state.table(PersistentVolume).get((namespace, transfer.copy))
-    return (snapshot and snapshot.status.progress) or (copy and copy.status.fill and copy.status.fill.progress) or None
+    if snapshot is not None and snapshot.status.progress is not None:
+        return snapshot.status.progress
+    return copy.status.fill.progress if copy and copy.status.fill else None

@@ -42,7 +42,9 @@ def report_volumes(t: Transition, command: ReportVolumes) -> ApplyResult:
 
 def _observed(t: Transition, volume: PersistentVolume, seen: VolumeObservation) -> None:
     phase = volume.status.phase
-    if seen.presence is VolumePresence.PRESENT:
+    if seen.presence is VolumePresence.PRESENT and volume.status.copy_of and seen.epoch > volume.status.epoch:
+        table.keep_aside(t, volume, "replicas have used it, which the restored backup does not know")
+    elif seen.presence is VolumePresence.PRESENT:
         _store(t, volume, _present(t, volume, seen))
     elif seen.presence is VolumePresence.FAILED:
         _store(t, volume, replace(volume.status, message=seen.message))

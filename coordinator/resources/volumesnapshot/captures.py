@@ -180,7 +180,7 @@ def free_name(taken: Container[Key], volume: Key, suffix: str) -> Metadata:
 def _repository(t: Transition, volume: PersistentVolume) -> VolumeRepository:
     """That of the volume's earlier snapshots at its present destination, or a new one."""
     namespace, name = table.TABLE.key(volume)
-    destination = volume.spec.snapshots and volume.spec.snapshots.destination
+    destination = volume.spec.snapshots.destination if volume.spec.snapshots else None
     for earlier in reversed(own_snapshots(t.state, volume)):
         repository = t.state.table(VolumeRepository).get((namespace, earlier.status.repository))
         if repository is not None and repository.destination == destination:

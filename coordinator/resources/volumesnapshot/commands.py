@@ -105,3 +105,9 @@ class AdvanceVolumeTransfer(Command):
     step: TransferStep | None = None
     to_node: str = ""  # for BEGIN
     message: str = ""
+
+
+@quick_frozen
+class KeepVolumeCopy(Command):
+    namespace: str = ""
+    name: str = ""

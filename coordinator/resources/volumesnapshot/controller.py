@@ -48,7 +48,7 @@ def all_subjects(state: State) -> list[Subject]:
 
 def dirty_subjects(changes: Iterable[Change], state: State) -> list[Subject]:
     """Transfers are few, so each one that runs is marked by any change that may concern it."""
-    if not (state.table(PersistentVolume) or state.table(VolumeSnapshot) or state.table(VolumeRepository)):
+    if not len(state.table(PersistentVolume)) + len(state.table(VolumeSnapshot)) + len(state.table(VolumeRepository)):
         return []
     found: set[Subject] = set()
     running = _in_transfer(state.table(PersistentVolume))
@@ -80,7 +80,10 @@ def _of_volume(key: Key) -> Iterator[Subject]:
 @remembered
 def _in_transfer(volumes: Map[Key, PersistentVolume]) -> list[Key]:
     over = (TransferPhase.DONE, TransferPhase.FAILED)
-    return [key for key, each in volumes.items() if each.status.transfer and each.status.transfer.phase not in over]
+    statuses = ((key, each.status) for key, each in volumes.items())
+    return [
+        key for key, status in statuses if status.copy_of or (status.transfer and status.transfer.phase not in over)
+    ]
 
 
 def volume_loop(store: Store[State], *, rng: random.Random) -> ReconcileLoop[State, Subject]:

@@ -9,7 +9,7 @@ from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.reconcile.replica_groups import AHEAD_MS, Deadlines
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
-from cloudless.coordinator.core.volumes.inventory import takes_snapshots
+from cloudless.coordinator.core.volumes.inventory import takes_snapshots, volumes_on
 from cloudless.coordinator.core.volumes.snapshots import (
     SNAPSHOTS,
     capture_obstacle,
@@ -104,9 +104,14 @@ def _capture_failure(
         return f"its volume is {volume.status.phase}"
     if state.nodes[status.node_id].state is NodeState.LOST:
         return f"node {status.node_id} is Lost"
-    # A node runs the captures of one volume in turn.
-    turn_ms = max(status.started_at_ms, *(each.status.finished_at_ms for each in own_snapshots(state, volume)))
-    return stalled(status.progress, turn_ms, status.node_id, deadlines)
+    if not stalled(status.progress, status.started_at_ms, status.node_id, deadlines):
+        return ""
+    # A node runs few captures at a time, so this one may be waiting for others that advance.
+    others = (each.status for held in volumes_on(state, status.node_id) for each in own_snapshots(state, held))
+    moments = (
+        each.progress.advanced_at_ms if each.progress else each.finished_at_ms * bool(each.root) for each in others
+    )
+    return stalled(status.progress, max(status.started_at_ms, *moments), status.node_id, deadlines)
 
 
 def stalled(progress: TaskProgress | None, since_ms: int, node_id: str, deadlines: Deadlines) -> str:

@@ -11,17 +11,17 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.core.volumes.inventory import free_bytes, users, volumes_on
 from cloudless.coordinator.core.volumes.snapshots import latest_snapshot, snapshots_of
-from cloudless.coordinator.core.volumes.transfers import FAILURES_MAX, failures_of, leaves_on_drain, undecided
+from cloudless.coordinator.core.volumes.transfers import failures_of, leaves_on_drain, undecided
 from cloudless.coordinator.resources.volume.state import DeleteVolume
 from cloudless.coordinator.resources.volumesnapshot import rules, starts
-from cloudless.coordinator.resources.volumesnapshot.commands import AdvanceVolumeTransfer, TransferStep
+from cloudless.coordinator.resources.volumesnapshot.commands import AdvanceVolumeTransfer, KeepVolumeCopy, TransferStep
 from cloudless.coordinator.resources.volumesnapshot.plan_snapshots import stalled
 from cloudless.coordinator.resources.volumesnapshot.rules import FAILOVER, MOVE, Members, transfer_of
 from cloudless.coordinator.resources.volumesnapshot.targets import Fit, choose
 from cloudless.core.model import NodeState, ReplicaPhase
 from cloudless.core.quantity import format_duration
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
-from cloudless.resources.volume.transfer import PAUSED, TransferKind, TransferPhase
+from cloudless.resources.volume.transfer import FAILURES_MAX, PAUSED, TransferKind, TransferPhase
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, VolumeSnapshot
 
 ABSENCE_MS: Final = 15_000  # of a node, while replicas or a failover wait for the transfer
@@ -43,18 +43,28 @@ def plan_transfers(state: State, key: Key, deadlines: Deadlines) -> Iterator[Com
         return
     transfer = volume.status.transfer
     if volume.status.copy_of:
-        owner = state.table(PersistentVolume).get((key[0], volume.status.copy_of))
-        running = owner and undecided(owner)
-        if not volume.deleting and (running is None or running.copy != key[1]):
-            yield DeleteVolume(*key)
-        else:
-            deadlines.passed(deadlines.now_ms + _RECHECK_MS)
+        yield from _leftover(state, volume)
     elif transfer is None or transfer.phase in (TransferPhase.DONE, TransferPhase.FAILED):
         yield from _idle(state, volume, deadlines)
     elif (members := rules.members_of(state, volume))[0].metadata.name != key[1]:
         deadlines.passed(deadlines.now_ms + _RECHECK_MS)  # the first may be deleted
     else:
         yield from _advance(state, members, deadlines)
+
+
+def _leftover(state: State, copy: PersistentVolume) -> Iterator[Command]:
+    """Deletes a new copy that no transfer fills, and an old one once the node of the new one has confirmed that."""
+    namespace, name = copy.metadata.namespace, copy.metadata.name
+    owner = state.table(PersistentVolume).get((namespace, copy.status.copy_of))
+    running = undecided(owner) if owner else None
+    if copy.deleting or (running is not None and running.copy == name):
+        return
+    if owner is None or owner.deleting or copy.status.phase is not VolumePhase.READY:
+        yield DeleteVolume(namespace, name)
+    elif owner.status.phase is not VolumePhase.READY:
+        yield KeepVolumeCopy(namespace, name)
+    elif owner.status.node_size_bytes:
+        yield DeleteVolume(namespace, name)
 
 
 def _advance(state: State, members: Members, deadlines: Deadlines) -> Iterator[Command]:

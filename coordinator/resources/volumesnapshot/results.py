@@ -56,7 +56,7 @@ def progress_of(state: State, job: Job) -> TaskProgress | None:
     if job.task.capture is not None:
         return state.table(VolumeSnapshot)[job.key].status.progress
     fill = state.table(PersistentVolume)[job.key].status.fill if job.task.restore is not None else None
-    return fill and fill.progress
+    return fill.progress if fill else None
 
 
 def record_task(t: Transition, command: c.RecordVolumeTask) -> ApplyResult:

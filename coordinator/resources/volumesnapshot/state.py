@@ -22,4 +22,5 @@ COMMANDS: Final = (
     CommandType(c.PruneVolumeRepository, results.prune_repository, since=16),
     CommandType(c.StartVolumeTransfer, transfers.start_transfer, since=16),
     CommandType(c.AdvanceVolumeTransfer, transfers.advance_transfer, since=16),
+    CommandType(c.KeepVolumeCopy, transfers.keep_copy, since=16),
 )

@@ -20,10 +20,11 @@ from cloudless.coordinator.core.volumes import table
 from cloudless.coordinator.core.volumes.inventory import free_bytes
 from cloudless.coordinator.core.volumes.snapshots import history_of, ready_snapshot, require_snapshots, snapshots_of
 from cloudless.coordinator.core.volumes.table import TABLE, VOLUMES_MAX
-from cloudless.coordinator.core.volumes.transfers import FAILURES_MAX, failures_of, undecided
+from cloudless.coordinator.core.volumes.transfers import failures_of, undecided
 from cloudless.coordinator.resources.volumesnapshot import captures
 from cloudless.coordinator.resources.volumesnapshot.commands import (
     AdvanceVolumeTransfer,
+    KeepVolumeCopy,
     StartVolumeTransfer,
     TransferStep,
 )
@@ -47,6 +48,7 @@ from cloudless.core.replacing import replace
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase, VolumeSpec, VolumeStatus
 from cloudless.resources.volume.transfer import (
+    FAILURES_MAX,
     PAUSED,
     UNDECIDED,
     TransferPhase,
@@ -63,7 +65,7 @@ def start_transfer(t: Transition, command: StartVolumeTransfer) -> ApplyResult:
     wanted = 0 if kind is MOVE or command.obstacle else len(names)
     if kind is None or not names or len(set(names)) != len(names) or len(command.snapshots) != wanted:
         raise InvalidArgument("a transfer needs a kind, volumes and their snapshots", reason="BadTransfer")
-    members = [_startable(t.state, command, name) for name in names]
+    members: Members = [_startable(t.state, command, name) for name in names]
     failures = max(failures_of(each, kind) for each in members) if command.automatic else 0
     transfer = VolumeTransfer(t.index, kind, TransferPhase.WAITING, command.automatic, names, command.from_node)
     transfer = replace(transfer, to_node=command.to_node, failures=failures, wait_ms=max(0, command.wait_ms))
@@ -161,7 +163,7 @@ def _check_target(state: State, node_id: str, size_bytes: int) -> None:
 
 def advance_transfer(t: Transition, command: AdvanceVolumeTransfer) -> ApplyResult:
     volume, before = t.state.table(PersistentVolume).get((command.namespace, command.name)), t.state
-    transfer = volume and volume.status.transfer
+    transfer = volume.status.transfer if volume else None
     if volume is None or transfer is None or (transfer.id, transfer.phase) != (command.transfer_id, command.phase):
         return t.accepted("unchanged")
     members, step, phase = members_of(t.state, volume), command.step, transfer.phase
@@ -265,6 +267,7 @@ def _switch(t: Transition, members: Members) -> None:
             epoch=max(old.epoch + 1, t.index),
             fill=old.fill if transfer.kind is MOVE else copy.status.fill,
             history=history_of(volume) if transfer.kind is MOVE else "",
+            node_size_bytes=0,  # until the node confirms it; only then is the old copy deleted
             copy_of="",
             scheduled_until_ms=old.scheduled_until_ms,
         )
@@ -282,7 +285,7 @@ def _switch(t: Transition, members: Members) -> None:
 
 
 def _retire(t: Transition, volume: PersistentVolume) -> str:
-    """Gives the old copy a record of its own, to be deleted or kept aside. Returns the name of one that is kept."""
+    """Gives the old copy a record of its own, to be deleted later or kept. Returns the name of a kept one."""
     old, keep = volume.status, transfer_of(volume).kind is FAILOVER
     if old.phase is not VolumePhase.READY:
         return ""  # lost; should it return, the node reports it as unknown and keeps it
@@ -300,8 +303,16 @@ def _retire(t: Transition, volume: PersistentVolume) -> str:
         copy_of="" if keep else volume.metadata.name,
         kept_from=volume.metadata.name if keep else "",
     )
-    t.put(TABLE, PersistentVolume(metadata, created_at_ms=t.now_ms, status=status, deleting=not keep))
+    t.put(TABLE, PersistentVolume(metadata, created_at_ms=t.now_ms, status=status))
     return metadata.name if keep else ""
+
+
+def keep_copy(t: Transition, command: KeepVolumeCopy) -> ApplyResult:
+    copy = t.state.table(PersistentVolume).get((command.namespace, command.name))
+    if copy is None or not copy.status.copy_of or copy.deleting or copy.status.phase is not VolumePhase.READY:
+        return t.accepted("unchanged")
+    table.keep_aside(t, copy, "the copy that replaced it was lost")
+    return t.accepted("updated")
 
 
 def _finish(t: Transition, members: Members, message: str) -> None:

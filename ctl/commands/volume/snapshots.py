@@ -19,8 +19,15 @@ from cloudless.ctl.output import formats
 from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.ctl.resources.stub import Query
 from cloudless.ctl.resources.volume import resource as volumes
-from cloudless.ctl.resources.volume.transfer import pause, progress
-from cloudless.ctl.resources.volumesnapshot.resource import STUB, VOLUMESNAPSHOT, message, phase, snapshots_of
+from cloudless.ctl.resources.volumesnapshot.resource import (
+    STUB,
+    VOLUMESNAPSHOT,
+    message,
+    pause,
+    phase,
+    progress,
+    snapshots_of,
+)
 from cloudless.errors import AlreadyExists, Conflict, FailedPrecondition
 
 

@@ -25,6 +25,7 @@ class HeldVolume:
     size_bytes: int
     used_bytes: int
     workloads: tuple[str, ...]  # that cannot run without it
+    stays: bool = False  # its spec says so
 
     def __str__(self) -> str:
         used_by = f", used by {', '.join(self.workloads)}" if self.workloads else ""
@@ -48,7 +49,7 @@ def volumes_on(app: App, node: Any) -> list[HeldVolume]:
     found = [
         each
         for each in _all(app, volumes.VOLUME, node)
-        if each.status.node_id == node.id and volumes.phase(each) != "Lost"
+        if each.status.node_id == node.id and volumes.phase(each) != "Lost" and not each.status.copy_of
     ]
     workloads = {namespace: volumes.workloads_in(app, namespace) for namespace in {v.metadata.namespace for v in found}}
     return [
@@ -59,6 +60,7 @@ def volumes_on(app: App, node: Any) -> list[HeldVolume]:
             each.status.size_bytes,
             each.status.used_bytes,
             tuple(w.metadata.name for w in workloads[each.metadata.namespace] if volumes.uses(w, each.metadata.name)),
+            each.spec.on_drain == "stay",
         )
         for each in found
     ]

@@ -10,6 +10,7 @@ from cloudless.ctl.output.formats import plain
 from cloudless.ctl.resources.node import chunks
 from cloudless.ctl.resources.node import wait as waiting
 from cloudless.ctl.resources.node.data import budget_holds, volumes_on
+from cloudless.ctl.resources.node.moves import Moves
 from cloudless.errors import DeadlineExceeded
 
 _BUDGETS_EVERY_MS: Final = 15_000  # longer than a drain waits for room elsewhere, so that a budget is then the cause
@@ -26,6 +27,7 @@ class Drain:
         self._erased = erased
         self._quiet = quiet
         self._volumes = volumes_on(app, node)
+        self._moves = Moves(app, node, self._volumes)
         self._chunks = chunks.held_chunks(app, node)  # None: it is no holder
         self._moved: int | None = None  # None: not drained yet
         self._stopped: dict[waiting.Key, int] = {}
@@ -33,7 +35,7 @@ class Drain:
     def announce(self) -> None:
         self._print(f"node/{self._node.id} draining")
         for volume in self._volumes:
-            self._app.note(f"note: volume {volume} stays on {self._node.id}")
+            self._app.note(f"note: volume {volume} {self._moves.fate(volume)}")
         if self._chunks is not None and self._chunks.chunks:
             self._app.note(f"note: {self._node.id} holds {chunks.stake(self._chunks)}; they move where they can")
         if self._erased:
@@ -42,9 +44,10 @@ class Drain:
             self._app.note(f"warning: erased with the replicas that move: {named}{more}")
 
     def finish(self, *, timeout_ms: int) -> None:
-        """Waits until no replica runs on the node, and its chunks have moved. Raises DeadlineExceeded."""
+        """Waits until no replica runs on the node, and its volumes and chunks have moved. Raises DeadlineExceeded."""
         end_ms = self._app.clock.monotonic_ms() + timeout_ms
-        name, left = self._node.id, self._wait(timeout_ms)
+        left = self._moves.wait(end_ms, say=self._print)
+        name, left = self._node.id, self._wait(end_ms, left)
         if self._chunks is not None:
             left_ms = end_ms - self._app.clock.monotonic_ms()
             self._chunks = chunks.wait_until_moved(self._app, self._node, timeout_ms=left_ms)
@@ -72,15 +75,13 @@ class Drain:
             "drained": self._moved is not None,
             "moved": self._moved or 0,
             "stopped": stopped,
-            "volumes": [volume.data() for volume in self._volumes],
+            "volumes": [volume.data() | self._moves.data(volume) for volume in self._volumes],
             "erased": [plain(each) for each in self._erased],
             **({} if self._chunks is None else {"chunks": plain(self._chunks)}),
         }
 
-    def _wait(self, timeout_ms: int) -> dict[str, waiting.Key]:
+    def _wait(self, end_ms: int, left: dict[str, waiting.Key]) -> dict[str, waiting.Key]:
         clock, told = self._app.clock, set[str]()
-        end_ms = clock.monotonic_ms() + timeout_ms
-        left: dict[str, waiting.Key] = {}
         while True:
             remaining_ms = max(1, end_ms - clock.monotonic_ms())
             last = remaining_ms < 2 * _BUDGETS_EVERY_MS  # a short last turn could end before it has listed them
@@ -95,7 +96,8 @@ class Drain:
                     raise
 
     def _is_pinned(self, key: waiting.Key) -> bool:
-        return any(volume.namespace == key[0] and key[1] in volume.workloads for volume in self._volumes)
+        staying = (volume for volume in self._volumes if not self._moves.has_moved(volume))
+        return any(volume.namespace == key[0] and key[1] in volume.workloads for volume in staying)
 
     def _listed(self, *, pinned: bool) -> str:
         chosen = ((key, count) for key, count in self._stopped.items() if self._is_pinned(key) is pinned)

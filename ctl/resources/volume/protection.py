@@ -12,7 +12,7 @@ from cloudless.ctl.output.times import age
 from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.ctl.resources.describe import block, pair, rows
 from cloudless.ctl.resources.stub import Query
-from cloudless.ctl.resources.volume.transfer import activity, is_running, kind_of, loss, outcome, progress
+from cloudless.ctl.resources.volume.transfer import activity, is_running, kind_of, loss, outcome
 from cloudless.ctl.resources.volumesnapshot import resource as snapshots
 from cloudless.errors import CloudlessError
 from cloudless.resources.volume.policy import KEEP
@@ -26,9 +26,9 @@ def origin(volume: Any) -> str:
     if status.copy_of:
         return f"a temporary copy of volume {status.copy_of}"
     if status.kept_from:
-        return f"the copy that volume {status.kept_from} left behind when it failed over"
+        return f"an earlier copy of volume {status.kept_from}, kept until you delete it"
     if status.fill.snapshot and not status.fill.snapshot_id:
-        detail = status.fill.failure or progress(status.fill.progress)
+        detail = status.fill.failure or snapshots.progress(status.fill.progress)
         return f"restoring snapshot {status.fill.snapshot}" + (f": {detail}" if detail else "")
     return ""
 

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from cloudless.core.quantity import format_duration
 from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.times import age, span
-from cloudless.ctl.resources.cells import rough_bytes
+from cloudless.ctl.resources.volumesnapshot.resource import pause, progress
 
 _DOING = {"Copying": "copying ahead", "Stopping": "stopping its replicas", "Starting": "starting its replicas"}
 
@@ -18,16 +17,6 @@ def kind_of(transfer: Any) -> str:
 
 def is_running(transfer: Any) -> bool:
     return bool(transfer.id) and field_word(transfer, "phase") not in ("Done", "Failed")
-
-
-def progress(value: Any) -> str:
-    """Of a `TaskProgress`: `uploading, 12Mi of 40Mi`."""
-    amounts = f"{rough_bytes(value.done_bytes)} of {rough_bytes(value.total_bytes)}" if value.total_bytes else ""
-    return ", ".join(filter(None, (value.step, amounts, value.message)))
-
-
-def pause(ms: int) -> str:
-    return f"{ms / 1000:.1f}s" if 1000 <= ms < 60_000 else format_duration(ms if ms < 1000 else ms // 1000 * 1000)
 
 
 def loss(transfer: Any, now_ms: int) -> str:

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from cloudless.api.v1 import volumesnapshot_pb2
+from cloudless.core.quantity import format_duration
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word, plain
 from cloudless.ctl.output.times import age, instant
@@ -14,7 +15,6 @@ from cloudless.ctl.resources.describe import labels, pair
 from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.standard import standard
 from cloudless.ctl.resources.stub import Query, Stub
-from cloudless.ctl.resources.volume.transfer import pause, progress
 from cloudless.resources import registered
 
 STUB: Final = Stub(registered("VolumeSnapshot"), "VolumeSnapshot", volumesnapshot_pb2)
@@ -32,6 +32,16 @@ def snapshots_of(app: App, query: Query, volume: str = "") -> list[Any]:
     """From the oldest. Without a `volume`, those of all volumes."""
     found = (each for each in STUB.items(app, query)[0] if volume in ("", each.spec.volume))
     return sorted(found, key=lambda each: (not each.status.id, each.status.id, each.metadata.name))
+
+
+def progress(value: Any) -> str:
+    """Of a `TaskProgress`: `uploading, 12Mi of 40Mi`."""
+    amounts = f"{rough_bytes(value.done_bytes)} of {rough_bytes(value.total_bytes)}" if value.total_bytes else ""
+    return ", ".join(filter(None, (value.step, amounts, value.message)))
+
+
+def pause(ms: int) -> str:
+    return f"{ms / 1000:.1f}s" if 1000 <= ms < 60_000 else format_duration(ms if ms < 1000 else ms // 1000 * 1000)
 
 
 def message(snapshot: Any) -> str:
