@@ -157,7 +157,7 @@ class VolumeTasks:
                 await _finished(store.finish_restore, uid, task.restore.snapshot.root)
         elif task.capture is not None:
             data = await asyncio.to_thread(store.open, uid, name=store.describe(uid))
-            command = None if task.capture.ahead else task.capture.hook
+            command = task.capture.hook
             if command is not None and (found := hook.place(command, uid, self._volumes.replicas())) is not None:
                 progress.begin("running the hook")
                 await hook.run(command, self._runtime, replica_id=found[0], container=found[1])

@@ -26,13 +26,14 @@ from cloudless.agent.snapshots.progress import Progress
 from cloudless.agent.snapshots.prune import prune
 from cloudless.agent.snapshots.repository import Objects, Reference, Repository
 from cloudless.agent.snapshots.restore import restore
-from cloudless.errors import CloudlessError, Unavailable
+from cloudless.errors import CloudlessError, PermissionDenied, Unavailable
 from cloudless.s3_endpoint import S3Directory, S3Location
 
 T = TypeVar("T")
 
 PAUSE_MS_MAX: Final = 10_000  # unless the task has its own
 PATIENCE_S: Final = 90.0  # for one request
+_DENIED_S: Final = 6.0  # a gateway remembers for 5 s that it refused a key, as between two tasks
 _REPORT_INTERVAL_S: Final = 1.0
 _DESCRIPTORS: Final = 16384
 
@@ -65,12 +66,12 @@ class PatientObjects:
             self._progress.transferred_bytes += len(data)
 
     def _retried(self, request: Callable[[], T]) -> T:
-        deadline_s, delay_s = time.monotonic() + self._patience_s, 0.25
+        started_s, delay_s = time.monotonic(), 0.25
         while True:
             try:
                 result = request()
-            except Unavailable as error:
-                if time.monotonic() + delay_s > deadline_s:
+            except (Unavailable, PermissionDenied) as error:
+                if time.monotonic() - started_s >= (self._patience_s if error.retryable else _DENIED_S):
                     raise
                 self._progress.message = error.message
                 time.sleep(delay_s)

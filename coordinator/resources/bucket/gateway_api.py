@@ -37,8 +37,10 @@ class S3Gateway:
             secret = sealing.derived_secret(state, self._envelope, grant)
         else:
             secret = sealing.stored_secret(state, self._envelope, request.access_key_id)
+        # Gateways cache this, and the rights of an internal key change with the node's tasks. Each write is checked.
+        read_only = grant.read_only and not request.access_key_id.startswith(grants.INTERNAL_KEY_PREFIX)
         return s3_gateway_pb2.ResolveAccessKeyResponse(
-            secret_access_key=secret, namespace=grant.namespace, bucket=grant.bucket, read_only=grant.read_only
+            secret_access_key=secret, namespace=grant.namespace, bucket=grant.bucket, read_only=read_only
         )
 
     async def OpenBucket(self, request: Any, context: Any) -> Any:
