@@ -13,6 +13,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+import structlog
 from google.protobuf.message import Message
 
 from cloudless.api.v1 import convert, object_log_pb2
@@ -28,6 +29,8 @@ from cloudless.core.quick import replace
 from cloudless.errors import CloudlessError, FailedPrecondition, Internal, ResourceExhausted
 from cloudless.observe.counters import LoopCounter
 from cloudless.resources.bucket.model import Bucket
+
+log = structlog.get_logger(__name__)
 
 CHANGES = LoopCounter(
     "cloudless_storage_metadata_changes_total",
@@ -101,7 +104,7 @@ class Committer:
                     again = await self._round(writes)
                     self._waiting[:0] = again
                 except Exception as error:
-                    failure = error if isinstance(error, CloudlessError) else Internal(f"commit failed: {error!r}")
+                    failure = error if isinstance(error, CloudlessError) else _bug(error)
                     for write in writes:
                         write.finish(failure.copy())
         finally:
@@ -218,6 +221,11 @@ def _decide(view: View, item: _Item, circumstances: Circumstances) -> ObjectChan
 def _digest(bucket_uid: int, key: bytes) -> bytes:
     """Every release must compute the same. A collision costs only a retry."""
     return hashlib.blake2b(bucket_uid.to_bytes(8) + key, digest_size=DIGEST_BYTES).digest()
+
+
+def _bug(error: Exception) -> Internal:
+    log.error("objects.commit_bug", exc_info=error)
+    return Internal("committing object metadata failed", remedy="see the coordinator's log, and report this as a bug")
 
 
 def _slow_down(cause: str) -> ResourceExhausted:

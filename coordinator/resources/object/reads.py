@@ -49,8 +49,7 @@ def get_object(view: View, bucket: Bucket, key: bytes, request: pb.GetObjectRequ
 def list_extents(view: View, bucket: Bucket, request: pb.ListExtentsRequest) -> pb.ListExtentsResponse:
     response = pb.ListExtentsResponse()
     _add_extents(response.extents, view, bucket.uid, request.data_id, request.start, request.stop, in_parts=True)
-    # A large body leaves the trash part by part, so a later extent may still exist.
-    if not response.extents or response.extents[0].offset > request.start:
+    if not response.extents:
         raise refusal("NoSuchKey")
     return response
 
