@@ -1,0 +1,197 @@
+"""The durability of objects on real processes: six holders, of which some are destroyed, damaged, drained and filled."""
+
+import itertools
+import json
+import random
+import shutil
+
+import pytest
+from botocore.exceptions import BotoCoreError, ClientError
+
+from cloudless.testing.storage_fabric import storage_fabric
+
+pytestmark = pytest.mark.xdist_group("storage-repair")
+
+NODES = [f"n{number}" for number in range(1, 7)]
+MARKER = b"the plaintext of a private photo"
+MIB = 2**20
+
+
+@pytest.fixture(scope="module")
+def fabric(tmp_path_factory):
+    with storage_fabric(
+        tmp_path_factory.mktemp("repair"),
+        tag="repair",
+        holders=len(NODES),
+        agent_settings={"owner-object-disk": "16Mi"},
+        coordinator_settings={"repair-urgent-delay": "1s", "repair-delay": "2s", "repair-collection-interval": "3s"},
+    ) as running:
+        yield running
+
+
+def body(seed, size):
+    """Incompressible, so that the marker would show if it were not encrypted."""
+    data = random.Random(seed).randbytes(size)
+    return data[: size // 2] + MARKER + data[size // 2 :]
+
+
+def status(fabric):
+    return json.loads(fabric.local.ctl("storage", "status", "-o", "json").stdout)
+
+
+def wait_for_bucket(fabric, name, **expected):
+    seen = {}
+
+    def reached():
+        answer = status(fabric)
+        seen.update(next((each for each in answer["buckets"] if each["name"] == name), {}), work=answer["work"])
+        return answer["current"] and all(seen.get(key) == value for key, value in {"pending": 0, **expected}.items())
+
+    try:
+        fabric.local.wait_for(reached, what=f"bucket {name}: {expected}", timeout_s=180)
+    except Exception as error:
+        raise AssertionError(f"last seen: {seen}") from error
+
+
+def files(fabric):
+    return {path for node in NODES for path in fabric.chunk_files(node)}
+
+
+def store(fabric, bucket, data, *flags):
+    """Creates a bucket with one object, and returns the chunk files that appeared."""
+    before = files(fabric)
+    fabric.local.ctl("bucket", "create", bucket, *flags)
+    fabric.client().put_object(Bucket=bucket, Key="key", Body=data)
+    wait_for_bucket(fabric, bucket, chunks=-(-len(data) // MIB), condition="Healthy")
+    return sorted(files(fabric) - before)
+
+
+def read(fabric, bucket, **options):
+    return fabric.client(**options).get_object(Bucket=bucket, Key="key")["Body"].read()
+
+
+def node_of(path):
+    return path.parents[2].name
+
+
+def flip(path):
+    with path.open("r+b") as file:
+        file.seek(5000)
+        byte = file.read(1)[0]
+        file.seek(5000)
+        file.write(bytes([byte ^ 0x10]))
+
+
+def test_objects_survive_two_destroyed_holders_and_are_repaired(fabric):
+    hot, cold = body(1, 300_000), body(2, MIB + 300_000)
+    copies = store(fabric, "hot", hot)
+    store(fabric, "cold", cold, "--class", "cold")
+    wait_for_bucket(fabric, "cold", recoded=2, survives=2)
+    assert "survives 2 node losses" in fabric.local.ctl("describe", "bucket", "cold").stdout
+
+    # The copies go with a later sweep. Then any four holders must do, the gateway's own disk or not.
+    fabric.local.wait_for(lambda: len(files(fabric)) == 3 + 12, what="the collection of the copies", timeout_s=180)
+    for node in NODES:
+        shutil.rmtree(fabric.data_dir(node) / "chunks" / "trash", ignore_errors=True)
+    s3 = fabric.client()
+    for pair in itertools.combinations(NODES, 2):
+        hidden = {path: path.read_bytes() for path in files(fabric) - set(copies) if node_of(path) in pair}
+        for path in hidden:
+            path.rename(fabric.data_dir(node_of(path)) / path.name)
+        assert s3.get_object(Bucket="cold", Key="key")["Body"].read() == cold, pair
+        for path in hidden:
+            (fabric.data_dir(node_of(path)) / path.name).rename(path)
+        wait_for_bucket(fabric, "cold", survives=2)
+
+    victims = [node for node in map(node_of, copies) if node != "n1"][:2]
+    for node in victims:
+        fabric.kill_node(node)
+        shutil.rmtree(fabric.data_dir(node) / "chunks", ignore_errors=True)
+    assert (read(fabric, "hot"), read(fabric, "cold")) == (hot, cold)
+    fabric.local.wait_for(
+        lambda: {each["nodeId"] for each in status(fabric)["holders"] if each["state"] == "Gone"} >= set(victims),
+        what="the holders to count as gone",
+    )
+    wait_for_bucket(fabric, "hot", survives=2)
+    wait_for_bucket(fabric, "cold", survives=2, recoded=0)  # four nodes hold copies
+    assert sum(path.name == copies[0].name for path in files(fabric)) >= 3
+    assert (read(fabric, "hot"), read(fabric, "cold")) == (hot, cold)
+
+    for node in victims:
+        fabric.local.start_agent(fabric.plans[node])
+    fabric.wait_online(*victims)
+
+
+def test_no_disk_of_a_holder_contains_plaintext(fabric):
+    assert store(fabric, "private", body(3, 200_000))
+    fabric.client().put_object(Bucket="private", Key="inline", Body=MARKER)
+    for node in NODES:
+        for path in fabric.data_dir(node).rglob("*"):
+            try:
+                assert not path.is_file() or MARKER not in path.read_bytes(), path
+            except FileNotFoundError:
+                continue  # it was collected meanwhile
+
+
+def test_a_flipped_bit_is_never_served_and_is_repaired(fabric):
+    data = body(4, 123_456)
+    copies = [path for path in store(fabric, "flipped", data) if abs(path.stat().st_size - len(data)) < 200]
+    intact = copies[0].read_bytes()[16:]
+    for path in copies[:2]:
+        flip(path)
+    assert read(fabric, "flipped") == data
+    fabric.local.ctl("storage", "scrub")
+
+    def replaced():
+        return [path.read_bytes()[16:] for path in files(fabric) if path.name == copies[0].name] == [intact] * 3
+
+    fabric.local.wait_for(replaced, what="three intact copies", timeout_s=180, retry=(OSError,))
+    wait_for_bucket(fabric, "flipped", survives=2)
+
+    (only,) = [path for path in store(fabric, "single", data[1:], "--replication-factor", "1") if 0 < path.stat().st_size - len(data) < 200]
+    flip(only)
+    with pytest.raises((ClientError, BotoCoreError)):
+        read(fabric, "single", retries={"total_max_attempts": 1})
+    wait_for_bucket(fabric, "single", lost=1, condition="DataLost")
+    doctor = fabric.local.ctl("doctor", check=False)
+    assert (doctor.returncode, "bucket single: no node has 1 of its 1 chunk" in doctor.stdout) == (1, True)
+
+
+def test_a_drain_moves_the_last_copy_that_a_removal_would_lose(fabric):
+    data = body(5, 77_777)
+    stored = store(fabric, "drained", data, "--replication-factor", "1")
+    (node,) = [node_of(path) for path in stored if 0 < path.stat().st_size - len(data) < 200]
+    refused = fabric.local.ctl("node", "remove", node, check=False)
+    assert refused.returncode != 0
+    assert "is the only source of 1" in refused.stderr
+    drained = json.loads(fabric.local.ctl("drain", node, "-o", "json").stdout)["nodes"][0]["chunks"]
+    assert (drained["moving"], drained["sole"]) == (0, 0)
+    assert {node_of(path) for path in files(fabric) if 0 < path.stat().st_size - len(data) < 200} - {node}
+    assert read(fabric, "drained") == data
+    fabric.local.ctl("uncordon", node)
+
+
+def test_full_disks_refuse_clearly_and_collection_frees_an_abandoned_upload(fabric):
+    fabric.local.ctl("bucket", "create", "full", "--replication-factor", "6")
+    s3 = fabric.client(retries={"total_max_attempts": 1})
+
+    def refusal():
+        try:
+            s3.put_object(Bucket="full", Key="key", Body=body(6, 30 * MIB))
+        except ClientError as error:
+            return error.response["Error"] if error.response["Error"]["Code"] == "StorageFull" else None
+        pytest.fail("more was stored than the holders lend")
+
+    error = fabric.local.wait_for(refusal, what="a refusal", timeout_s=180, retry=(BotoCoreError,))
+    assert "DiskFull" in error["Message"]
+    assert s3.list_objects_v2(Bucket="full")["KeyCount"] == 0
+    fabric.local.ctl("storage", "collect")
+    data = body(7, 3 * MIB)
+    fabric.local.wait_for(
+        lambda: s3.put_object(Bucket="full", Key="key", Body=data),
+        what="free space",
+        timeout_s=180,
+        poll_s=1,
+        retry=(ClientError, BotoCoreError),
+    )
+    assert read(fabric, "full") == data
