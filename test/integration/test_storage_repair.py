@@ -1,4 +1,4 @@
-"""The durability of objects on real processes: six holders, of which some are destroyed, damaged, drained and filled."""
+"""The durability of objects on real processes: six holders are destroyed, damaged, drained and filled."""
 
 import itertools
 import json
@@ -148,7 +148,11 @@ def test_a_flipped_bit_is_never_served_and_is_repaired(fabric):
     fabric.local.wait_for(replaced, what="three intact copies", timeout_s=180, retry=(OSError,))
     wait_for_bucket(fabric, "flipped", survives=2)
 
-    (only,) = [path for path in store(fabric, "single", data[1:], "--replication-factor", "1") if 0 < path.stat().st_size - len(data) < 200]
+    (only,) = [
+        path
+        for path in store(fabric, "single", data[1:], "--replication-factor", "1")
+        if 0 < path.stat().st_size - len(data) < 200
+    ]
     flip(only)
     with pytest.raises((ClientError, BotoCoreError)):
         read(fabric, "single", retries={"total_max_attempts": 1})

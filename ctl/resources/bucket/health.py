@@ -41,8 +41,6 @@ def describe_health(app: App, namespace: str, name: str) -> Iterator[str]:
     health, too_few = answer.health, answer.holders < answer.replication_factor
     word = condition(health)
     yield pair("Health", f"{'Degraded' if too_few and word == 'Healthy' else word}: {survival(health)}")
-    if too_few:
-        yield pair("", f"it asks for {answer.replication_factor} copies, but has {counted(answer.holders, 'holder')}")
     if health.chunks:
         yield pair("Chunks", f"{health.chunks:,}; {health.degraded:,} degraded, {health.recoded:,} recoded 4+2")
     if health.pending:

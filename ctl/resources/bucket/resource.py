@@ -10,6 +10,7 @@ from cloudless.core.quantity import format_age
 from cloudless.ctl.app import App
 from cloudless.ctl.output.table import safe
 from cloudless.ctl.output.times import age
+from cloudless.ctl.resources.bucket.health import describe_health
 from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.ctl.resources.describe import block, labels, pair
 from cloudless.ctl.resources.resource import Column
@@ -56,6 +57,7 @@ def _describe(app: App, bucket: Any) -> Iterator[str]:
     yield pair("Copies", _copies(bucket))
     if _is_degraded(bucket):
         yield pair("", f"each copy needs a storage node of its own, and the fabric has {status.storage_nodes}")
+    yield from describe_health(app, namespace, name)
     yield pair("Versioning", spec.versioning or "off")
     yield pair("Size", _size(bucket))
     yield pair("Objects", f"{status.objects}; {status.versions} earlier versions, {status.uploads} incomplete uploads")
