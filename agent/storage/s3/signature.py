@@ -216,7 +216,9 @@ def _move_headers(request: Request, own: tuple[str, ...], plain_headers: tuple[s
         if name in own:
             del request.query[name]
         elif (header := name.lower()).startswith("x-amz-") or header in plain_headers:
-            request.headers[header] = request.query.pop(name)
+            value = request.query.pop(name)
+            if request.headers.setdefault(header, value) != value:
+                raise S3Error("SignatureDoesNotMatch", f"the header {header} differs from the one in the presigned URL")
 
 
 def _mismatch() -> S3Error:
