@@ -47,6 +47,13 @@ HOMONYM = "the word means something else here"
 EXCEPTIONS: dict[str, dict[str, str]] = {
     "Autoscaler": {"the scaling algorithm": "coordinator/core/autoscaling/{behavior,decision,targets}.py"},
     "Quota": {"enforcement": "coordinator/core/quotas/{limits,placement,usage,writes}.py"},
+    "Bucket": {
+        "the metadata of its objects": (
+            "coordinator/resources/object/{apply,cleanup,commands,committer,draft,expiry,expiry_rules}.py"
+            " coordinator/resources/object/{limits,listing,reads,records,service,tables,writes}.py"
+            " coordinator/core/object_store.py coordinator/backup/create.py"
+        ),
+    },
     "ConfigMap": {
         "assignments carry the config maps that replicas use": "coordinator/core/{assignments,config_maps}.py",
         "hints for the commands of other tools": "ctl/cli/suggestions.py",
