@@ -68,6 +68,7 @@ SLOW = {
     "integration/test_secret_processes.py",
     "integration/test_service_fabric.py",
     "integration/test_service_proxy.py",
+    "integration/test_storage_nodes.py",
     "integration/test_traces.py",
     "integration/test_traversal.py",
     "integration/test_wasm_fabric.py",

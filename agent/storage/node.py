@@ -135,6 +135,7 @@ class StorageNode:
                 stack.callback(https.close)
             if store is not None:
                 server = ChunkServer(store, self._view.client_of)
+                stack.push_async_callback(server.close)
                 context = tls.accepting(lambda: self._credentials)
                 stack.callback((await server.listen(socket.socket(fileno=setup.chunk_socket), context)).close)
                 rng = random.SystemRandom()

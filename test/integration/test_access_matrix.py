@@ -61,6 +61,7 @@ EXPECTED = {
     "user certificate": "RenewUserCertificate CreateApiToken",
     "user node": "ListCoordinators Check Watch",
     "node": """
+        ConnectStorage
         Connect Channel RenewCertificate FetchBlob ReachReplica GetPullCredentials GetSecretData IssueReplicaToken
         ResolveAccessKey OpenBucket ListS3Buckets CreateS3Bucket ConfigureS3Bucket DeleteS3Bucket GetCorsRules
         GetObject ListExtents PutObject TagObject DeleteObjects ListObjects CreateUpload PutPart ListParts ListUploads

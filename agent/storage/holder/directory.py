@@ -27,7 +27,6 @@ from cloudless.errors import Corrupt, DiskFull, InvalidArgument, NotFound
 from cloudless.identity.files import sync_directory, write_private
 
 _NAME_BYTES: Final = 32
-_PURGE_BYTES: Final = 16 * 2**20  # of trash beyond what one write needs
 _FULL: Final = (errno.ENOSPC, errno.EDQUOT)
 
 
@@ -200,7 +199,7 @@ class ChunkDirectory:
                 raise _disk_full(f"the {self.capacity_bytes >> 20} MiB that its owner lends are used up")
             missing = needed - min(lent - self.trash.size_bytes, self._free_bytes())
             if missing > 0:
-                self.trash.purge(missing + min(_PURGE_BYTES, self.capacity_bytes // 100))
+                self.trash.purge(missing)
                 if needed > self._free_bytes():
                     raise _disk_full(f"the disk is full, except for a reserve of {self.reserve_bytes >> 20} MiB")
             self._incoming_bytes += size

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import re
 import secrets
 import shutil
 from pathlib import Path
@@ -24,6 +25,7 @@ from cloudless.identity.files import make_private_directory, sync_directory, wri
 DIRECTORY: Final = "chunks"  # in the agent's data directory
 FORMAT_FILE: Final = "format.json"
 VERSION: Final = 1
+_DISK_ID: Final = re.compile(r"[0-9a-f]{32}")
 _SUBDIRECTORIES: Final = ("incoming", "trash", "damaged", *(f"{first:02x}" for first in range(256)))
 
 
@@ -47,7 +49,7 @@ def read_disk_id(root: Path, trust_domain: str = "") -> str:
             reason="ChunkDirectoryUnusable",
             remedy="move or delete that directory",
         )
-    return disk_id
+    return disk_id if _DISK_ID.fullmatch(disk_id) else ""
 
 
 def remove(root: Path) -> None:

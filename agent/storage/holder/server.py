@@ -25,6 +25,7 @@ REQUESTS_PER_CLIENT_MAX: Final = 48  # above `peer.CONNECTIONS_MAX`: abandoned r
 _AT_ONCE: Final = 128  # requests that hold a chunk in memory
 _HANDSHAKE_TIMEOUT_S: Final = 20.0
 _REQUEST_TIMEOUT_S: Final = 120.0
+_CLOSE_TIMEOUT_S: Final = 1.0
 _IDLE_S: Final = 120.0
 _TARGET: Final = re.compile(r"/v1/(?:chunks/([0-9a-f]{64})|(confirm|ping))(?:\?ticket=([0-9]{1,19}))?")
 _STATUS: Final = {"invalid_argument": 400, "permission_denied": 403, "not_found": 404, "disk_full": 507}
@@ -43,11 +44,19 @@ class ChunkServer:
         self._slots = asyncio.Semaphore(_AT_ONCE)
         self._requests: Count[str] = Count()
 
+    @property
+    def connections(self) -> int:
+        return len(self._http.connections)
+
+    async def close(self) -> None:
+        self._http.pre_shutdown()
+        await self._http.shutdown(_CLOSE_TIMEOUT_S)
+
     async def listen(self, listener: socket.socket, tls: ssl.SSLContext) -> asyncio.Server:
         loop = asyncio.get_running_loop()
 
         def connection() -> asyncio.Protocol:
-            if len(self._http.connections) >= CONNECTIONS_MAX:
+            if self.connections >= CONNECTIONS_MAX:
                 return _Refused()
             return _Connection(
                 self._http,
