@@ -12,24 +12,8 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.dev.panels import Dashboard, Panel, build
-
-_RATE: Final = "[$__rate_interval]"
-
-
-def _quantiles(metric: str, *by: str, where: str = "", shares: tuple[float, ...] = (0.5, 0.99)) -> dict[str, str]:
-    """Quantiles of a histogram by legend."""
-    buckets = f"sum by ({', '.join((*by, 'le'))}) (rate({metric}_bucket{where}{_RATE}))"
-    return {f"{_legend(*by)} p{share * 100:g}".strip(): f"histogram_quantile({share}, {buckets})" for share in shares}
-
-
-def _rates(metric: str, *by: str, where: str = "") -> dict[str, str]:
-    """Events a second by legend."""
-    return {_legend(*by): f"sum by ({', '.join(by)}) (rate({metric}{where}{_RATE}))"}
-
-
-def _legend(*labels: str) -> str:
-    return " ".join(f"{{{{{label}}}}}" for label in labels)
-
+from cloudless.dev.promql import RATE, quantiles, rates
+from cloudless.dev.storage_dashboard import STORAGE
 
 FABRIC: Final = Dashboard(
     name="fabric",
@@ -75,11 +59,11 @@ FABRIC: Final = Dashboard(
             Panel("Workloads", {"{{phase}}": "sum by (phase) (cloudless_workloads) > 0"}, stacked=True),
         ],
         "Coordinators": [
-            Panel("Requests", _rates("cloudless_grpc_requests_total", "code"), "reqps", stacked=True),
-            Panel("Request latency", _quantiles("cloudless_grpc_request_duration_seconds"), "s"),
+            Panel("Requests", rates("cloudless_grpc_requests_total", "code"), "reqps", stacked=True),
+            Panel("Request latency", quantiles("cloudless_grpc_request_duration_seconds"), "s"),
             Panel("Agents connected", {"{{instance}}": "cloudless_sessions"}, stacked=True),
-            Panel("Heartbeats", {"{{instance}}": f"rate(cloudless_heartbeats_total{_RATE})"}, "ops"),
-            Panel("Sessions ended", _rates("cloudless_sessions_ended_total", "cause"), "ops"),
+            Panel("Heartbeats", {"{{instance}}": f"rate(cloudless_heartbeats_total{RATE})"}, "ops"),
+            Panel("Sessions ended", rates("cloudless_sessions_ended_total", "cause"), "ops"),
             Panel(
                 "Event loop lag",
                 {"{{instance}}": "instance:cloudless_event_loop_lateness_seconds:p99_rate5m"},
@@ -147,24 +131,22 @@ SCHEDULING: Final = Dashboard(
     variables={},
     rows={
         "Decisions": [
-            Panel("Scheduling decisions", _rates("cloudless_scheduling_decisions_total", "result"), "ops"),
-            Panel("Reconcile duration", _quantiles("cloudless_reconcile_duration_seconds"), "s", limits=(0.02,)),
+            Panel("Scheduling decisions", rates("cloudless_scheduling_decisions_total", "result"), "ops"),
+            Panel("Reconcile duration", quantiles("cloudless_reconcile_duration_seconds"), "s", limits=(0.02,)),
             Panel("Reconcile queue depth", {"{{instance}}": "cloudless_reconcile_queue_depth"}),
-            Panel(
-                "Plans", _rates("cloudless_reconcile_total", "result"), "ops", about="Settled: no change was needed."
-            ),
+            Panel("Plans", rates("cloudless_reconcile_total", "result"), "ops", about="Settled: no change was needed."),
             Panel(
                 "Score of the chosen nodes",
                 {
-                    "{{term}}": f"sum by (term) (rate(cloudless_scheduling_score_sum{_RATE}))"
-                    f" / sum by (term) (rate(cloudless_scheduling_score_count{_RATE}))"
+                    "{{term}}": f"sum by (term) (rate(cloudless_scheduling_score_sum{RATE}))"
+                    f" / sum by (term) (rate(cloudless_scheduling_score_count{RATE}))"
                 },
                 about="Mean of each score term, before weighting.",
             ),
-            Panel("Preemptions", {"replicas": f"sum(rate(cloudless_scheduling_preemptions_total{_RATE}))"}, "ops"),
+            Panel("Preemptions", {"replicas": f"sum(rate(cloudless_scheduling_preemptions_total{RATE}))"}, "ops"),
         ],
         "Results": [
-            Panel("Replica start latency", _quantiles("cloudless_replica_start_seconds"), "s"),
+            Panel("Replica start latency", quantiles("cloudless_replica_start_seconds"), "s"),
             Panel("Pending replicas", {"replicas": 'sum(cloudless_replicas{phase="Pending"})'}, limits=(1,)),
             Panel(
                 "Reserved",
@@ -204,9 +186,9 @@ WORKLOADS: Final = Dashboard(
         ],
         "Containers (scraped devices only)": [
             Panel("Containers", {"{{state}}": "sum by (state) (cloudless_containers)"}, stacked=True),
-            Panel("Restarts", {"{{instance}} {{reason}}": f"rate(cloudless_replica_restarts_total{_RATE})"}, "ops"),
-            Panel("Failed health checks", _rates("cloudless_probe_failures_total", "type"), "ops"),
-            Panel("Evictions", _rates("cloudless_evictions_total", "resource"), "ops"),
+            Panel("Restarts", {"{{instance}} {{reason}}": f"rate(cloudless_replica_restarts_total{RATE})"}, "ops"),
+            Panel("Failed health checks", rates("cloudless_probe_failures_total", "type"), "ops"),
+            Panel("Evictions", rates("cloudless_evictions_total", "resource"), "ops"),
             Panel("Replicas with an expired lease", {"{{instance}}": "cloudless_replicas_lease_expired"}, limits=(1,)),
             Panel("Open logs, exec and copy streams", {"{{instance}} {{kind}}": "cloudless_agent_channels"}),
         ],
@@ -224,18 +206,18 @@ RAFT: Final = Dashboard(
             Panel("Leader changes", {"{{instance}}": "increase(cloudless_raft_leader_changes_total[1h])"}, limits=(4,)),
         ],
         "Writes": [
-            Panel("Writes", {"{{instance}}": f"rate(cloudless_raft_commit_duration_seconds_count{_RATE})"}, "ops"),
-            Panel("Write latency", _quantiles("cloudless_raft_commit_duration_seconds"), "s", limits=(1,)),
+            Panel("Writes", {"{{instance}}": f"rate(cloudless_raft_commit_duration_seconds_count{RATE})"}, "ops"),
+            Panel("Write latency", quantiles("cloudless_raft_commit_duration_seconds"), "s", limits=(1,)),
             Panel(
                 "Fsync latency",
-                _quantiles("cloudless_raft_fsync_duration_seconds", "instance", shares=(0.99,)),
+                quantiles("cloudless_raft_fsync_duration_seconds", "instance", shares=(0.99,)),
                 "s",
                 limits=(0.25,),
             ),
-            Panel("Apply latency", _quantiles("cloudless_raft_apply_duration_seconds"), "s"),
+            Panel("Apply latency", quantiles("cloudless_raft_apply_duration_seconds"), "s"),
             Panel(
                 "Writes forwarded to the leader",
-                {"{{instance}}": f"rate(cloudless_raft_forwarded_total{_RATE})"},
+                {"{{instance}}": f"rate(cloudless_raft_forwarded_total{RATE})"},
                 "ops",
             ),
             Panel(
@@ -247,7 +229,7 @@ RAFT: Final = Dashboard(
         "Storage and transport": [
             Panel("Free disk space for the log", {"{{instance}}": "cloudless_raft_disk_free_bytes"}, "bytes"),
             Panel("Latest snapshot size", {"{{instance}}": "cloudless_raft_snapshot_size_bytes"}, "bytes"),
-            Panel("Traffic between coordinators", _rates("cloudless_raft_transport_bytes_total", "direction"), "Bps"),
+            Panel("Traffic between coordinators", rates("cloudless_raft_transport_bytes_total", "direction"), "Bps"),
         ],
     },
 )
@@ -267,19 +249,19 @@ NETWORK: Final = Dashboard(
             ),
             Panel(
                 "Replica traffic",
-                _rates("cloudless_network_bytes_total", "direction", where=_AGENT),
+                rates("cloudless_network_bytes_total", "direction", where=_AGENT),
                 "Bps",
             ),
             Panel(
                 "Dropped packets",
-                _rates("cloudless_network_packets_dropped_total", "cause", where=_AGENT),
+                rates("cloudless_network_packets_dropped_total", "cause", where=_AGENT),
                 "pps",
             ),
         ],
         "Overlay and NAT": [
             Panel(
                 "Handshakes",
-                _rates("cloudless_network_handshakes_total", "result", where=_AGENT),
+                rates("cloudless_network_handshakes_total", "result", where=_AGENT),
                 "ops",
             ),
             Panel(
@@ -290,15 +272,15 @@ NETWORK: Final = Dashboard(
             Panel(
                 "Packet loss between nodes",
                 {
-                    "{{instance}}": f"rate(cloudless_network_packets_lost_total{_AGENT}{_RATE})"
-                    f" / clamp_min(rate(cloudless_network_packets_sent_total{_AGENT}{_RATE}), 1)"
+                    "{{instance}}": f"rate(cloudless_network_packets_lost_total{_AGENT}{RATE})"
+                    f" / clamp_min(rate(cloudless_network_packets_sent_total{_AGENT}{RATE}), 1)"
                 },
                 "percentunit",
                 limits=(0.01, 0.05),
             ),
             Panel(
                 "Round-trip time between nodes",
-                _quantiles("cloudless_network_rtt_seconds", "kind", where=_AGENT),
+                quantiles("cloudless_network_rtt_seconds", "kind", where=_AGENT),
                 "s",
                 width=12,
             ),
@@ -314,25 +296,25 @@ NETWORK: Final = Dashboard(
             Panel("Services", {"{{instance}}": "cloudless_services"}),
             Panel(
                 "Service programming latency",
-                _quantiles("cloudless_services_programmed_seconds", where=_AGENT),
+                quantiles("cloudless_services_programmed_seconds", where=_AGENT),
                 "s",
             ),
             Panel(
                 "DNS queries",
-                _rates("cloudless_dns_questions_total", "source", where=_AGENT),
+                rates("cloudless_dns_questions_total", "source", where=_AGENT),
                 "reqps",
             ),
         ],
         "Replicas": [
             Panel(
                 "Replica network setup latency",
-                _quantiles("cloudless_network_setup_seconds", where=_AGENT),
+                quantiles("cloudless_network_setup_seconds", where=_AGENT),
                 "s",
             ),
             Panel("Addresses in use", {"{{instance}}": f"cloudless_network_addresses_used{_AGENT}"}),
             Panel(
                 "Egress denials",
-                {"{{instance}}": f"rate(cloudless_egress_denied_total{_AGENT}{_RATE})"},
+                {"{{instance}}": f"rate(cloudless_egress_denied_total{_AGENT}{RATE})"},
                 "pps",
                 about="Packets denied by workloads' egress rules. The agents' logs list the destinations.",
             ),
@@ -348,21 +330,21 @@ RUNTIME: Final = Dashboard(
         "Containers": [
             Panel(
                 "Operations",
-                _rates("cloudless_container_operations_total", "operation", "result"),
+                rates("cloudless_container_operations_total", "operation", "result"),
                 "ops",
             ),
             Panel(
                 "Operation latency",
-                _quantiles("cloudless_container_operation_duration_seconds", "operation", shares=(0.95,)),
+                quantiles("cloudless_container_operation_duration_seconds", "operation", shares=(0.95,)),
                 "s",
             ),
         ],
         "Images": [
-            Panel("Pulls", _rates("cloudless_image_pulls_total", "result"), "ops"),
-            Panel("Pull traffic by source", _rates("cloudless_image_pulled_bytes_total", "source"), "Bps"),
+            Panel("Pulls", rates("cloudless_image_pulls_total", "result"), "ops"),
+            Panel("Pull traffic by source", rates("cloudless_image_pulled_bytes_total", "source"), "Bps"),
             Panel(
                 "Traffic served to other nodes",
-                {"{{instance}}": f"rate(cloudless_image_served_bytes_total{_RATE})"},
+                {"{{instance}}": f"rate(cloudless_image_served_bytes_total{RATE})"},
                 "Bps",
             ),
         ],
@@ -380,8 +362,8 @@ RUNTIME: Final = Dashboard(
         ],
         "Policy and identity": [
             Panel("Active policies", {"": "sum(cloudless_policies)"}, kind="stat", width=4),
-            Panel("Policy evaluations", _rates("cloudless_policy_evaluations_total", "result"), "ops", width=10),
-            Panel("Authentication failures", _rates("cloudless_auth_failed_total", "reason"), "ops", width=10),
+            Panel("Policy evaluations", rates("cloudless_policy_evaluations_total", "result"), "ops", width=10),
+            Panel("Authentication failures", rates("cloudless_auth_failed_total", "reason"), "ops", width=10),
             Panel(
                 "Time to certificate expiry",
                 {"{{instance}}": "cloudless_certificate_expiry_timestamp_seconds - time()"},
@@ -389,19 +371,19 @@ RUNTIME: Final = Dashboard(
                 about="Certificates are renewed at two thirds of their lifetime.",
                 width=12,
             ),
-            Panel("Certificates issued", _rates("cloudless_certificates_issued_total", "kind"), "ops", width=12),
+            Panel("Certificates issued", rates("cloudless_certificates_issued_total", "kind"), "ops", width=12),
             Panel("Audit records", {"{{instance}}": "cloudless_audit_records"}, width=12),
             Panel("Audit records waiting", {"{{instance}}": "cloudless_audit_queued_records"}, width=12),
         ],
         "Processes": [
-            Panel("CPU", {"{{instance}}": f'rate(process_cpu_seconds_total{{job="cloudless"}}{_RATE})'}, "percentunit"),
+            Panel("CPU", {"{{instance}}": f'rate(process_cpu_seconds_total{{job="cloudless"}}{RATE})'}, "percentunit"),
             Panel("Memory", {"{{instance}}": 'process_resident_memory_bytes{job="cloudless"}'}, "bytes"),
             Panel("Open files", {"{{instance}}": 'process_open_fds{job="cloudless"}'}),
         ],
     },
 )
 
-DASHBOARDS: Final = (FABRIC, NODES, SCHEDULING, WORKLOADS, RAFT, NETWORK, RUNTIME)
+DASHBOARDS: Final = (FABRIC, NODES, SCHEDULING, WORKLOADS, RAFT, NETWORK, RUNTIME, STORAGE)
 
 
 def main(folder: Path) -> None:

@@ -88,9 +88,10 @@ groups:
           description: "The log grows until a snapshot succeeds, and restarts take longer."
           runbook_url: docs/alerts.md#cloudlesssnapshotfailing
       - alert: CloudlessBackupFailing
-        # The second condition catches a backup that hangs, as on an unreachable network file system.
+        # The last condition catches a backup that hangs, as on an unreachable network file system.
         expr: >-
           sum by (instance) (increase(cloudless_backup_scheduled_total{result="failed"}[3h])) > 3
+          or sum by (instance) (increase(cloudless_backup_uploads_total{result="failed"}[3h])) > 3
           or sum by (instance) (time() - (cloudless_backup_current_timestamp_seconds != 0)) > 3 * 86400
         for: 10m
         labels: {severity: warning}
@@ -219,6 +220,93 @@ groups:
           summary: "Replica leases expired on {{ $labels.instance }}"
           description: "The node stopped the replicas because it had no coordinator for the duration of their leases."
           runbook_url: docs/alerts.md#cloudlessleasesexpired
+  - name: cloudless-storage
+    rules:
+      - alert: CloudlessObjectsLost
+        expr: max(cloudless_storage_chunks{condition="lost"}) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Objects have lost data"
+          description: "No node has {{ $value }} of their chunks."
+          runbook_url: docs/alerts.md#cloudlessobjectslost
+      - alert: CloudlessObjectsUnavailable
+        expr: max(cloudless_storage_chunks{condition="unavailable"}) > 0
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "Objects cannot be read"
+          description: "{{ $value }} chunks are only on absent nodes."
+          runbook_url: docs/alerts.md#cloudlessobjectsunavailable
+      - alert: CloudlessObjectsDegraded
+        expr: max(cloudless_storage_chunks{condition="degraded"}) > 0
+        for: 16h
+        labels: {severity: warning}
+        annotations:
+          summary: "Objects have too few copies"
+          description: "{{ $value }} chunks survive fewer node losses than their bucket asks for."
+          runbook_url: docs/alerts.md#cloudlessobjectsdegraded
+      - alert: CloudlessRepairFailing
+        expr: sum by (instance) (increase(cloudless_storage_repair_tasks_total{result="failed"}[1h])) > 0
+        for: 2h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot make copies"
+          description: "Its repair tasks have been failing for over an hour."
+          runbook_url: docs/alerts.md#cloudlessrepairfailing
+      - alert: CloudlessChunksDamaged
+        expr: increase(cloudless_storage_holder_damaged_total[2h]) > 0 or increase(cloudless_storage_holder_disk_errors_total[2h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} damages chunks"
+          description: "A copy failed verification, or the disk reported an error."
+          runbook_url: docs/alerts.md#cloudlesschunksdamaged
+      - alert: CloudlessObjectStoreFilling
+        expr: max(cloudless_storage_fabric_bytes{kind="used"}) / max(cloudless_storage_fabric_bytes{kind="lent"}) > 0.85
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The object store is nearly full"
+          description: "{{ $value | humanizePercentage }} of the space on online holders is used."
+          runbook_url: docs/alerts.md#cloudlessobjectstorefilling
+      - alert: CloudlessCollectionSuspended
+        expr: max(cloudless_storage_collection_suspended) > 0
+        for: 12h
+        labels: {severity: warning}
+        annotations:
+          summary: "Garbage collection is suspended"
+          description: "The coordinators were restored from a backup. Deleted objects free no space."
+          runbook_url: docs/alerts.md#cloudlesscollectionsuspended
+      - alert: CloudlessExpiryLagging
+        expr: max(cloudless_storage_expiry_lag_seconds) > 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Objects do not expire on time"
+          description: "Expiry is more than a day behind the coordinators' clock."
+          runbook_url: docs/alerts.md#cloudlessexpirylagging
+      - alert: CloudlessStorageProcessFailing
+        expr: increase(cloudless_storage_process_failures_total[1h]) > 3
+        labels: {severity: warning}
+        annotations:
+          summary: "The storage process of {{ $labels.instance }} keeps exiting"
+          description: "The node serves no chunks and no S3 requests while it restarts."
+          runbook_url: docs/alerts.md#cloudlessstorageprocessfailing
+      - alert: CloudlessS3RequestsFailing
+        expr: sum by (instance) (rate(cloudless_s3_requests_total{status=~"5..", status!="501"}[15m])) / sum by (instance) (rate(cloudless_s3_requests_total[15m])) > 0.05
+        for: 20m
+        labels: {severity: warning}
+        annotations:
+          summary: "S3 requests fail on {{ $labels.instance }}"
+          description: "{{ $value | humanizePercentage }} of them ended with a server error."
+          runbook_url: docs/alerts.md#cloudlesss3requestsfailing
+      - alert: CloudlessVolumeSnapshotsFailing
+        expr: sum by (instance, task) (increase(cloudless_volume_tasks_total{result="failed"}[3h])) > 2
+        labels: {severity: warning}
+        annotations:
+          summary: "Volume snapshots fail on {{ $labels.instance }}"
+          description: "The task {{ $labels.task }} failed several times in three hours."
+          runbook_url: docs/alerts.md#cloudlessvolumesnapshotsfailing
   - name: cloudless-security
     rules:
       - alert: CloudlessIdentityConflict

@@ -102,6 +102,8 @@ def wait_for(condition, what, *, timeout_s=60.0):
 def panels():
     """(dashboard, panel, query) of every panel, with what Grafana fills in."""
     for file in sorted((DEPLOYMENTS / "grafana/dashboards").glob("*.json")):
+        if file.stem == "storage":  # this fabric has no buckets; test_storage_repair.py checks it, and its rules
+            continue
         for panel in json.loads(file.read_text())["panels"]:
             for target in panel.get("targets", ()):
                 query = target["expr"].replace("$__rate_interval", "5m")
@@ -140,7 +142,8 @@ def without_data(prometheus, asked):
 
 
 def rules_of(prometheus):
-    return [rule for group in prometheus.ask("rules")["groups"] for rule in group["rules"]]
+    groups = [group for group in prometheus.ask("rules")["groups"] if group["name"] != "cloudless-storage"]
+    return [rule for group in groups for rule in group["rules"]]
 
 
 def test_panels_and_rules_ask_for_metrics_that_exist(prometheus):

@@ -3,14 +3,21 @@
 import itertools
 import json
 import random
+import re
 import shutil
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
 
 import pytest
+import yaml
 from botocore.exceptions import BotoCoreError, ClientError
 
+from cloudless.dev.storage_dashboard import STORAGE
+from cloudless.testing.fixtures.prometheus import running_prometheus
 from cloudless.testing.storage_fabric import storage_fabric
 
-pytestmark = pytest.mark.xdist_group("storage-repair")
+pytestmark = [pytest.mark.xdist_group("storage-repair"), pytest.mark.timeout(600)]
 
 NODES = [f"n{number}" for number in range(1, 7)]
 MARKER = b"the plaintext of a private photo"
@@ -53,17 +60,32 @@ def wait_for_bucket(fabric, name, **expected):
         raise AssertionError(f"last seen: {seen}") from error
 
 
-def files(fabric):
-    return {path for node in NODES for path in fabric.chunk_files(node)}
+def files(fabric, size):
+    """The chunk files of about that size. Each object of these tests has a size of its own."""
+    found = []
+    for path in (path for node in NODES for path in fabric.chunk_files(node)):
+        with suppress(FileNotFoundError):  # collected meanwhile
+            found += [path] * (0 < path.stat().st_size - size < 200)
+    return found
+
+
+def settled(fabric, size, count):
+    """The files, once there are exactly that many: a slow upload or a move leaves others until a sweep."""
+
+    def exactly():
+        found = files(fabric, size)
+        if len(found) > count and not status(fabric)["nextCollectionAtMs"]:
+            fabric.local.ctl("storage", "collect")
+        return found if len(found) == count else None
+
+    return fabric.local.wait_for(exactly, what=f"{count} files of {size} bytes", timeout_s=180)
 
 
 def store(fabric, bucket, data, *flags):
-    """Creates a bucket with one object, and returns the chunk files that appeared."""
-    before = files(fabric)
+    """Creates a bucket with one object of one chunk."""
     fabric.local.ctl("bucket", "create", bucket, *flags)
     fabric.client().put_object(Bucket=bucket, Key="key", Body=data)
-    wait_for_bucket(fabric, bucket, chunks=-(-len(data) // MIB), condition="Healthy")
-    return sorted(files(fabric) - before)
+    wait_for_bucket(fabric, bucket, chunks=1, condition="Healthy")
 
 
 def read(fabric, bucket, **options):
@@ -83,25 +105,30 @@ def flip(path):
 
 
 def test_objects_survive_two_destroyed_holders_and_are_repaired(fabric):
-    hot, cold = body(1, 300_000), body(2, MIB + 300_000)
-    copies = store(fabric, "hot", hot)
+    hot, cold = body(1, 300_000), body(2, 800_000)
+    store(fabric, "hot", hot)
     store(fabric, "cold", cold, "--class", "cold")
-    wait_for_bucket(fabric, "cold", recoded=2, survives=2)
+    wait_for_bucket(fabric, "cold", recoded=1, survives=2)
     assert "survives 2 node losses" in fabric.local.ctl("describe", "bucket", "cold").stdout
+    copies, shards = settled(fabric, len(hot), 3), settled(fabric, len(cold) // 4, 6)
+    fabric.local.wait_for(lambda: not files(fabric, len(cold)), what="the collection of the copies", timeout_s=180)
+    assert sorted(map(node_of, shards)) == NODES
+    s3 = fabric.client(retries={"total_max_attempts": 1})
 
-    # The copies go with a later sweep. Then any four holders must do, the gateway's own disk or not.
-    fabric.local.wait_for(lambda: len(files(fabric)) == 3 + 12, what="the collection of the copies", timeout_s=180)
-    for node in NODES:
-        shutil.rmtree(fabric.data_dir(node) / "chunks" / "trash", ignore_errors=True)
-    s3 = fabric.client()
-    for pair in itertools.combinations(NODES, 2):
-        hidden = {path: path.read_bytes() for path in files(fabric) - set(copies) if node_of(path) in pair}
-        for path in hidden:
+    def read_without(pair):
+        for path in pair:
             path.rename(fabric.data_dir(node_of(path)) / path.name)
-        assert s3.get_object(Bucket="cold", Key="key")["Body"].read() == cold, pair
-        for path in hidden:
-            (fabric.data_dir(node_of(path)) / path.name).rename(path)
-        wait_for_bucket(fabric, "cold", survives=2)
+        try:
+            return s3.get_object(Bucket="cold", Key="key")["Body"].read()
+        finally:
+            for path in pair:
+                (fabric.data_dir(node_of(path)) / path.name).rename(path)
+
+    for pair in itertools.combinations(shards, 2):
+        # A holder may have reported an earlier pair as lost, and then needs a moment to count it again.
+        attempt = partial(read_without, pair)
+        assert fabric.local.wait_for(attempt, what=f"a read without {pair}", retry=(ClientError, OSError)) == cold
+    wait_for_bucket(fabric, "cold", survives=2)
 
     victims = [node for node in map(node_of, copies) if node != "n1"][:2]
     for node in victims:
@@ -114,16 +141,20 @@ def test_objects_survive_two_destroyed_holders_and_are_repaired(fabric):
     )
     wait_for_bucket(fabric, "hot", survives=2)
     wait_for_bucket(fabric, "cold", survives=2, recoded=0)  # four nodes hold copies
-    assert sum(path.name == copies[0].name for path in files(fabric)) >= 3
+    assert len(files(fabric, len(hot))) >= 3
     assert (read(fabric, "hot"), read(fabric, "cold")) == (hot, cold)
 
     for node in victims:
         fabric.local.start_agent(fabric.plans[node])
     fabric.wait_online(*victims)
+    wait_for_bucket(fabric, "cold", survives=2, recoded=1)
+    assert read(fabric, "cold") == cold
 
 
 def test_no_disk_of_a_holder_contains_plaintext(fabric):
-    assert store(fabric, "private", body(3, 200_000))
+    data = body(3, 150_000)
+    store(fabric, "private", data)
+    assert len(files(fabric, len(data))) >= 3
     fabric.client().put_object(Bucket="private", Key="inline", Body=MARKER)
     for node in NODES:
         for path in fabric.data_dir(node).rglob("*"):
@@ -135,7 +166,8 @@ def test_no_disk_of_a_holder_contains_plaintext(fabric):
 
 def test_a_flipped_bit_is_never_served_and_is_repaired(fabric):
     data = body(4, 123_456)
-    copies = [path for path in store(fabric, "flipped", data) if abs(path.stat().st_size - len(data)) < 200]
+    store(fabric, "flipped", data)
+    copies = settled(fabric, len(data), 3)
     intact = copies[0].read_bytes()[16:]
     for path in copies[:2]:
         flip(path)
@@ -143,17 +175,13 @@ def test_a_flipped_bit_is_never_served_and_is_repaired(fabric):
     fabric.local.ctl("storage", "scrub")
 
     def replaced():
-        return [path.read_bytes()[16:] for path in files(fabric) if path.name == copies[0].name] == [intact] * 3
+        return [path.read_bytes()[16:] for path in files(fabric, len(data))] == [intact] * 3
 
     fabric.local.wait_for(replaced, what="three intact copies", timeout_s=180, retry=(OSError,))
     wait_for_bucket(fabric, "flipped", survives=2)
 
-    (only,) = [
-        path
-        for path in store(fabric, "single", data[1:], "--replication-factor", "1")
-        if 0 < path.stat().st_size - len(data) < 200
-    ]
-    flip(only)
+    store(fabric, "single", data[:100_000], "--replication-factor", "1")
+    flip(*settled(fabric, 100_000, 1))
     with pytest.raises((ClientError, BotoCoreError)):
         read(fabric, "single", retries={"total_max_attempts": 1})
     wait_for_bucket(fabric, "single", lost=1, condition="DataLost")
@@ -163,16 +191,37 @@ def test_a_flipped_bit_is_never_served_and_is_repaired(fabric):
 
 def test_a_drain_moves_the_last_copy_that_a_removal_would_lose(fabric):
     data = body(5, 77_777)
-    stored = store(fabric, "drained", data, "--replication-factor", "1")
-    (node,) = [node_of(path) for path in stored if 0 < path.stat().st_size - len(data) < 200]
+    store(fabric, "drained", data, "--replication-factor", "1")
+    node = node_of(*settled(fabric, len(data), 1))
     refused = fabric.local.ctl("node", "remove", node, check=False)
     assert refused.returncode != 0
-    assert "is the only source of 1" in refused.stderr
+    assert "is the only source of" in refused.stderr
     drained = json.loads(fabric.local.ctl("drain", node, "-o", "json").stdout)["nodes"][0]["chunks"]
     assert (drained["moving"], drained["sole"]) == (0, 0)
-    assert {node_of(path) for path in files(fabric) if 0 < path.stat().st_size - len(data) < 200} - {node}
+    assert set(map(node_of, files(fabric, len(data)))) - {node}
     assert read(fabric, "drained") == data
     fabric.local.ctl("uncordon", node)
+
+
+def test_the_dashboard_and_the_alerts_ask_prometheus_for_metrics_that_exist(fabric, tmp_path):
+    store(fabric, "watched", body(8, 9000), "--replication-factor", "2")
+    groups = yaml.safe_load((Path(__file__).parents[2] / "deployments/prometheus/alerts.yml").read_text())["groups"]
+    queries = [rule["expr"] for group in groups if group["name"] == "cloudless-storage" for rule in group["rules"]]
+    queries += [query for row in STORAGE.rows.values() for panel in row for query in panel.queries.values()]
+    names = {re.sub("_bucket$", "", name) for query in queries for name in re.findall(r"cloudless_\w+", query)}
+    job = {"job_name": "cloudless", "scrape_interval": "2s", "static_configs": fabric.local.scrape_targets()}
+    (tmp_path / "prometheus.yml").write_text(yaml.safe_dump({"scrape_configs": [job]}))
+    with running_prometheus(tmp_path / "prometheus.yml", tmp_path) as prometheus:
+
+        def declared():
+            return {each["metric"] for each in prometheus.ask("targets/metadata") or ()}
+
+        survives = 'cloudless_storage_survivable_node_losses{bucket="watched"} == 1'
+        fabric.local.wait_for(lambda: prometheus.query(survives), what="the bucket's health")
+        fabric.local.wait_for(lambda: prometheus.query("cloudless_s3_requests_total"), what="the gateway's metrics")
+        assert names - declared() == set()
+        for query in queries:
+            prometheus.query(query.replace("$__rate_interval", "5m"))  # raises if it is invalid
 
 
 def test_full_disks_refuse_clearly_and_collection_frees_an_abandoned_upload(fabric):
