@@ -5,7 +5,8 @@
 It takes the agent's settings (flags, environment, `--config`). It removes containers, images and the containerd
 namespace, processes, networks with their bridge and nftables table, cgroups, logs and the object store's chunks. It
 keeps the identity and the journal in the data directory, and leaves net.ipv4.ip_forward unchanged. Persistent volumes
-are unmounted and kept, unless `--delete-volumes` is given. The agent must not be running.
+are unmounted and kept, unless `--delete-volumes` is given. `--keep-chunks` keeps the chunks, for an agent that will be
+installed again. The agent must not be running.
 """
 
 from __future__ import annotations
@@ -35,9 +36,10 @@ from cloudless.config import AgentConfig, load
 from cloudless.errors import CloudlessError, Unavailable
 
 _PROGRAM = "cloudless-agent purge"
+_SWITCHES = ("--yes", "--delete-volumes", "--keep-chunks")
 
 
-async def remove_all(config: AgentConfig, *, delete_volumes: bool = False) -> list[str]:
+async def remove_all(config: AgentConfig, *, delete_volumes: bool = False, keep_chunks: bool = False) -> list[str]:
     """Removes all of it; repeatable. Returns what was left, for users: the containers of a containerd that does not
     respond, and persistent volumes. Raises CloudlessError when something refuses to go."""
     skipped: list[str] = []
@@ -77,7 +79,8 @@ async def remove_all(config: AgentConfig, *, delete_volumes: bool = False) -> li
         await WasmRuntime(modules, clock=SystemClock(), cgroup_prefix=runtime.cgroup_prefix).purge()
     await asyncio.to_thread(cgroups.remove, runtime.cgroup_prefix)
     await asyncio.to_thread(shutil.rmtree, config.data_dir / retention.FOLDER, ignore_errors=True)
-    await asyncio.to_thread(layout.remove, config.data_dir / layout.DIRECTORY)
+    if not keep_chunks:
+        await asyncio.to_thread(layout.remove, config.data_dir / layout.DIRECTORY)
     await asyncio.to_thread(empty_spool, config.data_dir / "spool")
     # an agent waits for a runtime that it has used before; there is nothing of it to wait for any more
     await asyncio.to_thread((config.data_dir / "runtimes").unlink, missing_ok=True)
@@ -88,16 +91,15 @@ def main(argv: Sequence[str] | None = None) -> int:
     arguments = list(sys.argv[1:] if argv is None else argv)
     confirmed = "--yes" in arguments
     try:
-        config = load(
-            AgentConfig, _PROGRAM, [a for a in arguments if a not in ("--yes", "--delete-volumes")], os.environ
-        )
+        config = load(AgentConfig, _PROGRAM, [a for a in arguments if a not in _SWITCHES], os.environ)
         if not confirmed:
             print(  # noqa: T201 - this is a program
                 f"This removes every container, image, network and chunk of the agent in {config.data_dir}: add --yes",
                 file=sys.stderr,
             )
             return 2
-        skipped = asyncio.run(remove_all(config, delete_volumes="--delete-volumes" in arguments))
+        delete_volumes, keep_chunks = "--delete-volumes" in arguments, "--keep-chunks" in arguments
+        skipped = asyncio.run(remove_all(config, delete_volumes=delete_volumes, keep_chunks=keep_chunks))
     except CloudlessError as error:
         print(f"error: {error}", file=sys.stderr)  # noqa: T201
         return error.exit_code

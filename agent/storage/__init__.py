@@ -1,1 +1,6 @@
-"""The object store on a node. It runs in a process of its own, so that hashing and syncing never delay a heartbeat."""
+"""The object store on a node. It runs in a process of its own, so that hashing and syncing never delay a heartbeat.
+
+In the agent, `launcher` starts that process as a `child`, opens its `listeners` and `firewall`, and sends it `orders`.
+In the process, `node` assembles a `session` with the `coordinators`, its `view` of the other nodes, the `holder`, the
+`s3` gateway and the `repair` worker. These use each other through `interfaces`; `chunks` is their data path.
+"""

@@ -164,6 +164,22 @@ def test_one_looks_into_a_container_that_is_not_root(cluster, hello, tmp_path):
     cluster.ctl("delete", "workload/plain", "--volumes")
 
 
+def test_an_s3_client_on_the_machine_stores_on_three_devices_with_nothing_configured(cluster, tmp_path):
+    wait_for(lambda: len(cluster.ready()) == 3, "three ready nodes")
+    cluster.ctl("bucket", "create", "photos")
+    exports = cluster.ctl("bucket", "credentials", "photos", "-o", "env", "--request-timeout", "120s")
+    (file := tmp_path / "cat").write_text(content := "meow " * 10_000)
+    curl = (
+        'curl -q -fsS --noproxy "*" --retry 8 --cacert "$AWS_CA_BUNDLE" --aws-sigv4 "aws:amz:$AWS_REGION:s3" '
+        '-u "$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY" -H x-amz-content-sha256:UNSIGNED-PAYLOAD '
+        '"$AWS_ENDPOINT_URL/photos/cat"'
+    )
+    script = f'eval "$(cat)" && {curl} -T "$1" && {curl}'
+    assert cluster.docker.beside("sh", "-c", script, "sh", str(file), stdin=exports) == content
+    find = ("find", "/var/lib/cloudless", "-path", "*/chunks/??/*")
+    wait_for(lambda: all(cluster.docker("exec", f"fabric_{name}_1", *find) for name in cluster.ready()), "three copies")
+
+
 def test_one_coordinator_becomes_three_and_each_may_be_lost(cluster, hello):
     cluster.compose("up", "-d", files=THREE)
     wait_for(lambda: voters(cluster) == {"c1", "c2", "c3"}, "three coordinators that vote")

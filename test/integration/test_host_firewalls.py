@@ -146,6 +146,32 @@ def test_under_ufw_names_and_traffic_work_and_the_host_stays_closed(site):
     site.fabric.wait_for(lambda: site.working("n1") == ALL, what="traffic after a reload", timeout_s=60)
 
 
+def test_under_ufw_replicas_reach_the_s3_gateway_and_nodes_the_chunks_through_the_overlay(site):
+    site.fabric.ctl("bucket", "create", "photos")
+    data = site.fabric.directory / "agents" / "n1"
+    gateway = site.replicas["n1"]["status"]["address"].rpartition(".")[0] + ".1"
+
+    def get(client, address, path):
+        with client:
+            client.settimeout(10)
+            client.connect(address)
+            client.sendall(f"GET {path} HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n".encode())
+            return client.makefile().read()
+
+    def probed():
+        host, _, port = json.loads((data / "listen.json").read_text())["metrics"].partition(":")
+        on_n1 = namespaces.inside(site.net.enter("n1")[1].removeprefix("--net="), socket.socket)
+        return 'cloudless_storage_holder_requests_total{result="ok"}' in get(on_n1, (host, int(port)), "/metrics")
+
+    answer = site.fabric.wait_for(lambda: get(site.socket("n1"), (gateway, 8448), "/"), what="S3", retry=(OSError,))
+    assert answer.startswith("HTTP/1.1 403")
+    site.fabric.wait_for(probed, what="a request of n2", timeout_s=120, poll_s=0.5, retry=(OSError,))
+    with site.socket("c1") as outside:
+        outside.settimeout(0.5)
+        with pytest.raises(TimeoutError):
+            outside.connect((site.net.address("n1"), 8446))
+
+
 def test_where_ufw_rejects_the_doctor_names_the_rules_and_its_command_repairs_them(site):
     site.ufw.run("ufw default reject routed && ufw deny 53")
     assert site.working("n1", timeout_s=0.5) == set()
