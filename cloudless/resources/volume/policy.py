@@ -22,7 +22,7 @@ _COMMAND_LENGTH_MAX: Final = 4096
 _ENDPOINT: Final = re.compile(r"https?://([A-Za-z0-9.-]{1,253}|\[[0-9A-Fa-f:.]{2,45}\])(:[0-9]{1,5})?/?")
 _BUCKET: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{1,253}[A-Za-z0-9]")
 _REGION: Final = re.compile(r"[A-Za-z0-9-]{0,63}")
-_PREFIX: Final = re.compile(r"([A-Za-z0-9_][A-Za-z0-9._=-]*(/|$))*")
+_PREFIX: Final = re.compile(r"(\w[\w.=-]*(/\w[\w.=-]*)*/?)?", re.ASCII)
 _PREFIX_LENGTH_MAX: Final = 256
 
 

@@ -28,7 +28,7 @@ def main() -> int:
     parser.add_argument("--first", type=int, default=0)
     parser.add_argument("--seed", type=int, help="this one seed, twice: both histories must be equal")
     parser.add_argument("--coordinators", type=int, default=0, help="so many, whatever the seeds say")
-    parser.add_argument("--volumes", action="store_true", help="with persistent volumes and ordinals")
+    parser.add_argument("--volumes", action="store_true", help="with volumes, ordinals, snapshots and moves")
     parser.add_argument("--jobs", type=int, default=1, help="processes that share the seeds")
     parser.add_argument("--keep-going", action="store_true", help="do not end at the first seed that fails")
     parser.add_argument("-v", "--verbose", action="store_true", help="with --seed: print what happens")

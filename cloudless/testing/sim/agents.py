@@ -22,10 +22,13 @@ from cloudless.core.model import Assignment, DeviceClass, DeviceInfo, Feature, N
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Container, ResourceAmounts
 from cloudless.core.spec_schema import SPEC_SCHEMA
+from cloudless.core.volume_tasks import FEATURE as SNAPSHOTS
 from cloudless.testing.fakes.runtime import Behaviour, FakeDevice, FakeRuntime
 from cloudless.testing.sim import authority, workloads
 from cloudless.testing.sim.hosts import Host
 from cloudless.testing.sim.networks import NetworkRuntime, NodeNetwork
+from cloudless.testing.sim.transfers import TransferChecks
+from cloudless.testing.sim.volume_tasks import SimTasks
 from cloudless.testing.sim.volumes import Disk
 from cloudless.testing.sim_raft.processes import outside
 
@@ -199,6 +202,8 @@ class SimAgent(Host):
             network.membership.tell_with(session.endpoints_changed)
             self.spawn(network.membership.run())
             self.spawn(network.catalogue.keep())
+        if isinstance(world.volumes, TransferChecks):
+            self.spawn(SimTasks(self, supervisor.volumes, world.volumes, rng).run())
         self.spawn(supervisor.run())
         await world.run_for_ever(session.run())
 
@@ -218,8 +223,10 @@ class SimAgent(Host):
         )
         if not self.world.profile.volumes:
             return info
-        lent = replace(self._owner.told, volume_bytes=2**40 if self.capacity is ROOMY else 6 * 2**30)
-        return replace(info, owner=lent, features=(Feature("containerd.volumes", True),))
+        lent_gib = 14 if self.world.profile.transfers else 6
+        lent = replace(self._owner.told, volume_bytes=2**40 if self.capacity is ROOMY else lent_gib * 2**30)
+        names = ("containerd.volumes", *([SNAPSHOTS] if self.world.profile.transfers else []))
+        return replace(info, owner=lent, features=tuple(Feature(name, True) for name in names))
 
     def _usage(self) -> NodeUsage:
         on_mains = self.battery_percent >= MAINS_PERCENT

@@ -19,6 +19,7 @@ from cloudless.coordinator.engine.interface import Engine, EngineParts, StateHos
 from cloudless.coordinator.raft.core.model import Configuration, Member, encode_configuration
 from cloudless.coordinator.raft.engine import open_raft
 from cloudless.coordinator.raft.options import RaftOptions
+from cloudless.coordinator.resources.volumesnapshot.controller import volume_loop
 from cloudless.coordinator.rpc.authentication import Authentication, is_superseded
 from cloudless.coordinator.rpc.authorization import Authorization
 from cloudless.coordinator.rpc.call import Call, Signature
@@ -121,6 +122,8 @@ class SimCoordinator(Host):
         reconciler = workload_loop(store, usages=hub.usages, scheduler=SchedulerConfig(), rng=rng)
         reconciler.start()
         self._reconciler = reconciler
+        if world.profile.transfers:
+            volume_loop(store, rng=rng).start()
 
         async def ready(is_ready: bool) -> None:
             world.note(f"{process} is {'ready' if is_ready else 'not ready'}")

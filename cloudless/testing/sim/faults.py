@@ -93,6 +93,9 @@ class Nemesis:
     def _agent(self) -> SimAgent:
         return self._rng.choice(self._world.agents)
 
+    def _holder(self) -> SimAgent:
+        return self._rng.choice([a for a in self._world.agents if a.device.volume_disk.volumes] or self._world.agents)
+
     def _coordinator(self) -> SimCoordinator:
         return self._rng.choice(list(self._world.coordinators.values()))
 
@@ -140,14 +143,18 @@ class Nemesis:
         agent.power_cycle()
         await self._back(agent)
 
-    async def vanish(self) -> None:
+    async def vanish(self, agent: SimAgent | None = None, *, longer_s: float = 0.0) -> None:
         """Its connection breaks, which is noticed at once, and it stays away while its containers run on."""
-        agent = self._agent()
+        agent = agent or self._agent()
         agent.end()
         await asyncio.sleep(0.1)
         agent.start_later(self._rng.uniform(0.5, 3.0))
         ways = [way for other in self._names() for way in ((agent.name, other), (other, agent.name))]
-        await self._cut(ways, seconds=self._rng.uniform(4.0, 14.0))
+        await self._cut(ways, seconds=self._rng.uniform(4.0, 14.0) + longer_s)
+
+    async def lose_holder(self) -> None:
+        """A device with volumes vanishes for about as long as a failover waits."""
+        await self.vanish(self._holder(), longer_s=16.0)
 
     async def wipe_disk(self) -> None:
         """It comes back with its identity and without its volumes."""
@@ -231,8 +238,11 @@ class Nemesis:
 
     # People and nodes
 
-    async def drain(self) -> None:
-        name = self._agent().identity
+    async def drain_holder(self) -> None:
+        await self.drain(self._holder())
+
+    async def drain(self, agent: SimAgent | None = None) -> None:
+        name = (agent or self._agent()).identity
         await self._tell(commands.UpdateNode(name, draining=True))
         await asyncio.sleep(self._a_while())
         if self._rng.random() < 0.8:

@@ -54,6 +54,8 @@ _OWNERS: Final = _with(faults=(("battery", 2.0), ("cut_agent", 3.0)), pause_s=0.
 _CHAIN: Final = _with(start_order=True, agents=3, services=1, think_s=0.5)
 _VOLUMES: Final = _with(volumes=True, agents=3, services=1, safety_s=8.0, think_s=0.5)
 _VOLUMES_AWAY: Final = replace(_VOLUMES, faults=(("vanish", 1.0),), pause_s=3.0, safety_s=14.0, node_lease_ms=4_000)
+MOVES: Final = replace(_VOLUMES, transfers=True, faults=(("drain_holder", 1.0),), safety_s=12.0)
+FAILOVERS: Final = replace(MOVES, faults=(("lose_holder", 1.0),), pause_s=12.0, safety_s=40.0, think_s=3.0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -243,6 +245,55 @@ MUTANTS: Final = (
         "coordinator.fsm.apply.volumes:check_node_removal",
         (("if at_stake and not abandon:", "if at_stake and not node:"),),
         profile=replace(_VOLUMES, faults=(("remove_node", 1.0),)),
+    ),
+    Mutant(
+        "a move does not send what was written after its copy ahead",
+        "has lost writes",
+        "coordinator.resources.volumesnapshot.transfers:_send",
+        (("if transfer_of(volume).kind is MOVE:", "if False:"),),
+        profile=MOVES,
+    ),
+    Mutant(
+        "a move switches before the new copy is filled",
+        "has lost writes",
+        "coordinator.resources.volumesnapshot.rules:may_switch",
+        (("all(is_filled(state, each)", "all(is_filled(state, each) or transfer_of(each).kind is MOVE"),),
+        profile=MOVES,
+    ),
+    Mutant(
+        "replicas are placed in the pause of a move",
+        "has lost writes",
+        "coordinator.core.volumes.demand:unusable",
+        (("status.transfer.phase in PAUSED", "status.transfer.phase == 'Stopping'"),),
+        profile=MOVES,
+    ),
+    Mutant(
+        "a snapshot commits whatever its epoch",
+        "under an old epoch",
+        "coordinator.resources.volumesnapshot.results:is_fenced",
+        (("status.epoch != capture.epoch", "False"),),
+        profile=MOVES,
+    ),
+    Mutant(
+        "a prune keeps only the newest snapshot",
+        "was pruned",
+        "coordinator.core.volumes.tasks:jobs_of",
+        (("stored_in(state, name))", "stored_in(state, name)[-1:])"),),
+        profile=MOVES,
+    ),
+    Mutant(
+        "a volume that fails over has no lease of its own",
+        "fails over while",
+        "coordinator.core.volumes.transfers:with_volume_lease",
+        (("if not shortest_ms or", "if True or"),),
+        profile=FAILOVERS,
+    ),
+    Mutant(
+        "a failover deletes the old copy",
+        "which nobody deleted",
+        "coordinator.resources.volumesnapshot.transfers:_retire",
+        (("transfer_of(volume).kind is FAILOVER", "False"),),
+        profile=FAILOVERS,
     ),
     Mutant(
         "a dependency's previous generation counts",

@@ -91,6 +91,7 @@ class Profile:
     offline_graces_ms: tuple[int, ...] = (1_000, 3_000, 20_000)  # each workload gets one of them
     deletions: float = 0.0  # the share of the users' writes that delete a replica
     volumes: bool = False  # devices lend disk space, and `volume_users` are at work
+    transfers: bool = False  # with `volumes`: agents take snapshots, drains move volumes, and `transfer_users` act
     start_order: bool = False  # the users of `start_order` are at work
     init_containers: bool = False  # the workloads of `workloads.Author` have an init container and a sidecar
 
@@ -160,9 +161,9 @@ def widened(profile: Profile, seed: int) -> Profile:
 
 def with_volumes(seed: int, *, coordinators: int = 0) -> Profile:
     """A seed's profile for the runs with persistent volumes: a small fabric in which disks are lost, too. A third
-    of them also have dependencies between workloads."""
+    of them also have dependencies between workloads. Three fifths have snapshots, moves and failovers."""
     drawn = widened(draw(random.Random(seed), coordinators=coordinators), seed)
-    return replace(
+    profile = replace(
         drawn,
         volumes=True,
         start_order=seed % 3 == 0,
@@ -174,4 +175,10 @@ def with_volumes(seed: int, *, coordinators: int = 0) -> Profile:
         services=1,
         twins=False,
         network=False,
+    )
+    if seed % 5 in (1, 4):
+        return profile
+    faults = (*profile.faults, ("drain_holder", 5.0), ("lose_holder", 2.0))
+    return replace(
+        profile, transfers=True, faults=faults, safety_s=max(profile.safety_s, 45.0), pause_s=3.0, think_s=1.2
     )

@@ -25,6 +25,7 @@ from cloudless.testing.sim.faults import Nemesis
 from cloudless.testing.sim.operators import People
 from cloudless.testing.sim.profile import Profile, draw, widened, with_volumes
 from cloudless.testing.sim.start_order import ChainUsers
+from cloudless.testing.sim.transfer_users import TransferUsers
 from cloudless.testing.sim.volume_users import VolumeUsers
 from cloudless.testing.sim.world import World
 from cloudless.testing.sim_raft.processes import PROCESS, ProcessLoop
@@ -98,7 +99,7 @@ async def _main(world: World, seed: int, rng: random.Random, bugs: list[str]) ->
     writing: asyncio.Future[Any] = loop.create_task(work.run(profile.safety_s))
     breaking = loop.create_task(nemesis.run(profile.safety_s))
     tasks = [reading, writing, breaking]
-    users = VolumeUsers(world, random.Random(f"volumes-{seed}"))
+    users = (TransferUsers if profile.transfers else VolumeUsers)(world, random.Random(f"volumes-{seed}"))
     if profile.volumes:
         writing = asyncio.gather(writing, users.run(profile.safety_s))
         tasks.append(writing)

@@ -65,6 +65,7 @@ class VolumeChecks:
         self._written: dict[str, str] = {}  # by uid, the name of each volume that a container has had mounted
         self._ready: set[str] = set()  # uids that the log has known to exist
         self._deleted: set[str] = set()  # uids whose deletion a user asked for
+        self._unrecorded: set[str] = set()  # uids whose record a user has given up, but not their data
         self.wiped: set[str] = set()  # uids that were on a disk that is gone
 
     # The log
@@ -74,13 +75,19 @@ class VolumeChecks:
         was, now = (_by_uid(each) for each in (before, state))
         if isinstance(command, DeleteVolume):
             deleted = before.table(PersistentVolume).get((command.namespace, command.name))
+            if deleted is not None and deleted.status.copy_of:
+                deleted = None  # the controller's own deletions prove nothing
             if deleted is not None and state.table(PersistentVolume).get((command.namespace, command.name)) != deleted:
                 self._deleted.add(deleted.status.uid)
                 self._counts["volumes deleted"] += 1
         for uid, volume in was.items():
             name, after = volume.metadata.name, now.get(uid)
             if after is None:
-                assert uid not in self._written or uid in self._deleted, f"volume {name} was forgotten"
+                excused = (
+                    self._may_erase(uid) or uid in self._unrecorded or (volume.status.kept_from and uid in self.wiped)
+                )
+                assert uid not in self._written or excused, f"volume {name} was forgotten"
+                self._unrecorded.add(uid)
                 continue
             old, new = volume.status, after.status
             assert new.node_id == old.node_id, f"volume {name} moved from {old.node_id} to {new.node_id}"
@@ -130,8 +137,11 @@ class VolumeChecks:
 
     def erased(self, agent: SimAgent, uid: str) -> None:
         with self._world.checking():
-            assert uid in self._deleted, f"{agent.name} erases volume {uid}, which nobody deleted"
+            assert self._may_erase(uid), f"{agent.name} erases volume {uid}, which nobody deleted"
             assert uid not in {held for _, held in self._mounts(agent)}, f"{agent.name} erases a volume in use"
+
+    def _may_erase(self, uid: str) -> bool:
+        return uid in self._deleted
 
     def wipe(self, agent: SimAgent) -> None:
         self.wiped.update(agent.device.volume_disk.volumes)
@@ -189,7 +199,7 @@ class VolumeChecks:
         records = _by_uid(state)
         stored = {uid: (a, v) for a in self._world.agents for uid, v in a.device.volume_disk.volumes.items()}
         for uid, name in self._written.items():
-            if uid not in self._deleted and (uid not in records or uid not in stored):
+            if not self._may_erase(uid) and uid not in self._unrecorded and (uid not in records or uid not in stored):
                 return f"volume {name} has no {'data' if uid in records else 'record'}"
         for uid, volume in sorted(records.items()):
             name, status = volume.metadata.name, volume.status

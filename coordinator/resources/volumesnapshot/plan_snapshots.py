@@ -57,7 +57,7 @@ def plan_snapshots(state: State, key: Key, deadlines: Deadlines) -> Iterator[Com
     if volume is None or volume.deleting:
         return
     if not any(each.status.trigger is SnapshotTrigger.SCHEDULE for each in waiting):
-        yield from _scheduled(volume, deadlines)
+        yield from _scheduled(state, volume, deadlines)
     fill = None if volume.status.copy_of else volume.status.fill  # a transfer fails instead
     if fill and fill.failure and deadlines.passed(deadlines.since(fill.finished_at_ms) + _RETRY_MS):
         yield c.RetryVolumeFill(*key)
@@ -67,11 +67,15 @@ def schedule_of(policy: SnapshotPolicy | None) -> Schedule | None:
     return Schedule(cron=policy.schedule, time_zone=policy.time_zone) if policy and policy.schedule else None
 
 
-def _scheduled(volume: PersistentVolume, deadlines: Deadlines) -> Iterator[Command]:
+def _scheduled(state: State, volume: PersistentVolume, deadlines: Deadlines) -> Iterator[Command]:
     """The first one is due at once. Several that were missed become one."""
-    schedule, until_ms, now_ms = schedule_of(volume.spec.snapshots), volume.status.scheduled_until_ms, deadlines.now_ms
+    schedule, now_ms = schedule_of(volume.spec.snapshots), deadlines.now_ms
     if schedule is None or volume.status.phase is not VolumePhase.READY:
         return
+    begun = (
+        s.status.started_at_ms for s in own_snapshots(state, volume) if s.status.trigger is SnapshotTrigger.SCHEDULE
+    )
+    until_ms = max((volume.status.scheduled_until_ms, *(each for each in begun if each <= now_ms)))
     due_ms = cron.next_due(schedule, until_ms) if 0 < until_ms <= now_ms + AHEAD_MS else now_ms
     if due_ms is not None and deadlines.passed(due_ms):
         yield c.ScheduleVolumeSnapshot(volume.metadata.namespace, volume.metadata.name, now_ms)

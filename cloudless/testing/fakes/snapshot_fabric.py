@@ -1,0 +1,136 @@
+"""`VolumeFabric` with the controller of snapshots and transfers, and nodes that run their tasks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from cloudless.coordinator.core.commands import Command, ReportNode, UpdateNode
+from cloudless.coordinator.core.volumes.tasks import assigned_tasks
+from cloudless.coordinator.fsm.machine import Applied
+from cloudless.coordinator.resources.volume.state import PutVolume
+from cloudless.coordinator.resources.volumesnapshot import controller
+from cloudless.coordinator.resources.volumesnapshot.commands import PutVolumeSnapshot, RecordVolumeTask
+from cloudless.coordinator.resources.volumesnapshot.transfer_api import TransferVolumeRequest, start_for
+from cloudless.core.model import DeviceInfo, Event, Feature, NodeState
+from cloudless.core.replacing import replace
+from cloudless.core.spec import Metadata
+from cloudless.core.volume_tasks import FEATURE, VolumeTask, VolumeTaskState, VolumeTaskStatus
+from cloudless.resources.volume.model import VolumeSpec
+from cloudless.resources.volume.transfer import TransferKind, VolumeTransfer
+from cloudless.resources.volumesnapshot.model import VolumeSnapshot, VolumeSnapshotSpec
+from cloudless.testing.fakes.fabric_model import NAMESPACE
+from cloudless.testing.fakes.volume_fabric import GIB, VolumeFabric, lender
+
+
+def snapshotter(volume_bytes: int = 10 * GIB) -> DeviceInfo:
+    info = lender(volume_bytes)
+    return replace(info, features=(*info.features, Feature(FEATURE, True)))
+
+
+class SnapshotFabric(VolumeFabric):
+    """`contents`: of each copy, by uid. `stored`: of each snapshot, by repository and id. A task for which `holds` is
+    true does not end, and one for which `breaks` is true fails."""
+
+    def __init__(self, *nodes: str) -> None:
+        super().__init__()
+        self.contents: dict[str, str] = {}
+        self.stored: dict[tuple[str, int], str] = {}
+        self.events: list[Event] = []
+        self.holds: Callable[[VolumeTask], object] = lambda task: False
+        self.breaks: Callable[[VolumeTask], object] = lambda task: False
+        self._subjects: set[controller.Subject] = set()
+        self._due_ms: dict[controller.Subject, int] = {}
+        self.observers.append(self._follow)
+        for name in nodes:
+            self.join(name, info=snapshotter())
+
+    # -- people -------------------------------------------------------------------------------------------
+
+    def do(self, command: Command) -> None:
+        result = self.apply(command).result
+        assert result.accepted, result.message
+        self.settle()
+
+    def declare(self, name: str, spec: VolumeSpec) -> None:
+        self.do(PutVolume(Metadata(name, NAMESPACE), spec))
+
+    def snapshot(self, volume: str, name: str) -> VolumeSnapshot:
+        self.do(PutVolumeSnapshot(Metadata(name, NAMESPACE), VolumeSnapshotSpec(volume)))
+        return self.snapshots()[name]
+
+    def ask(self, kind: TransferKind, name: str, *, to_node: str = "", snapshot: str = "", now: bool = False) -> None:
+        asked = TransferVolumeRequest(NAMESPACE, name, kind, to_node, snapshot, now)
+        self.do(start_for(self.state, asked, now_ms=self.now_ms))
+
+    def drain(self, node_id: str) -> None:
+        self.do(UpdateNode(node_id, draining=True))
+
+    def set_state(self, node_id: str, state: NodeState) -> None:
+        self.do(ReportNode(node_id, state, "test"))
+
+    def write(self, name: str, text: str) -> None:
+        self.contents[self.volume(name).status.uid] = text
+
+    def read(self, name: str) -> str:
+        return self.contents.get(self.volume(name).status.uid, "")
+
+    def snapshots(self) -> dict[str, VolumeSnapshot]:
+        return {key[1]: each for key, each in sorted(self.state.table(VolumeSnapshot).items())}
+
+    def transfer(self, name: str) -> VolumeTransfer:
+        return self.volume(name).status.transfer or VolumeTransfer()
+
+    def told(self, event_type: str) -> list[str]:
+        return [each.description for each in self.events if each.type == event_type]
+
+    # -- the loop and the nodes ---------------------------------------------------------------------------
+
+    def _follow(self, applied: Applied) -> None:
+        self.events += applied.events
+        self._subjects.update(controller.dirty_subjects(applied.changes, applied.state))
+
+    def reconcile_dirty(self) -> int:
+        plans = super().reconcile_dirty()
+        subjects, self._subjects = sorted(self._subjects), set()
+        for subject in subjects:
+            plan = controller.reconcile(self.state, subject, now_ms=self.now_ms, steadiness=self.steadiness)
+            self._due_ms.pop(subject, None)
+            if plan.wake_at_ms is not None:
+                self._due_ms[subject] = plan.wake_at_ms
+            for command in plan.commands:
+                result = self.apply(command, actor="system/volumes").result
+                assert result.accepted, result.message
+            plans += bool(plan.commands)
+        return plans + self._run_tasks() + len(self._subjects)
+
+    def advance(self, ms: int) -> None:
+        until_ms = self.now_ms + ms
+        while self._due_ms and (next_ms := min(self._due_ms.values())) <= until_ms:
+            super().advance(max(0, next_ms - self.now_ms))
+            self._subjects.update(each for each, at_ms in self._due_ms.items() if at_ms <= self.now_ms)
+            self.settle()
+        super().advance(until_ms - self.now_ms)
+
+    def _run_tasks(self) -> int:
+        ended = 0
+        for node_id in sorted(each.id for each in self.state.nodes.values() if each.state is NodeState.READY):
+            task = next((each for each in assigned_tasks(self.state, node_id) if not self.holds(each)), None)
+            if task is not None:
+                failed = VolumeTaskStatus(task.id, VolumeTaskState.FAILED, reason="Broken", message="by the test")
+                status = failed if self.breaks(task) else self._result(task)
+                assert self.apply(RecordVolumeTask(node_id, status), actor=f"node/{node_id}").result.accepted
+                ended += 1
+        return ended
+
+    def _result(self, task: VolumeTask) -> VolumeTaskStatus:
+        if task.capture is not None:
+            self.stored[task.repository, task.capture.snapshot_id] = self.contents.get(task.volume_uid, "")
+            return VolumeTaskStatus(task.id, VolumeTaskState.DONE, root="root", epoch=task.capture.epoch)
+        if task.restore is not None:
+            self.contents[task.volume_uid] = self.stored[task.repository, task.restore.snapshot.id]
+        elif task.prune is not None:
+            kept = {each.id for each in task.prune.keep}
+            for repository, number in list(self.stored):
+                if repository == task.repository and number < task.prune.horizon and number not in kept:
+                    del self.stored[repository, number]
+        return VolumeTaskStatus(task.id, VolumeTaskState.DONE)

@@ -1,0 +1,206 @@
+"""Manual and scheduled snapshots, retention, clones, and what a node may report."""
+
+import pytest
+
+from cloudless.coordinator.core.commands import DeleteWorkload, RestartWorkload
+from cloudless.coordinator.core.volumes.inventory import assigned_volumes
+from cloudless.coordinator.core.volumes.tasks import assigned_tasks, bucket_grants
+from cloudless.coordinator.resources.quota.state import PutQuota
+from cloudless.coordinator.resources.volume.state import DeleteVolume, PutVolume
+from cloudless.coordinator.resources.volumesnapshot import captures
+from cloudless.coordinator.resources.volumesnapshot.commands import (
+    DeleteVolumeSnapshot,
+    PutVolumeSnapshot,
+    RecordVolumeTask,
+)
+from cloudless.coordinator.resources.volumesnapshot.task_api import report_entry
+from cloudless.core.model import NodeState
+from cloudless.core.replacing import replace
+from cloudless.core.spec import Metadata
+from cloudless.core.volume_tasks import SnapshotHook, VolumeTaskState, VolumeTaskStatus
+from cloudless.resources.quota.model import QuotaSpec
+from cloudless.resources.volume.model import VolumeSpec, validate_volume
+from cloudless.resources.volume.policy import FailoverPolicy, SnapshotDestination, SnapshotPolicy, VolumeSource
+from cloudless.resources.volumesnapshot.model import VolumeRepository, VolumeSnapshotSpec
+from cloudless.testing.fakes.fabric_model import refusal
+from cloudless.testing.fakes.volume_fabric import GIB, lender, using
+
+HOUR_MS = 3_600_000
+OUTSIDE = SnapshotDestination("https://s3.example.com", "", "backups", "fabric/", "s3")
+
+
+def _phases(fabric):
+    return [each.status.phase for each in fabric.snapshots().values()]
+
+
+def _ask(name, volume="data"):
+    return PutVolumeSnapshot(Metadata(name, "default"), VolumeSnapshotSpec(volume))
+
+
+def test_a_snapshot_outlives_its_volume_and_a_clone_waits_for_its_contents(fabric):
+    assert fabric.snapshot("data", "first").status.phase == "Ready"
+    fabric.do(DeleteWorkload("default", "db"))
+    fabric.do(DeleteVolume("default", "data"))
+    fabric.holds = lambda task: task.restore
+    fabric.declare("copy", VolumeSpec(source=VolumeSource("first")))
+    fabric.put("test", using("copy"))
+    fabric.do(DeleteVolumeSnapshot("default", "first"))
+    assert fabric.snapshots()["first"].deleting
+    assert [each.restoring for each in assigned_volumes(fabric.state, fabric.volume("copy").status.node_id)] == [True]
+
+    fabric.holds = lambda task: False
+    fabric.advance(5_000)
+    assert (fabric.volume("copy").status.phase, fabric.read("copy")) == ("Ready", "one")
+    assert (fabric.snapshots(), dict(fabric.state.table(VolumeRepository))) == ({}, {})
+    fabric.declare("copy", VolumeSpec(2 * GIB, source=VolumeSource("first")))  # its manifest still applies
+
+
+def test_a_clone_is_refused_or_retried(fabric):
+    fabric.snapshot("data", "first")
+    fabric.join("old", info=lender())
+    for name, spec, reason in (
+        ("copy", VolumeSpec(source=VolumeSource("none")), "SnapshotNotFound"),
+        ("copy", VolumeSpec(GIB // 2, source=VolumeSource("first")), "VolumeTooSmall"),
+        ("copy", VolumeSpec(node="old", source=VolumeSource("first")), "SnapshotsUnsupported"),
+        ("data", VolumeSpec(GIB, source=VolumeSource("first")), "VolumeExists"),
+    ):
+        assert refusal(fabric.apply(PutVolume(Metadata(name, "default"), spec)))[1] == reason
+    fabric.breaks = lambda task: task.restore
+    fabric.declare("copy", VolumeSpec(node="b", source=VolumeSource("first")))
+    assert fabric.volume("copy").status.fill.failure == "Broken: by the test"
+    fabric.breaks = lambda task: False
+    fabric.advance(61_000)
+    assert fabric.read("copy") == "one"
+
+
+def test_a_snapshot_commits_only_from_its_node_under_the_present_epoch(fabric):
+    fabric.holds = lambda task: True
+    fabric.snapshot("data", "first")
+    (task,) = assigned_tasks(fabric.state, "a")
+    done = VolumeTaskStatus(task.id, VolumeTaskState.DONE, root="root", epoch=task.capture.epoch)
+    assert (list(bucket_grants(fabric.state, "a").values()), bucket_grants(fabric.state, "b")) == ([True], {})
+    assert refusal(fabric.apply(RecordVolumeTask("b", done)))[1] == "TaskNotAssigned"
+    for bad in (replace(done, root=""), replace(done, files=-1), replace(done, state=None)):
+        assert refusal(fabric.apply(RecordVolumeTask("a", bad)))[1] == "BadTaskStatus"
+    fabric.do(RestartWorkload("default", "db"))
+    fabric.do(RecordVolumeTask("a", done))
+    assert _phases(fabric) == ["Capturing"]
+    fabric.do(RecordVolumeTask("a", replace(done, epoch=fabric.volume("data").status.epoch)))
+    assert _phases(fabric) == ["Ready"]
+
+
+def test_progress_is_throttled_and_a_stalled_capture_fails(fabric):
+    fabric.holds = lambda task: True
+    fabric.snapshot("data", "first")
+    (task,) = assigned_tasks(fabric.state, "a")
+    running = VolumeTaskStatus(task.id, VolumeTaskState.RUNNING, "uploading", 5, 10, message="x" * 9000)
+    fabric.advance(500_000)
+    fabric.do(report_entry(fabric.state, "a", running, now_ms=fabric.now_ms))
+    assert report_entry(fabric.state, "a", replace(running, done_bytes=6), now_ms=fabric.now_ms + 100) is None
+    assert report_entry(fabric.state, "a", running, now_ms=fabric.now_ms + 9_000) is None
+    fabric.advance(500_000)
+    assert _phases(fabric) == ["Capturing"]
+    fabric.advance(200_000)
+    assert fabric.snapshots()["first"].status.message == f"node a made no progress for 10m: {'x' * 512}"
+
+
+def test_an_older_agent_gets_no_task(fabric):
+    fabric.join("old", info=lender())
+    fabric.declare("plain", VolumeSpec(GIB, "old"))
+    assert fabric.snapshot("plain", "first").status.phase == "Pending"
+    assert assigned_tasks(fabric.state, "old") == ()
+
+
+def test_retention_spares_manual_snapshots_and_prunes_the_rest(fabric):
+    fabric.snapshot("data", "manual")
+    fabric.declare("data", VolumeSpec(GIB, snapshots=SnapshotPolicy("@hourly", keep=2)))
+    fabric.advance(5 * HOUR_MS)
+    assert list(fabric.snapshots()) == ["data.20231115-0200", "data.20231115-0300", "manual"]
+    assert len(fabric.stored) == 3
+    fabric.breaks = lambda task: task.capture
+    fabric.advance(5 * HOUR_MS)
+    assert _phases(fabric) == ["Ready", "Ready", "Failed", "Ready"]
+    fabric.declare("data", VolumeSpec(GIB, snapshots=SnapshotPolicy("@hourly", keep_for_ms=HOUR_MS)))
+    assert list(fabric.snapshots()) == ["data.20231115-0300", "data.20231115-0800", "manual"]
+
+
+def test_snapshots_that_a_sleeping_node_missed_become_one(fabric):
+    fabric.declare("data", VolumeSpec(GIB, snapshots=SnapshotPolicy("@hourly")))
+    fabric.set_state("a", NodeState.UNREACHABLE)
+    fabric.advance(5 * HOUR_MS)
+    assert _phases(fabric) == ["Ready", "Pending"]
+    fabric.set_state("a", NodeState.READY)
+    assert _phases(fabric) == ["Ready", "Ready"]
+
+
+def test_a_later_volume_of_the_same_name_expires_nothing_of_the_earlier(fabric):
+    scheduled = VolumeSpec(GIB, "b", SnapshotPolicy("@hourly", keep=1))
+    fabric.declare("logs", scheduled)
+    (first,) = fabric.snapshots()
+    fabric.do(DeleteVolume("default", "logs"))
+    fabric.advance(1)
+    fabric.declare("logs", scheduled)
+    fabric.advance(3 * HOUR_MS)
+    assert list(fabric.snapshots()) == [first, "logs.20231115-0100"]
+
+
+def test_quotas_and_limits(fabric, monkeypatch):
+    fabric.do(PutQuota(Metadata("q", "default"), QuotaSpec({"volumesnapshots": "1"})))
+    fabric.snapshot("data", "first")
+    assert refusal(fabric.apply(_ask("second")))[1] == "QuotaExceeded"
+    fabric.declare("data", VolumeSpec(GIB, snapshots=SnapshotPolicy("@daily")))
+    assert "exceeds quota default/q" in fabric.told("volume.snapshot_skipped")[0]
+    monkeypatch.setattr(captures, "PER_VOLUME_MAX", 1)
+    assert refusal(fabric.apply(_ask("second")))[1] == "TooManySnapshots"
+    assert refusal(fabric.apply(_ask("first", "other")))[1] == "SnapshotImmutable"
+    fabric.drain("a")  # neither holds up a move
+    assert fabric.places("db") == ["b"]
+
+
+def test_an_external_repository_is_pruned_by_a_node_or_given_up(fabric):
+    hook = SnapshotHook(command=("sync",))
+    fabric.declare("data", VolumeSpec(GIB, snapshots=SnapshotPolicy(hook=hook, destination=OUTSIDE)))
+    seen = []
+    fabric.holds = lambda task: seen.append((task, dict(bucket_grants(fabric.state, "a"))))
+    fabric.snapshot("data", "first")
+    assert [(task.capture.hook.timeout_ms, grants) for task, grants in seen] == [(30_000, {})]
+    fabric.do(DeleteVolumeSnapshot("default", "first"))
+    assert (fabric.stored, dict(fabric.state.table(VolumeRepository))) == ({}, {})
+
+    fabric.snapshot("data", "second")
+    fabric.breaks = lambda task: task.prune
+    fabric.do(DeleteVolumeSnapshot("default", "second"))
+    fabric.advance(24 * HOUR_MS)
+    assert fabric.told("volume.prune_failed")[-1].endswith("by hand")
+    assert not fabric.state.table(VolumeRepository)
+
+
+@pytest.mark.parametrize(
+    ("spec", "path"),
+    [
+        (VolumeSpec(on_drain="never"), "onDrain"),
+        (VolumeSpec(source=VolumeSource("")), "source.snapshot"),
+        (VolumeSpec(failover=FailoverPolicy(60_000)), "failover"),
+        (VolumeSpec(snapshots=SnapshotPolicy("@daily"), failover=FailoverPolicy(1)), "failover.after"),
+        (VolumeSpec(snapshots=SnapshotPolicy("often")), "snapshots.schedule"),
+        (VolumeSpec(snapshots=SnapshotPolicy(keep=3)), "snapshots.schedule"),
+        (VolumeSpec(snapshots=SnapshotPolicy("@daily", "Mars")), "snapshots.timeZone"),
+        (VolumeSpec(snapshots=SnapshotPolicy("@daily", keep=201)), "snapshots.keep"),
+        (VolumeSpec(snapshots=SnapshotPolicy(hook=SnapshotHook())), "snapshots.hook.command"),
+        *(
+            (
+                VolumeSpec(snapshots=SnapshotPolicy(destination=replace(OUTSIDE, **{key: value}))),
+                f"snapshots.destination.{key}",
+            )
+            for key, value in (
+                ("endpoint", "https://user:word@s3.example.com"),
+                ("bucket", "a/b"),
+                ("prefix", "../up"),
+                ("prefix", "a" * 200 + "!"),
+                ("secret", ""),
+            )
+        ),
+    ],
+)
+def test_invalid_specs(spec, path):
+    assert [each.path for each in validate_volume(Metadata("data", "default"), spec)] == [f"spec.{path}"]

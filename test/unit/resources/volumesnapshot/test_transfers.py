@@ -1,0 +1,295 @@
+"""Moves, restores in place and failovers."""
+
+import pytest
+
+from cloudless.agent.core.volumes import StoredVolume, next_action
+from cloudless.coordinator.core.assignments import assignments_for
+from cloudless.coordinator.core.commands import RemoveNode, ReportNode, UpdateNode
+from cloudless.coordinator.core.volumes.inventory import assigned_volumes
+from cloudless.coordinator.resources.disruptionbudget.state import DeleteDisruptionBudget, PutDisruptionBudget
+from cloudless.coordinator.resources.volume.state import DeleteVolume
+from cloudless.core.model import NodeState
+from cloudless.core.replacing import replace
+from cloudless.core.spec import Metadata, ResourceAmounts
+from cloudless.errors import CloudlessError
+from cloudless.resources.disruptionbudget.model import DisruptionBudgetSpec
+from cloudless.resources.volume.model import VolumeSpec
+from cloudless.resources.volume.policy import FailoverPolicy, SnapshotPolicy
+from cloudless.resources.volume.transfer import TransferKind
+from cloudless.resources.volumesnapshot.model import VolumeRepository
+from cloudless.testing.fakes.snapshot_fabric import SnapshotFabric, snapshotter
+from cloudless.testing.fakes.volume_fabric import GIB, lender, numbered, using
+
+MOVE, RESTORE, FAILOVER = TransferKind
+PROTECTED = VolumeSpec(GIB, "a", SnapshotPolicy("@daily"), failover=FailoverPolicy(600_000))
+
+
+def _final(task):
+    return task.capture and task.capture.stopped
+
+
+def _release(fabric):
+    fabric.holds = fabric.breaks = lambda task: False
+    fabric.settle()
+
+
+def _where(fabric, name="data"):
+    return fabric.volume(name).status.node_id, fabric.read(name)
+
+
+def test_a_drain_copies_ahead_stops_sends_the_rest_and_starts(fabric):
+    (replica,) = fabric.replicas("db")
+    fabric.holds = lambda task: task.restore
+    fabric.drain("a")
+    assert (fabric.transfer("data").phase, fabric.replicas("db")) == ("Copying", [replica])
+    fabric.write("data", "two")
+    fabric.holds = _final
+    fabric.settle()
+    assert (fabric.transfer("data").phase, fabric.places("db"), len(fabric.disks["a"])) == ("Sending", [], 1)
+    fabric.advance(1_500)
+    _release(fabric)
+
+    assert (_where(fabric), fabric.places("db"), fabric.transfer("data").pause_ms) == (("b", "two"), ["b"], 1_500)
+    assert fabric.told("volume.moved") == ["moved from a to b; replicas paused for 1s500ms"]
+    assert (fabric.volume_names(), fabric.disks["a"], fabric.snapshots()) == (["data"], {}, {})
+    assert not fabric.state.table(VolumeRepository)
+    fabric.declare("data", VolumeSpec(GIB, "a"))  # its manifest still applies
+    fabric.do(RemoveNode("a"))
+
+
+def test_a_slow_copy_ahead_is_repeated_and_the_copy_grows_with_the_volume(fabric):
+    fabric.holds = lambda task: task.restore
+    fabric.drain("a")
+    fabric.advance(60_000)
+    fabric.declare("data", VolumeSpec(3 * GIB))
+    _release(fabric)
+    assert (fabric.transfer("data").rounds, [each.size_bytes for each in fabric.disks["b"].values()]) == (2, [3 * GIB])
+
+
+def test_volumes_that_are_used_together_move_to_a_node_that_fits_all_their_users(fabric):
+    fabric.declare("logs", VolumeSpec(GIB, "a"))
+    fabric.put("shipper", using("data", "logs"))
+    fabric.join("c", info=replace(snapshotter(99 * GIB), capacity=ResourceAmounts(150, GIB)))  # room for one of them
+    fabric.join("d", info=snapshotter(GIB))
+    fabric.settle()
+    fabric.drain("a")
+    assert [fabric.volume(name).status.node_id for name in ("data", "logs")] == ["b", "b"]
+    assert fabric.places("db") + fabric.places("shipper") == ["b", "b"]
+
+
+def test_replicas_with_ordinals_move_one_at_a_time():
+    fabric = SnapshotFabric("a")
+    fabric.put("set", numbered(3, size_bytes=GIB, parallel=True))
+    fabric.settle()
+    fabric.join("b", info=snapshotter())
+    serving = []
+    fabric.observers.append(lambda _: serving.append(sum(not each.stopping for each in fabric.ready("set"))))
+    fabric.drain("a")
+    fabric.advance(5_000)
+    assert (fabric.places("set"), min(serving)) == (["b"] * 3, 2)
+
+
+def test_a_disruption_budget_holds_the_stop(fabric):
+    fabric.do(PutDisruptionBudget(Metadata("all", "default"), DisruptionBudgetSpec(min_available="1")))
+    fabric.drain("a")
+    fabric.advance(20_000)
+    assert fabric.transfer("data").message == f"a disruption budget keeps {fabric.ready('db')[0].id} running"
+    fabric.do(DeleteDisruptionBudget("default", "all"))
+    fabric.advance(1_000)
+    assert fabric.places("db") == ["b"]
+
+
+@pytest.mark.parametrize(
+    ("info", "cause"),
+    [
+        (lender(), "b: its agent cannot restore snapshots"),
+        (snapshotter(GIB // 2), "b: less than 1Gi of its lent disk space is free"),
+        (replace(snapshotter(), capacity=ResourceAmounts(50, GIB)), "b: workload db cannot run there"),
+    ],
+)
+def test_an_impossible_move_is_explained_and_made_up_for(fabric, info, cause):
+    fabric.do(ReportNode("b", NodeState.READY, "changed", info))
+    fabric.drain("a")
+    entries = len(fabric.log)
+    fabric.advance(60_000)
+    assert cause in fabric.transfer("data").message
+    assert (fabric.places("db"), len(fabric.log)) == ([], entries)
+    fabric.do(ReportNode("b", NodeState.READY, "changed", snapshotter()))
+    fabric.advance(10_000)
+    assert (fabric.places("db"), _where(fabric)) == (["b"], ("b", "one"))
+
+
+def test_a_volume_may_stay(fabric):
+    fabric.declare("data", VolumeSpec(GIB, on_drain="stay"))
+    fabric.drain("a")
+    assert (fabric.places("db"), fabric.volume("data").status.transfer) == ([], None)
+
+
+def test_the_replicas_run_until_a_drain_has_failed_three_times(fabric):
+    fabric.breaks = lambda task: task.restore
+    fabric.drain("a")
+    assert (fabric.transfer("data").message, fabric.places("db")) == (
+        "cannot write it on b: Broken: by the test",
+        ["a"],
+    )
+    fabric.advance(20_000)
+    assert (fabric.transfer("data").failures, fabric.places("db"), fabric.disks["b"]) == (3, [], {})
+    fabric.do(UpdateNode("a", cordoned=False))
+    assert (fabric.transfer("data").failures, fabric.places("db"), _where(fabric)) == (0, ["a"], ("a", "one"))
+
+
+@pytest.mark.parametrize("cause", ["uncordon", "target away", "target wiped", "target removed", "capture"])
+def test_a_move_that_fails_in_its_pause_goes_back(fabric, cause):
+    fabric.holds = _final
+    fabric.drain("a") if cause == "uncordon" else fabric.ask(MOVE, "data")
+    assert fabric.places("db") == []
+    if cause == "uncordon":
+        fabric.apply(UpdateNode("a", cordoned=False))
+    elif cause == "target away":
+        fabric.set_state("b", NodeState.UNREACHABLE)
+    elif cause == "target wiped":
+        fabric.disks["b"].clear()
+    elif cause == "target removed":
+        fabric.apply(RemoveNode("b"))
+    else:
+        fabric.holds, fabric.breaks = lambda task: False, _final
+    fabric.settle()
+    fabric.advance(16_000)
+    assert (fabric.transfer("data").phase, fabric.places("db"), _where(fabric)) == ("Failed", ["a"], ("a", "one"))
+    assert not fabric.snapshots()
+
+
+def test_the_old_copy_is_kept_if_the_new_one_is_lost_at_the_switch(fabric):
+    def wipe(_):
+        if fabric.transfer("data").phase == "Starting":
+            fabric.disks["b"].clear()
+
+    fabric.observers.append(wipe)
+    fabric.ask(MOVE, "data")
+    lost, kept = map(fabric.volume, fabric.volume_names())
+    assert (lost.status.phase, kept.status.phase, _where(fabric, kept.metadata.name)) == (
+        "Lost",
+        "Unclaimed",
+        ("a", "one"),
+    )
+
+
+def test_a_backup_from_during_a_move_does_not_destroy_the_moved_volume(fabric):
+    fabric.holds = lambda task: task.restore
+    fabric.ask(MOVE, "data")
+    backup = fabric.state
+    _release(fabric)
+    fabric.write("data", "two")
+    (used,) = fabric.disks["b"].values()
+    (stale,) = assigned_volumes(backup, "b")
+    assert next_action(replace(stale, deleted=True), used, in_use=False) is None
+    assert next_action(replace(stale, deleted=True), StoredVolume(used.uid), in_use=False) == "delete"
+    fabric.state, fabric.holds = backup, lambda task: True
+    fabric.settle()
+    assert [_where(fabric, name) for name in fabric.volume_names()[1:]] == [("b", "two")]
+    assert fabric.volume(fabric.volume_names()[1]).status.phase == "Unclaimed"
+
+
+def test_a_restore_stops_the_workload_and_keeps_the_old_data_until_it_is_whole(fabric):
+    fabric.snapshot("data", "first")
+    fabric.write("data", "two")
+    fabric.breaks = lambda task: task.restore
+    fabric.ask(RESTORE, "data", snapshot="first")
+    assert (fabric.transfer("data").phase, fabric.places("db"), _where(fabric)) == ("Failed", ["a"], ("a", "two"))
+    fabric.holds = lambda task: task.restore
+    fabric.ask(RESTORE, "data", snapshot="first")
+    assert (fabric.places("db"), len(fabric.disks["a"])) == ([], 2)
+    _release(fabric)
+    assert (fabric.places("db"), _where(fabric), len(fabric.disks["a"])) == (["a"], ("a", "one"), 1)
+
+
+def test_a_lost_volume_is_restored(fabric):
+    fabric.snapshot("data", "first")
+    fabric.do(RemoveNode("a", force=True, abandon_volumes=True))
+    fabric.ask(RESTORE, "data", snapshot="first")
+    assert (fabric.places("db"), _where(fabric), fabric.volume_names()) == (["b"], ("b", "one"), ["data"])
+
+
+def test_failover_is_opt_in(fabric):
+    fabric.snapshot("data", "first")
+    fabric.set_state("a", NodeState.UNREACHABLE)
+    fabric.advance(86_400_000)
+    assert fabric.volume("data").status.transfer is None
+    fabric.ask(FAILOVER, "data")
+    assert (fabric.places("db"), _where(fabric)) == (["b"], ("b", "one"))
+
+
+def test_a_failover_waits_states_its_loss_and_keeps_the_returning_copy(fabric):
+    fabric.declare("data", PROTECTED)
+    assert assignments_for(fabric.state, "a")[0].spec.disruption.lease_duration_ms == 300_000
+    fabric.advance(120_000)
+    fabric.write("data", "two")
+    fabric.set_state("a", NodeState.UNREACHABLE)
+    assert fabric.told("volume.failover_planned") == [
+        "fails over in 10m unless a has it again; that loses everything written after snapshot data.20231114-2213, "
+        "taken 2m ago"
+    ]
+    fabric.advance(599_000)
+    assert fabric.places("db") == ["a"]
+    fabric.advance(1_000)
+    assert (fabric.places("db"), _where(fabric)) == (["b"], ("b", "one"))
+    assert "taken 12m ago; the copy on a is kept" in fabric.told("volume.failed_over")[0]
+
+    fabric.set_state("a", NodeState.READY)
+    kept = fabric.transfer("data").copy
+    assert (fabric.volume(kept).status.phase, _where(fabric, kept)) == ("Unclaimed", ("a", "two"))
+    assert assignments_for(fabric.state, "a") == ()
+    fabric.do(DeleteVolume("default", kept))
+    assert fabric.disks["a"] == {}
+
+
+def test_a_node_that_returns_before_the_switch_keeps_its_volume(fabric):
+    fabric.declare("data", PROTECTED)
+    fabric.write("data", "two")
+    fabric.holds = lambda task: task.restore
+    fabric.set_state("a", NodeState.UNREACHABLE)
+    fabric.advance(600_000)
+    assert fabric.transfer("data").phase == "Sending"
+    fabric.set_state("a", NodeState.READY)
+    _release(fabric)
+    assert (fabric.places("db"), _where(fabric), fabric.disks["b"]) == (["a"], ("a", "two"), {})
+
+
+def test_a_failover_does_not_undo_a_restore(fabric):
+    fabric.snapshot("data", "good")
+    fabric.write("data", "damaged")
+    fabric.snapshot("data", "bad")
+    fabric.ask(RESTORE, "data", snapshot="good")
+    fabric.set_state("a", NodeState.UNREACHABLE)
+    fabric.ask(FAILOVER, "data")
+    assert _where(fabric) == ("b", "one")
+
+
+def test_a_manual_failover_waits_for_the_lease_unless_told_not_to(fabric):
+    fabric.declare("data", PROTECTED)
+    fabric.set_state("a", NodeState.UNREACHABLE)
+    fabric.advance(100_000)
+    fabric.ask(FAILOVER, "data")
+    assert (fabric.transfer("data").wait_ms, fabric.places("db")) == (205_000, ["a"])
+    fabric.ask(FAILOVER, "data", now=True)
+    assert fabric.places("db") == ["b"]
+
+
+@pytest.mark.parametrize(
+    ("away", "kind", "fields", "text"),
+    [
+        (False, MOVE, {"to_node": "a"}, "is on node a already"),
+        (False, MOVE, {"to_node": "z"}, "does not exist"),
+        (False, MOVE, {"snapshot": "first"}, "takes no snapshot"),
+        (False, RESTORE, {}, "snapshot is required"),
+        (False, FAILOVER, {}, "would lose data for nothing"),
+        (True, MOVE, {}, "node a is Unreachable"),
+        (True, RESTORE, {"snapshot": "first"}, "use a failover"),
+        (True, FAILOVER, {}, "volume data has no snapshot"),
+    ],
+)
+def test_refusals(fabric, away, kind, fields, text):
+    if away:
+        fabric.set_state("a", NodeState.UNREACHABLE)
+    with pytest.raises(CloudlessError, match=text):
+        fabric.ask(kind, "data", **fields)
