@@ -23,6 +23,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.views import node_reserved, workload_status
 from cloudless.coordinator.core.workloads import resources
 from cloudless.coordinator.core.workloads.runs import RUN_TYPES
+from cloudless.coordinator.metrics import volume_snapshots
 from cloudless.coordinator.sessions.connected_nodes import LiveNode
 from cloudless.coordinator.store.store import Store
 from cloudless.core.model import Node, NodeState, ReplicaPhase, WorkloadPhase
@@ -74,6 +75,7 @@ _GAUGES: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
         "Persistent volume: its size, and its use as last reported.",
         ("namespace", "volume", "amount"),
     ),
+    **volume_snapshots.GAUGES,
 }
 
 
@@ -114,6 +116,8 @@ async def count(store: Store[State], live: Callable[[str], LiveNode | None]) -> 
         await _count_nodes(sheet, state, live)
         await _count_workloads(sheet, state)
         _count_volumes(sheet, state)
+        for name, value, labels in volume_snapshots.samples(state, now_ms=store.now_ms(), named_max=NAMED_MAX):
+            sheet.put(name, value, *labels)
         sheet.put("cloudless_policies", len(state.table(Policy)))
         families = tuple(sheet.families.values())
     _latest.families = families if store.leading else ()

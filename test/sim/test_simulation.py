@@ -13,6 +13,7 @@ from cloudless.coordinator.controllers import runner
 from cloudless.coordinator.sessions import failure_detector
 from cloudless.coordinator.sessions import session as agent_session
 from cloudless.testing.sim import checks
+from cloudless.testing.sim.mutants import FAILOVERS
 from cloudless.testing.sim.profile import Profile
 from cloudless.testing.sim.scenario import SimulationFailed, run_seed
 
@@ -39,6 +40,12 @@ def test_volumes_have_one_writer_and_are_not_lost(seed):
     """Seed 1 once started an ordinal's successor while the evicted replica still had its grace period."""
     counts = dict(run_seed(seed, volumes=True).counts)
     assert counts["writers started"] > counts["volumes created"] > 0
+
+
+def test_moves_lose_nothing_and_failovers_only_what_followed_their_snapshot():
+    counts = Counter(dict(run_seed(3, volumes=True).counts)) + Counter(dict(run_seed(1, profile=FAILOVERS).counts))
+    happened = ("moves", "automatic failovers", "writes lost by failovers", "snapshots pruned", "transfers failed")
+    assert not [name for name in happened if not counts[name]], counts
 
 
 def test_dependents_wait_and_what_has_finished_stays():

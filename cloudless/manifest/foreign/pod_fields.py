@@ -218,7 +218,7 @@ CLAIM_SPEC: Final = table(
     volumeMode=refused("volumes are file systems, not block devices", unless=("Filesystem",)),
     **dict.fromkeys(
         ("dataSource", "dataSourceRef"),
-        refused("the volume would start without that data", "copy the data in with `cloudlessctl cp`"),
+        refused("the volume would start without that data", "create it with `cloudlessctl volume clone`"),
     ),
 )
 REMOTE_STORAGE: Final = dict.fromkeys(

@@ -287,6 +287,7 @@ MUTANTS: Final = (
         "coordinator.core.volumes.transfers:with_volume_lease",
         (("if not shortest_ms or", "if True or"),),
         profile=FAILOVERS,
+        first=1,
     ),
     Mutant(
         "a failover deletes the old copy",
@@ -294,6 +295,7 @@ MUTANTS: Final = (
         "coordinator.resources.volumesnapshot.transfers:_retire",
         (("transfer_of(volume).kind is FAILOVER", "False"),),
         profile=FAILOVERS,
+        first=1,
     ),
     Mutant(
         "a dependency's previous generation counts",

@@ -46,6 +46,7 @@ class SimTasks:
         while True:
             await self._report(task, status)
             await asyncio.sleep(_REPORT_S)
+            task = self._volumes.tasks.get(task.id, task)  # only now, as if the first report had been slow
 
     async def _work(self, task: VolumeTask) -> str:
         """Returns the root of a capture."""
@@ -69,8 +70,7 @@ class SimTasks:
         there = self._rng.choice(reached) if reached else None
         if there is None or there.process is None or (store := there.store) is None:
             return
-        capture = self._volumes.tasks.get(task.id, task).capture
-        status = replace(status, epoch=capture.epoch if capture else 0)
+        status = replace(status, epoch=task.capture.epoch if task.capture else 0)
 
         async def handle() -> None:
             if command := report_entry(store.snapshot.state, agent.identity, status, now_ms=store.now_ms()):

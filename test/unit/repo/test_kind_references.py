@@ -71,6 +71,19 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         ),
         "`cp` copies a volume's files": "coordinator/rpc/services/port_forward_cp.py ctl/commands/cp/transfer.py",
         "`delete` keeps the volumes of manifests and workloads": "ctl/commands/delete.py",
+        "snapshots are of volumes, and transfers replace their copies": (
+            "cloudless/resources/volumesnapshot/model.py coordinator/core/volumes/{snapshots,tasks,transfers}.py "
+            "coordinator/resources/volumesnapshot/{captures,commands,controller,plan_snapshots,plan_transfers,results,"
+            "rules,starts,targets,task_api,transfer_api,transfers}.py coordinator/metrics/volume_snapshots.py "
+            "ctl/resources/node/moves.py ctl/resources/volumesnapshot/resource.py"
+        ),
+    },
+    "VolumeSnapshot": {
+        "nodes get their tasks with their volumes": "coordinator/core/volumes/{snapshots,tasks,transfers}.py",
+        "the leader exports their number and age": "coordinator/metrics/volume_snapshots.py",
+        "the commands and the description of volumes": (
+            "ctl/commands/volume/{snapshots,transfers}.py ctl/resources/volume/{protection,transfer}.py"
+        ),
     },
     "NetworkPolicy": {
         "the coordinator sends policies to the nodes": (
@@ -82,6 +95,9 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         ),
     },
     "Secret": {
+        "the keys of a destination for volume snapshots": (
+            "cloudless/resources/volume/manifest.py coordinator/resources/volumesnapshot/task_api.py"
+        ),
         "audit records name the target of a request": "coordinator/rpc/audit_subject.py",
         "every coordinator runs the controller of the master key": "coordinator/assembly.py",
         "processes and modules receive secrets": "agent/runtime/process/replica_secrets.py",

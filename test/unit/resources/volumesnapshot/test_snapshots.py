@@ -5,6 +5,7 @@ import pytest
 from cloudless.coordinator.core.commands import DeleteWorkload, RestartWorkload
 from cloudless.coordinator.core.volumes.inventory import assigned_volumes
 from cloudless.coordinator.core.volumes.tasks import assigned_tasks, bucket_grants
+from cloudless.coordinator.metrics.volume_snapshots import samples
 from cloudless.coordinator.resources.quota.state import PutQuota
 from cloudless.coordinator.resources.volume.state import DeleteVolume, PutVolume
 from cloudless.coordinator.resources.volumesnapshot import captures
@@ -204,3 +205,18 @@ def test_an_external_repository_is_pruned_by_a_node_or_given_up(fabric):
 )
 def test_invalid_specs(spec, path):
     assert [each.path for each in validate_volume(Metadata("data", "default"), spec)] == [f"spec.{path}"]
+
+
+def test_metrics_show_failing_and_overdue_snapshots(fabric):
+    def values():
+        found = {name: value for name, value, _ in samples(fabric.state, now_ms=fabric.now_ms, named_max=5)}
+        return [found[f"cloudless_volume_snapshot_{name}"] for name in ("failed", "overdue_seconds", "age_seconds")]
+
+    fabric.declare("data", VolumeSpec(GIB, snapshots=SnapshotPolicy("@hourly")))  # at 22:13:20
+    assert values() == [0, 0, 0]
+    fabric.breaks = lambda task: task.capture
+    fabric.advance(2 * HOUR_MS)
+    assert values() == [1, 4_400, 7_200]
+    fabric.breaks = lambda task: False
+    fabric.snapshot("data", "manual")
+    assert values() == [0, 0, 0]

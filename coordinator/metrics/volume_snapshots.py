@@ -1,0 +1,65 @@
+"""The leader's metrics about volume snapshots and transfers."""
+
+from __future__ import annotations
+
+import heapq
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.volumes.snapshots import latest_snapshot, own_snapshots
+from cloudless.core import cron
+from cloudless.core.spec import Schedule
+from cloudless.resources.volume.model import PersistentVolume
+from cloudless.resources.volume.transfer import TransferKind, TransferPhase
+from cloudless.resources.volumesnapshot.model import SnapshotPhase, SnapshotTrigger, VolumeSnapshot
+
+_VOLUME: Final = ("namespace", "volume")
+GAUGES: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
+    "cloudless_volume_snapshots": ("Volume snapshots by phase.", ("phase",)),
+    "cloudless_volume_snapshot_age_seconds": ("Age of the latest snapshot of a volume with a schedule.", _VOLUME),
+    "cloudless_volume_snapshot_overdue_seconds": ("Time since a scheduled snapshot was due and not taken.", _VOLUME),
+    "cloudless_volume_snapshot_failed": ("1 if the latest snapshot of a volume with a schedule has failed.", _VOLUME),
+    "cloudless_volume_transfers": ("Volumes by the kind and phase of their latest transfer.", ("kind", "phase")),
+    "cloudless_volume_transfer_pause_seconds": ("Pause of the replicas in the volume's latest transfer.", _VOLUME),
+    "cloudless_volume_kept_copies": ("Copies that were kept aside, as by a failover, and that nobody has claimed.", ()),
+}
+
+Sample = tuple[str, float, tuple[str, ...]]  # name, value and labels
+
+
+def samples(state: State, *, now_ms: int, named_max: int) -> Iterator[Sample]:
+    """Of more than `named_max` volumes, the most overdue and those with the longest pauses have their own series."""
+    phases = Counter(each.status.phase for each in state.table(VolumeSnapshot).values())
+    yield from (("cloudless_volume_snapshots", phases[phase], (phase,)) for phase in SnapshotPhase)
+    volumes = state.table(PersistentVolume)
+    transfers = {key: each.status.transfer for key, each in volumes.items() if each.status.transfer}
+    counts = Counter((each.kind, each.phase) for each in transfers.values())
+    for kind in TransferKind:
+        yield from (("cloudless_volume_transfers", counts[kind, phase], (kind, phase)) for phase in TransferPhase)
+    for pause_ms, key in heapq.nlargest(named_max, ((t.pause_ms, key) for key, t in transfers.items() if t.pause_ms)):
+        yield "cloudless_volume_transfer_pause_seconds", pause_ms / 1000, key
+    yield "cloudless_volume_kept_copies", sum(bool(each.status.kept_from) for each in volumes.values()), ()
+    scheduled = ((ms, key) for key, each in volumes.items() if (ms := _overdue_ms(state, each, now_ms)) is not None)
+    for overdue_ms, key in heapq.nlargest(named_max, scheduled):
+        yield "cloudless_volume_snapshot_overdue_seconds", overdue_ms / 1000, key
+        yield "cloudless_volume_snapshot_failed", _has_failed(state, volumes[key]), key
+        if (latest := latest_snapshot(state, volumes[key])) is not None:
+            yield "cloudless_volume_snapshot_age_seconds", max(0, now_ms - latest.status.started_at_ms) / 1000, key
+
+
+def _overdue_ms(state: State, volume: PersistentVolume, now_ms: int) -> int | None:
+    """None: no snapshot has been due yet, or there is no schedule."""
+    policy, latest = volume.spec.snapshots, latest_snapshot(state, volume)
+    if policy is None or not policy.schedule or not volume.status.scheduled_until_ms or volume.deleting:
+        return None
+    schedule = Schedule(cron=policy.schedule, time_zone=policy.time_zone)
+    due_ms = cron.next_due(schedule, volume.updated_at_ms if latest is None else latest.status.started_at_ms)
+    return max(0, now_ms - (due_ms or now_ms))
+
+
+def _has_failed(state: State, volume: PersistentVolume) -> bool:
+    statuses = (each.status for each in reversed(own_snapshots(state, volume)))
+    last = next((each for each in statuses if each.finished_at_ms and each.trigger is not SnapshotTrigger.MOVE), None)
+    return last is not None and last.phase is SnapshotPhase.FAILED
