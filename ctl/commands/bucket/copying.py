@@ -75,6 +75,7 @@ def cp(
                         transfers.add(job, partial(_copy, transfers, place, Location(goal.bucket, key)))
                     else:
                         inside = recursive or target.endswith("/") or (target != STREAM and os.path.isdir(target))
+                        job.name += f" to {'stdout' if target == STREAM else target}"
                         transfers.add(job, partial(_download, transfers, place, target, relative if inside else None))
     failed = f"; {transfers.failed} failed" if transfers.failed else ""
     count = f"{transfers.copied} object{'' if transfers.copied == 1 else 's'}"
@@ -171,7 +172,6 @@ def _download(transfers: Transfers, place: Location, target: str, relative: str 
     if target == STREAM:
         file, job.commit = SimpleNamespace(write=sys.stdout.buffer.write), sys.stdout.buffer.flush
     else:
-        job.name = f"{place} to {target}"
         opening = local_files.to_path(target) if relative is None else local_files.below(target, relative)
         file, job.commit = job.resources.enter_context(opening)
     return transfers.manager.download(place.bucket, place.key, file, None, [job])
