@@ -154,7 +154,7 @@ async def test_put_get_delete(subject: Subject, coordinator: RunningCoordinator,
 
 async def test_list(subject: Subject, channel: grpc.aio.Channel) -> None:
     s = subject
-    for name, group in (("c", "listed"), ("a", "listed"), ("d", "other"), ("b", "listed")):
+    for name, group in (("ccc", "listed"), ("aaa", "listed"), ("ddd", "other"), ("bbb", "listed")):
         await s.call(channel, s.put(_with_metadata(s.first, name=name, labels={"group": group})))
 
     async def page(**fields: Any) -> tuple[list[str], str]:
@@ -162,9 +162,9 @@ async def test_list(subject: Subject, channel: grpc.aio.Channel) -> None:
         return [record.metadata.name for record in getattr(response, s.kind.plural)], response.next_page_token
 
     names, token = await page(namespace=s.namespace, page_size=2)
-    assert names == ["a", "b"]
-    assert await page(namespace=s.namespace, page_size=2, page_token=token) == (["c"], "")
-    assert await page(all_namespaces=True) == (["a", "b", "c"], "")
+    assert names == ["aaa", "bbb"]
+    assert await page(namespace=s.namespace, page_size=2, page_token=token) == (["ccc"], "")
+    assert await page(all_namespaces=True) == (["aaa", "bbb", "ccc"], "")
     if s.namespace:
         assert await page(namespace="elsewhere") == ([], "")
 

@@ -158,6 +158,8 @@ def test_credentials_work_in_a_shell_until_they_are_revoked(fabric, bucket, tmp_
 
     bucket("revoke", again["accessKeyId"])
     assert re.search("InvalidAccessKeyId.* 403", shell(exports, "s3 photos/cat"), re.DOTALL)
+    bucket("delete", "photos", "--destroy-objects")
+    assert "photos" not in fabric.ctl("get", "buckets").stdout
 
 
 def test_files_make_the_round_trip_and_the_emptied_bucket_is_deleted(bucket, tmp_path, monkeypatch):
@@ -186,6 +188,6 @@ def test_files_make_the_round_trip_and_the_emptied_bucket_is_deleted(bucket, tmp
     assert bucket("rm", "-r", "s3://files/copy").stdout == "deleted 5 objects\n"
     bucket("rm", "s3://files/up/empty", "s3://files/up/large")
     assert listed("s3://files", "-r") == ["up/a b+%.txt", "up/d/e/\u00e9"]
-    hint = re.search("`cloudlessctl bucket (.*)`", bucket("delete", "files", check=False).stderr)[1]
-    bucket(*hint.split())
+    assert "--destroy-objects" in bucket("delete", "files", check=False).stderr
+    bucket("rm", "s3://files", "-r", "--all-versions")
     bucket("delete", "files")

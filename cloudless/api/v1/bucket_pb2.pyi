@@ -198,12 +198,14 @@ class WatchBucketsResponse(_message.Message):
     def __init__(self, bucket: _Optional[_Union[Bucket, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: bool = ...) -> None: ...
 
 class DeleteBucketRequest(_message.Message):
-    __slots__ = ("namespace", "name")
+    __slots__ = ("namespace", "name", "destroy_objects")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
+    DESTROY_OBJECTS_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
+    destroy_objects: bool
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., destroy_objects: bool = ...) -> None: ...
 
 class DeleteBucketResponse(_message.Message):
     __slots__ = ()
@@ -242,10 +244,12 @@ class ListBucketKeysRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., bucket: _Optional[str] = ...) -> None: ...
 
 class ListBucketKeysResponse(_message.Message):
-    __slots__ = ("keys",)
+    __slots__ = ("keys", "inactive_ids")
     KEYS_FIELD_NUMBER: _ClassVar[int]
+    INACTIVE_IDS_FIELD_NUMBER: _ClassVar[int]
     keys: _containers.RepeatedCompositeFieldContainer[BucketKey]
-    def __init__(self, keys: _Optional[_Iterable[_Union[BucketKey, _Mapping]]] = ...) -> None: ...
+    inactive_ids: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, keys: _Optional[_Iterable[_Union[BucketKey, _Mapping]]] = ..., inactive_ids: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class RevokeBucketKeyRequest(_message.Message):
     __slots__ = ("namespace", "id")
@@ -288,14 +292,16 @@ class PutBucket(_message.Message):
     def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[BucketSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., data_key: _Optional[_Union[_master_key_pb2.SealedKey, _Mapping]] = ...) -> None: ...
 
 class DeleteBucket(_message.Message):
-    __slots__ = ("namespace", "name", "uid")
+    __slots__ = ("namespace", "name", "uid", "destroy_objects")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     UID_FIELD_NUMBER: _ClassVar[int]
+    DESTROY_OBJECTS_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     uid: int
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., uid: _Optional[int] = ...) -> None: ...
+    destroy_objects: bool
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., uid: _Optional[int] = ..., destroy_objects: bool = ...) -> None: ...
 
 class ConfigureBucket(_message.Message):
     __slots__ = ("namespace", "name", "uid", "field", "spec")

@@ -31,6 +31,7 @@ from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.core import defaults
+from cloudless.core.model import Role
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.core.validation import validate_name
@@ -100,8 +101,12 @@ class Buckets:
             yield response
 
     async def DeleteBucket(self, request: Any, context: Any) -> Any:
+        namespace, name = namespace_or_default(request.namespace), request.name
+        # After the master key was lost, no node can empty an internal bucket, and its key would block a migration.
+        if not (is_internal(name) and request.destroy_objects and current().caller.may(Role.ADMIN, "*")):
+            namespace, name = _key(request)
         # The apply function decides whether the bucket exists, so a retry gets the result of the first attempt.
-        await self._backend.write(DeleteBucket(*_key(request)))
+        await self._backend.write(DeleteBucket(namespace, name, destroy_objects=request.destroy_objects))
         return bucket_pb2.DeleteBucketResponse()
 
 

@@ -51,10 +51,12 @@ class BucketKeys:
             key
             for key in state.table(BucketKey).values()
             if key.namespace == namespace and (not bucket or key.bucket in ("", bucket))
-            if keys.works(state, key, now_ms)
         ]
         found.sort(key=lambda key: key.revision)
-        return bucket_pb2.ListBucketKeysResponse(keys=[to_proto(key, bucket_pb2.BucketKey) for key in found])
+        return bucket_pb2.ListBucketKeysResponse(
+            keys=[to_proto(key, bucket_pb2.BucketKey) for key in found],
+            inactive_ids=[key.id for key in found if not keys.works(state, key, now_ms)],
+        )
 
     async def RevokeBucketKey(self, request: Any, context: Any) -> Any:
         backend, caller, namespace = self._backend, current().caller, namespace_or_default(request.namespace)

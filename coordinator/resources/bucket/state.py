@@ -38,6 +38,7 @@ class DeleteBucket(Command):
     namespace: str = ""
     name: str = ""
     uid: int = 0  # 0: any
+    destroy_objects: bool = False
 
 
 @quick_frozen
@@ -118,11 +119,11 @@ def delete_bucket(t: Transition, command: DeleteBucket) -> ApplyResult:
             reason="BucketInUse",
             remedy="delete the workload or remove its spec.bucket, and wait until its replicas have stopped",
         )
-    if not usage_of(t.state, bucket).empty:
+    if not command.destroy_objects and not usage_of(t.state, bucket).empty:
         raise FailedPrecondition(
             f"bucket {namespace}/{name} has objects or versions",
             reason="BucketNotEmpty",
-            remedy=f"`cloudlessctl bucket rm s3://{name} --recursive --all-versions -n {namespace}` deletes them",
+            remedy=f"`cloudlessctl bucket delete {name} --destroy-objects -n {namespace}` deletes them too",
         )
     _remove(t, bucket)
     return t.accepted("deleted")

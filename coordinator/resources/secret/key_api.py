@@ -151,7 +151,11 @@ async def _check_readable(backend: Backend) -> None:
             await asyncio.sleep(0)
     for count, (_, name) in enumerate(backend.state.table(SealedKey), 1):
         if (sealed := sealed_keys.find(backend.state, name)) is not None:
-            envelope.open_key(sealed)
+            try:
+                envelope.open_key(sealed)
+            except Unavailable as error:
+                message = f"{error.message}; {name} in namespace {sealed.namespace} needs it"
+                raise Unavailable(message, reason=error.reason, remedy=error.remedy) from None
         if count % 250 == 0:
             await asyncio.sleep(0)
 

@@ -182,7 +182,7 @@ def reseal_secrets(t: Transition, command: ResealSecrets) -> ApplyResult:
     for each in command.keys:
         key = sealed_keys.find(t.state, each.name)
         if key is not None and key.master_key != number and key.ciphertext[:NONCE_BYTES] == each.nonce:
-            t.put(sealed_keys.TABLE, SealedKey(key.name, key.namespace, each.ciphertext, number))
+            sealed_keys.store(t, SealedKey(key.name, key.namespace, each.ciphertext, number))
     t.put(TABLE, keys)  # its revision shows the other coordinators that the rotation advances
     return t.accepted("updated")
 

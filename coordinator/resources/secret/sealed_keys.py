@@ -18,7 +18,6 @@ TABLE: Final[Table[SealedKey]] = Table(
     field="sealed_keys",
     since=10,
     metadata=lambda key: Metadata(key.name, ""),
-    with_revision=lambda key, revision: key,
 )
 
 
@@ -30,11 +29,16 @@ def add(t: Transition, key: SealedKey | None, *, name: str, namespace: str) -> N
     """Raises Conflict (DecidedBefore) unless it was sealed for this name and namespace, with the current master key."""
     if key is None or (key.name, key.namespace, key.master_key) != (name, namespace, master_key_of(t.state)):
         raise sealed_before(f"{name} or the master key")
-    t.put(TABLE, key)
+    store(t, key)
+
+
+def store(t: Transition, key: SealedKey) -> None:
+    """The API does not show sealed keys, so they have no revisions and no watch events."""
+    t.rewrite(TABLE, t.state.table(SealedKey).set(TABLE.key(key), key))
 
 
 def remove(t: Transition, name: str) -> None:
-    t.remove(TABLE, ("", name))
+    t.rewrite(TABLE, t.state.table(SealedKey).delete(("", name)))
 
 
 def stale_keys(state: State) -> Iterator[SealedKey]:

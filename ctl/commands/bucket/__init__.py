@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable
 from typing import Annotated
 
 import typer
 
+from cloudless.api.v1 import bucket_pb2
 from cloudless.core import quantity
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import pairs, usage
@@ -17,7 +19,7 @@ from cloudless.ctl.commands import describe as describe_
 from cloudless.ctl.commands import get as get_
 from cloudless.ctl.commands.bucket import access, copying, objects
 from cloudless.ctl.resources.bucket.resource import STUB
-from cloudless.errors import AlreadyExists, Conflict
+from cloudless.errors import AlreadyExists, Conflict, NotFound
 
 bucket = group("bucket", "Manage buckets, their objects and access keys.")
 _Names = Annotated[tuple[str, ...], typer.Argument(metavar="NAME...", autocompletion=options.names_of("bucket"))]
@@ -86,14 +88,29 @@ def describe(app: App, *, names: _Names) -> None:
 
 
 @command("delete")
-def delete(app: App, *, names: _Names, ignore_not_found: options.IgnoreNotFound = False) -> int:
+def delete(
+    app: App,
+    *,
+    names: _Names,
+    destroy_objects: Annotated[
+        bool, typer.Option("--destroy-objects", help="Destroy all objects and versions too.")
+    ] = False,
+    ignore_not_found: options.IgnoreNotFound = False,
+) -> int:
     """Delete buckets and their access keys. A bucket that has objects, or that a workload names, is refused.
 
     \b
-    cloudlessctl bucket rm s3://photos --recursive --all-versions
     cloudlessctl bucket delete photos
+    cloudlessctl bucket delete scratch --destroy-objects
     """
-    return delete_.run(app, tuple(f"bucket/{name}" for name in names), ignore_not_found=ignore_not_found)
+    if not destroy_objects:
+        return delete_.run(app, tuple(f"bucket/{name}" for name in names), ignore_not_found=ignore_not_found)
+    for name in names:
+        request = bucket_pb2.DeleteBucketRequest(namespace=app.namespace, name=name, destroy_objects=True)
+        with contextlib.suppress(*([NotFound] if ignore_not_found else [])):
+            app.client.call("Bucket", "DeleteBucket", request, write=True)
+            app.print(f"bucket/{name} deleted")
+    return 0
 
 
 for _command in (create, get_.lister("buckets"), describe, delete, objects.ls, copying.cp, objects.rm):

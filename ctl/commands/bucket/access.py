@@ -110,21 +110,24 @@ def keys(
 ) -> None:
     """List the access keys of the namespace, or those for one bucket, without their secrets.
 
-    `ls`, `cp` and `rm` use a key named cloudlessctl. The keys of replicas are not listed.
+    `ls`, `cp` and `rm` use a key named cloudlessctl. The keys of replicas are not listed. A key is inactive if its
+    token has ended, or its owner is no longer an operator.
 
     \b
     cloudlessctl bucket keys photos
     """
     formats.check_data(format)
     request = bucket_pb2.ListBucketKeysRequest(namespace=app.namespace, bucket=bucket)
-    found, now_ms = app.client.call("Bucket", "ListBucketKeys", request).keys, app.clock.now_ms()
+    answer, now_ms = app.client.call("Bucket", "ListBucketKeys", request), app.clock.now_ms()
+    found, inactive = answer.keys, set(answer.inactive_ids)
     if format != "table":
-        formats.print_data(app, format, {"items": [_plain(key) for key in found]})
+        formats.print_data(app, format, {"items": [_plain(key) | {"active": key.id not in inactive} for key in found]})
     elif not found:
         app.note("No access keys found.")
     else:
         header = ("ID", "BUCKET", "ACCESS", "NAME", "OWNER", "EXPIRES", "AGE")
-        table.show(app, header, [_row(key, now_ms) for key in found], show_header=not no_headers)
+        rows = [_row(key, now_ms, active=key.id not in inactive) for key in found]
+        table.show(app, header, rows, show_header=not no_headers)
 
 
 @command("revoke")
@@ -140,8 +143,8 @@ def revoke(app: App, *, ids: Annotated[tuple[str, ...], typer.Argument(metavar="
         app.print(f"access key {key_id} revoked")
 
 
-def _row(key: Any, now_ms: int) -> tuple[str, ...]:
-    access = "read-only" if key.read_only else "read-write"
+def _row(key: Any, now_ms: int, *, active: bool) -> tuple[str, ...]:
+    access = "inactive" if not active else "read-only" if key.read_only else "read-write"
     expires = instant(key.expires_at_ms) if key.expires_at_ms else "never"
     return key.id, key.bucket or "*", access, key.name, key.owner, expires, age(key.created_at_ms, now_ms)
 

@@ -17,12 +17,16 @@ from cloudless.api.v1 import (
     secret_pb2,
     secret_pb2_grpc,
 )
-from cloudless.coordinator.core.commands import UpdateNode
+from cloudless.coordinator.core.commands import RevokeUser, UpdateNode
+from cloudless.coordinator.resources.bucket import sealing
 from cloudless.coordinator.resources.secret import resealing
+from cloudless.coordinator.resources.secret.encryption import Envelope
 from cloudless.coordinator.resources.secret.master_keys import keys_of
 from cloudless.core.bucket_access import GATEWAY_LABEL
 from cloudless.core.master_key import SealedKey
 from cloudless.core.model import Role
+from cloudless.core.spec import Metadata
+from cloudless.resources.bucket.model import BucketSpec
 from cloudless.testing.buckets import put_bucket
 from cloudless.testing.coordinator import eventually, failure_of, running_coordinator
 
@@ -154,3 +158,25 @@ async def test_s3_clients_manage_buckets_within_their_key(tmp_path):
         await s3("Delete", every, "abc")
         assert await reason(s3("Delete", every, "abc")) == "NoSuchBucket"
         assert await reason(s3("Delete", every, "foreign")) == "AccessDenied"
+
+
+async def test_after_the_loss_of_the_root_key_the_fabric_can_start_over(tmp_path):
+    root, internal = tmp_path / "root.key", "volume-" + "a" * 32
+    root.write_bytes(base64.b64encode(os.urandom(32)))
+    async with running_coordinator(tmp_path / "c", master_key__source=f"file:{root}", **SINGLE) as member:
+        await eventually(lambda: keys_of(member.state).purged, what="the migration")
+        envelope = Envelope.of(member.coordinator.keyring)
+        command = sealing.put_bucket(member.state, envelope, Metadata(internal, "default"), BucketSpec())
+        await member.store.propose(command, actor="system/test")
+        bob = caller(member, await member.user("bob", (Role.OPERATOR, "default")))
+        key = (await bob("IssueBucketKey", all_buckets=True)).key
+        assert await reason(bob("DeleteBucket", name=internal, destroy_objects=True)) == "InvalidSpec"
+        await member.store.propose(RevokeUser("bob"), actor="user/admin")
+    root.write_bytes(base64.b64encode(os.urandom(32)))
+    async with running_coordinator(tmp_path / "c", master_key__source=f"file:{root}", **SINGLE) as member:
+        admin = caller(member)
+        assert (await admin("ListBucketKeys")).inactive_ids == [key.id]
+        await admin("RevokeBucketKey", id=key.id)
+        assert f"bucket/{internal} in namespace default" in (await failure_of(admin("MigrateMasterKey"))).message
+        await admin("DeleteBucket", name=internal, destroy_objects=True)
+        assert (await admin("MigrateMasterKey")).begun
