@@ -14,6 +14,7 @@ SOAK_RAFT_SEEDS ?= 20000
 SOAK_TABLE_SEEDS ?= 5000
 SOAK_SEEDS ?= 5200
 SOAK_VOLUME_SEEDS ?= 1000
+SOAK_STORAGE_SEEDS ?= 2000
 SOAK_ROUNDS ?= 5
 PARSERS := audit codec manifest compose registry image copy seccomp policy overlay fastpath http2 dns proxy gateway s3 snapshot
 COORDINATORS ?= 1
@@ -46,11 +47,12 @@ test-hosts: setup-dev ## A node on Debian's kernel under QEMU, and the unit test
 lint: setup-dev ## ruff, mypy, import contracts, buf, generated code, documentation
 	@scripts/lint
 
-sim: setup-dev ## Deterministic simulation: the replicated log, then the fabric [RAFT_SEEDS=n] [SEEDS=n] [SEED=x]
+sim: setup-dev ## Deterministic simulation: the replicated log, the fabric and the object store [RAFT_SEEDS=n] [SEEDS=n] [SEED=x]
 	@$(PY) -m cloudless.testing.sim_raft --jobs 2 --seeds $(RAFT_SEEDS) $(if $(SEED),--seed $(SEED))
 	@$(PY) -m cloudless.testing.sim_raft --tables --jobs 2 --seeds $(TABLE_SEEDS) $(if $(SEED),--seed $(SEED))
 	@$(PY) -m cloudless.testing.sim --jobs 2 --seeds $(SEEDS) $(if $(SEED),--seed $(SEED))
 	@$(PY) -m cloudless.testing.sim --volumes --jobs 2 --seeds $(SEEDS) $(if $(SEED),--seed $(SEED))
+	@$(PY) -m cloudless.testing.sim_storage --jobs 2 --seeds $(SEEDS) $(if $(SEED),--seed $(SEED))
 
 fuzz: setup-dev ## Parsers on arbitrary and damaged input, each for some seconds of CPU [FUZZ_SECONDS=n] [ONLY=name]
 	@SOAK=1 FUZZ_SECONDS=$(FUZZ_SECONDS) $(PY) -m pytest -q -n 2 --dist worksteal --hypothesis-profile=ci \
@@ -64,6 +66,7 @@ soak: setup-dev ## The long runs, for hours: all examples and seeds of the tests
 	@$(PY) -m cloudless.testing.sim_raft --tables --jobs 2 --seeds $(SOAK_TABLE_SEEDS)
 	@$(PY) -m cloudless.testing.sim --jobs 2 --seeds $(SOAK_SEEDS) --keep-going
 	@$(PY) -m cloudless.testing.sim --volumes --jobs 2 --seeds $(SOAK_VOLUME_SEEDS) --keep-going
+	@$(PY) -m cloudless.testing.sim_storage --jobs 2 --seeds $(SOAK_STORAGE_SEEDS)
 	@CHAOS_ROUNDS=$(SOAK_ROUNDS) $(PY) -m pytest -q test/chaos --ignore test/chaos/test_store_kill.py --timeout 1200
 
 chaos: setup-dev ## Real processes and containers: kill -9, full disks, broken logs, devices without power, cable or a third of their packets
