@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+from contextlib import suppress
+from itertools import combinations
 from typing import Final
 
 from cloudless.agent.storage.chunks import erasure
@@ -12,7 +14,7 @@ from cloudless.agent.storage.chunks.cipher import ChunkCipher
 from cloudless.agent.storage.chunks.tasks import cancel_all, compute
 from cloudless.agent.storage.interfaces import Holders, StorageView
 from cloudless.api.v1.object_pb2 import Extent
-from cloudless.errors import CloudlessError, Unavailable
+from cloudless.errors import CloudlessError, Corrupt, Unavailable
 
 READ_AHEAD: Final = 4  # chunks for each download; bounds its memory
 SPARE_AFTER_S: Final = 2.0  # without an answer for so long, one more holder is asked
@@ -62,7 +64,13 @@ class ChunkReader:
         sources = [(shard.position, shard.chunk, node_id) for shard in extent.shards for node_id in shard.holders]
         shards = await self._gather(sources, erasure.DATA_SHARDS, errors)
         if len(shards) >= erasure.DATA_SHARDS:
-            return await compute(extent.size, erasure.decode, extent.chunk, shards)
+            with suppress(Corrupt):
+                return await compute(extent.size, erasure.decode, extent.chunk, shards)
+            # A holder names its own shard, so a faulty one can offer wrong data under a matching name.
+            for some in combinations(await self._gather(sources, erasure.SHARDS, errors), erasure.DATA_SHARDS):
+                with suppress(Corrupt):
+                    return await compute(extent.size, erasure.decode, extent.chunk, some)
+            raise Corrupt(f"no four shards of chunk {extent.chunk.hex()[:16]} fit together", reason="ChunkDamaged")
         causes = "; ".join(f"{node_id}: {cause}" for node_id, cause in sorted(errors.items())) or "it has no copy"
         raise Unavailable(
             f"chunk {extent.chunk.hex()[:16]} cannot be read ({causes})",

@@ -216,6 +216,8 @@ async def test_a_read_follows_a_chunk_that_was_recoded_meanwhile_and_needs_four_
     for position, (node_id, shard) in enumerate(zip(store.holders, erasure.encode(chunk), strict=True)):
         store.chunks[node_id] = {name_of(shard): shard}
         extent.shards.append(Shard(position=position, chunk=name_of(shard), holders=[node_id]))
+    store.chunks["n1"][extent.shards[0].chunk] = erasure.encode(chunk[::-1])[0]
+    assert await store.read(blob) == DATA[:50_000], "the wrong shard of a faulty holder is passed over"
     store.faults = {"n1": "hang", "n3": Unavailable("off")}
     assert await store.read(blob, first=[stale]) == DATA[:50_000]
     store.chunks["n6"].clear()
