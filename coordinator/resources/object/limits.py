@@ -77,14 +77,12 @@ def attribute_bytes(attributes: ObjectAttributes) -> bytes:
     return encoded
 
 
-def listed_parts(parts: Sequence[PartRecord]) -> list[PartRecord]:
-    """The parts of a completion. Of a number that is given twice in a row, the last counts, as in S3."""
+def check_listed_parts(parts: Sequence[PartRecord]) -> None:
     if not 1 <= len(parts) <= PARTS_MAX:
         raise _invalid(f"an object needs 1 to {PARTS_MAX} parts, not {len(parts)}", "MalformedXML")
     numbers = [part.number for part in parts]
-    if numbers != sorted(numbers):
+    if numbers != sorted(set(numbers)):
         raise _invalid("the parts are not in ascending order", "InvalidPartOrder")
-    return list({part.number: part for part in parts}.values())
 
 
 def packed(blob: Blob) -> PackedBlob:

@@ -141,7 +141,8 @@ class ObjectStore:
         )
 
     async def CompleteUpload(self, caller: Caller, request: pb.CompleteUploadRequest) -> pb.CompleteUploadResponse:
-        key, parts = limits.key_bytes(request.key), limits.listed_parts(request.parts)
+        key, parts = limits.key_bytes(request.key), request.parts
+        limits.check_listed_parts(parts)
         checksum = limits.checksum_bytes(request.checksum)
         return await self._write(
             caller,
