@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import dataclasses
 import shutil
+import sqlite3
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -91,10 +92,14 @@ def files(data_dir: Path) -> list[str]:
 
 
 def damage(data_dir: Path) -> None:
-    """Every page but the first two, which hold the schema and the index."""
+    """The root page of every table and index, except that of the log index."""
     path = data_dir / "log" / "tables" / "tables.db"
-    data = path.read_bytes()
-    path.write_bytes(data[:8192].ljust(len(data), b"\xff"))
+    with contextlib.closing(sqlite3.connect(path)) as connection:
+        pages = connection.execute("SELECT rootpage FROM sqlite_master WHERE name != '_log'").fetchall()
+    data = bytearray(path.read_bytes())
+    for (page,) in pages:
+        data[(page - 1) * 4096 : page * 4096] = b"\xff" * 4096
+    path.write_bytes(data)
 
 
 async def test_a_backup_under_load_has_the_rows_of_its_entry(lost: Path, tmp_path: Path) -> None:
