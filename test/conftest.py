@@ -28,6 +28,7 @@ SLOW = {
     "integration/test_volume_moves.py",
     "integration/test_bounded_input.py",
     "integration/test_buckets.py",
+    "integration/test_storage_repair.py",
     "integration/test_ca_rotation.py",
     "integration/test_compose.py",
     "integration/test_compose_project.py",

@@ -16,6 +16,9 @@ from cloudless.resources.bucket.usage import BucketUsage
 INLINE_OBJECT_BYTES_MAX: Final = 4096  # of plaintext
 INLINE_BUDGET_BYTES: Final = 64 * 2**20  # of the whole fabric: every coordinator and every backup holds all of it
 _INLINE_MARGIN_BYTES: Final = 2**20
+# A restore skips at least this many log indexes (`backup.restore.REVISION_GAP`). Reading it from the index leaves no
+# moment at which a restored fabric runs without knowing of the restore.
+RESTORE_GAP: Final = 1_000_000_000
 
 
 @quick_frozen
@@ -59,6 +62,12 @@ def set_ledger(t: Transition, ledger: ObjectLedger) -> None:
 
 def horizon_of(state: State) -> int:
     return ledger_of(state).horizon
+
+
+def restored_since(earlier: int, index: int) -> bool:
+    """Whether a restore lies between two log indexes. The horizon of the log that was lost is unknown, so a ticket from
+    before a restore counts as expired. Also true, and harmless, once in a billion entries."""
+    return earlier // RESTORE_GAP < index // RESTORE_GAP
 
 
 def set_horizon(t: Transition, horizon: int) -> None:

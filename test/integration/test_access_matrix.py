@@ -34,7 +34,7 @@ EXPECTED = {
         ListNetworkPolicies WatchNetworkPolicies GetDisruptionBudget ListDisruptionBudgets WatchDisruptionBudgets
         GetAutoscaler ListAutoscalers WatchAutoscalers GetServiceAccount ListServiceAccounts WatchServiceAccounts
         GetQuota ListQuotas WatchQuotas
-        GetBucket ListBuckets WatchBuckets ListBucketKeys ListS3Endpoints
+        GetBucket ListBuckets WatchBuckets ListBucketKeys ListS3Endpoints GetBucketHealth
     """,
     "operator": """
         CreateWorkload UpdateWorkload ApplyWorkloads DeleteWorkload ScaleWorkload RestartWorkload ControlRollout
@@ -46,12 +46,12 @@ EXPECTED = {
         PutBucket DeleteBucket IssueBucketKey RevokeBucketKey
     """,
     "admin": "PutPolicy DeletePolicy ListAuditRecords GetSecretAuditLog",
-    "viewer*": "GetNode ListNodes WatchNodes GetPath Ping DiagnoseNetwork Simulate ListImages",
-    "operator*": "ImportImage PullImage PruneImages",
+    "viewer*": "GetNode ListNodes WatchNodes GetPath Ping DiagnoseNetwork Simulate ListImages GetStorageStatus",
+    "operator*": "ImportImage PullImage PruneImages StartScrub StartCollection",
     "admin*": """
         ListTokens RevokeToken UpdateNode RemoveNode ListUsers RevokeUser RemoveCoordinator PromoteCoordinator
         TransferLeadership RotateMasterKey GetMasterKeyInfo MigrateMasterKey GetAuthorityStatus ExportAuditLog
-        PutQuota DeleteQuota
+        PutQuota DeleteQuota ResumeCollection
     """,
     "admin* certificate": """
         CreateToken PutUser AddCoordinator Backup RotateAuthority FinishAuthorityRotation AbortAuthorityRotation
@@ -61,7 +61,7 @@ EXPECTED = {
     "user certificate": "RenewUserCertificate CreateApiToken",
     "user node": "ListCoordinators Check Watch",
     "node": """
-        ConnectStorage
+        ConnectStorage PollRepair FinishRepair GetChunkDigests CompareChunks ReportChunks
         Connect Channel RenewCertificate FetchBlob ReachReplica GetPullCredentials GetSecretData IssueReplicaToken
         ResolveAccessKey OpenBucket ListS3Buckets CreateS3Bucket ConfigureS3Bucket DeleteS3Bucket GetCorsRules
         GetObject ListExtents PutObject TagObject DeleteObjects ListObjects CreateUpload PutPart ListParts ListUploads

@@ -195,7 +195,7 @@ def test_a_drain_moves_the_last_copy_that_a_removal_would_lose(fabric):
     node = node_of(*settled(fabric, len(data), 1))
     refused = fabric.local.ctl("node", "remove", node, check=False)
     assert refused.returncode != 0
-    assert "is the only source of" in refused.stderr
+    assert "cannot be read without it" in refused.stderr
     drained = json.loads(fabric.local.ctl("drain", node, "-o", "json").stdout)["nodes"][0]["chunks"]
     assert (drained["moving"], drained["sole"]) == (0, 0)
     assert set(map(node_of, files(fabric, len(data)))) - {node}

@@ -19,7 +19,7 @@ from cloudless.api.v1 import object_pb2 as pb
 from cloudless.api.v1.s3_gateway_pb2 import BucketAccess
 from cloudless.config.repair import RepairConfig
 from cloudless.coordinator.core import commands
-from cloudless.coordinator.core.object_store import horizon_of
+from cloudless.coordinator.core.object_store import RESTORE_GAP, horizon_of, restored_since
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.storage_nodes import holders, storage_node
 from cloudless.coordinator.fsm import snapshot
@@ -30,7 +30,7 @@ from cloudless.coordinator.resources.repair import queries
 from cloudless.coordinator.resources.repair.controller import RepairController
 from cloudless.coordinator.resources.repair.holder_calls import HolderCalls
 from cloudless.coordinator.resources.repair.planning import Copy
-from cloudless.coordinator.resources.repair.records import RESTORE_GAP, BucketHealth, health_of
+from cloudless.coordinator.resources.repair.records import BucketHealth, health_of
 from cloudless.coordinator.resources.storagenode.state import MarkStorageNode, ReportStorageNode
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
@@ -70,9 +70,10 @@ class FakeNode:
 
     @property
     def ticket(self) -> int:
-        """Renewed as late as the coordinator may: when the horizon changes."""
-        if self._ticket[0] != (horizon := horizon_of(self._fabric.state)):
-            self._ticket = horizon, self._fabric.store.snapshot.index
+        """Renewed as late as is allowed: when the horizon changes, or after a restore."""
+        horizon, index = horizon_of(self._fabric.state), self._fabric.store.snapshot.index
+        if self._ticket[0] != horizon or restored_since(self._ticket[1], index):
+            self._ticket = horizon, index
         return self._ticket[1]
 
     def now_ms(self) -> int:

@@ -16,6 +16,7 @@ from cloudless.coordinator.core.object_store import (
     ObjectLedger,
     inline_bytes_of,
     ledger_of,
+    restored_since,
     set_ledger,
     usage_key,
     usage_of,
@@ -70,7 +71,7 @@ def change_objects(t: Transition, command: ChangeObjects) -> ApplyResult:
             continue
         changed.update(digests)
         touched.append(change.digests)
-        error = change.error or _refusal(t.state, change, bucket, command.inline_budget_bytes)
+        error = change.error or _refusal(t.state, t.index, change, bucket, command.inline_budget_bytes)
         verdicts.append(error or APPLIED)
         if change.request:
             t.rows.append(PutRow(tables.RECEIPTS, (t.index, number, change.request, error, change.response)))
@@ -85,11 +86,13 @@ def change_objects(t: Transition, command: ChangeObjects) -> ApplyResult:
     return t.accepted(",".join(verdicts))
 
 
-def _refusal(state: State, change: ObjectChange, bucket: Bucket, inline_budget_bytes: int) -> str:
+def _refusal(state: State, index: int, change: ObjectChange, bucket: Bucket, inline_budget_bytes: int) -> str:
     blob, added, quota_bytes = change.blob, change.usage, bucket.spec.quota_bytes
     if quota_bytes and added.size_bytes > 0 and usage_of(state, bucket).size_bytes + added.size_bytes > quota_bytes:
         return "QuotaExceeded"
     if blob is not None and blob.nodes and ticket_expired(blob.ticket, ledger_of(state).horizon):
+        return "TicketExpired"
+    if blob is not None and blob.nodes and restored_since(blob.ticket, index):
         return "TicketExpired"
     if added.inline_bytes > 0 and inline_bytes_of(state) + added.inline_bytes > inline_budget_bytes:
         return "InlineRefused"

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
+from cloudless.coordinator.core.object_store import restored_since
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Table
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Metadata
 
-# A restore skips at least this many log indexes (`backup.restore.REVISION_GAP`). Reading it from the index leaves no
-# moment at which a restored fabric runs without knowing of the restore.
-RESTORE_GAP: Final = 1_000_000_000
 _FABRIC: Final = Metadata("fabric", "")
 
 
@@ -82,7 +80,7 @@ class Maintenance:
 
     def suspended(self, index: int) -> bool:
         """Whether, at this log index, a restore has happened since collection was last resumed."""
-        return index // RESTORE_GAP > self.resumed // RESTORE_GAP
+        return restored_since(self.resumed, index)
 
 
 @quick_frozen

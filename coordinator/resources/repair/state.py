@@ -12,7 +12,7 @@ from typing import Final
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.disk_table import DeleteRowUnlessNewer, PutRow
-from cloudless.coordinator.core.object_store import horizon_of, set_horizon
+from cloudless.coordinator.core.object_store import horizon_of, restored_since, set_horizon
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.storage_nodes import storage_node
 from cloudless.coordinator.core.transition import Transition
@@ -177,7 +177,7 @@ def record_storage_health(t: Transition, command: RecordStorageHealth) -> ApplyR
 
 def _add(t: Transition, copies: Iterable[ChunkCopy], *, ticket: int, verified_ms: int) -> None:
     """Skips copies that a sweep may have discarded, or that were on a disk which has been replaced."""
-    if ticket < horizon_of(t.state):
+    if ticket < horizon_of(t.state) or restored_since(ticket, t.index):
         return
     for copy in copies:
         node = storage_node(t.state, copy.node_id)

@@ -119,7 +119,9 @@ class Survey:
                 least = self._survives.get(uid, (case.survives, with_absent))
                 self._survives[uid] = min(least[0], case.survives), min(least[1], with_absent)
             for node_id in sorted({copy.node_id for copy in case.copies}):
-                without = planning.survives([copy for copy in case.copies if copy.node_id != node_id])
+                # An absent node may be dead, so only online ones count.
+                others = [c for c in case.copies if c.node_id != node_id and self._fleet.members[c.node_id].online]
+                without = planning.survives(others)
                 moving = self._fleet.members[node_id].leaving and bool(plan.work)
                 self._holders[node_id].update(
                     chunks=count, sole=count * (without < 0 <= with_absent), moving=count * moving

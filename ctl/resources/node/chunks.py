@@ -59,7 +59,7 @@ def wait_until_moved(app: App, node: Any, *, timeout_ms: int) -> Any:
 
 def stake(health: Any) -> str:
     """What the object store loses with the node."""
-    sole = f", and is the only source of {health.sole:,}" if health.sole else ""
+    sole = f", of which {health.sole:,} cannot be read without it" if health.sole else ""
     return f"copies of {health.chunks:,} chunks of the object store{sole}"
 
 

@@ -9,7 +9,9 @@ import pytest
 
 from cloudless.api.v1 import repair_pb2 as pb
 from cloudless.config.repair import RepairConfig
+from cloudless.coordinator.backup.restore import REVISION_GAP
 from cloudless.coordinator.core.commands import UpdateNode
+from cloudless.coordinator.core.object_store import RESTORE_GAP
 from cloudless.coordinator.resources.repair.records import ChunkCopy, health_of, maintenance_of
 from cloudless.coordinator.resources.repair.state import BeginSweep, CorrectCopies, DropCopies, RequestMaintenance
 from cloudless.errors import Conflict, FailedPrecondition, InvalidArgument, Unavailable
@@ -393,17 +395,21 @@ async def test_a_restore_takes_chunks_from_the_trash_and_suspends_collection(fab
     objects = await fabric.fill(3)
     restore = await fabric.back_up()
     await fabric.delete(*objects)
+    slow = await fabric.upload(b"swept by the log that is lost")
     await asyncio.sleep(90 * MINUTE)
     await fabric.fill(2, prefix="newer")
     assert set(fabric.files().values()) == {2}
     await restore()
     await asyncio.sleep(HOUR)
     assert (set(fabric.files().values()), await fabric.read(objects)) == ({5}, objects)
+    await fabric.commit("slow", slow)  # its ticket is refused, so its copies are stamped again
+    assert set(fabric.files().values()) == {6}
     with pytest.raises(FailedPrecondition, match="suspended"):
         await fabric.propose(RequestMaintenance(sweep=True))
     await fabric.propose(RequestMaintenance(resume=True))
     await asyncio.sleep(20 * MINUTE)
-    assert (set(fabric.files().values()), await fabric.read(objects)) == ({3}, objects)
+    assert (set(fabric.files().values()), await fabric.read(objects)) == ({4}, objects)
+    assert RESTORE_GAP == REVISION_GAP
 
 
 @scenario("ab")
