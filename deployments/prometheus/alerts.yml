@@ -307,6 +307,13 @@ groups:
           summary: "Volume snapshots fail on {{ $labels.instance }}"
           description: "The task {{ $labels.task }} failed several times in three hours."
           runbook_url: docs/alerts.md#cloudlessvolumesnapshotsfailing
+      - alert: CloudlessVolumeSnapshotsOverdue
+        expr: max by (namespace, volume) (cloudless_volume_snapshot_overdue_seconds) > 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "Volume {{ $labels.namespace }}/{{ $labels.volume }} has no recent snapshot"
+          description: "A scheduled snapshot has been due for {{ $value | humanizeDuration }}."
+          runbook_url: docs/alerts.md#cloudlessvolumesnapshotsoverdue
   - name: cloudless-security
     rules:
       - alert: CloudlessIdentityConflict

@@ -190,3 +190,14 @@ tests:
               summary: The coordinators have no leader
               description: Writes fail and replicas are not rescheduled. Running replicas continue until their leases expire.
               runbook_url: docs/alerts.md#cloudlessnoleader
+
+  - name: a scheduled snapshot that is an hour overdue raises an alert, and a slow one does not
+    interval: 10m
+    input_series:
+      - {series: 'cloudless_volume_snapshot_overdue_seconds{namespace="shop", volume="db"}', values: 0+600x8}
+      - {series: 'cloudless_volume_snapshot_overdue_seconds{namespace="shop", volume="logs"}', values: 0+600x3 0x4}
+    promql_expr_test:
+      - {expr: 'count(ALERTS)', eval_time: 60m}
+      - expr: count by (volume) (ALERTS{alertstate="firing"})
+        eval_time: 70m
+        exp_samples: [{labels: '{volume="db"}', value: 1}]

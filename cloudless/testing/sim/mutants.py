@@ -273,6 +273,7 @@ MUTANTS: Final = (
         "coordinator.resources.volumesnapshot.results:is_fenced",
         (("status.epoch != capture.epoch", "False"),),
         profile=MOVES,
+        first=1,
     ),
     Mutant(
         "a prune keeps only the newest snapshot",

@@ -12,6 +12,8 @@ from cloudless.ctl.client.client import deadline
 from cloudless.ctl.client.watch import follow
 from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.progress import Progress
+from cloudless.ctl.resources.node.data import volumes_on
+from cloudless.ctl.resources.node.moves import Moves
 from cloudless.ctl.resources.node.resource import exact_node
 from cloudless.ctl.resources.replica.calls import WatchedReplicas
 from cloudless.errors import DeadlineExceeded, FailedPrecondition
@@ -22,8 +24,8 @@ EXPLAINED_MAX: Final = 5
 
 
 def node_drained(app: App, name: str, *, timeout_ms: int) -> None:
-    """Until a node that takes no new work runs no replica. Raises NotFound for what is no node, FailedPrecondition
-    where it is schedulable, DeadlineExceeded as `node_empty`."""
+    """Until a node that takes no new work runs no replica, and its volumes have moved or cannot. Raises NotFound for
+    what is no node, FailedPrecondition where it is schedulable, DeadlineExceeded as `node_empty`."""
     node = exact_node(app, name).node
     if not (node.cordoned or node.draining):
         raise FailedPrecondition(
@@ -31,7 +33,10 @@ def node_drained(app: App, name: str, *, timeout_ms: int) -> None:
             reason="NotDraining",
             remedy=f"drain it: `cloudlessctl drain {name}`",
         )
-    node_empty(app, name, timeout_ms=timeout_ms)
+    end_ms = app.clock.monotonic_ms() + timeout_ms
+    moves = Moves(app, node, volumes_on(app, node) if node.draining else ())
+    moves.wait(end_ms, say=lambda _: None)
+    node_empty(app, name, timeout_ms=max(1, end_ms - app.clock.monotonic_ms()))
 
 
 def node_empty(app: App, node: str, *, timeout_ms: int, left: dict[str, Key] | None = None) -> dict[str, Key]:
