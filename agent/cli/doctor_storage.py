@@ -43,13 +43,13 @@ def _certificate(config: AgentConfig) -> Iterator[Finding]:
 
 
 def _ports(config: AgentConfig) -> Iterator[Finding]:
-    used, storage = listeners.remembered_ports(config.data_dir), config.storage
-    for role, setting, address in (
-        (listeners.CHUNKS, "storage.listen", storage.listen),
-        (listeners.HTTPS, "storage.s3_listen", storage.s3_listen),
-        (listeners.PLAIN, "storage.s3_plain_listen", storage.s3_plain_listen),
+    used = listeners.remembered_ports(config.data_dir)
+    for role, setting in (
+        (listeners.CHUNKS, "storage.listen"),
+        (listeners.HTTPS, "storage.s3_listen"),
+        (listeners.PLAIN, "storage.s3_plain_listen"),
     ):
-        if address and role in used and (port := listeners.split(address)[1]) not in (0, used[role]):
+        if role in used and (port := used.get(role + listeners.TAKEN)):
             text = f"port {port} of {setting} was taken, so {used[role]} is used, which a firewall may block"
             yield Finding(WARNING, _CHECK, text, f"set {setting} to a free port")
 

@@ -272,6 +272,7 @@ class ReplicaNetworks:
         self._subnets.use(self._in_use())
         self._ports.networks = merged({*self._subnets.used, *self._subnets.own[:1]})
         self._ports.fabric = self._subnets.fabric
+        self._ports.chunk_port = self._subnets.chunk_port
 
     async def _take_subnets(self) -> None:
         self._note_subnets()

@@ -61,9 +61,11 @@ def ruleset(
     *,
     fabric: Sequence[IPv4Network] = (),
     family: Family = IPV4,
+    chunk_port: int = 0,
 ) -> str:
     """The agent's whole table as an nft script that replaces it atomically. Pure. `networks` are those of its replicas,
-    `fabric` those of all nodes' replicas: what is sent there keeps its sender's address."""
+    `fabric` those of all nodes' replicas: what is sent there keeps its sender's address. `chunk_port` is the one
+    TCP port of this host that the overlay may reach; 0: none."""
     ip, table = family.name, f"{family.name} {table_name(bridge)}"
     maps, chains, rules = [], [], []
     for protocol in ("tcp", "udp"):
@@ -133,6 +135,7 @@ def ruleset(
             *line,
             "  chain from_nodes {",  # replicas elsewhere have business with replicas here, not with this host
             "    type filter hook input priority filter;",
+            *([f"    tcp dport {chunk_port} accept"] if chunk_port else []),
             f'    iifname "{mesh_link(bridge)}" ct state new meta l4proto != {family.icmp_number} drop',
             "  }",
             "  chain incoming {",
@@ -163,6 +166,7 @@ class HostPorts:
         self._bridge = bridge
         self.networks: Sequence[IPv4Network] = networks  # as in `ruleset`
         self.fabric: Sequence[IPv4Network] = ()
+        self.chunk_port = 0
         self.families: Sequence[Family] = (IPV4,)
         self._forwards: dict[str, tuple[Forward, ...]] = {}  # by replica
         self._owners: dict[str, str] = {}  # by replica
@@ -222,7 +226,8 @@ class HostPorts:
         """The script for `nft.run` that brings this into the kernel."""
         wanted = self._wanted()
         return "".join(
-            ruleset(self._bridge, self.networks, wanted, fabric=self.fabric, family=family) for family in self.families
+            ruleset(self._bridge, self.networks, wanted, fabric=self.fabric, family=family, chunk_port=self.chunk_port)
+            for family in self.families
         )
 
     def _wanted(self) -> list[Forward]:

@@ -36,6 +36,7 @@ class Subnets:
         """New replicas get their addresses from the first."""
         self.fabric: tuple[IPv4Network, ...] = ()  # what is sent there keeps its sender's address
         self.used: frozenset[IPv4Network] = frozenset()  # in which replicas have addresses now
+        self.chunk_port = 0  # at which other nodes reach the chunk server on this node's first address; 0: none
         self._given = asyncio.Event()
         self._watchers: list[Callable[[], None]] = []
 
@@ -57,6 +58,11 @@ class Subnets:
         """What the replicas here have."""
         if used != self.used:
             self.used = used
+            self._tell()
+
+    def serve_chunks(self, port: int) -> None:
+        if port != self.chunk_port:
+            self.chunk_port = port
             self._tell()
 
     async def first(self) -> IPv4Network:

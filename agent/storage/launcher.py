@@ -122,6 +122,9 @@ class StorageLauncher:
         REGISTRY.register(self)
         try:
             while True:
+                if self._bound and not self._wanted:
+                    self._bound = {}
+                    await self._open_firewall()  # closes the chunk server's port
                 while not self._wanted or support.missing():
                     self._told.clear()
                     await self._told.wait()
@@ -177,9 +180,12 @@ class StorageLauncher:
                 await self._local_socket(BRIDGE, str(gateway(subnet).ip))
 
     async def _open_firewall(self) -> None:
+        chunk_port = self._bound.get(CHUNKS, ("", 0))[1]
+        if self.subnets is not None:
+            self.subnets.serve_chunks(chunk_port)
         if self.firewall is not None:
             s3 = frozenset(each.getsockname()[:2] for host, each in self._local.items() if host != "127.0.0.1")
-            await self.firewall.allow(s3, chunk_port=self._bound.get(CHUNKS, ("", 0))[1])
+            await self.firewall.allow(s3, chunk_port=chunk_port)
 
     async def _local_socket(self, role: str, host: str) -> socket.socket:
         async with self._opening:

@@ -21,6 +21,7 @@ log = structlog.get_logger(__name__)
 
 PORTS_FILE: Final = "storage-ports.json"  # in the data directory; the port of each role
 CHUNKS, HTTPS, PLAIN, LOOPBACK, BRIDGE = "chunks", "https", "plain", "loopback", "bridge"
+TAKEN: Final = ".taken"  # after a role in that file: its configured port, if that could not be used
 _IP_FREEBIND: Final = 15
 _BACKLOG: Final = 1024
 _ADDRESSES_MAX: Final = 8
@@ -45,11 +46,14 @@ def listen(data_dir: Path, role: str, address: str) -> socket.socket:
         raise FailedPrecondition(
             f"cannot listen on {address}: {error.strerror}", reason="CannotListen", remedy="check the storage settings"
         ) from None
-    if (bound := listener.getsockname()[1]) != ports.get(role):
-        if port not in (0, bound):
-            log.warning("storage.port_taken", listener=role, configured=port, port=bound)
+    bound = listener.getsockname()[1]
+    now = {**{key: kept for key, kept in ports.items() if key != role + TAKEN}, role: bound}
+    if port not in (0, bound):
+        now[role + TAKEN] = port
+        log.warning("storage.port_taken", listener=role, configured=port, port=bound)
+    if now != ports:
         with contextlib.suppress(OSError):  # a full disk must not keep objects from being read or deleted
-            write_private(data_dir / PORTS_FILE, json.dumps({**ports, role: bound}).encode())
+            write_private(data_dir / PORTS_FILE, json.dumps(now).encode())
     return listener
 
 

@@ -33,7 +33,7 @@ TICKET_LEAD_MAX: Final = 1_000_000
 _WRITERS: Final = 16  # they mostly wait for syncs
 _READERS: Final = 4
 _CHECK_INTERVAL_S: Final = 2.0
-_CHECKS_PER_SAVE: Final = 30
+_CHECKS_PER_SAVE: Final = 10
 
 
 class LocalStore:

@@ -18,14 +18,15 @@ from cloudless.errors import FailedPrecondition
 GIB = 2**30
 
 
-def test_a_second_agent_gets_another_port_and_keeps_it(tmp_path):
+def test_a_second_agent_gets_another_port_and_the_doctor_says_so(tmp_path):
     (first_dir := tmp_path / "first").mkdir()
     with listeners.listen(first_dir, listeners.CHUNKS, "127.0.0.1:0") as first:
         address = listeners.join(*first.getsockname())
         with listeners.listen(tmp_path, listeners.CHUNKS, address) as second:
             port = second.getsockname()[1]
-        assert listeners.remembered_ports(tmp_path) == {listeners.CHUNKS: port}
-    (finding,) = storage_findings(AgentConfig(data_dir=tmp_path, storage=StorageConfig(listen=address)))
+        assert listeners.remembered_ports(tmp_path)[listeners.CHUNKS] == port != first.getsockname()[1]
+    assert not list(storage_findings(AgentConfig(data_dir=first_dir)))
+    (finding,) = storage_findings(AgentConfig(data_dir=tmp_path))
     assert f"was taken, so {port} is used" in finding.text
 
 
