@@ -1,0 +1,167 @@
+"""PostgreSQL under pgbench is cloned from a snapshot, failed over, and drained to another node."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import re
+import shutil
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from cloudless.agent.runtime.containerd import idmap
+from cloudless.agent.volumes import filesystems
+from cloudless.dev import mounts
+from cloudless.dev.fabric import AgentPlan, LocalFabric
+from cloudless.errors import CloudlessError
+from cloudless.testing.fabric import require_containerd, running_fabric
+from cloudless.testing.missing import missing
+from cloudless.testing.postgres_image import DATA, build_postgres_image, program
+
+pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("volume-moves"), pytest.mark.timeout(900)]
+
+IMAGE = "test.local/postgres:moves"
+SETTINGS = {"owner-disk": "4Gi", "device-class": "server"}
+NODES = {f"n{index}": AgentPlan(f"n{index}", index, runtimes=("containerd",), settings=SETTINGS) for index in (1, 2)}
+TIMEOUT = ("--timeout", "300s")
+CLIENTS = 2
+TOTALS = """select (select count(*) from pgbench_history), (select coalesce(sum(delta), 0) from pgbench_history),
+(select sum(abalance) from pgbench_accounts), (select sum(tbalance) from pgbench_tellers),
+(select sum(bbalance) from pgbench_branches)"""
+
+
+@pytest.fixture(scope="module")
+def fabric() -> Iterator[LocalFabric]:
+    require_containerd()
+    if why := filesystems.why_unavailable():
+        missing(f"volumes: {why}")
+    root = Path(tempfile.mkdtemp(prefix="cloudless-moves-"))
+    root.chmod(0o711)  # for the users of a user namespace
+    plans = list(NODES.values())
+    with running_fabric(root, tag="clmove", agents=plans, subnet_prefix="10.156", in_process_ctl=True) as local:
+        local.ctl("image", "import", str(build_postgres_image(root / "postgres.tar", IMAGE)))
+        hook = {"command": ["psql", "-U", "postgres", "-c", "insert into hooks values (now())"], "timeout": "120s"}
+        apply(local, "Volume", "db", {"size": "512Mi", "snapshots": {"maxPause": "60s", "hook": hook}})
+        start(local, "db", "db")
+        local.ctl("exec", "workload/db", "--", "pgbench", "--initialize", "--username=postgres", "postgres")
+        query(local, "db", "create table hooks (at timestamptz)")
+        yield local
+    assert mounts.mounted_below(root) == []
+    shutil.rmtree(root)
+
+
+def apply(fabric: LocalFabric, kind: str, name: str, spec: dict[str, Any], *flags: str) -> None:
+    document = {"apiVersion": "cloudless.dev/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
+    fabric.ctl("apply", "-f", "-", *flags, stdin=json.dumps(document))
+
+
+def start(fabric: LocalFabric, name: str, volume: str, **more: Any) -> None:
+    ready = {"exec": {"command": ["pg_isready", "-h", "127.0.0.1"]}, "period": "1s", "timeout": "60s"}
+    container = {
+        "name": "db",
+        "image": IMAGE,
+        "env": [{"name": "POSTGRES_PASSWORD", "value": "example"}],
+        "resources": {"requests": {"cpu": "10m", "memory": "64Mi"}, "limits": {"memory": "512Mi"}},
+        "readinessProbe": ready | {"failureThreshold": 60},
+        "volumeMounts": [{"name": "data", "mountPath": DATA}],
+    }
+    spec = {"volumes": [{"name": "data", "persistent": {"name": volume}}], "containers": [container], **more}
+    apply(fabric, "Workload", name, spec, "--wait", *TIMEOUT)
+
+
+def query(fabric: LocalFabric, name: str, text: str) -> str:
+    def answer() -> str:
+        return fabric.ctl("exec", f"workload/{name}", "--", "psql", "-U", "postgres", "-Atc", text).stdout.strip()
+
+    return str(fabric.wait_for(answer, what=f"an answer of {name}", timeout_s=180, retry=(CloudlessError,)))
+
+
+def transactions(fabric: LocalFabric, name: str = "db") -> int:
+    """Each adds one amount to four tables, so their sums are equal in a consistent database."""
+    count, *sums = map(int, query(fabric, name, TOTALS).split("|"))
+    assert len(set(sums)) == 1
+    return count
+
+
+def status(fabric: LocalFabric, name: str = "db") -> dict[str, Any]:
+    return dict(fabric.get("volume", name)[0]["status"])
+
+
+@contextlib.contextmanager
+def pgbench(fabric: LocalFabric) -> Iterator[subprocess.Popen[str]]:
+    """Outside the fabric, so that it outlives the server. It runs until it loses its connections."""
+    before = transactions(fabric)
+    (address,) = (each["status"]["address"] for each in fabric.get("replicas") if each["workload"] == "db")
+    command = [program("pgbench"), "--no-vacuum", f"--client={CLIENTS}", "--rate=50", "--time=900", f"--host={address}"]
+    environment = {"PGUSER": "postgres", "PGPASSWORD": "example"}
+    with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            fabric.wait_for(lambda: transactions(fabric) > before + 20, what="transactions", timeout_s=180)
+            yield process
+        finally:
+            process.kill()
+
+
+def test_a_snapshot_under_load_is_a_database_that_recovers(fabric: LocalFabric, tmp_path: Path) -> None:
+    if why := idmap.why_not(tmp_path, state=Path(fabric.containerd_address).parent):
+        missing(f"user namespaces: {why}")
+    with pgbench(fabric) as load:
+        before = transactions(fabric)
+        fabric.ctl("volume", "snapshot", "db", "--name", "busy", *TIMEOUT)
+        assert load.poll() is None
+    (snapshot,) = fabric.get("volumesnapshot", "busy")
+    assert snapshot["status"]["pauseMs"] > 0
+    (other,) = NODES.keys() - {status(fabric)["node"]}
+    fabric.ctl("volume", "clone", "busy", "copy", "--node", other, *TIMEOUT)
+    start(fabric, "copy", "copy", securityContext={"hostUsers": False})
+    assert before <= transactions(fabric, "copy") <= transactions(fabric)
+    assert query(fabric, "copy", "select count(*) from hooks") == "1"
+    fabric.wait_for(lambda: "automatic recovery" in fabric.ctl("logs", "workload/copy").stdout, what="its log")
+    fabric.ctl("delete", "workload", "copy", "--volumes", "--wait", *TIMEOUT)
+
+
+def test_a_failover_continues_from_the_snapshot_and_keeps_the_returning_copy(fabric: LocalFabric) -> None:
+    lost = status(fabric)["node"]
+    query(fabric, "db", "create table notes as select 'before the snapshot' as note")
+    fabric.ctl("volume", "snapshot", "db", *TIMEOUT)
+    query(fabric, "db", "insert into notes values ('after the snapshot')")
+    fabric.stop(f"agent-{lost}")
+    fabric.wait_for(lambda: lost not in fabric.ready_nodes(), what="the node's absence", timeout_s=180)
+    fabric.ctl("volume", "failover", "db", "--now", "--yes", *TIMEOUT)
+    assert status(fabric)["node"] != lost
+    assert query(fabric, "db", "select note from notes") == "before the snapshot"
+
+    fabric.start_agent(NODES[lost])
+    kept = status(fabric)["transfer"]["copy"]
+    assert (status(fabric, kept)["keptFrom"], status(fabric, kept)["node"]) == ("db", lost)
+    apply(fabric, "Volume", kept, {"size": "512Mi", "node": lost})
+    start(fabric, "old", kept)
+    assert query(fabric, "old", "select count(*) from notes") == "2"
+    directory = fabric.directory / "agents" / lost / "persistent" / status(fabric, kept)["uid"]
+    fabric.ctl("delete", "workload", "old", "--volumes", "--wait", *TIMEOUT)
+    fabric.wait_for(lambda: not directory.exists(), what="the deletion of the copy", timeout_s=180)
+
+
+def test_a_drain_moves_the_database_and_loses_no_committed_row(fabric: LocalFabric) -> None:
+    """The last test: what is written during a drain has a copy on one node only."""
+    source = status(fabric)["node"]
+    query(
+        fabric,
+        "db",
+        "select count(pg_terminate_backend(pid, 60000)) from pg_stat_activity where application_name = 'pgbench'",
+    )
+    before = transactions(fabric)
+    with pgbench(fabric) as load:
+        drained = fabric.ctl("drain", source, *TIMEOUT)
+        summary = load.communicate(timeout=120)[0]
+    committed = int(re.search(r"actually processed: (\d+)", summary)[1])
+    assert status(fabric)["node"] != source
+    # A client whose connection broke during its commit does not know the outcome.
+    assert before + committed <= transactions(fabric) <= before + committed + CLIENTS
+    assert status(fabric)["transfer"]["pauseMs"] > 0
+    assert re.search(rf"db moved from {source} to n\d; replicas paused for \d", drained.stdout)
