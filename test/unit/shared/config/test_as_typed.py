@@ -126,6 +126,8 @@ def test_owner_set_keeps_the_other_terms_and_show_prints_them_as_json(tmp_path, 
         "allowMetered": True,
         "namespaces": ["010", "no"],
         "allowPrivileged": False,
+        "allowObjects": True,
+        "objectDiskBytes": 0,
         "hostPaths": [],
         "devices": [],
     }
