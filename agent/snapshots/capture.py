@@ -26,6 +26,7 @@ from cloudless.agent.snapshots.progress import Progress
 from cloudless.agent.snapshots.repository import Reference, Repository, SnapshotWriter
 from cloudless.agent.snapshots.staging import Segment
 from cloudless.agent.snapshots.tree import CHANGED, Tree, data_ranges
+from cloudless.agent.volumes.store import INCOMPLETE
 from cloudless.errors import Corrupt, FailedPrecondition
 
 CACHE_FILE: Final = "snapshot-cache.json"
@@ -125,7 +126,7 @@ class _Capture:
                         entry.size, entry.atime_ns = opened.st_size, opened.st_atime_ns
                         self._inodes[opened.st_ino] = len(self._entries)
                         self._entries.append(entry)
-        return self._write({})
+        return self._write({INCOMPLETE: b""})
 
     def finish(self, busy: Sequence[Found], clones: reflinks.Clones, stage: staging.Stage) -> Reference:
         self._progress.begin("pausing")

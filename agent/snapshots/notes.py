@@ -11,9 +11,10 @@ from typing import Final
 
 from cloudless.agent.snapshots.manifest import damaged
 from cloudless.agent.snapshots.tree import Tree
+from cloudless.agent.volumes.store import INCOMPLETE
 
 _SEEDED, _LEDGER = "seeded", "copied.json"
-_NAMES: Final = (_SEEDED, _LEDGER)
+_NAMES: Final = (_SEEDED, _LEDGER, INCOMPLETE)
 
 
 def read(tree: Tree) -> dict[str, bytes]:

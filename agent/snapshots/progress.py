@@ -10,7 +10,7 @@ class Progress:
     step: str = "starting"
     done_bytes: int = 0  # of this step
     total_bytes: int = 0
-    transferred_bytes: int = 0  # to or from the bucket
+    transferred_bytes: int = 0  # uploaded by a capture, or downloaded by a restore
     size_bytes: int = 0  # of the snapshot's files, without holes; for a prune, the bytes that it freed
     files: int = 0
     pause_ms: int = 0  # the longest time for which writes were held

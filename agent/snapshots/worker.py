@@ -39,9 +39,13 @@ _DESCRIPTORS: Final = 16384
 
 
 class PatientObjects:
-    """Retries each request while the endpoint is unavailable, and counts the bytes."""
+    """Retries each request while the endpoint is unavailable, and counts the bytes that it writes, or with
+    `reading` those that it reads."""
 
-    def __init__(self, objects: Objects, progress: Progress, *, patience_s: float = PATIENCE_S) -> None:
+    def __init__(
+        self, objects: Objects, progress: Progress, *, reading: bool = False, patience_s: float = PATIENCE_S
+    ) -> None:
+        self._reading = reading
         self._objects = objects
         self._progress = progress
         self._patience_s = patience_s
@@ -49,10 +53,13 @@ class PatientObjects:
 
     def put(self, name: str, data: bytes) -> None:
         self._retried(lambda: self._objects.put(name, data))
-        self._count(data)
+        if not self._reading:
+            self._count(data)
 
     def get(self, name: str, *, bytes_max: int, offset: int | None = None) -> bytes:
-        self._count(data := self._retried(lambda: self._objects.get(name, bytes_max=bytes_max, offset=offset)))
+        data = self._retried(lambda: self._objects.get(name, bytes_max=bytes_max, offset=offset))
+        if self._reading:
+            self._count(data)
         return data
 
     def delete(self, name: str) -> None:
@@ -83,7 +90,9 @@ class PatientObjects:
 
 def run(job: dict[str, Any], progress: Progress) -> None:
     """Raises CloudlessError, OSError."""
-    objects = PatientObjects(S3Directory(S3Location(**job["location"])), progress)
+    objects = PatientObjects(
+        S3Directory(S3Location(**job["location"])), progress, reading=job["task"]["restore"] is not None
+    )
     repository, task = Repository(objects, bytes.fromhex(job["key"])), job["task"]
     if (pruning := task["prune"]) is not None:
         progress.begin("pruning")

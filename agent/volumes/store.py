@@ -47,6 +47,7 @@ DIRECTORY: Final = "persistent"  # in the agent's data directory
 NEW_ROOT_MODE: Final = 0o777  # any user of a container can write to a new volume
 _RECORD, _IMAGE, _MOUNT, _DATA, _MAPPED = "volume.json", "disk.img", "mount", "data", "mapped"
 _RESTORING, _RESTORED = "restoring", "restored"
+INCOMPLETE: Final = "incomplete"  # beside the data, if it is only the copy ahead of a move
 _UNFINISHED: Final = ".unfinished-"
 _UID: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
 _MIB: Final = 2**20
@@ -124,15 +125,15 @@ class VolumeStore:
                 directory = self._directory(uid)
                 if not directory.exists():
                     raise FailedPrecondition(f"volume {name} is missing from this node's disk", reason=VOLUME_MISSING)
-                if (directory / _RESTORING).exists():
+                record = self._record(uid)
+                _mount(directory, record)
+                if (directory / _RESTORING).exists() or (directory / _MOUNT / INCOMPLETE).exists():
                     raise FailedPrecondition(
                         f"volume {name} is only partly restored from its snapshot",
                         reason=VOLUME_RESTORING,
                         remedy="restore it again",
                     )
                 (directory / _RESTORED).unlink(missing_ok=True)
-                record = self._record(uid)
-                _mount(directory, record)
                 if (directory / _IMAGE).stat().st_size > record.size_bytes:
                     with contextlib.suppress(OSError):  # `grow` reports it
                         self._grow_filesystem(uid, record, may_unmount=True)

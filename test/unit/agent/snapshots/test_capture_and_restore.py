@@ -235,7 +235,9 @@ def test_a_snapshot_of_a_busy_volume_is_one_moment(kind: str, target: Path, requ
             writer.kill()
 
 
-def test_the_last_step_of_a_move_sends_only_what_the_copy_ahead_missed(source: Path, target: Path) -> None:
+def test_the_last_step_of_a_move_sends_only_what_the_copy_ahead_missed(
+    store: VolumeStore, source: Path, target: Path
+) -> None:
     fill_with_every_kind(source, "/nonexistent")
     (source / "a").write_bytes(noise(30 * MIB))
     (source / "z").write_bytes(noise(4 * MIB, 1))
@@ -245,11 +247,13 @@ def test_the_last_step_of_a_move_sends_only_what_the_copy_ahead_missed(source: P
     ahead = snapshots.take(source, ahead=True)
     snapshots.objects.before = lambda verb, name: None
     snapshots.restore(ahead, target)
+    with pytest.raises(FailedPrecondition, match="only partly restored"):
+        store.open("target", name="target")
     last = snapshots.take(source, ahead)
     assert snapshots.objects.written_bytes < MIB + 65536
     snapshots.restore(last, target)
     assert snapshots.objects.read_bytes < MIB + 65536
-    assert described(target) == described(source)
+    assert described(store.open("target", name="target")) == described(source)
 
 
 def test_on_xfs_the_pause_covers_only_rewritten_blocks(
