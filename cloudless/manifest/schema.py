@@ -28,7 +28,7 @@ KINDS: Final = tuple(kind.name for kind in (resources.WORKLOAD, *resources.KINDS
 _KUBERNETES: Final = re.compile(r"v1|(apps|batch|extensions|autoscaling|policy)/v[12](beta[12])?")
 _OF_OTHERS: Final = re.compile(r"(?!cloudless)[a-z0-9.-]+/v[0-9]+((alpha|beta)[0-9]+)?")
 LATER_KINDS: Final = frozenset(
-    {"Bucket", "Deployment", "StatefulSet", "DaemonSet", "Job"} | {"CronJob", "ConfigMap", "Pod", "List"}
+    {"Deployment", "StatefulSet", "DaemonSet", "Job"} | {"CronJob", "ConfigMap", "Pod", "List"}
 ) - frozenset(KINDS)
 
 Kind = Literal[

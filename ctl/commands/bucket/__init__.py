@@ -79,7 +79,7 @@ def create(
 
 @command("describe")
 def describe(app: App, *, names: _Names) -> None:
-    """Show the settings and use of buckets, and how many node losses their data survives.
+    """Show the settings, use and health of buckets.
 
     \b
     cloudlessctl bucket describe photos

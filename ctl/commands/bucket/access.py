@@ -108,7 +108,7 @@ def _write_bundle(app: App, bundle: str, given: str) -> Path:
 def keys(
     app: App, *, bucket: _Bucket = "", format: options.DataOutput = "table", no_headers: options.NoHeaders = False
 ) -> None:
-    """List the access keys of the namespace, or those for one bucket, without their secrets.
+    """List access keys, without their secrets.
 
     `ls`, `cp` and `rm` use a key named cloudlessctl. The keys of replicas are not listed. A key is inactive if its
     token has ended, or its owner is no longer an operator.

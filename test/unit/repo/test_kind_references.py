@@ -53,6 +53,18 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
             " coordinator/resources/object/{limits,listing,reads,records,service,tables,writes}.py"
             " coordinator/core/object_store.py coordinator/backup/create.py"
         ),
+        "the S3 API": (
+            "agent/storage/s3/{access,routes}.py"
+            " agent/storage/s3/operations/{attributes,buckets,cors,lifecycle,listing,multipart,tagging}.py"
+        ),
+        "storage nodes hold and repair its data": (
+            "coordinator/resources/repair/{api,controller,fleet,metrics,survey}.py"
+            " coordinator/resources/storagenode/{api,rules}.py ctl/commands/{doctor/storage,storage}.py"
+        ),
+        "volume snapshots are kept in buckets": "coordinator/resources/volumesnapshot/{results,task_api}.py",
+        HOMONYM: (  # a bucket of any S3 server
+            "agent/snapshots/tasks.py cloudless/{s3_endpoint,resources/volume/manifest}.py coordinator/backup/upload.py"
+        ),
     },
     "ConfigMap": {
         "assignments carry the config maps that replicas use": "coordinator/core/{assignments,config_maps}.py",
@@ -133,7 +145,7 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
             "coordinator/core/network/ping_targets.py coordinator/rpc/services/network.py ctl/commands/network/ping.py"
         ),
         HOMONYM: (  # a gRPC service, a workload type, a Compose service, a registry's token service
-            "agent/images/login.py cloudless/core/spec.py cloudless/manifest/docs.py "
+            "agent/{images/login,storage/s3/routes}.py cloudless/core/spec.py cloudless/manifest/docs.py "
             "cloudless/client/{_routing,_rpcs,_writes}.py ctl/{cli/suggestions,resources/stub}.py"
         ),
     },
@@ -152,6 +164,7 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         "assignments carry the image signatures that policies require": (
             "coordinator/core/assignments.py coordinator/sessions/dispatcher.py"
         ),
+        "repair has a class of this name": "coordinator/resources/repair/{fleet,planning,survey}.py",
         "a new fabric gets the default policies": "coordinator/bootstrap.py",
         HOMONYM: "agent/network/rulesets.py cloudless/manifest/docs.py",  # of an nftables chain; the restart policy
     },

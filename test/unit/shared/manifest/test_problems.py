@@ -45,8 +45,8 @@ CASES: dict[str, tuple[str, str, int, str, str, str]] = {
         "", "  zzz: 1\n", 9, "spec.zzz", "unknown field 'zzz'",
         "it has type, replicas, priority, containers, placement, restartPolicy, rollout, disruption, termination, "
         "securityContext, schedule, completion, volumes, imagePullSecrets, egress, shmSize, initContainers, "
-        "ordinals, dependsOn, replicaLabels, replicaAnnotations, hostname, subdomain, domainname, hostAliases, dns "
-        "or serviceAccount",
+        "ordinals, dependsOn, replicaLabels, replicaAnnotations, hostname, subdomain, domainname, hostAliases, dns, "
+        "serviceAccount or bucket",
     ),
     "unknown field of Kubernetes": (
         "", "      livenessProbe: {tcpSocket: {port: 80}}\n", 9, "spec.containers[0].livenessProbe.tcpSocket",
@@ -537,14 +537,14 @@ CASES: dict[str, tuple[str, str, int, str, str, str]] = {
     ),
     # The header.
     "kind of a later version": (
-        "kind: Workload", "kind: Bucket", 2, "kind", "the kind Bucket is not supported by this version",
-        "it reads kind Workload, Policy, Quota, Secret, Service, ConfigMap, Volume, NetworkPolicy, DisruptionBudget, "
-        "ServiceAccount, Autoscaler, Node and Namespace",
+        "kind: Workload", "kind: CronJob", 2, "kind", "the kind CronJob is not supported by this version",
+        "it reads kind Workload, Policy, Quota, Secret, Service, ConfigMap, Volume, VolumeSnapshot, NetworkPolicy, "
+        "DisruptionBudget, ServiceAccount, Autoscaler, Bucket, Node and Namespace",
     ),
     "kind of Kubernetes": (
         "kind: Workload", "kind: Deployment", 2, "kind", "the kind Deployment is not supported by this version",
-        "it reads kind Workload, Policy, Quota, Secret, Service, ConfigMap, Volume, NetworkPolicy, DisruptionBudget, "
-        "ServiceAccount, Autoscaler, Node and Namespace",
+        "it reads kind Workload, Policy, Quota, Secret, Service, ConfigMap, Volume, VolumeSnapshot, NetworkPolicy, "
+        "DisruptionBudget, ServiceAccount, Autoscaler, Bucket, Node and Namespace",
     ),
     "unknown kind": (
         "kind: Workload", "kind: Workloads", 2, "kind", "unknown kind 'Workloads'", "did you mean 'Workload'?",
@@ -589,7 +589,7 @@ def test_every_problem_of_every_document_is_reported() -> None:
     bad = (
         FRAME.replace("replicas: 2", "replicas: -2").replace("image: nginx:1.27", "image: UPPER").replace("web}", "b}")
     )
-    parsed = read(f"{good}---\n{bad}---\n{FRAME.replace('Workload', 'Bucket')}")
+    parsed = read(f"{good}---\n{bad}---\n{FRAME.replace('Workload', 'CronJob')}")
     assert [(p.line, p.path) for p in parsed.problems] == [
         (14, "spec.replicas"),
         (17, "spec.containers[0].image"),

@@ -1,6 +1,6 @@
 # A bucket, and a workload that writes to it. The AWS CLI finds the endpoint and its key in the AWS_* variables.
 #
-#   cloudlessctl apply -f config/examples/bucket.yaml
+#   cloudlessctl apply -f config/examples/buckets/reports.yaml
 #   cloudlessctl bucket ls s3://reports
 apiVersion: cloudless.dev/v1
 kind: Bucket
