@@ -131,7 +131,7 @@ def scrub(app: App, *, format: options.DataOutput = "table") -> None:
 
 @command("collect")
 def collect(app: App, *, format: options.DataOutput = "table") -> None:
-    """Make every holder compare its chunks with the metadata now, and discard its garbage.
+    """Make every holder check its chunk list and discard garbage now.
 
     This also finds missing files. It does not shorten the times that protect running transfers: the space of a deleted
     object is freed one to three hours later.

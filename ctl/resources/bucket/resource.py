@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
-from cloudless.api.v1 import bucket_pb2
+from cloudless.api.v1 import bucket_pb2, control_pb2
 from cloudless.core.quantity import format_age
 from cloudless.ctl.app import App
 from cloudless.ctl.output.table import safe
@@ -15,8 +15,7 @@ from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.ctl.resources.describe import block, labels, pair
 from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.standard import standard
-from cloudless.ctl.resources.stub import Stub
-from cloudless.ctl.resources.volume.resource import workloads_in
+from cloudless.ctl.resources.stub import Query, Stub
 from cloudless.resources import registered
 
 STUB: Final = Stub(registered("Bucket"), "Bucket", bucket_pb2)
@@ -61,7 +60,9 @@ def _describe(app: App, bucket: Any) -> Iterator[str]:
     yield pair("Versioning", spec.versioning or "off")
     yield pair("Size", _size(bucket))
     yield pair("Objects", f"{status.objects}; {status.versions} earlier versions, {status.uploads} incomplete uploads")
-    users = [each.metadata.name for each in workloads_in(app, namespace) if each.spec.bucket.name == name]
+    request = control_pb2.ListWorkloadsRequest(options=Query(namespace).options())
+    workloads, _ = app.client.pages("Workload", "ListWorkloads", request, "workloads")
+    users = [each.metadata.name for each in workloads if each.spec.bucket.name == name]
     yield pair("Workloads", ", ".join(users) or "none")
     yield pair("Tags", labels({tag.key: tag.value for tag in spec.tags}))
     yield pair("Created", f"{age(bucket.created_at_ms, app.clock.now_ms())} ago")

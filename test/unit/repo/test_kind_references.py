@@ -107,6 +107,9 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         ),
     },
     "Secret": {
+        "the master key also seals the keys of buckets": (
+            "coordinator/resources/bucket/{api,gateway_api,internal,key_api,keys,sealing,state}.py"
+        ),
         "the keys of a destination for volume snapshots": (
             "cloudless/resources/volume/manifest.py coordinator/resources/volumesnapshot/task_api.py"
         ),
@@ -164,7 +167,6 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         "assignments carry the image signatures that policies require": (
             "coordinator/core/assignments.py coordinator/sessions/dispatcher.py"
         ),
-        "repair has a class of this name": "coordinator/resources/repair/{fleet,planning,survey}.py",
         "a new fabric gets the default policies": "coordinator/bootstrap.py",
         HOMONYM: "agent/network/rulesets.py cloudless/manifest/docs.py",  # of an nftables chain; the restart policy
     },

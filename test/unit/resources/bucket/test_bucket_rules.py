@@ -10,7 +10,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.spec import BucketUse, Container, Metadata
 from cloudless.core.spec_schema import spec_schema_of
 from cloudless.core.validation import validate_spec
-from cloudless.manifest.parse import parse
+from cloudless.manifest.parse import Source, parse
 from cloudless.resources.bucket.model import BucketSpec, BucketTag, CorsRule, ExpiryRule
 from cloudless.resources.bucket.rules import validate_bucket
 from cloudless.testing.fakes.fabric_model import service
@@ -85,6 +85,6 @@ def test_a_workload_that_names_a_bucket_needs_new_agents_and_a_network():
 
 def test_the_example():
     path = Path(__file__).parents[4] / "config" / "examples" / "buckets" / "reports.yaml"
-    bucket, workload = parse(path.read_bytes(), source=path.name).documents
+    bucket, workload = parse([Source(path.name, path.read_bytes())]).documents
     assert bucket.spec.expiry == (ExpiryRule(after_ms=30 * DAY_MS, uploads_after_ms=7 * DAY_MS),)
     assert workload.spec.bucket == BucketUse(bucket.metadata.name)
