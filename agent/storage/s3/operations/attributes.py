@@ -93,5 +93,10 @@ def version_header(version_id: str, name: str = "x-amz-version-id") -> dict[str,
     return {name: version_id} if version_id else {}
 
 
+def new_version_header(version_id: str) -> dict[str, str]:
+    """S3 does not report the version that a write makes while versioning is suspended."""
+    return {} if version_id == "null" else version_header(version_id)
+
+
 def _is_safe(name: str, value: str) -> bool:
     return bool(name in STANDARD_HEADERS or _METADATA_NAME.fullmatch(name)) and not _UNSAFE.search(value)

@@ -48,7 +48,7 @@ async def copy_object(call: Call) -> None:
 
     record, stored = await _keeping_alive(call, source, work())
     fields = _result(stored, record.modified_at_ms) | checksums.as_fields(stored.checksum)
-    await call.reply("CopyObjectResult", fields, attributes.version_header(record.version_id))
+    await call.reply("CopyObjectResult", fields, attributes.new_version_header(record.version_id))
 
 
 async def copy_part(call: Call) -> None:

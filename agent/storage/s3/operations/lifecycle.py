@@ -102,5 +102,5 @@ def expiration_header(bucket: Bucket, record: ObjectRecord) -> dict[str, str]:
     if not matching or min(matching)[0] > _DAYS_MAX * _DAY_MS:
         return {}
     after_ms, rule_id = min(matching)
-    date = http_date((record.modified_at_ms + after_ms) // 1000)
+    date = http_date((record.modified_at_ms + after_ms + 999) // 1000)
     return {"x-amz-expiration": f'expiry-date="{date}", rule-id="{quote(rule_id)}"'}

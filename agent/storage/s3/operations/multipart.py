@@ -109,7 +109,7 @@ async def complete(call: Call) -> None:
         "ETag": attributes.quoted(record.etag),
         **checksums.as_fields(record.attributes.checksum),
     }
-    await call.reply("CompleteMultipartUploadResult", fields, attributes.version_header(record.version_id))
+    await call.reply("CompleteMultipartUploadResult", fields, attributes.new_version_header(record.version_id))
 
 
 def parse_parts(data: bytes) -> list[pb.PartRecord]:

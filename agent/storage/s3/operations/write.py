@@ -30,7 +30,7 @@ async def put_object(call: Call) -> None:
     bucket = await call.bucket()
     stored = await _store_body(call, bucket)
     record = await commit_object(call, bucket, stored, described, condition)
-    answer = {"ETag": attributes.quoted(stored.etag), **attributes.version_header(record.version_id)}
+    answer = {"ETag": attributes.quoted(stored.etag), **attributes.new_version_header(record.version_id)}
     answer |= checksums.as_headers(stored.checksum) | lifecycle.expiration_header(bucket.record, record)
     await call.exchange.send(200, answer)
 
