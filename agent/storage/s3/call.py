@@ -74,9 +74,11 @@ class Call:
 
     @property
     def version_id(self) -> str:
-        if self.request.query.get("versionId") == "":
-            raise S3Error("InvalidArgument", "versionId must not be empty")
-        return self.request.query.get("versionId", "")
+        version_id = self.request.query.get("versionId")
+        # A deletion returns it in a header.
+        if version_id is not None and not (0 < len(version_id) <= 1024 and version_id.isprintable()):
+            raise S3Error("InvalidArgument", "versionId must have 1 to 1024 printable characters")
+        return version_id or ""
 
     @property
     def owner(self) -> dict[str, str]:

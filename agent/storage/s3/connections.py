@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import logging
 import socket
+from collections import Counter
 from typing import Any, Final
 from weakref import WeakValueDictionary
 
@@ -29,21 +30,27 @@ _SILENT: Final = logging.Logger(__name__, logging.CRITICAL + 1)
 
 class Connections:
     def __init__(self) -> None:
-        self.open: set[Connection] = set()
+        self.open: dict[Connection, None] = {}  # oldest first
         self.idle: dict[Connection, None] = {}  # those without an authenticated request, oldest first
 
     def add(self, connection: Connection) -> None:
-        """When it is full, the longest idle connection is closed, so that idle clients cannot lock others out."""
-        self.open.add(connection)
-        self.idle[connection] = None
+        self.open[connection] = self.idle[connection] = None
         if len(self.open) > CONNECTIONS_MAX:
-            next(iter(self.idle)).abort()
+            self._victim().abort()
         metrics.CONNECTIONS.set(len(self.open))
 
     def remove(self, connection: Connection) -> None:
-        self.open.discard(connection)
+        self.open.pop(connection, None)
         self.idle.pop(connection, None)
         metrics.CONNECTIONS.set(len(self.open))
+
+    def _victim(self) -> Connection:
+        """The longest idle connection, so that idle clients cannot lock others out. An address that has most of the
+        connections gives up one of its own, even a busy one."""
+        [(client, count)] = Counter(each.client for each in self.open).most_common(1)
+        if count <= CONNECTIONS_MAX // 2:
+            return next(iter(self.idle))
+        return next(each for each in (*self.idle, *reversed(self.open)) if each.client == client)
 
 
 class Connection(web.RequestHandler):

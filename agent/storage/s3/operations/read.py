@@ -34,7 +34,7 @@ class Found:
     async def extents(self, start: int, stop: int) -> Sequence[pb.Extent]:
         request = pb.ListExtentsRequest(access=self.bucket.access, data_id=self.record.data_id, start=start, stop=stop)
         response: pb.ListExtentsResponse = await self.call.objects("ListExtents", request)
-        return response.extents
+        return list(response.extents)
 
     def read(self, start: int, stop: int) -> AsyncGenerator[bytes, None]:
         return self.call.backend.reader.read(self.bucket.target.cipher, self.first_extents, self.extents, start, stop)

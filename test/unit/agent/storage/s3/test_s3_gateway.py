@@ -82,6 +82,7 @@ class Store:
 class Client:
     def __init__(self, port: int) -> None:
         self.port = port
+        self.source = "127.0.0.1"  # of `connect`
         self.writers: list[asyncio.StreamWriter] = []
 
     def headers(self, method: str, path: str, body: bytes, headers: dict[str, str], key: str) -> dict[str, str]:
@@ -102,7 +103,7 @@ class Client:
         return await asyncio.to_thread(run)
 
     async def connect(self):
-        reader, writer = await asyncio.open_connection("127.0.0.1", self.port)
+        reader, writer = await asyncio.open_connection("127.0.0.1", self.port, local_addr=(self.source, 0))
         self.writers.append(writer)
         return reader, writer
 
@@ -307,6 +308,19 @@ async def test_idle_connections_make_way_for_new_ones(client, monkeypatch):
     assert await until_closed(idle) == b""
     writer.write(b"data")
     assert await busy.readline() == b"HTTP/1.1 200 OK\r\n"
+
+
+async def test_one_address_cannot_keep_all_connections_busy(client, monkeypatch):
+    monkeypatch.setattr(connections, "CONNECTIONS_MAX", 2)
+    client.source = "127.0.0.2"
+    for _ in range(2):
+        busy, _ = await client.begin("PUT", "/b/k", b"data", {"Expect": "100-continue"})
+        await busy.readuntil(b"\r\n\r\n")
+    assert (await client.send("PUT", "/b/other", b"x")).status == 200
+
+
+async def test_a_version_id_cannot_inject_headers(client):
+    assert (await client.send("DELETE", "/b/k?versionId=a%0Ab")).status == 400
 
 
 def selected(method: str, target: str, headers: dict[str, str]) -> str:
