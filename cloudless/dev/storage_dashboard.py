@@ -65,6 +65,13 @@ STORAGE: Final = Dashboard(
             Panel("Snapshot tasks", rates("cloudless_volume_tasks_total", "task", "result"), "ops"),
             Panel("Snapshot traffic", rates("cloudless_volume_transferred_bytes_total", "task"), "Bps"),
             Panel("Time frozen", quantiles("cloudless_volume_freeze_duration_seconds"), "s"),
+            Panel(
+                "Age of the latest snapshot",
+                {"{{namespace}}/{{volume}}": "cloudless_volume_snapshot_age_seconds"},
+                "s",
+                width=12,
+            ),
+            Panel("Volume transfers", {"{{kind}} {{phase}}": "cloudless_volume_transfers > 0"}, width=12),
         ],
     },
 )

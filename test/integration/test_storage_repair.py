@@ -185,6 +185,8 @@ def test_a_flipped_bit_is_never_served_and_is_repaired(fabric):
     with pytest.raises((ClientError, BotoCoreError)):
         read(fabric, "single", retries={"total_max_attempts": 1})
     wait_for_bucket(fabric, "single", lost=1, condition="DataLost")
+    assert re.search(r"single +DataLost", fabric.local.ctl("storage", "status").stdout)
+    assert fabric.local.ctl("storage", "resume").stdout == "collection was not suspended\n"
     doctor = fabric.local.ctl("doctor", check=False)
     assert (doctor.returncode, "bucket single: no node has 1 of its 1 chunk" in doctor.stdout) == (1, True)
 
@@ -219,7 +221,8 @@ def test_the_dashboard_and_the_alerts_ask_prometheus_for_metrics_that_exist(fabr
         survives = 'cloudless_storage_survivable_node_losses{bucket="watched"} == 1'
         fabric.local.wait_for(lambda: prometheus.query(survives), what="the bucket's health")
         fabric.local.wait_for(lambda: prometheus.query("cloudless_s3_requests_total"), what="the gateway's metrics")
-        assert names - declared() == set()
+        # These have no series until a volume has a schedule.
+        assert {name for name in names - declared() if not name.startswith("cloudless_volume_snapshot_")} == set()
         for query in queries:
             prometheus.query(query.replace("$__rate_interval", "5m"))  # raises if it is invalid
 

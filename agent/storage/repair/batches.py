@@ -18,10 +18,12 @@ from cloudless.agent.storage.interfaces import ChunkStore, Holders, StorageView,
 from cloudless.agent.storage.repair.pacing import Pacer
 from cloudless.api.v1.repair_pb2 import ChunkCopy, PollRepairResponse, RepairTask
 from cloudless.errors import CloudlessError, Corrupt, DeadlineExceeded, NotFound, Unavailable
+from cloudless.observe.counters import from_zero
 
 log = structlog.get_logger(__name__)
 
 TASKS = Counter("cloudless_storage_repair_tasks_total", "Repair tasks of this holder, by result.", ["result"])
+from_zero(TASKS, "verified", "copied", "recoded", "failed")
 FETCHED = Counter("cloudless_storage_repair_bytes_total", "Bytes that this holder has fetched from others for repair.")
 
 CONCURRENCY: Final = 4

@@ -234,7 +234,8 @@ class RepairFabric:
 
     async def extent(self, key: str) -> pb.Extent:
         request = pb.GetObjectRequest(access=_ACCESS, key=key, with_extents=True)
-        return (await self._objects.GetObject(self._caller(), request)).extents[0]
+        extent: pb.Extent = (await self._objects.GetObject(self._caller(), request)).extents[0]
+        return extent
 
     async def read(self, keys: Sequence[str] | Mapping[str, bytes]) -> dict[str, bytes]:
         extents = {key: await self.extent(key) for key in keys}

@@ -60,7 +60,7 @@ class Member:
 
 
 @dataclass(frozen=True, slots=True)
-class Policy:
+class Redundancy:
     copies: int
     cold: bool = False
 
@@ -68,14 +68,14 @@ class Policy:
 @dataclass(frozen=True, slots=True)
 class Fleet:
     members: Mapping[str, Member]  # sorted by id
-    policies: Mapping[int, Policy]  # by the bucket's uid
+    policies: Mapping[int, Redundancy]  # by the bucket's uid
     paused: bool = False
 
-    def policy(self, buckets: Iterable[int]) -> Policy | None:
+    def policy(self, buckets: Iterable[int]) -> Redundancy | None:
         """The strictest policy of the buckets that refer to a chunk; None if they were all deleted. Only a faulty
         gateway makes two buckets share a chunk, and it must not weaken the other bucket."""
         found = [self.policies[uid] for uid in buckets if uid in self.policies]
-        return Policy(max(each.copies for each in found), all(each.cold for each in found)) if found else None
+        return Redundancy(max(each.copies for each in found), all(each.cold for each in found)) if found else None
 
     def digest(self) -> bytes:
         """Changes when a plan might."""
@@ -109,8 +109,8 @@ def fleet_of(state: State, config: RepairConfig, now_ms: int) -> Fleet:
     return Fleet(members, policies, any(members[node_id].standing is not Standing.GONE for node_id in together))
 
 
-def policy_of(bucket: Bucket) -> Policy:
-    return Policy(bucket.spec.replication_factor or REPLICATION_FACTOR, bucket.spec.storage_class == COLD)
+def policy_of(bucket: Bucket) -> Redundancy:
+    return Redundancy(bucket.spec.replication_factor or REPLICATION_FACTOR, bucket.spec.storage_class == COLD)
 
 
 def basis_of(state: State, fleet: Fleet) -> bytes:

@@ -13,7 +13,15 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from cloudless.coordinator.resources.object.tables import WHOLE
-from cloudless.coordinator.resources.repair.fleet import DATA_SHARDS, SHARDS, Fleet, Member, Policy, Standing, spreads
+from cloudless.coordinator.resources.repair.fleet import (
+    DATA_SHARDS,
+    SHARDS,
+    Fleet,
+    Member,
+    Redundancy,
+    Standing,
+    spreads,
+)
 from cloudless.core.chunk_placement import ranked
 
 RECODE_BYTES_MIN: Final = 64 << 10  # below this, six files take about as many blocks as three copies
@@ -56,7 +64,7 @@ def survives(copies: Sequence[Copy]) -> int:
     return max(len(_whole(copies)) - 1, by_shards)
 
 
-def promised(policy: Policy) -> int:
+def promised(policy: Redundancy) -> int:
     """The node losses that a chunk survives unless it is degraded."""
     return policy.copies - 1
 
@@ -65,7 +73,7 @@ def recoded(copies: Sequence[Copy]) -> bool:
     return len(_shard_set(copies)) == SHARDS
 
 
-def lacks_copies(copies: Sequence[Copy], policy: Policy, fleet: Fleet) -> bool:
+def lacks_copies(copies: Sequence[Copy], policy: Redundancy, fleet: Fleet) -> bool:
     """Whether a further copy that turns up must be kept. Never true of a chunk that was just trimmed."""
     rows = _Rows(copies, fleet)
     return survives(rows.staying) < promised(policy) or survives(rows.near) < min(1, promised(policy))
@@ -75,7 +83,7 @@ def plan(
     chunk: bytes,
     size: int,
     copies: Sequence[Copy],
-    policy: Policy,
+    policy: Redundancy,
     fleet: Fleet,
     *,
     now_ms: int,
@@ -167,7 +175,7 @@ def _works(member: Member) -> bool:
     return member.online and member.holder.refusing in ("", "DiskFull")
 
 
-def _codable(policy: Policy, size: int) -> bool:
+def _codable(policy: Redundancy, size: int) -> bool:
     """Shards survive two losses, which is too few for a bucket that asks for more than three copies."""
     return policy.cold and size >= RECODE_BYTES_MIN and promised(policy) <= SHARDS - DATA_SHARDS
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from cloudless.coordinator.resources.repair import planning
-from cloudless.coordinator.resources.repair.fleet import Fleet, Policy
+from cloudless.coordinator.resources.repair.fleet import Fleet, Redundancy
 from cloudless.coordinator.resources.repair.planning import Copy, Plan
 from cloudless.coordinator.resources.repair.queries import Chunk
 from cloudless.coordinator.resources.repair.records import BucketHealth, ChunkCount, HolderHealth, StorageHealth
@@ -23,7 +23,7 @@ class _Case:
     """Chunks of the same buckets on the same nodes. There are few such cases, so each is planned once."""
 
     buckets: tuple[int, ...]
-    policy: Policy
+    policy: Redundancy
     copies: list[Copy]  # the valid ones of its first chunk
     plan: Plan
     survives: int

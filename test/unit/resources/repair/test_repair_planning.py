@@ -8,7 +8,7 @@ from cloudless.coordinator.resources.repair import planning
 from cloudless.coordinator.resources.repair.fleet import (
     Fleet,
     Member,
-    Policy,
+    Redundancy,
     Standing,
     usual_absence_ms,
     vanished_together,
@@ -18,7 +18,7 @@ from cloudless.core.chunk_placement import Holder
 from cloudless.core.model import NodePresence
 
 CHUNK, SIZE, NOW_MS, HOUR_MS = b"c" * 32, 1 << 20, 10**9, 3_600_000
-HOT, COLD = Policy(3), Policy(3, cold=True)
+HOT, COLD = Redundancy(3), Redundancy(3, cold=True)
 SHARDS = "a0 b1 c2 d3 e4 f5"
 STANDINGS = {"brief": Standing.BRIEFLY_AWAY, "away": Standing.AWAY, "gone": Standing.GONE}
 
@@ -68,7 +68,7 @@ def decide(text, policy, nodes):
         ("a b c", HOT, fleet("abcd", gone="a"), "repair: d"),
         ("a b c", HOT, fleet("abcd", away="abc"), "NoSource"),
         ("a b c", HOT, fleet("abc", replaced="a"), "repair: a"),
-        ("a", Policy(1), fleet("ab"), ""),
+        ("a", Redundancy(1), fleet("ab"), ""),
         ("a b", HOT, fleet("abcd", zones="xyyz"), "repair: d"),
         ("a b", HOT, fleet("abcde", full="c", resting="d", draining="e"), "NoTarget"),
         # Metered links carry only what is urgent.
@@ -76,7 +76,7 @@ def decide(text, policy, nodes):
         ("a b", HOT, fleet("abc", metered="ab"), "Metered"),
         ("a", HOT, fleet("ab", metered="ab"), "repair: b"),
         ("a", HOT, fleet("abc", metered="c"), "repair: b"),
-        ("a", Policy(1), fleet("ab", draining="a", metered="a"), "move: b"),
+        ("a", Redundancy(1), fleet("ab", draining="a", metered="a"), "move: b"),
         # A drain copies, verifies, and only then drops.
         ("a b c", HOT, fleet("abcd", draining="a"), "move: d"),
         ("a b c d!", HOT, fleet("abcd", draining="a"), "move: b c"),
@@ -87,7 +87,7 @@ def decide(text, policy, nodes):
         # Shards.
         ("a b c", COLD, fleet("abcdef", unstable="f"), ""),
         ("a b c", COLD, fleet("abcdef", zones="xxxyyy"), ""),
-        ("a b c d", Policy(4, cold=True), fleet("abcdef"), ""),
+        ("a b c d", Redundancy(4, cold=True), fleet("abcdef"), ""),
         ("a b c a0 b1 c2 d3 e4", COLD, fleet("abcdef", zones="xxyyzz"), "recode: f5"),
         ("a b c a0! b1! c2! d3! e4! f5", COLD, fleet("abcdef"), "trim: f5"),
         ("a b c a0! b1! c2! d3! e4! f5!", COLD, fleet("abcdef"), "trim: drop a b c"),
@@ -118,7 +118,7 @@ TRAITS = ("brief", "away", "gone", "draining", "resting", "unstable", "metered",
 @given(
     whole=st.sets(st.sampled_from(NAMES), max_size=5),
     sharded=st.sampled_from([0, 3, 5, 6, 6, 8]),
-    policy=st.builds(Policy, st.integers(1, 4), st.booleans()),
+    policy=st.builds(Redundancy, st.integers(1, 4), st.booleans()),
     traits=st.dictionaries(st.sampled_from(TRAITS), SOME, max_size=4),
 )
 def test_plans_end_and_drop_only_what_verified_copies_make_surplus(whole, sharded, policy, traits):
@@ -139,7 +139,7 @@ def test_plans_end_and_drop_only_what_verified_copies_make_surplus(whole, sharde
 
 
 def test_the_strictest_bucket_decides_for_a_shared_chunk():
-    nodes = Fleet({}, {1: Policy(1, cold=True), 2: HOT})
+    nodes = Fleet({}, {1: Redundancy(1, cold=True), 2: HOT})
     assert (nodes.policy([1, 2, 3]), nodes.policy([3])) == (HOT, None)
 
 

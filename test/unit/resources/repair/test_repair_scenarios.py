@@ -495,3 +495,17 @@ async def test_a_holder_changes_only_its_own_rows_and_bad_requests_are_refused(f
             await call("a", request)
     with pytest.raises(FailedPrecondition):
         await calls.get_chunk_digests("gateway", pb.GetChunkDigestsRequest(count=1))
+
+
+@scenario("abcdef", COLD)
+async def test_a_wrong_shard_under_a_matching_name_does_not_stop_a_rebuild(fabric):
+    await fabric.fill(8, size=BIG)
+    await asyncio.sleep(MINUTE)
+    held = [row for row in await fabric.rows() if row.node_id == "b"]
+    mixed = [ChunkCopy(*row[:3], other.name, row.size) for row, other in zip(held, held[::-1], strict=True)]
+    await fabric.propose(CorrectCopies(fabric.store.snapshot.index, found=tuple(mixed)))
+    lost = {row.name for row in await fabric.rows() if row.node_id == "a"}
+    await fabric.join("g")
+    await fabric.remove("a")
+    await asyncio.sleep(4)
+    assert set(fabric.nodes["g"].store.files) == lost
