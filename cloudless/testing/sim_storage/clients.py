@@ -79,7 +79,7 @@ class Clients:
     async def _put_in_parts(self, node: SimNode, key: str) -> None:
         value, body = self._new_value(self._rng.choice(self._bodies))
         create = pb.CreateUploadRequest(access=ACCESS, key=key, attributes=pb.ObjectAttributes(headers={_VALUE: value}))
-        upload = {"access": ACCESS, "key": key}
+        upload: dict[str, Any] = {"access": ACCESS, "key": key}
         upload["upload_id"] = (await node.call("ObjectService/CreateUpload", create)).upload.upload_id
 
         async def send(blob: pb.Blob) -> pb.Blob:
