@@ -9,6 +9,7 @@ construction), so a reordered or truncated object is refused.
 
 from __future__ import annotations
 
+import io
 import os
 import re
 import shlex
@@ -33,6 +34,7 @@ _HEADER_BYTES: Final = len(_MAGIC) + 16
 _TAG_BYTES: Final = 16
 _FILE_BYTES_MAX: Final = 2**20
 _VARIABLES: Final = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "PASSWORD")
+_ASSIGNMENT: Final = re.compile(r"\s*(?:export\s+)?(\w+)\s*=(.*)")
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,20 +46,25 @@ class Destination:
 def destination(
     *, endpoint: str, bucket: str, prefix: str, region: str, credentials_file: Path, ca_file: Path | None
 ) -> Destination:
-    """`credentials_file` has lines of NAME=VALUE, as a shell reads them. Raises InvalidArgument, which never quotes
-    the file."""
-    found = {}
+    """`credentials_file` has lines of NAME=VALUE, as in a shell script or the AWS CLI's file. Raises InvalidArgument,
+    which never quotes the file."""
+    found: dict[str, str] = {}
     for number, line in enumerate(_read(credentials_file).splitlines(), 1):
-        name, _, value = line.strip().removeprefix("export ").partition("=")
-        if name in _VARIABLES:
+        if (assignment := _ASSIGNMENT.match(line)) and (name := assignment[1].upper()) in _VARIABLES:
             try:
-                (found[name],) = shlex.split(value)
+                value = _one_word(assignment[2])
             except ValueError:
                 raise InvalidArgument(
                     f"line {number} of {credentials_file} must have one value for {name}",
                     reason="BadCredentialsFile",
                     remedy="put a value with spaces in quotes",
                 ) from None
+            if found.setdefault(name, value) != value:
+                raise InvalidArgument(
+                    f"line {number} of {credentials_file} sets {name} a second time",
+                    reason="BadCredentialsFile",
+                    remedy="keep only one",
+                )
     if absent := [name for name in _VARIABLES if not found.get(name)]:
         raise InvalidArgument(
             f"{credentials_file} lacks {' and '.join(absent)}", reason="BadCredentialsFile", remedy="add NAME=VALUE"
@@ -127,12 +134,22 @@ def _cipher(password: str, header: bytes) -> ChaCha20Poly1305:
     return ChaCha20Poly1305(Scrypt(salt=header, length=32, n=2**15, r=8, p=1).derive(password.encode()))
 
 
+def _one_word(text: str) -> str:
+    """A comment may follow it. Raises ValueError."""
+    words = shlex.shlex(rest := io.StringIO(text), posix=True)
+    words.whitespace_split, words.commenters = True, ""  # shlex would begin a comment inside a word too
+    word = words.get_token()
+    if word is None or rest.read().lstrip()[:1] not in ("", "#"):
+        raise ValueError
+    return word
+
+
 def _read(path: Path) -> str:
     try:
         with path.open("rb") as file:
             data = file.read(_FILE_BYTES_MAX + 1)
         if len(data) <= _FILE_BYTES_MAX:
-            return data.decode()
+            return data.decode("utf-8-sig")
         cause = "it is larger than 1 MiB"
     except OSError as error:
         cause = error.strerror or type(error).__name__

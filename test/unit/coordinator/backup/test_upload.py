@@ -148,6 +148,7 @@ def test_a_large_object_is_uploaded_in_parts_whatever_the_environment(
     ("text", "cause"),
     [
         (KEYS, "lacks PASSWORD"),
+        (f"{KEYS}[other]\naws_access_key_id = hunter2", "line 4 .* a second time"),
         (f"{KEYS}PASSWORD=hunter2", "at least 16 characters"),
         (f"{KEYS}PASSWORD=hunter2 hunter2 hunter2", "line 3 .* one value"),
         (f"{KEYS}PASSWORD='hunter2hunter2hunter2", "line 3 .* one value"),
@@ -158,6 +159,21 @@ def test_a_bad_credentials_file_is_explained_and_not_quoted(tmp_path: Path, text
     with pytest.raises(InvalidArgument, match=cause) as raised:
         remote_backup.destination(endpoint="", bucket="", prefix="", region="", credentials_file=file, ca_file=None)
     assert "hunter2" not in str(raised.value)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "\ufeffAWS_ACCESS_KEY_ID=id\r\nAWS_SECRET_ACCESS_KEY=a/b+c=\r\nPASSWORD='{}'\r\n",
+        '[default]\naws_access_key_id = id\naws_secret_access_key = a/b+c=\nPASSWORD = "{}"',
+        "export  AWS_ACCESS_KEY_ID=id # it's ours\nexport\tAWS_SECRET_ACCESS_KEY=a/b+c=\nPASSWORD='{}'\n#PASSWORD=x",
+        "AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=a/b+c=\nPASSWORD=correct#horse' #battery'\\ staple # new",
+    ],
+)
+def test_a_credentials_file_is_read_as_people_type_it(tmp_path: Path, text: str) -> None:
+    (file := tmp_path / "s3.env").write_bytes(text.format(password := "correct#horse #battery staple").encode())
+    to = remote_backup.destination(endpoint="", bucket="", prefix="", region="", credentials_file=file, ca_file=None)
+    assert (to.location.access_key_id, to.location.secret_access_key, to.password) == ("id", "a/b+c=", password)
 
 
 def test_incomplete_settings_are_refused(settings: BackupS3Config) -> None:
