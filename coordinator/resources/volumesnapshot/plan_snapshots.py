@@ -139,14 +139,22 @@ def plan_repository(state: State, key: Key, deadlines: Deadlines) -> Iterator[Co
     delay_ms = min(_RETRY_MS << repository.failures, _RETRY_MS_MAX)
     if repository.failures and not deadlines.passed(deadlines.since(repository.failed_at_ms) + delay_ms):
         return
-    # The task reveals the repository's key, which its writer has had already. Another node steps in only for good.
-    writer = state.nodes.get(repository.writer)
-    gone = writer is None or writer.state is NodeState.LOST or not takes_snapshots(writer)
-    candidates = sorted(state.nodes) if gone else [repository.writer]
+    # The task reveals the repository's key, so it waits for a node that has had the data, even for one that is Lost.
+    known = (repository.writer, *_holders(state, key))
+    candidates = [each for each in known if each in state.nodes and takes_snapshots(state.nodes[each])]
+    candidates = candidates or sorted(state.nodes)
     if node_id := next((each for each in candidates if _may_prune(state.nodes[each], key[0])), ""):
         yield c.PruneVolumeRepository(*key, node_id)
     else:
         deadlines.passed(deadlines.now_ms + _RETRY_MS)
+
+
+def _holders(state: State, repository: Key) -> Iterator[str]:
+    """The present node of the volume whose snapshots these are, if it still exists."""
+    for each in stored_in(state, repository[1])[-1:]:
+        volume = state.table(PersistentVolume).get((repository[0], each.spec.volume))
+        if volume is not None and volume.created_at_ms == each.status.volume_created_at_ms:
+            yield volume.status.node_id
 
 
 def _may_prune(node: Node, namespace: str) -> bool:

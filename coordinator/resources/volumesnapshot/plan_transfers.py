@@ -17,7 +17,7 @@ from cloudless.coordinator.resources.volumesnapshot import rules, starts
 from cloudless.coordinator.resources.volumesnapshot.commands import AdvanceVolumeTransfer, KeepVolumeCopy, TransferStep
 from cloudless.coordinator.resources.volumesnapshot.plan_snapshots import stalled
 from cloudless.coordinator.resources.volumesnapshot.rules import FAILOVER, MOVE, Members, transfer_of
-from cloudless.coordinator.resources.volumesnapshot.targets import Fit, choose
+from cloudless.coordinator.resources.volumesnapshot.targets import Fit
 from cloudless.core.model import NodeState, ReplicaPhase
 from cloudless.core.quantity import format_duration
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
@@ -61,10 +61,17 @@ def _leftover(state: State, copy: PersistentVolume) -> Iterator[Command]:
         return
     if owner is None or owner.deleting or copy.status.phase is not VolumePhase.READY:
         yield DeleteVolume(namespace, name)
-    elif owner.status.phase is not VolumePhase.READY:
+    elif owner.status.phase is not VolumePhase.READY or _has_failed_over(owner):
         yield KeepVolumeCopy(namespace, name)
     elif owner.status.node_size_bytes:
         yield DeleteVolume(namespace, name)
+
+
+def _has_failed_over(volume: PersistentVolume) -> bool:
+    """Then an old copy that was still waiting for a confirmation may be newer than the volume's contents."""
+    transfer = volume.status.transfer
+    switched = (TransferPhase.STARTING, TransferPhase.DONE)
+    return transfer is not None and transfer.kind is FAILOVER and transfer.phase in switched
 
 
 def _advance(state: State, members: Members, deadlines: Deadlines) -> Iterator[Command]:
@@ -219,8 +226,7 @@ def _waiting(state: State, members: Members, deadlines: Deadlines) -> tuple[Step
         return (TransferStep.FAIL, "its latest snapshot has changed"), ""
     if not deadlines.passed(deadlines.since(transfer.started_at_ms, unknown_ms=deadlines.now_ms) + transfer.wait_ms):
         return None, ""
-    among = [each for each in sorted(state.nodes) if transfer.to_node in ("", each)]
-    target = choose(state, members, among=among)
+    target = starts.failover_target(state, members, transfer.to_node)
     if not target.node_id:
         deadlines.passed(deadlines.now_ms + _RECHECK_MS)
         return (TransferStep.NOTE, target.obstacle), ""

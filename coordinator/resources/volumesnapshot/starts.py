@@ -12,7 +12,7 @@ from cloudless.coordinator.core.volumes.transfers import companions, lease_ms
 from cloudless.coordinator.resources.volumesnapshot import rules
 from cloudless.coordinator.resources.volumesnapshot.commands import StartVolumeTransfer
 from cloudless.coordinator.resources.volumesnapshot.rules import FAILOVER, MOVE, RESTORE, Members
-from cloudless.coordinator.resources.volumesnapshot.targets import choose
+from cloudless.coordinator.resources.volumesnapshot.targets import Target, choose
 from cloudless.core.model import NodeState
 from cloudless.core.replacing import replace
 from cloudless.resources.volume.model import STAY, PersistentVolume, VolumePhase
@@ -93,6 +93,16 @@ def failover(
         wait_ms -= max(0, now_ms - node.state_since_ms)
     command = _start(members, FAILOVER, automatic=automatic, to_node=to_node)
     return replace(command, snapshots=tuple(names), wait_ms=max(0, wait_ms))
+
+
+def failover_target(state: State, members: Members, to_node: str) -> Target:
+    """A volume that was lost alone must stay with the others of its replicas, which could not start otherwise."""
+    names = {each.metadata.name for each in members}
+    others = (each for one in members for each in companions(state, one) if each.metadata.name not in names)
+    together = sorted({each.status.node_id for each in others if rules.is_available(state, each)})
+    if to_node and together and to_node not in together:
+        return Target("", f"it must stay with other volumes on {together[0]}")
+    return choose(state, members, among=[each for each in together or sorted(state.nodes) if to_node in ("", each)])
 
 
 def _fence_ms(state: State, members: Members) -> int:

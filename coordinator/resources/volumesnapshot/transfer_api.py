@@ -16,7 +16,6 @@ from cloudless.coordinator.resources.volumesnapshot.commands import (
     StartVolumeTransfer,
     TransferStep,
 )
-from cloudless.coordinator.resources.volumesnapshot.targets import choose
 from cloudless.coordinator.rpc.access import in_namespace, namespace_or_default, operate
 from cloudless.coordinator.rpc.backend import Backend, refuse_violations, required
 from cloudless.coordinator.rpc.method import WRITE, Method, Servicer
@@ -62,7 +61,7 @@ def start_for(state: State, asked: TransferVolumeRequest, *, now_ms: int) -> Sta
             state, volume, now_ms=now_ms, to_node=to_node, snapshot=asked.snapshot[:254], skip_lease=asked.skip_lease
         )
         members = [state.table(PersistentVolume)[command.namespace, name] for name in command.volumes]
-        why = command.obstacle or choose(state, members, among=[to_node] if to_node else state.nodes).obstacle
+        why = command.obstacle or starts.failover_target(state, members, to_node).obstacle
         command = replace(command, obstacle=why)
     if command.obstacle:
         verb = {rules.MOVE: "move", rules.RESTORE: "be restored", rules.FAILOVER: "fail over"}[asked.kind]

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cloudless.coordinator.core.commands import DeleteWorkload, RestartWorkload
+from cloudless.coordinator.core.commands import DeleteWorkload, RemoveNode, RestartWorkload
 from cloudless.coordinator.core.volumes.inventory import assigned_volumes
 from cloudless.coordinator.core.volumes.tasks import assigned_tasks, bucket_grants
 from cloudless.coordinator.metrics.volume_snapshots import samples
@@ -22,8 +22,10 @@ from cloudless.core.volume_tasks import SnapshotHook, VolumeTaskState, VolumeTas
 from cloudless.resources.quota.model import QuotaSpec
 from cloudless.resources.volume.model import VolumeSpec, validate_volume
 from cloudless.resources.volume.policy import FailoverPolicy, SnapshotDestination, SnapshotPolicy, VolumeSource
+from cloudless.resources.volume.transfer import TransferKind
 from cloudless.resources.volumesnapshot.model import VolumeRepository, VolumeSnapshotSpec
 from cloudless.testing.fakes.fabric_model import refusal
+from cloudless.testing.fakes.snapshot_fabric import snapshotter
 from cloudless.testing.fakes.volume_fabric import GIB, lender, using
 
 HOUR_MS = 3_600_000
@@ -220,3 +222,24 @@ def test_metrics_show_failing_and_overdue_snapshots(fabric):
     fabric.breaks = lambda task: False
     fabric.snapshot("data", "manual")
     assert values() == [0, 0, 0]
+
+
+def test_a_prune_gives_the_key_to_a_stranger_only_if_no_node_with_the_data_is_left(fabric):
+    fabric.join("c", info=snapshotter())
+    fabric.declare("logs", VolumeSpec(GIB, "b"))
+    for name in ("first", "second"):
+        fabric.snapshot("logs", name)
+    fabric.holds = lambda task: task.prune
+
+    def pruners():
+        fabric.advance(60_000)
+        return [each for each in sorted(fabric.state.nodes) if assigned_tasks(fabric.state, each)]
+
+    fabric.set_state("b", NodeState.LOST)  # as a laptop is every night
+    fabric.do(DeleteVolumeSnapshot("default", "first"))
+    assert pruners() == []
+    fabric.ask(TransferKind.FAILOVER, "logs", to_node="c")
+    assert pruners() == ["c"]
+    for name in ("b", "c"):
+        fabric.do(RemoveNode(name, force=True, abandon_volumes=True))
+    assert pruners() == ["a"]

@@ -6,16 +6,23 @@ from cloudless.agent.core.volumes import StoredVolume, next_action
 from cloudless.coordinator.core.assignments import assignments_for
 from cloudless.coordinator.core.commands import RemoveNode, ReportNode, UpdateNode
 from cloudless.coordinator.core.volumes.inventory import assigned_volumes
+from cloudless.coordinator.core.volumes.tasks import assigned_tasks
 from cloudless.coordinator.resources.disruptionbudget.state import DeleteDisruptionBudget, PutDisruptionBudget
 from cloudless.coordinator.resources.volume.state import DeleteVolume
+from cloudless.coordinator.resources.volumesnapshot.commands import (
+    AdvanceVolumeTransfer,
+    RecordVolumeTask,
+    TransferStep,
+)
 from cloudless.core.model import NodeState
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata, ResourceAmounts
+from cloudless.core.volume_tasks import VolumeTaskState, VolumeTaskStatus
 from cloudless.errors import CloudlessError
 from cloudless.resources.disruptionbudget.model import DisruptionBudgetSpec
 from cloudless.resources.volume.model import VolumeSpec
 from cloudless.resources.volume.policy import FailoverPolicy, SnapshotPolicy
-from cloudless.resources.volume.transfer import TransferKind
+from cloudless.resources.volume.transfer import TransferKind, TransferPhase
 from cloudless.resources.volumesnapshot.model import VolumeRepository
 from cloudless.testing.fakes.snapshot_fabric import SnapshotFabric, snapshotter
 from cloudless.testing.fakes.volume_fabric import GIB, lender, numbered, using
@@ -293,3 +300,36 @@ def test_refusals(fabric, away, kind, fields, text):
         fabric.set_state("a", NodeState.UNREACHABLE)
     with pytest.raises(CloudlessError, match=text):
         fabric.ask(kind, "data", **fields)
+
+
+@pytest.mark.parametrize("automatic", [True, False])
+def test_a_lost_volume_fails_over_beside_the_volumes_that_it_is_used_with(fabric, automatic):
+    fabric.declare("data", PROTECTED if automatic else replace(PROTECTED, failover=None))
+    fabric.declare("logs", VolumeSpec(GIB, "a"))
+    fabric.put("db", using("data", "logs"))
+    fabric.settle()
+    del fabric.disks["a"][fabric.volume("data").status.uid]
+    fabric.settle()
+    if not automatic:
+        with pytest.raises(CloudlessError, match="must stay with other volumes on a"):
+            fabric.ask(FAILOVER, "data", to_node="b")
+        fabric.ask(FAILOVER, "data")
+    fabric.advance(600_000)
+    assert (fabric.places("db"), _where(fabric)) == (["a"], ("a", "one"))
+
+
+def test_a_failover_keeps_the_old_copy_of_a_move_that_was_never_confirmed(fabric):
+    fabric.declare("data", PROTECTED)
+    fabric.write("data", "two")
+    fabric.holds = lambda task: fabric.transfer("data").phase == "Sending" and task.restore
+    fabric.ask(MOVE, "data")
+    (task,) = assigned_tasks(fabric.state, "b")
+    fabric.apply(RecordVolumeTask("b", VolumeTaskStatus(task.id, VolumeTaskState.DONE)))
+    fabric.apply(
+        AdvanceVolumeTransfer("default", "data", fabric.transfer("data").id, TransferPhase.SENDING, TransferStep.SWITCH)
+    )
+    fabric.holds = lambda task: False
+    fabric.set_state("b", NodeState.UNREACHABLE)
+    fabric.advance(600_000)
+    assert _where(fabric) == ("a", "one")
+    assert ("a", "two") in [_where(fabric, name) for name in fabric.volume_names()]
