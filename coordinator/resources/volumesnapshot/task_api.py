@@ -5,8 +5,10 @@
 from __future__ import annotations
 
 import asyncio
+import codecs
 import hashlib
 import hmac
+from collections.abc import Mapping
 from typing import Any, Final
 
 from prometheus_client import Counter
@@ -28,6 +30,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.secret import SecretRecord
 from cloudless.core.volume_tasks import VolumeTaskState, VolumeTaskStatus
 from cloudless.errors import FailedPrecondition
+from cloudless.remote_backup import PASSWORD_LENGTH_MIN
 from cloudless.resources.volume.policy import SnapshotDestination
 from cloudless.resources.volumesnapshot.model import VolumeRepository
 
@@ -61,6 +64,22 @@ def report_entry(state: State, node_id: str, status: VolumeTaskStatus, *, now_ms
 def external_key(password: bytes, repository: str) -> bytes:
     """The key of a repository outside the fabric. It needs nothing from the coordinators, so it outlives them."""
     return hashlib.scrypt(password, salt=repository.encode(), n=2**14, r=8, p=1, dklen=32)
+
+
+def credentials_of(data: Mapping[str, bytes], what: str, *, remedy: str) -> dict[str, bytes]:
+    """A secret's values without what editors add to a file, which must not change the key of the snapshots. Raises
+    FailedPrecondition."""
+    values = {key: value.removeprefix(codecs.BOM_UTF8).strip() for key, value in data.items()}
+    if lacking := [key for key in _REQUIRED if not values.get(key)]:
+        raise FailedPrecondition(f"{what} has no {', '.join(lacking)}", reason="BadCredentials", remedy=remedy)
+    if len(values["PASSWORD"]) < PASSWORD_LENGTH_MIN or values["PASSWORD"] == values["AWS_SECRET_ACCESS_KEY"]:
+        raise FailedPrecondition(
+            f"PASSWORD in {what} must have at least {PASSWORD_LENGTH_MIN} characters, and differ from the secret "
+            "access key",
+            reason="WeakPassword",
+            remedy="generate one with `openssl rand -hex 24`",
+        )
+    return values
 
 
 class VolumeTasks:
@@ -102,10 +121,8 @@ class VolumeTasks:
         if record.secret.audiences:
             raise FailedPrecondition(f"{what} is only for its audiences", reason="SecretWrongAudience", remedy=remedy)
         refuse_expired(record.secret, now_ms=self._backend.clock.now_ms())
-        values = self._envelope.open(record)
-        if lacking := [key for key in _REQUIRED if not values.get(key)]:
-            raise FailedPrecondition(f"{what} has no {', '.join(lacking)}", reason="BadCredentials", remedy=remedy)
-        text = {key: values.get(key, b"").decode(errors="replace").strip() for key in (*_REQUIRED[:2], "CA_PEM")}
+        values = credentials_of(self._envelope.open(record), what, remedy=remedy)
+        text = {key: values.get(key, b"").decode(errors="replace") for key in (*_REQUIRED[:2], "CA_PEM")}
         return pb.OpenVolumeTaskResponse(
             repository_key=await asyncio.to_thread(external_key, values["PASSWORD"], repository),
             endpoint=to.endpoint.rstrip("/"),

@@ -14,11 +14,12 @@ from cloudless.coordinator.resources.volumesnapshot.commands import (
     PutVolumeSnapshot,
     RecordVolumeTask,
 )
-from cloudless.coordinator.resources.volumesnapshot.task_api import report_entry
+from cloudless.coordinator.resources.volumesnapshot.task_api import credentials_of, report_entry
 from cloudless.core.model import NodeState
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.core.volume_tasks import SnapshotHook, VolumeTaskState, VolumeTaskStatus
+from cloudless.errors import FailedPrecondition
 from cloudless.resources.quota.model import QuotaSpec
 from cloudless.resources.volume.model import VolumeSpec, validate_volume
 from cloudless.resources.volume.policy import FailoverPolicy, SnapshotDestination, SnapshotPolicy, VolumeSource
@@ -243,3 +244,16 @@ def test_a_prune_gives_the_key_to_a_stranger_only_if_no_node_with_the_data_is_le
     for name in ("b", "c"):
         fabric.do(RemoveNode(name, force=True, abandon_volumes=True))
     assert pruners() == ["a"]
+
+
+def test_the_password_of_an_external_bucket_is_read_as_it_was_typed_and_is_not_weak():
+    def read(password):
+        values = {"AWS_ACCESS_KEY_ID": b"\xef\xbb\xbfid\r\n", "AWS_SECRET_ACCESS_KEY": b"k" * 40, "PASSWORD": password}
+        return credentials_of(values, "secret default/s3", remedy="")
+
+    good = b"correct horse battery staple"
+    assert read(good) == read(good + b"\n") == read(b"\xef\xbb\xbf" + good + b"\r\n")
+    assert (read(good)["AWS_ACCESS_KEY_ID"], read(good)["PASSWORD"]) == (b"id", good)
+    for weak, cause in ((b"\n", "has no PASSWORD"), (b"hunter2", "at least 16"), (b"k" * 40, "differ from")):
+        with pytest.raises(FailedPrecondition, match=cause):
+            read(weak)
