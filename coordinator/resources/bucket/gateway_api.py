@@ -32,6 +32,7 @@ class S3Gateway:
         self._envelope = Envelope.of(backend.keyring)
 
     async def ResolveAccessKey(self, request: Any, context: Any) -> Any:
+        await self._backend.store.read_barrier()  # the consistency interceptor passes nodes without one
         state, grant = self._backend.state, self._grant(request.access_key_id)
         if grant.derived_for:
             secret = sealing.derived_secret(state, self._envelope, grant)
@@ -44,11 +45,13 @@ class S3Gateway:
         )
 
     async def OpenBucket(self, request: Any, context: Any) -> Any:
+        await self._backend.store.read_barrier()
         bucket = self._authorize(request.access, write=False)
         key = sealing.data_key(self._backend.state, self._envelope, bucket.metadata.namespace, bucket.metadata.name)
         return s3_gateway_pb2.OpenBucketResponse(bucket=to_proto(bucket, bucket_pb2.Bucket), data_key=key)
 
     async def ListS3Buckets(self, request: Any, context: Any) -> Any:
+        await self._backend.store.read_barrier()
         grant, answer = self._grant(request.access_key_id), s3_gateway_pb2.ListS3BucketsResponse()
         covered = filter(grant.covers, self._backend.state.table(Bucket).values())
         for name, created_at_ms, uid in sorted((each.metadata.name, each.created_at_ms, each.uid) for each in covered):

@@ -33,7 +33,7 @@ class Grant(NamedTuple):
     bucket: str  # empty: every bucket of the namespace, except internal ones
     read_only: bool
     owner: str  # as the audit log names it
-    derived_for: str = ""  # if set, the secret is derived from this and the bucket's data key; otherwise it is stored
+    derived_for: str = ""  # if set, the secret is derived from this and the bucket's secret; otherwise it is stored
 
     def covers(self, bucket: Bucket) -> bool:
         name = bucket.metadata.name
@@ -72,7 +72,8 @@ def bucket_use(state: State, replica: Replica) -> BucketUse | None:
 
 
 def internal_grant(bucket: Bucket, node_id: str, *, write: bool) -> Grant:
-    return Grant(bucket.metadata.namespace, bucket.metadata.name, not write, f"node/{node_id}", "internal")
+    """Each node has its own secret, so that one whose task has ended cannot use the gateway of the next."""
+    return Grant(bucket.metadata.namespace, bucket.metadata.name, not write, f"node/{node_id}", f"internal/{node_id}")
 
 
 def grant_of(state: State, node_id: str, access_key_id: str, *, now_ms: int) -> Grant:

@@ -6,6 +6,7 @@ from cloudless.coordinator.resources.bucket import sealing
 from cloudless.coordinator.resources.bucket.grants import INTERNAL_KEY_PREFIX, internal_grant
 from cloudless.coordinator.resources.secret.encryption import Envelope
 from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.rpc.call import current
 from cloudless.core.spec import Metadata
 from cloudless.resources.bucket.model import Bucket, BucketSpec, is_internal
 
@@ -19,5 +20,6 @@ async def internal_bucket(backend: Backend, namespace: str, name: str) -> tuple[
         await sealing.write_sealed(
             backend, lambda state: sealing.put_bucket(state, envelope, metadata, BucketSpec()), suffix="/bucket"
         )
-    secret = sealing.derived_secret(backend.state, envelope, internal_grant(Bucket(metadata), "", write=True))
+    grant = internal_grant(Bucket(metadata), current().caller.name, write=True)
+    secret = sealing.derived_secret(backend.state, envelope, grant)
     return INTERNAL_KEY_PREFIX + name, secret, sealing.data_key(backend.state, envelope, namespace, name)

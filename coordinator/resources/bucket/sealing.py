@@ -51,6 +51,11 @@ def add_key(state: State, envelope: Envelope, key: BucketKey) -> AddBucketKey:
 
 def data_key(state: State, envelope: Envelope, namespace: str, name: str) -> bytes:
     """Raises NotFound (NoSuchBucket), Unavailable (MasterKeyUnavailable), Corrupt (KeyUnreadable)."""
+    return hmac.digest(_bucket_secret(state, envelope, namespace, name), b"cloudless data key v1", "sha256")
+
+
+def _bucket_secret(state: State, envelope: Envelope, namespace: str, name: str) -> bytes:
+    """No node gets it, so a node that has the data key cannot compute the secrets of other access keys."""
     sealed = sealed_keys.find(state, data_key_name(name))
     if sealed is None or sealed.namespace != namespace:
         raise NotFound(
@@ -69,9 +74,9 @@ def stored_secret(state: State, envelope: Envelope, access_key_id: str) -> str:
 
 
 def derived_secret(state: State, envelope: Envelope, grant: Grant) -> str:
-    """Costs no log entry. It comes from the data key, which stays the same when the root key changes."""
+    """Costs no log entry. It comes from the bucket's secret, which stays the same when the root key changes."""
     message = f"cloudless access key v1/{grant.derived_for}".encode()
-    return hmac.digest(data_key(state, envelope, grant.namespace, grant.bucket), message, "sha256").hex()[:40]
+    return hmac.digest(_bucket_secret(state, envelope, grant.namespace, grant.bucket), message, "sha256").hex()[:40]
 
 
 async def write_sealed(backend: Backend, build: Callable[[State], Command], *, suffix: str = "") -> ApplyResult:

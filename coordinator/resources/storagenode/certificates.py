@@ -27,7 +27,7 @@ def allowed_names(asked: Collection[str], *, reserved: str, coordinators: Iterab
     taken = {host for host in taken if not _is_loopback(host)} | {reserved}
     names = []
     for host in dict.fromkeys(map(_canonical, (*asked, *_LOOPBACK))):
-        if host in taken:
+        if host in taken or f"*.{host.partition('.')[2]}" in taken:
             continue
         if parse_address(host) is not None:
             names.append(host)

@@ -2,7 +2,10 @@
 
 import asyncio
 import base64
+import hmac
 import os
+
+import pytest
 
 from cloudless import backup
 from cloudless.api.v1 import (
@@ -18,7 +21,7 @@ from cloudless.api.v1 import (
     secret_pb2_grpc,
 )
 from cloudless.coordinator.core.commands import RevokeUser, UpdateNode
-from cloudless.coordinator.resources.bucket import sealing
+from cloudless.coordinator.resources.bucket import grants, keys, sealing
 from cloudless.coordinator.resources.secret import resealing
 from cloudless.coordinator.resources.secret.encryption import Envelope
 from cloudless.coordinator.resources.secret.master_keys import keys_of
@@ -26,7 +29,7 @@ from cloudless.core.bucket_access import GATEWAY_LABEL
 from cloudless.core.master_key import SealedKey
 from cloudless.core.model import Role
 from cloudless.core.spec import Metadata
-from cloudless.resources.bucket.model import BucketSpec
+from cloudless.resources.bucket.model import Bucket, BucketSpec
 from cloudless.testing.buckets import put_bucket
 from cloudless.testing.coordinator import eventually, failure_of, running_coordinator
 
@@ -180,3 +183,31 @@ async def test_after_the_loss_of_the_root_key_the_fabric_can_start_over(tmp_path
         assert f"bucket/{internal} in namespace default" in (await failure_of(admin("MigrateMasterKey"))).message
         await admin("DeleteBucket", name=internal, destroy_objects=True)
         assert (await admin("MigrateMasterKey")).begun
+
+
+async def test_a_node_cannot_compute_the_secret_of_another_node(tmp_path):
+    async with running_coordinator(tmp_path, **SINGLE) as member:
+        await caller(member)("PutBucket", metadata={"name": "photos"})
+        state, envelope = member.state, Envelope.of(member.coordinator.keyring)
+        bucket = state.table(Bucket)["default", "photos"]
+        given = [grants.internal_grant(bucket, node_id, write=True) for node_id in ("n1", "n2")]
+        first, second = (sealing.derived_secret(state, envelope, grant) for grant in given)
+        data_key = sealing.data_key(state, envelope, "default", "photos")  # even a read-only node has it
+        guess = hmac.digest(data_key, f"cloudless access key v1/{given[1].derived_for}".encode(), "sha256")
+        assert second not in (first, guess.hex()[:40])
+
+
+@pytest.mark.parametrize("method", ["ResolveAccessKey", "OpenBucket", "ListS3Buckets"])
+async def test_a_coordinator_that_lags_does_not_honour_a_revoked_key(tmp_path, monkeypatch, method):
+    async with running_coordinator(tmp_path, **SINGLE) as member:
+        admin, gateway = caller(member), caller(member, await gateway_node(member))
+        await admin("PutBucket", metadata={"name": "photos"})
+        key_id = (await admin("IssueBucketKey", bucket="photos")).key.id
+
+        async def catch_up():
+            await member.store.propose(keys.RemoveBucketKey("default", key_id), actor="user/admin")
+
+        monkeypatch.setattr(member.store, "read_barrier", catch_up)
+        fields = {"access_key_id": key_id}
+        fields = {"access": {**fields, "bucket": "photos"}} if method == "OpenBucket" else fields
+        assert await reason(gateway(method, **fields)) == "InvalidAccessKeyId"

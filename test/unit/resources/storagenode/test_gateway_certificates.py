@@ -69,6 +69,12 @@ def test_a_gateway_on_a_coordinators_machine_shares_its_hosts_but_never_the_rese
         assert not {RESERVED, "*.fabric.example", "*.example.net"} & set(names(peer))
 
 
+def test_a_coordinators_wildcard_reserves_the_names_that_it_matches():
+    allowed = allowed_names(ASKED, reserved=RESERVED, coordinators=("*.example.net",), peer="192.0.2.7")
+    assert "s3.example.org" in allowed
+    assert "api.example.net" not in allowed
+
+
 def test_the_certificate_authenticates_no_member(tmp_path):
     fabric, key = Fabric(tmp_path), new_private_key()
     node = fabric.member(NODE, "g")
