@@ -29,6 +29,7 @@ from cloudless.agent.storage.probing import Prober
 from cloudless.agent.storage.repair.worker import RepairWorker
 from cloudless.agent.storage.s3.gateway import S3Gateway
 from cloudless.agent.storage.session import StorageSession
+from cloudless.agent.storage.tls_listener import TlsListener
 from cloudless.agent.storage.view import MapView
 from cloudless.api.v1 import storage_pb2 as pb
 from cloudless.clock import SystemClock
@@ -40,7 +41,6 @@ log = structlog.get_logger(__name__)
 
 ONLINE = Gauge("cloudless_storage_map_holders_online", "Holders that are online according to this node's map.")
 
-_HANDSHAKE_TIMEOUT_S: Final = 20.0
 _BACKLOG: Final = 1024
 
 
@@ -125,12 +125,8 @@ class StorageNode:
                 http = await loop.create_server(self._gateway.connection, sock=listener, backlog=_BACKLOG)
                 stack.callback(http.close)
             if self._tls is not None:
-                https = await loop.create_server(
-                    self._gateway.connection,
-                    sock=socket.socket(fileno=setup.https_socket),
-                    backlog=_BACKLOG,
-                    ssl=self._tls.context,
-                    ssl_handshake_timeout=_HANDSHAKE_TIMEOUT_S,
+                https = TlsListener(
+                    socket.socket(fileno=setup.https_socket), self._gateway.connection, self._tls.context
                 )
                 stack.callback(https.close)
             if store is not None:

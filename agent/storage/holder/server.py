@@ -16,14 +16,15 @@ from prometheus_client import Counter
 from cloudless.agent.storage.holder import protocol
 from cloudless.agent.storage.holder.chunk_file import CHUNK_BYTES_MAX
 from cloudless.agent.storage.interfaces import ChunkStore
+from cloudless.agent.storage.tls_listener import TlsListener
 from cloudless.errors import CloudlessError, InvalidArgument, PermissionDenied, ResourceExhausted, Unavailable
 
 REQUESTS = Counter("cloudless_storage_holder_requests_total", "Chunk requests of other nodes, by result.", ["result"])
 
 CONNECTIONS_MAX: Final = 2048
+CONNECTIONS_PER_CLIENT_MAX: Final = 96  # of one key, which may be that of any member of the fabric
 REQUESTS_PER_CLIENT_MAX: Final = 48  # above `peer.CONNECTIONS_MAX`: abandoned requests take a while to end
 _AT_ONCE: Final = 128  # requests that hold a chunk in memory
-_HANDSHAKE_TIMEOUT_S: Final = 20.0
 _REQUEST_TIMEOUT_S: Final = 120.0
 _CLOSE_TIMEOUT_S: Final = 1.0
 _IDLE_S: Final = 120.0
@@ -32,7 +33,21 @@ _STATUS: Final = {"invalid_argument": 400, "permission_denied": 403, "not_found"
 
 
 class _Connection(web.RequestHandler):
-    key = ""  # of the client, once it has made a request
+    key = ""  # of the client
+    by_key: dict[str, list[asyncio.Transport]]  # all connections of the server, oldest first
+
+    def connection_made(self, transport: Any) -> None:
+        self.key, self._own = protocol.peer_key(transport), transport
+        same = self.by_key.setdefault(self.key, [])
+        same.append(transport)
+        if len(same) > CONNECTIONS_PER_CLIENT_MAX:
+            same.pop(0).abort()  # the oldest may be left from before the client slept
+        super().connection_made(transport)
+
+    def connection_lost(self, exc: BaseException | None) -> None:
+        if others := [each for each in self.by_key.pop(self.key, ()) if each is not self._own]:
+            self.by_key[self.key] = others
+        super().connection_lost(exc)
 
 
 class ChunkServer:
@@ -43,6 +58,7 @@ class ChunkServer:
         self._http = web.Server(self._handle)
         self._slots = asyncio.Semaphore(_AT_ONCE)
         self._requests: Count[str] = Count()
+        self._by_key: dict[str, list[asyncio.Transport]] = {}
 
     @property
     def connections(self) -> int:
@@ -52,13 +68,13 @@ class ChunkServer:
         self._http.pre_shutdown()
         await self._http.shutdown(_CLOSE_TIMEOUT_S)
 
-    async def listen(self, listener: socket.socket, tls: ssl.SSLContext) -> asyncio.Server:
+    async def listen(self, listener: socket.socket, tls: ssl.SSLContext) -> TlsListener:
         loop = asyncio.get_running_loop()
 
         def connection() -> asyncio.Protocol:
             if self.connections >= CONNECTIONS_MAX:
                 return _Refused()
-            return _Connection(
+            made = _Connection(
                 self._http,
                 loop=loop,
                 access_log=None,  # type: ignore[arg-type]
@@ -69,8 +85,10 @@ class ChunkServer:
                 max_field_size=1024,
                 max_headers=16,
             )
+            made.by_key = self._by_key
+            return made
 
-        return await loop.create_server(connection, sock=listener, ssl=tls, ssl_handshake_timeout=_HANDSHAKE_TIMEOUT_S)
+        return TlsListener(listener, connection, tls)
 
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
         try:
@@ -86,7 +104,6 @@ class ChunkServer:
 
     async def _admit(self, request: web.BaseRequest) -> web.StreamResponse:
         connection: Any = request.protocol
-        connection.key = connection.key or (protocol.peer_key(request.transport) if request.transport else "")
         client = await self._client_of(connection.key)
         if not client:
             raise PermissionDenied("it does not know this node as a storage client", reason="UnknownClient")

@@ -11,9 +11,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from cloudless.agent.storage import tls_listener
 from cloudless.agent.storage import view as views
 from cloudless.agent.storage.chunks.cipher import STORED_BYTES_MAX, name_of
-from cloudless.agent.storage.holder import peer
+from cloudless.agent.storage.holder import peer, server
 from cloudless.agent.storage.holder.client import HolderClient
 from cloudless.agent.storage.holder.directory import ChunkDirectory
 from cloudless.agent.storage.holder.server import ChunkServer
@@ -197,3 +198,36 @@ async def test_an_address_that_a_coordinator_would_relay_is_not_used(pair):
     pair.client.follow()
     with pytest.raises(Unavailable, match="no usable address"):
         await pair.client.ping("h")
+
+
+async def closed(reader: asyncio.StreamReader) -> None:
+    with contextlib.suppress(OSError):
+        assert await asyncio.wait_for(reader.read(), 60) == b""
+
+
+async def test_connections_without_a_handshake_are_limited_and_keep_nobody_out(pair, monkeypatch):
+    monkeypatch.setattr(tls_listener, "HANDSHAKES_MAX", 3)
+    monkeypatch.setattr(tls_listener, "HANDSHAKE_TIMEOUT_S", 1000)
+    address = pair.listener.getsockname()
+    silent = [await asyncio.open_connection(*address, local_addr=(f"127.0.0.{n}", 0)) for n in (2, 3, 3, 3, 3)]
+    await pair.client.ping("h")
+    for reader, _ in silent[1:4]:
+        await closed(reader)
+    assert not silent[0][0].at_eof()
+    for _, writer in silent:
+        writer.transport.abort()
+
+
+async def test_one_member_cannot_take_all_connections(pair, monkeypatch):
+    monkeypatch.setattr(server, "CONNECTIONS_PER_CLIENT_MAX", 1)
+    monkeypatch.setattr(server, "_IDLE_S", 1000)
+    context = tls.MutualTls.of(pair.members["x"]).dialling
+    context.check_hostname, context.verify_mode = False, 0
+    await pair.client.ping("h")
+    held = [await asyncio.open_connection(*pair.listener.getsockname(), ssl=context) for _ in range(3)]
+    async with asyncio.timeout(60):
+        while sum(reader.at_eof() or reader.exception() is not None for reader, _ in held) < 2:
+            await asyncio.sleep(0.01)
+    assert pair.server.connections == 2
+    for _, writer in held:
+        writer.transport.abort()

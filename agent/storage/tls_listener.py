@@ -1,0 +1,69 @@
+"""Accepts TLS connections, with a limit on unfinished handshakes.
+
+`loop.create_server` has none, and tells a protocol of a connection only after the handshake. So anybody who reaches the
+port could use up the file descriptors of the process.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+import ssl
+from collections import Counter
+from collections.abc import Callable
+from typing import Final
+
+HANDSHAKES_MAX: Final = 512
+HANDSHAKE_TIMEOUT_S: Final = 20.0
+_ACCEPT_RETRY_S: Final = 0.05
+
+
+class TlsListener:
+    """Create it in the running loop. It takes over `listener`, which listens already."""
+
+    def __init__(self, listener: socket.socket, protocol: Callable[[], asyncio.Protocol], tls: ssl.SSLContext) -> None:
+        self._protocol, self._tls = protocol, tls
+        self._pending: dict[socket.socket, str] = {}  # the client's address, oldest first
+        self._handshakes: set[asyncio.Task[None]] = set()
+        listener.setblocking(False)
+        self._accepting = asyncio.create_task(self._accept(listener))
+        self._accepting.add_done_callback(lambda _: listener.close())
+
+    def close(self) -> None:
+        """Established connections stay open."""
+        self._accepting.cancel()
+        for connection in list(self._pending):
+            self._drop(connection)
+
+    async def _accept(self, listener: socket.socket) -> None:
+        loop = asyncio.get_running_loop()
+        while True:
+            try:
+                connection, address = await loop.sock_accept(listener)
+            except OSError:  # no descriptor is free, or the client has given up
+                await asyncio.sleep(_ACCEPT_RETRY_S)
+                continue
+            if len(self._pending) >= HANDSHAKES_MAX:
+                [(greediest, _)] = Counter(self._pending.values()).most_common(1)
+                self._drop(next(each for each, client in self._pending.items() if client == greediest))
+            self._pending[connection] = address[0]
+            task = asyncio.create_task(self._shake_hands(connection))
+            self._handshakes.add(task)
+            task.add_done_callback(self._handshakes.discard)
+            await asyncio.sleep(0)  # `sock_accept` may not yield while clients are waiting
+
+    async def _shake_hands(self, connection: socket.socket) -> None:
+        try:
+            with contextlib.suppress(OSError):  # the transport has closed the socket
+                await asyncio.get_running_loop().connect_accepted_socket(
+                    self._protocol, connection, ssl=self._tls, ssl_handshake_timeout=HANDSHAKE_TIMEOUT_S
+                )
+        finally:
+            self._pending.pop(connection, None)
+
+    def _drop(self, connection: socket.socket) -> None:
+        """Its handshake then fails."""
+        del self._pending[connection]
+        with contextlib.suppress(OSError):
+            connection.shutdown(socket.SHUT_RDWR)
