@@ -20,6 +20,7 @@ from cloudless.dev import mounts
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import CloudlessError
 from cloudless.testing.fabric import require_containerd, running_fabric
+from cloudless.testing.fakes import s3
 from cloudless.testing.missing import missing
 from cloudless.testing.postgres_image import DATA, build_postgres_image, program
 
@@ -145,6 +146,59 @@ def test_a_failover_continues_from_the_snapshot_and_keeps_the_returning_copy(fab
     directory = fabric.directory / "agents" / lost / "persistent" / status(fabric, kept)["uid"]
     fabric.ctl("delete", "workload", "old", "--volumes", "--wait", *TIMEOUT)
     fabric.wait_for(lambda: not directory.exists(), what="the deletion of the copy", timeout_s=180)
+
+
+def test_a_volume_is_restored_from_an_external_bucket_and_moved(fabric: LocalFabric, tmp_path: Path) -> None:
+    def retried(*words: str) -> str:
+        """A stalled node counts as unreachable, which refuses or ends these commands."""
+        return str(
+            fabric.wait_for(lambda: fabric.ctl(*words), what=words[0], timeout_s=400, retry=(CloudlessError,)).stdout
+        )
+
+    def unavailable(*_: object) -> None:
+        raise OSError
+
+    def unconfirmed() -> bool:
+        return "loses everything written after" in fabric.ctl("volume", "restore", "notes", "first", check=False).stderr
+
+    def note(text: str = "") -> str:
+        if text:
+            (tmp_path / "note").write_text(text)
+            retried("cp", str(tmp_path / "note"), "volume/notes:/note")
+        retried("cp", "volume/notes:/note", str(tmp_path / "read"))
+        return (tmp_path / "read").read_text()
+
+    objects = s3.MemoryObjects()
+    with s3.served(objects) as location:
+        keys = {"AWS_ACCESS_KEY_ID": s3.KEY_ID, "AWS_SECRET_ACCESS_KEY": s3.SECRET_KEY, "PASSWORD": "example"}
+        secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "backups"}, "stringData": keys}
+        destination = {"endpoint": location.endpoint, "bucket": s3.BUCKET, "prefix": "fabric", "secret": "backups"}
+        apply(fabric, "Volume", "notes", {"size": "32Mi", "node": "n1", "snapshots": {"destination": destination}})
+        refused = fabric.ctl("volume", "snapshot", "notes", "--name", "keyless", *TIMEOUT, check=False)
+        assert "secret default/backups does not exist" in refused.stderr
+        fabric.ctl("apply", "-f", "-", stdin=json.dumps(secret))
+        note("one")
+        fabric.ctl("volume", "snapshot", "notes", "--name", "first", *TIMEOUT)
+        assert {name.partition("/")[0] for name in objects.sizes()} == {"fabric"}
+        note("two")
+
+        fabric.wait_for(unconfirmed, what="the statement of the loss")
+        before, objects.before = objects.before, unavailable
+        retried("volume", "restore", "notes", "first", "--yes", "--no-wait")
+        fabric.ctl("volume", "cancel", "notes")
+        objects.before = before
+        assert (status(fabric, "notes")["transfer"]["message"], note()) == ("it was cancelled", "two")
+        retried("volume", "restore", "notes", "first", "--yes", *TIMEOUT)
+        assert note() == "one"
+        note("three")
+        (moved,) = json.loads(retried("volume", "move", "notes", "-o", "json", *TIMEOUT))["volumes"]
+        assert (moved["status"]["node"], note()) == ("n2", "three")
+        assert "moved from n1 to n2" in fabric.ctl("describe", "volume", "notes").stdout
+
+        fabric.ctl("delete", "volume", "notes", "--wait", *TIMEOUT)
+        assert "first" in fabric.ctl("volume", "snapshots", "notes").stdout
+        fabric.ctl("delete", "volumesnapshot", "first", "keyless")
+        fabric.wait_for(lambda: not objects.sizes(), what="an empty bucket", timeout_s=180)
 
 
 def test_a_drain_moves_the_database_and_loses_no_committed_row(fabric: LocalFabric) -> None:

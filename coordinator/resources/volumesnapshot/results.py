@@ -95,6 +95,8 @@ def _captured(t: Transition, job: Job, status: VolumeTaskStatus) -> None:
             progress=None,
         )
         t.put(SNAPSHOTS, replace(snapshot, status=done))
+        if (repository := t.state.table(VolumeRepository)[job.key[0], job.task.repository]).failures:
+            t.put(REPOSITORIES, replace(repository, failures=0))  # it is in reach again, so a prune need not wait
         text = f"snapshot {snapshot.metadata.name} is ready; replicas paused for {format_duration(status.pause_ms)}"
         captures.emit(t, snapshot, "snapshot_ready", text)
 

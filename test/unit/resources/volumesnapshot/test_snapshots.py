@@ -171,7 +171,11 @@ def test_an_external_repository_is_pruned_by_a_node_or_given_up(fabric):
     fabric.do(DeleteVolumeSnapshot("default", "first"))
     assert (fabric.stored, dict(fabric.state.table(VolumeRepository))) == ({}, {})
 
+    fabric.breaks = lambda task: True
+    fabric.snapshot("data", "failed")
+    fabric.breaks = lambda task: False
     fabric.snapshot("data", "second")
+    assert [each.horizon for each in fabric.state.table(VolumeRepository).values()] == [0]  # pruned without a wait
     fabric.breaks = lambda task: task.prune
     fabric.do(DeleteVolumeSnapshot("default", "second"))
     fabric.advance(24 * HOUR_MS)
