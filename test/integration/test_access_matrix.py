@@ -116,7 +116,8 @@ def _set_namespace(message: Any, namespace: str) -> None:
         message.namespace = namespace
     for name in set(fields) & {"metadata", "options", "start", "workloads"}:
         part = getattr(message, name)
-        _set_namespace(part.add() if fields[name].is_repeated else part, namespace)
+        if fields[name].message_type is not None:  # `start` is also the offset of a range
+            _set_namespace(part.add() if fields[name].is_repeated else part, namespace)
 
 
 async def _outcome(channel: grpc.aio.Channel, path: str, namespace: str, metadata: Any) -> str:

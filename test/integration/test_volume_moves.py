@@ -170,7 +170,7 @@ def test_a_volume_is_restored_from_an_external_bucket_and_moved(fabric: LocalFab
 
     objects = s3.MemoryObjects()
     with s3.served(objects) as location:
-        keys = {"AWS_ACCESS_KEY_ID": s3.KEY_ID, "AWS_SECRET_ACCESS_KEY": s3.SECRET_KEY, "PASSWORD": "example"}
+        keys = {"AWS_ACCESS_KEY_ID": s3.KEY_ID, "AWS_SECRET_ACCESS_KEY": s3.SECRET_KEY, "PASSWORD": "example" * 3}
         secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "backups"}, "stringData": keys}
         destination = {"endpoint": location.endpoint, "bucket": s3.BUCKET, "prefix": "fabric", "secret": "backups"}
         apply(fabric, "Volume", "notes", {"size": "32Mi", "node": "n1", "snapshots": {"destination": destination}})

@@ -170,11 +170,11 @@ class TransferChecks(VolumeChecks):
     def missing(self, state: State) -> str:
         snapshots = state.table(VolumeSnapshot)
         for key in sorted(snapshots):
-            snapshot, volume = snapshots[key], (key[0], snapshots[key].spec.volume)
+            snapshot, owner = snapshots[key], (key[0], snapshots[key].spec.volume)
             status = snapshot.status
             if status.phase is SnapshotPhase.READY:
                 assert status.root in self._stored, f"the data of snapshot {key[1]} was pruned"
-            waits = status.phase is SnapshotPhase.PENDING and volume in state.table(PersistentVolume)
+            waits = status.phase is SnapshotPhase.PENDING and owner in state.table(PersistentVolume)
             if waits or snapshot.deleting or status.trigger is SnapshotTrigger.MOVE or status.progress:
                 return f"snapshot {key[1]} is left: {status}"
         for key, volume in sorted(state.table(PersistentVolume).items()):
