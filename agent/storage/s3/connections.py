@@ -45,10 +45,10 @@ class Connections:
         metrics.CONNECTIONS.set(len(self.open))
 
     def _victim(self) -> Connection:
-        """The longest idle connection, so that idle clients cannot lock others out. An address that has most of the
-        connections gives up one of its own, even a busy one."""
+        """The longest idle connection, so that idle clients cannot lock others out. If few are idle, or one address has
+        most of the connections, the address with the most gives up one of its own, even a busy one."""
         [(client, count)] = Counter(each.client for each in self.open).most_common(1)
-        if count <= CONNECTIONS_MAX // 2:
+        if count <= CONNECTIONS_MAX // 2 and len(self.idle) > CONNECTIONS_MAX // 8:
             return next(iter(self.idle))
         return next(each for each in (*self.idle, *reversed(self.open)) if each.client == client)
 

@@ -364,3 +364,22 @@ def test_every_operation_of_the_api_model_is_itself_or_not_implemented():
 )
 def test_a_header_that_asks_for_more_is_not_implemented(header):
     assert selected("PUT", "/b/k", dict([header.split(":", 1)])) == "NotImplemented"
+
+
+def test_two_busy_replicas_do_not_lock_out_a_third():
+    pool = connections.Connections()
+
+    class Fake:
+        def __init__(self, address: str) -> None:
+            self.client = address
+
+        def abort(self) -> None:
+            pool.remove(self)
+
+    for number in range(connections.CONNECTIONS_MAX):
+        pool.add(Fake(f"replica-{number % 2}"))
+        pool.idle.clear()
+    newcomers = [Fake("third") for _ in range(8)]
+    for each in newcomers:
+        pool.add(each)
+    assert (list(pool.idle), len(pool.open)) == (newcomers, connections.CONNECTIONS_MAX)
