@@ -294,7 +294,7 @@ MUTANTS: Final = (
         "a failover deletes the old copy",
         "which nobody deleted",
         "coordinator.resources.volumesnapshot.transfers:_retire",
-        (("transfer_of(volume).kind is FAILOVER", "False"),),
+        (("status=status)", "status=status, deleting=keep)"),),
         profile=FAILOVERS,
         first=1,
     ),
