@@ -38,6 +38,10 @@ owner:
   allow_volumes: true
   # Disk space lent for persistent volumes; 0: half of the configured share of the space that was free in data_dir at the first start.
   disk: 0
+  # Hold chunks of the object store; if false, repair moves them to other nodes.
+  allow_objects: true
+  # Disk space lent for the object store; 0: a quarter of the configured share of the space that was free in data_dir at the first start, and none on phones or if namespaces is set.
+  object_disk: 0
   # Paths that workloads may mount, with everything below them: /srv/media, or /srv/media:ro for reading only.
   host_paths: []
   # Device files and CDI devices that workloads may use: /dev/ttyUSB*, /dev/dri, nvidia.com/gpu=*.
@@ -102,6 +106,24 @@ mesh:
   fast_path: true
   # Additional STUN servers (host:port) for discovering this node's public address; the coordinators are always used.
   stun: []
+
+storage:
+  # TCP listen address at which other nodes store and read chunks; empty: this node holds none.
+  listen: "[::]:8446"
+  # HOST or HOST:PORT at which other nodes reach storage.listen; empty: the device's addresses.
+  advertise: []
+  # HTTPS listen address of the S3 API, on a node with the label storage.cloudless.io/gateway=true; empty: off.
+  s3_listen: "[::]:8447"
+  # HOST or HOST:PORT at which S3 clients reach storage.s3_listen, and for which its certificate is valid; empty: the device's addresses.
+  s3_advertise: []
+  # Certificate chain (PEM) of storage.s3_listen, reloaded when it changes; empty: one from the fabric's CA.
+  s3_certificate_file: ""
+  # Private key (PEM) of that certificate; empty: in the same file.
+  s3_key_file: ""
+  # Unencrypted HTTP listen address of the S3 API on a gateway node, for a reverse proxy; empty: off.
+  s3_plain_listen: ""
+  # HTTP port of the S3 API on loopback and for this node's replicas; 0: any.
+  s3_local_port: 8448
 
 registries:
   # Mirrors to try, in order, before a registry: {docker.io: mirror.lan:5000 other.lan}; * matches every registry.

@@ -83,6 +83,22 @@ backup:
   # Directory for scheduled backups, which contain the fabric's keys; empty: DATA_DIR/backups.
   directory: ""
 
+  s3:
+    # URL of the S3 endpoint; empty: backups are not uploaded.
+    endpoint: ""
+    # Name of an existing bucket.
+    bucket: ""
+    # Directory in the bucket, for this fabric only.
+    prefix: ""
+    # Region of the bucket.
+    region: us-east-1
+    # File with the lines AWS_ACCESS_KEY_ID=, AWS_SECRET_ACCESS_KEY= and PASSWORD=, which encrypts the backups.
+    credentials_file: ""
+    # CA certificate of the endpoint (PEM); empty: the system's CAs.
+    ca_file: ""
+    # Number of this coordinator's backups to keep in the bucket.
+    keep: 14
+
 session:
   # Interval between an agent's heartbeats.
   heartbeat_interval: 1s
@@ -180,3 +196,21 @@ oidc:
   redirect_uris: []
   # Lifetime of the API token that a login yields.
   token_ttl: 12h
+
+repair:
+  # How long a holder may be absent before chunks that would not survive another loss are copied.
+  urgent_delay: 10m
+  # How long a holder may be absent before all its copies are replaced.
+  delay: 4h
+  # The same for a device that is usually absent for longer, or if many holders vanish together.
+  delay_max: 72h
+  # Bytes per second that one holder fetches for repair at most.
+  rate: 32Mi
+  # Interval at which each holder verifies its chunks; 0: on request.
+  scrub_interval: 720h
+  # Bytes per second that a scrub reads at most.
+  scrub_rate: 8Mi
+  # Least interval between sweeps for garbage; an upload of one object or part may take this long.
+  collection_interval: 1h
+  # How long holders keep discarded chunks while they have space; at least two backup intervals.
+  trash_retention: 72h

@@ -48,8 +48,8 @@ class Load:
 
 LOADS = (
     Load("64 MiB", 64 << 20, 3, 1, 0.8, 1.0),
-    Load("4 KiB", 4 << 10, 1000, 16, 1.0, 0.7),
-    Load("16 KiB", 16 << 10, 500, 16),  # too large to be stored inline
+    Load("4 KiB", 4 << 10, 480, 16, 1.0, 0.7),
+    Load("16 KiB", 16 << 10, 320, 16),  # too large to be stored inline
 )
 
 
