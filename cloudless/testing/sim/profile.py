@@ -178,6 +178,9 @@ def with_volumes(seed: int, *, coordinators: int = 0) -> Profile:
     )
     if seed % 5 in (1, 4):
         return profile
+    if seed % 5 == 2:  # a failover needs a long absence with few other faults
+        faults = (*profile.faults, ("drain_holder", 5.0), ("lose_holder", 40.0))
+        return replace(profile, transfers=True, faults=faults, safety_s=60.0, pause_s=9.0, think_s=2.0)
     faults = (*profile.faults, ("drain_holder", 5.0), ("lose_holder", 2.0))
     return replace(
         profile, transfers=True, faults=faults, safety_s=max(profile.safety_s, 45.0), pause_s=3.0, think_s=1.2
