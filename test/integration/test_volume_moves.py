@@ -161,13 +161,14 @@ def test_a_volume_is_restored_from_an_external_bucket_and_moved(fabric: LocalFab
     def unconfirmed() -> bool:
         return "loses everything written after" in fabric.ctl("volume", "restore", "notes", "first", check=False).stderr
 
-    def note(text: str = "") -> str:
+    def note(text: str = "", volume: str = "notes") -> str:
         if text:
             (tmp_path / "note").write_text(text)
-            retried("cp", str(tmp_path / "note"), "volume/notes:/note")
-        retried("cp", "volume/notes:/note", str(tmp_path / "read"))
+            retried("cp", str(tmp_path / "note"), f"volume/{volume}:/note")
+        retried("cp", f"volume/{volume}:/note", str(tmp_path / "read"))
         return (tmp_path / "read").read_text()
 
+    one = "q7Zk2xWv9LbT4mHc"  # without repetition, so compression alone would leave it readable
     objects = s3.MemoryObjects()
     with s3.served(objects) as location:
         keys = {"AWS_ACCESS_KEY_ID": s3.KEY_ID, "AWS_SECRET_ACCESS_KEY": s3.SECRET_KEY, "PASSWORD": "example" * 3}
@@ -177,10 +178,14 @@ def test_a_volume_is_restored_from_an_external_bucket_and_moved(fabric: LocalFab
         refused = fabric.ctl("volume", "snapshot", "notes", "--name", "keyless", *TIMEOUT, check=False)
         assert "secret default/backups does not exist" in refused.stderr
         fabric.ctl("apply", "-f", "-", stdin=json.dumps(secret))
-        note("one")
+        note(one)
         fabric.ctl("volume", "snapshot", "notes", "--name", "first", *TIMEOUT)
         assert {name.partition("/")[0] for name in objects.sizes()} == {"fabric"}
+        assert not [name for name, data in objects.stored.copy().items() if one.encode() in data]
         note("two")
+        apply(fabric, "Volume", "twin", {"size": "32Mi", "node": "n2", "source": {"snapshot": "first"}})
+        assert note(volume="twin") == one
+        fabric.ctl("delete", "volume", "twin")
 
         fabric.wait_for(unconfirmed, what="the statement of the loss")
         before, objects.before = objects.before, unavailable
@@ -189,7 +194,7 @@ def test_a_volume_is_restored_from_an_external_bucket_and_moved(fabric: LocalFab
         objects.before = before
         assert (status(fabric, "notes")["transfer"]["message"], note()) == ("it was cancelled", "two")
         retried("volume", "restore", "notes", "first", "--yes", *TIMEOUT)
-        assert note() == "one"
+        assert note() == one
         note("three")
         (moved,) = json.loads(retried("volume", "move", "notes", "-o", "json", *TIMEOUT))["volumes"]
         assert (moved["status"]["node"], note()) == ("n2", "three")
