@@ -5,7 +5,7 @@ Landlock (files), seccomp (system calls), a dedicated user, rlimits and a cgroup
 `runtime.ProcessRuntime.describe` reports which are available, and why others are not.
 
 Start with `runtime`. `confine` decides the restrictions and `launch` applies them. One `shim` per container outlives
-the agent and records the exit status in the directories that `state` describes.
+the agent and records the exit status in the directories that `state` describes. `watches` waits for those exits.
 
 May import: the modules of `runtime` but the router, and `runtime_api`.
 """

@@ -11,7 +11,7 @@ import signal
 import sys
 import weakref
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, ClassVar
 
@@ -25,6 +25,7 @@ from cloudless.agent.runtime.process.cgroups import Cgroups
 from cloudless.agent.runtime.process.events import EventHub
 from cloudless.agent.runtime.process.failures import refused
 from cloudless.agent.runtime.process.replica_secrets import DIRECTORY_VARIABLE, Fetched, ReplicaSecrets, files_directory
+from cloudless.agent.runtime.process.watches import Key, Watches, group_of
 from cloudless.agent.runtime.secret_source import ReadSecret, no_secrets
 from cloudless.agent.runtime.service_accounts import ServiceAccounts
 from cloudless.agent.runtime_api import (
@@ -51,18 +52,7 @@ tracer = trace.get_tracer("cloudless.agent")
 
 SHIM = Path(__file__).with_name("shim.py")
 _ACCOUNT = "serviceaccount"  # in a replica's `memory`
-_GUARD_INTERVAL_S = 0.5
-_KILL_TIMEOUT_S = 15.0
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "armv6l": "arm", "armv8l": "arm"}
-
-Key = tuple[str, str]  # replica id, container
-
-
-@dataclass(slots=True)
-class _Watch:
-    attempt: int
-    ended: asyncio.Event = field(default_factory=asyncio.Event)
-    task: asyncio.Task[None] | None = None
 
 
 class ProcessRuntime:
@@ -100,10 +90,8 @@ class ProcessRuntime:
         self._users = ids.IdBook(self.user_ids)
         self._hub = EventHub()
         self._locks: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
-        self._watches: dict[Key, _Watch] = {}
+        self._watches = Watches(directory, clock, self._hub, lambda: self._ready().cgroups, self._close_sessions)
         self._sessions: dict[Key, set[exec.ProcessExec]] = {}
-        self._unwritten: dict[Key, state.Attempt] = {}  # ends that a full disk had no room for
-        self._guard: asyncio.Task[None] | None = None
 
     # --- the runtime itself ---
 
@@ -120,9 +108,9 @@ class ProcessRuntime:
             for container in folder.containers():
                 attempt = folder.attempt(container)
                 if attempt and attempt.exit is None:
-                    self._watch((folder.replica_id, container), attempt)
-        if self._guard is None and "memory" in abilities.cgroups.missing:
-            self._guard = asyncio.create_task(self._guard_memory())
+                    self._watches.watch((folder.replica_id, container), attempt)
+        if "memory" in abilities.cgroups.missing:
+            self._watches.guard_memory()
 
     async def _detect(self) -> confine.Abilities:
         probes = await asyncio.to_thread(findings.run)
@@ -134,14 +122,7 @@ class ProcessRuntime:
 
     async def close(self) -> None:
         self._hub.close()
-        tasks = [watch.task for watch in self._watches.values() if watch.task]
-        if self._guard:
-            tasks.append(self._guard)
-        self._guard = None
-        self._watches.clear()
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await self._watches.close()
         for sessions in list(self._sessions.values()):
             for session in list(sessions):
                 await session.close()
@@ -186,7 +167,7 @@ class ProcessRuntime:
         return folder
 
     def _attempt(self, replica_id: str, container: str) -> state.Attempt:
-        attempt = self._settled(self._folder(replica_id), container)
+        attempt = self._watches.settled(self._folder(replica_id), container)
         if attempt is None:
             raise NotFound(f"replica {replica_id} has no container {container} on this node")
         return attempt
@@ -197,36 +178,8 @@ class ProcessRuntime:
             raise FailedPrecondition(f"{container} of {replica_id} is not running", reason="ContainerNotRunning")
         return attempt
 
-    def _settled(self, folder: state.ReplicaFolder, container: str) -> state.Attempt | None:
-        """The latest attempt. One whose shim is gone without a word (killed, or the device was restarted) cannot
-        have survived it: it is ended here and recorded as killed."""
-        attempt = folder.attempt(container)
-        if attempt is None or attempt.exit is not None or attempt.supervised():
-            return attempt
-        attempt = folder.attempt(container)  # the shim may have written it and left since
-        if attempt is None or attempt.exit is not None:
-            return attempt
-        key = (folder.replica_id, container)
-        known = self._unwritten.get(key)
-        if known is None or known.number != attempt.number:
-            if records.one(attempt.status, "boot") == state.boot_id():
-                attempt.program.send(signal.SIGKILL)
-            self._ready().cgroups.remove(_group(folder.replica_id, container))
-            oom = int(attempt.file("oom").exists())
-            ended = {"exit_code": 137, "oom": oom, "finished_at_ms": self._clock.now_ms()}
-            known = replace(attempt, exit=records.decode(records.encode(ended)))
-            log.warning("container.supervisor_lost", replica=folder.replica_id, container=container)
-        try:
-            records.write(attempt.file("exit"), known.exit or {})
-            self._unwritten.pop(key, None)
-        except OSError as error:  # a full disk, which the removal of this very replica may free
-            if self._unwritten.get(key) is not known:
-                log.warning("container.end_not_written", replica=key[0], container=container, cause=str(error))
-            self._unwritten[key] = known
-        return known
-
     def _view(self, folder: state.ReplicaFolder) -> SandboxView:
-        found = [self._settled(folder, container) for container in folder.containers()]
+        found = [self._watches.settled(folder, container) for container in folder.containers()]
         return folder.view(tuple(a.view(folder.replica_id) for a in found if a is not None))
 
     async def list(self) -> Sequence[SandboxView]:
@@ -254,25 +207,15 @@ class ProcessRuntime:
             for container in folder.containers():
                 if attempt := folder.attempt(container):
                     await self._stop(replica_id, container, grace_ms=0, first=signal.SIGKILL)
-                    await self._departed(attempt)
+                    await self._watches.departed(attempt)
                 await self._close_sessions((replica_id, container))
-                await asyncio.to_thread(abilities.cgroups.remove, _group(replica_id, container))
-                self._unwritten.pop((replica_id, container), None)
+                await asyncio.to_thread(abilities.cgroups.remove, group_of(replica_id, container))
+                self._watches.forget((replica_id, container))
             self._accounts.release(replica_id)
             await asyncio.to_thread(memory.remove, folder.path)
             await asyncio.to_thread(folder.remove)
             self._secrets.forget(replica_id)
             self._users.release(replica_id)
-
-    async def _departed(self, attempt: state.Attempt) -> None:
-        """The shim has written its last word, and needs a moment to leave."""
-        if not attempt.supervised():
-            return
-        try:
-            async with asyncio.timeout(_KILL_TIMEOUT_S):
-                await attempt.shim.ended()
-        except TimeoutError:
-            raise Unavailable(f"the supervisor of {attempt.folder} did not exit", reason="StopTimedOut") from None
 
     # --- containers ---
 
@@ -280,7 +223,7 @@ class ProcessRuntime:
         replica_id = sandbox.replica_id
         async with self._lock(replica_id):
             folder = self._folder(replica_id)
-            present = self._settled(folder, container.name)
+            present = self._watches.settled(folder, container.name)
             if present and (present.exit is None or present.number >= attempt):
                 return present.view(replica_id)
             with tracing.span(tracer, "runtime.start_container"):
@@ -290,12 +233,12 @@ class ProcessRuntime:
         self, sandbox: Sandbox, container: Container, folder: state.ReplicaFolder, attempt: int
     ) -> ContainerView:
         abilities = self._ready()
-        replica_id, group = sandbox.replica_id, _group(sandbox.replica_id, container.name)
+        replica_id, group = sandbox.replica_id, group_of(sandbox.replica_id, container.name)
         run = folder.run(container.name)
-        if earlier := self._settled(folder, container.name):
+        if earlier := self._watches.settled(folder, container.name):
             if earlier.exit is None:  # by the shim of an agent that was killed; the next call adopts it
                 raise Unavailable(f"container {container.name} has just started", reason="RuntimeUnavailable")
-            await self._departed(earlier)
+            await self._watches.departed(earlier)
         if abilities.root and folder.user is None:
             await self._hand_over(folder)
         await self._prepare_account(sandbox, folder)
@@ -319,7 +262,7 @@ class ProcessRuntime:
         started = folder.attempt(container.name)
         if answer == b"ok" and started and started.number == attempt:
             folder.forget_before(container.name, attempt)
-            self._watch((replica_id, container.name), started)
+            self._watches.watch((replica_id, container.name), started)
             self._hub.publish(RuntimeEvent(replica_id, container.name, "start"))
             log.info("container.started", replica=replica_id, container=container.name, attempt=attempt)
             # Even when it has ended meanwhile: it was started, and the exit is what comes next.
@@ -387,7 +330,7 @@ class ProcessRuntime:
 
     async def _hand_over(self, folder: state.ReplicaFolder) -> None:
         """To a user of its own, unless another container still runs as the shared one: it would lose its files."""
-        attempts = [self._settled(folder, container) for container in folder.containers()]
+        attempts = [self._watches.settled(folder, container) for container in folder.containers()]
         if all(attempt is None or attempt.exit is not None for attempt in attempts):
             await asyncio.to_thread(folder.hand_over, self._user_for(folder.replica_id))
 
@@ -410,65 +353,7 @@ class ProcessRuntime:
 
     async def _stop(self, replica_id: str, container: str, *, grace_ms: int, first: int) -> None:
         attempt = self._attempt(replica_id, container)
-        if attempt.exit is not None:
-            return
-        watch = self._watch((replica_id, container), attempt)
-        attempt.program.send(first)
-        for seconds in (grace_ms / 1000, _KILL_TIMEOUT_S):
-            try:
-                async with asyncio.timeout(seconds):
-                    await watch.ended.wait()
-                return
-            except TimeoutError:
-                attempt.program.send(signal.SIGKILL)
-        raise Unavailable(f"{container} of {replica_id} did not exit after it was killed", reason="StopTimedOut")
-
-    def _watch(self, key: Key, attempt: state.Attempt) -> _Watch:
-        watch = self._watches.get(key)
-        if watch is None or watch.attempt != attempt.number:
-            watch = self._watches[key] = _Watch(attempt.number)
-            watch.task = asyncio.create_task(self._follow(key, attempt, watch))
-        return watch
-
-    async def _follow(self, key: Key, attempt: state.Attempt, watch: _Watch) -> None:
-        replica_id, container = key
-        folder = state.ReplicaFolder(self._directory, replica_id)
-        try:
-            if attempt.supervised():
-                await attempt.shim.ended()
-            ended = self._settled(folder, container) if folder.exists() else None
-        finally:  # who waits for an end that cannot be told begins anew
-            if self._watches.get(key) is watch:
-                del self._watches[key]
-        if ended and ended.exit and ended.number == attempt.number:
-            view = ended.view(replica_id)
-            about = {"exit_code": view.exit_code, "oom_killed": view.oom_killed}
-            log.info("container.exited", replica=replica_id, container=container, **about)
-        await self._close_sessions(key)
-        watch.ended.set()
-        self._hub.publish(RuntimeEvent(replica_id, container, "exit"))
-
-    async def _guard_memory(self) -> None:
-        """Where no cgroup limits memory: kills what is found over its limit, and says that it was for that."""
-        while True:
-            await asyncio.sleep(_GUARD_INTERVAL_S)
-            for key in list(self._watches):
-                try:
-                    self._hold_to_memory(*key)
-                except OSError as error:  # of one container at one moment: the others are looked at, and it again
-                    log.warning("container.not_measured", replica=key[0], container=key[1], cause=str(error))
-
-    def _hold_to_memory(self, replica_id: str, container: str) -> None:
-        attempt = state.ReplicaFolder(self._directory, replica_id).attempt(container)
-        if attempt is None or attempt.exit is not None:
-            return
-        limit_bytes = records.number(attempt.spec(), "memory_bytes")
-        if limit_bytes and processes.tree_usage(attempt.shim.pid).memory_bytes > limit_bytes:
-            try:
-                attempt.file("oom").touch()
-            finally:  # also where the disk has no room for the reason
-                attempt.program.send(signal.SIGKILL)
-            log.warning("container.over_memory", replica=replica_id, container=container, limit=limit_bytes)
+        await self._watches.stop((replica_id, container), attempt, grace_ms=grace_ms, first=first)
 
     # --- looking inside ---
 
@@ -487,7 +372,7 @@ class ProcessRuntime:
         sessions = self._sessions.setdefault(key, set())
         sessions -= {old for old in sessions if old.closed}
         sessions.add(session)
-        now = self._settled(self._folder(request.replica_id), request.container)
+        now = self._watches.settled(self._folder(request.replica_id), request.container)
         if now is None or now.exit is not None or now.number != attempt.number:
             await self._close_sessions(key)  # it ended meanwhile, and with it everything that ran inside
         return session
@@ -498,7 +383,7 @@ class ProcessRuntime:
 
     async def stats(self, replica_id: str, container: str) -> ContainerStats:
         attempt = self._running(replica_id, container)
-        usage = self._ready().cgroups.usage(_group(replica_id, container))
+        usage = self._ready().cgroups.usage(group_of(replica_id, container))
         if usage.cpu_usage_us is not None and usage.memory_bytes is not None and usage.pids is not None:
             return ContainerStats(usage.cpu_usage_us, usage.memory_bytes, usage.pids)
         tree = processes.tree_usage(attempt.shim.pid)
@@ -559,10 +444,6 @@ class ProcessRuntime:
 
     async def image_blob(self, repository: str, digest: str) -> ImageBlob:
         raise NotFound("the process runtime has no images", reason=BLOB_NOT_FOUND)
-
-
-def _group(replica_id: str, container: str) -> str:
-    return f"{replica_id}.{container}"
 
 
 @contextlib.contextmanager

@@ -1,0 +1,174 @@
+"""Follows the process runtime's containers to their end: records exits, stops them, and enforces memory limits."""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+import structlog
+
+from cloudless.agent.runtime.process import processes, records, state
+from cloudless.agent.runtime.process.cgroups import Cgroups
+from cloudless.agent.runtime.process.events import EventHub
+from cloudless.agent.runtime_api import RuntimeEvent
+from cloudless.clock import Clock
+from cloudless.errors import Unavailable
+
+log = structlog.get_logger(__name__)
+
+_GUARD_INTERVAL_S = 0.5
+_KILL_TIMEOUT_S = 15.0
+
+Key = tuple[str, str]  # replica id, container
+
+
+@dataclass(slots=True)
+class _Watch:
+    attempt: int
+    ended: asyncio.Event = field(default_factory=asyncio.Event)
+    task: asyncio.Task[None] | None = None
+
+
+def group_of(replica_id: str, container: str) -> str:
+    return f"{replica_id}.{container}"
+
+
+class Watches:
+    """`close_sessions` is awaited when a container has ended, before its exit is published."""
+
+    def __init__(
+        self,
+        directory: Path,
+        clock: Clock,
+        hub: EventHub,
+        cgroups: Callable[[], Cgroups],
+        close_sessions: Callable[[Key], Awaitable[None]],
+    ) -> None:
+        self._directory = directory
+        self._clock = clock
+        self._hub = hub
+        self._cgroups = cgroups
+        self._close_sessions = close_sessions
+        self._watches: dict[Key, _Watch] = {}
+        self._unwritten: dict[Key, state.Attempt] = {}  # ends that a full disk had no room for
+        self._guard: asyncio.Task[None] | None = None
+
+    def guard_memory(self) -> None:
+        if self._guard is None:
+            self._guard = asyncio.create_task(self._guard_memory())
+
+    async def close(self) -> None:
+        tasks = [watch.task for watch in self._watches.values() if watch.task]
+        if self._guard:
+            tasks.append(self._guard)
+        self._guard = None
+        self._watches.clear()
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    def forget(self, key: Key) -> None:
+        self._unwritten.pop(key, None)
+
+    def settled(self, folder: state.ReplicaFolder, container: str) -> state.Attempt | None:
+        """The latest attempt. One whose shim is gone without a word (killed, or the device was restarted) cannot
+        have survived it: it is ended here and recorded as killed."""
+        attempt = folder.attempt(container)
+        if attempt is None or attempt.exit is not None or attempt.supervised():
+            return attempt
+        attempt = folder.attempt(container)  # the shim may have written it and left since
+        if attempt is None or attempt.exit is not None:
+            return attempt
+        key = (folder.replica_id, container)
+        known = self._unwritten.get(key)
+        if known is None or known.number != attempt.number:
+            if records.one(attempt.status, "boot") == state.boot_id():
+                attempt.program.send(signal.SIGKILL)
+            self._cgroups().remove(group_of(folder.replica_id, container))
+            oom = int(attempt.file("oom").exists())
+            ended = {"exit_code": 137, "oom": oom, "finished_at_ms": self._clock.now_ms()}
+            known = replace(attempt, exit=records.decode(records.encode(ended)))
+            log.warning("container.supervisor_lost", replica=folder.replica_id, container=container)
+        try:
+            records.write(attempt.file("exit"), known.exit or {})
+            self._unwritten.pop(key, None)
+        except OSError as error:  # a full disk, which the removal of this very replica may free
+            if self._unwritten.get(key) is not known:
+                log.warning("container.end_not_written", replica=key[0], container=container, cause=str(error))
+            self._unwritten[key] = known
+        return known
+
+    async def departed(self, attempt: state.Attempt) -> None:
+        """The shim has written its last word, and needs a moment to leave."""
+        if not attempt.supervised():
+            return
+        try:
+            async with asyncio.timeout(_KILL_TIMEOUT_S):
+                await attempt.shim.ended()
+        except TimeoutError:
+            raise Unavailable(f"the supervisor of {attempt.folder} did not exit", reason="StopTimedOut") from None
+
+    async def stop(self, key: Key, attempt: state.Attempt, *, grace_ms: int, first: int) -> None:
+        replica_id, container = key
+        if attempt.exit is not None:
+            return
+        watch = self.watch(key, attempt)
+        attempt.program.send(first)
+        for seconds in (grace_ms / 1000, _KILL_TIMEOUT_S):
+            try:
+                async with asyncio.timeout(seconds):
+                    await watch.ended.wait()
+                return
+            except TimeoutError:
+                attempt.program.send(signal.SIGKILL)
+        raise Unavailable(f"{container} of {replica_id} did not exit after it was killed", reason="StopTimedOut")
+
+    def watch(self, key: Key, attempt: state.Attempt) -> _Watch:
+        watch = self._watches.get(key)
+        if watch is None or watch.attempt != attempt.number:
+            watch = self._watches[key] = _Watch(attempt.number)
+            watch.task = asyncio.create_task(self._follow(key, attempt, watch))
+        return watch
+
+    async def _follow(self, key: Key, attempt: state.Attempt, watch: _Watch) -> None:
+        replica_id, container = key
+        folder = state.ReplicaFolder(self._directory, replica_id)
+        try:
+            if attempt.supervised():
+                await attempt.shim.ended()
+            ended = self.settled(folder, container) if folder.exists() else None
+        finally:  # who waits for an end that cannot be told begins anew
+            if self._watches.get(key) is watch:
+                del self._watches[key]
+        if ended and ended.exit and ended.number == attempt.number:
+            view = ended.view(replica_id)
+            about = {"exit_code": view.exit_code, "oom_killed": view.oom_killed}
+            log.info("container.exited", replica=replica_id, container=container, **about)
+        await self._close_sessions(key)
+        watch.ended.set()
+        self._hub.publish(RuntimeEvent(replica_id, container, "exit"))
+
+    async def _guard_memory(self) -> None:
+        """Where no cgroup limits memory: kills what is found over its limit, and says that it was for that."""
+        while True:
+            await asyncio.sleep(_GUARD_INTERVAL_S)
+            for key in list(self._watches):
+                try:
+                    self._hold_to_memory(*key)
+                except OSError as error:  # of one container at one moment: the others are looked at, and it again
+                    log.warning("container.not_measured", replica=key[0], container=key[1], cause=str(error))
+
+    def _hold_to_memory(self, replica_id: str, container: str) -> None:
+        attempt = state.ReplicaFolder(self._directory, replica_id).attempt(container)
+        if attempt is None or attempt.exit is not None:
+            return
+        limit_bytes = records.number(attempt.spec(), "memory_bytes")
+        if limit_bytes and processes.tree_usage(attempt.shim.pid).memory_bytes > limit_bytes:
+            try:
+                attempt.file("oom").touch()
+            finally:  # also where the disk has no room for the reason
+                attempt.program.send(signal.SIGKILL)
+            log.warning("container.over_memory", replica=replica_id, container=container, limit=limit_bytes)
