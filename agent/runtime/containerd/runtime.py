@@ -25,8 +25,7 @@ from cloudless.agent.images.reference import PullSecrets
 from cloudless.agent.network.addresses import ServerFor
 from cloudless.agent.network.isolation import Isolation
 from cloudless.agent.network.subnets import Subnets
-from cloudless.agent.runtime import environment, sources
-from cloudless.agent.runtime.containerd import apparmor, files, host, host_paths, labels, spec, stats
+from cloudless.agent.runtime.containerd import apparmor, files, host, labels, spec, stats
 from cloudless.agent.runtime.containerd.api import (
     containers_pb2,
     introspection_pb2,
@@ -35,26 +34,26 @@ from cloudless.agent.runtime.containerd.api import (
 )
 from cloudless.agent.runtime.containerd.client import Client
 from cloudless.agent.runtime.containerd.containers import Containers
-from cloudless.agent.runtime.containerd.devices import with_devices
 from cloudless.agent.runtime.containerd.events import subscribe
 from cloudless.agent.runtime.containerd.execs import ContainerdExec
 from cloudless.agent.runtime.containerd.image_service import ImageService
-from cloudless.agent.runtime.containerd.images import ImageStore, ResolvedImage, this_platform
+from cloudless.agent.runtime.containerd.images import ImageStore, this_platform
 from cloudless.agent.runtime.containerd.mounts import Rooms
-from cloudless.agent.runtime.containerd.persistent_volumes import PersistentVolumes, image_files
+from cloudless.agent.runtime.containerd.persistent_volumes import PersistentVolumes
 from cloudless.agent.runtime.containerd.pipes import AbandonedFifos
-from cloudless.agent.runtime.containerd.plans import Room, fabric_variables, make_plan, signal_number, user_of
+from cloudless.agent.runtime.containerd.planner import Planner
+from cloudless.agent.runtime.containerd.plans import signal_number
 from cloudless.agent.runtime.containerd.replica_secrets import ReplicaSecrets
 from cloudless.agent.runtime.containerd.sandbox_files import Folders
 from cloudless.agent.runtime.containerd.sandboxes import Sandboxes
-from cloudless.agent.runtime.containerd.secret_env import Process, Starter, with_secrets
-from cloudless.agent.runtime.containerd.storage import VARIABLES, Storage
+from cloudless.agent.runtime.containerd.secret_env import Process, Starter
+from cloudless.agent.runtime.containerd.storage import Storage
 from cloudless.agent.runtime.containerd.sub_paths import SubPaths
-from cloudless.agent.runtime.containerd.tasks import Plan, Tasks
+from cloudless.agent.runtime.containerd.tasks import Tasks
 from cloudless.agent.runtime.host_access import HostAccess
 from cloudless.agent.runtime.parent_cgroup import ParentCgroup
 from cloudless.agent.runtime.secret_source import ReadSecret, no_secrets
-from cloudless.agent.runtime.service_accounts import CONTAINER_PATH, ServiceAccounts
+from cloudless.agent.runtime.service_accounts import ServiceAccounts
 from cloudless.agent.runtime_api import (
     ContainerState,
     ContainerStats,
@@ -71,7 +70,7 @@ from cloudless.agent.runtime_api import (
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.clock import Clock
 from cloudless.config import RegistriesConfig, RuntimeConfig
-from cloudless.core.downward import NodeFacts, ReplicaFacts
+from cloudless.core.downward import NodeFacts
 from cloudless.core.model import Feature, RuntimeInfo
 from cloudless.core.spec import Container, all_containers
 from cloudless.errors import (
@@ -134,17 +133,13 @@ class ContainerdRuntime:
         self._ask_secrets = ask_secrets
         self._neighbours = neighbours or Neighbours()
         self._clock = clock
-        self._node_name = node_name
         self._folders = Folders(data_dir)
         self._storage = Storage(self._folders.volumes)
-        self._node = node
         self._accounts = accounts or ServiceAccounts()
         self._sub_paths = SubPaths(self._folders.sub_paths)
         self._rooms = Rooms(self._storage, self._sub_paths)
         self._secrets = ReplicaSecrets(self._storage, read_secret)
         self._persistent = PersistentVolumes(volume_store or VolumeStore(data_dir), self._storage)
-        self._host_access = host_access or HostAccess()
-        self._parent = ParentCgroup(config.cgroup_prefix)
         self._starter = Starter(self._folders.starts)
         self._host = self._detect()
         self._app_armor = apparmor.DefaultProfile()
@@ -157,6 +152,25 @@ class ContainerdRuntime:
             resolver=resolver,
             subnets=subnets or Subnets(config.subnet),
             isolation=isolation,
+        )
+        self._planner = Planner(
+            config=config,
+            clock=clock,
+            node_name=node_name,
+            node=node,
+            host=lambda: self._host,
+            client=lambda: self._client,
+            host_access=host_access or HostAccess(),
+            folders=self._folders,
+            storage=self._storage,
+            sub_paths=self._sub_paths,
+            rooms=self._rooms,
+            secrets=self._secrets,
+            persistent=self._persistent,
+            accounts=self._accounts,
+            sandboxes=self._sandboxes,
+            starter=self._starter,
+            parent=ParentCgroup(config.cgroup_prefix),
         )
         self._processes: dict[str, Process] = {}  # by container id
         self._listeners: set[asyncio.Task[Any]] = set()
@@ -322,8 +336,8 @@ class ContainerdRuntime:
             if not lock.locked():  # a slow start must not delay the files of other replicas; the call is repeated
                 async with lock:
                     if (known := self._sandboxes.get(sandbox.replica_id)) is not None:
-                        await self._rooms.update_files(sandbox, self._facts(sandbox), owner=known.first_user)
-                        await self._prepare_account(sandbox)
+                        await self._rooms.update_files(sandbox, self._planner.facts(sandbox), owner=known.first_user)
+                        await self._planner.prepare_account(sandbox)
 
     async def stop_container(self, replica_id: str, container: str, *, grace_ms: int) -> None:
         record = await self._containers.record(replica_id, container)
@@ -400,16 +414,7 @@ class ContainerdRuntime:
         if self._accounts.outdated(sandbox):
             async with self._lock(sandbox.replica_id):
                 if sandbox.replica_id in self._sandboxes:
-                    await self._prepare_account(sandbox)
-
-    async def _prepare_account(self, sandbox: Sandbox) -> dict[str, Path]:
-        """What to mount, by mount path. Needs the replica's lock."""
-        if not sandbox.spec.service_account:
-            return {}
-        replica = sandbox.replica_id
-        directory = await asyncio.to_thread(self._storage.account, replica)
-        await self._accounts.prepare(replica, directory, network_namespace=self._sandboxes.network_namespace(replica))
-        return {CONTAINER_PATH: directory}
+                    await self._planner.prepare_account(sandbox)
 
     async def pull_image(self, reference: str, *, tell: Callable[[str, str], None]) -> Image:
         return await self._images.keeper.pull(reference, tell=tell, every_s=_PULL_WORDS_S)
@@ -498,53 +503,15 @@ class ContainerdRuntime:
         if not apparmor.why_unavailable():
             await self._refresh_host()
         images = self._images.store
-        owner = self._sandboxes[sandbox.replica_id].first_user
-        facts = self._facts(sandbox)
-        account = await self._prepare_account(sandbox)
-        resolved = await self._resolve(sandbox, container, facts)
-        container = resolved.container
-        room = replace(await self._rooms.make(sandbox, container, facts, owner=owner), secrets=resolved.secrets)
-        room = replace(room, account=account, account_variables=self._accounts.variables(sandbox, CONTAINER_PATH))
-        shared = await self._sandboxes.share(sandbox)
+        draft = await self._planner.draft(sandbox, container)
+        container = draft.resolved.container
         async with self._creating:
             image = await images.resolve(container.image)
             # What ran here before policies changed goes on. What came after `prepare_image` looked is looked at here.
             if present is None or present.image_digest != image.digest:
                 await self._images.keeper.verify(container.image, image.target, sandbox.signatures)
             await images.touch(image.name, now_ms=self._clock.now_ms())
-            room = await self._with_persistent(room, sandbox, container, image)
-            room = await self._rooms.with_image_volumes(room, sandbox, container, image.config, owner=owner)
-            of_host = await self._host_paths(sandbox, container)
-            room = replace(room, volumes={**room.volumes, **of_host})
-            room = await self._rooms.with_mounts(room, sandbox, container, facts, owner=owner)
-            plan = make_plan(
-                sandbox,
-                container,
-                image=image,
-                accounts=await images.account_files(image),
-                host=replace(self._host, bounds=await asyncio.to_thread(self._parent.bounds)),
-                network_namespace=self._sandboxes.network_namespace(sandbox.replica_id),
-                host_address=self._config.process_address,
-                own_users=self._sandboxes.users(sandbox.replica_id),
-                shared=shared,
-                folders=self._folders,
-                seccomp_dir=self._config.seccomp_dir,
-                room=room,
-                node_name=self._node_name,
-                attempt=attempt,
-                now_ms=self._clock.now_ms(),
-            )
-            if container.devices:
-                plan = await self._with_devices(plan, container)
-            if label := plan.spec["linux"].get("mountLabel"):
-                shown = [path for name, path in room.volumes.items() if name not in of_host]  # those keep their labels
-                shown += self._folders.mounted_files(sandbox.replica_id).values()
-                shown += [each for each in room.mounts.values() if each.is_relative_to(self._folders.volumes)]
-                shown += [*room.image_volumes.values(), *account.values(), *([shared.shm] if shared else [])]
-                await asyncio.to_thread(host.set_selinux_label, shown, label)
-            process = Process(plan.spec["process"])
-            if plan.secrets:
-                plan, process = await asyncio.to_thread(self._with_secrets, plan, sandbox.replica_id, resolved)
+            plan, process = await self._planner.plan(sandbox, draft, images, image, attempt=attempt)
             try:
                 pid = await self._tasks.start(plan)
             except FailedPrecondition as error:
@@ -560,52 +527,6 @@ class ContainerdRuntime:
             image=image.digest,
         )
         return labels.container_view(plan.labels, pid=pid)
-
-    def _facts(self, sandbox: Sandbox) -> ReplicaFacts:
-        node, known = self._node(), self._sandboxes[sandbox.replica_id]
-        return sources.facts_of(sandbox, node, address=(known.host_network and node.address) or known.address)
-
-    async def _resolve(self, sandbox: Sandbox, container: Container, facts: ReplicaFacts) -> environment.Resolved:
-        address = self._config.process_address if self._sandboxes[sandbox.replica_id].host_network else ""
-        known = fabric_variables(sandbox, node_name=self._node_name, address=address)
-        known |= self._accounts.variables(sandbox, CONTAINER_PATH)
-        secrets = await self._secrets.variables(sandbox.replica_id, container)
-        return environment.resolve(sandbox, container, facts=facts, known=known, secrets=secrets)
-
-    async def _with_persistent(self, room: Room, sandbox: Sandbox, container: Container, image: ResolvedImage) -> Room:
-        if not any(volume.persistent for volume in sandbox.spec.volumes):
-            return room
-        images = self._images.store
-        user = user_of(sandbox, container, image, await images.account_files(image))
-        paths = await self._persistent.prepare(
-            sandbox,
-            container,
-            sources=room.volumes,
-            open_image=lambda: image_files(self._client, snapshotter=images.snapshotter, chain_id=image.chain_id),
-            user=(user.uid, user.gid),
-            users=self._sandboxes.users(sandbox.replica_id),
-        )
-        return replace(room, volumes={**room.volumes, **paths})
-
-    async def _host_paths(self, sandbox: Sandbox, container: Container) -> dict[str, Path]:
-        if not any(volume.host_path for volume in sandbox.spec.volumes):
-            return {}
-        return await asyncio.to_thread(host_paths.pin, sandbox, container, self._host_access, self._sub_paths)
-
-    async def _with_devices(self, plan: Plan, container: Container) -> Plan:
-        cdi_dirs = [Path(directory) for directory in self._config.cdi_dirs]
-        edited = await asyncio.to_thread(
-            with_devices, plan.spec, container.devices, access=self._host_access, cdi_dirs=cdi_dirs
-        )
-        return replace(plan, spec=edited)
-
-    def _with_secrets(self, plan: Plan, replica_id: str, resolved: environment.Resolved) -> tuple[Plan, Process]:
-        """The plan with a program that adds the secrets to the environment, and the process that comes of it."""
-        memory = self._storage.secret(replica_id, resolved.container.name, kind=VARIABLES)
-        assert memory is not None
-        whole = with_secrets(plan.spec, plan.secrets, resolved.secret_arguments)
-        process = self._starter.tell(plan.container_id, whole, memory=memory.parent)
-        return replace(plan, binary=self._starter.program(plan.binary or "runc")), process
 
     def _lock(self, replica_id: str) -> asyncio.Lock:
         lock = self._locks.get(replica_id)
