@@ -73,7 +73,9 @@ class Consistency:
             return proceed(call, request) if self._store.leading else self._twice(call, request, proceed)
 
         declared = self._methods.get(method.name)
-        return read if declared is not None and declared.consistency is READ else write
+        if declared is None or declared.consistency is not READ:
+            return write
+        return proceed if declared.own_barrier else read
 
     async def _read(self, call: Call, request: Any, proceed: Proceed) -> Any:
         wanted = call.metadata.get(CONSISTENCY_METADATA, LINEARIZABLE)
@@ -102,7 +104,8 @@ class Consistency:
     def _may_be_let_in(self, call: Call) -> bool:
         """Who was revoked never comes back, and no node becomes a person; but somebody may have been added just now."""
         try:
-            return self._identify(call.context).kind not in (NODE, COORDINATOR)
+            kind = self._identify(call.context).kind
+            return kind not in (NODE, COORDINATOR) or kind in self._methods[call.method].access.kinds
         except Unauthenticated as error:
             if error.reason not in _UNKNOWN:
                 raise

@@ -50,6 +50,7 @@ class Method:
     http: str | None  # "GET /v1/nodes/{id}", with request fields in braces; None: gRPC only
     _: KW_ONLY
     audit: Audit | None = None  # by default CALLS for a WRITE, and DENIALS for other methods
+    own_barrier: bool = False  # a READ whose handler waits for the leader itself, also if stale reads are asked for
     # If set, HTTP sends the `data` of each streamed message with this content type, instead of JSON.
     http_content_type: str = ""
     # Query parameters that HTTP assumes where the request has none.

@@ -32,7 +32,7 @@ class S3Gateway:
         self._envelope = Envelope.of(backend.keyring)
 
     async def ResolveAccessKey(self, request: Any, context: Any) -> Any:
-        await self._backend.store.read_barrier()  # the consistency interceptor passes nodes without one
+        await self._backend.store.read_barrier()  # a node must not get a revoked key by asking for a stale read
         state, grant = self._backend.state, self._grant(request.access_key_id)
         if grant.derived_for:
             secret = sealing.derived_secret(state, self._envelope, grant)
@@ -149,9 +149,9 @@ SERVICER: Final = Servicer(
     s3_gateway_pb2.DESCRIPTOR.services_by_name["S3GatewayService"],
     S3Gateway,
     (
-        Method("ResolveAccessKey", AGENT, READ, None),
-        Method("OpenBucket", AGENT, READ, None),
-        Method("ListS3Buckets", AGENT, READ, None),
+        Method("ResolveAccessKey", AGENT, READ, None, own_barrier=True),
+        Method("OpenBucket", AGENT, READ, None, own_barrier=True),
+        Method("ListS3Buckets", AGENT, READ, None, own_barrier=True),
         Method("CreateS3Bucket", AGENT, WRITE, None),
         Method("ConfigureS3Bucket", AGENT, WRITE, None),
         Method("DeleteS3Bucket", AGENT, WRITE, None),

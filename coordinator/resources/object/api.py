@@ -37,7 +37,7 @@ SERVICERS: Final = (
         object_pb2.DESCRIPTOR.services_by_name["ObjectService"],
         ObjectServicer,
         (
-            *(Method(name, access.AGENT, READ, None) for name in _READS),
+            *(Method(name, access.AGENT, READ, None, own_barrier=True) for name in _READS),
             *(Method(name, access.AGENT, WRITE, None, audit=Audit.DENIALS) for name in _WRITES),
         ),
     ),

@@ -163,7 +163,7 @@ class ObjectStore:
         )
 
     async def _read(self, caller: Caller, request: Any, query: Callable[[View, Bucket], T]) -> T:
-        await self._store.read_barrier()  # the consistency interceptor passes nodes without one
+        await self._store.read_barrier()
         state, now_ms = self._store.snapshot.state, self._store.now_ms()
         bucket = grants.authorize(state, caller.node_id, request.access, write=False, now_ms=now_ms)
         return await self._store.tables.read(lambda view: query(view, bucket))

@@ -35,6 +35,8 @@ from cloudless.identity.spiffe import SpiffeId
 from cloudless.testing.identity import Fabric
 
 DAY_MS = 24 * 3_600_000
+STORAGE_SERVICES = {"StorageService", "S3GatewayService", "ObjectService", "VolumeTaskService"}
+HOLDER_CALLS = {"PollRepair", "FinishRepair", "GetChunkDigests", "CompareChunks", "ReportChunks"}
 
 
 def every_rpc() -> list[Any]:
@@ -221,6 +223,8 @@ async def test_each_kind_of_caller_has_its_services_and_no_others() -> None:
         allowed = {"SessionService": {"node"}, "ReplicaTokenService": {"node"}, "MemberService": {"coordinator"}}.get(
             method.split("/")[1].rpartition(".")[2], {"user"}
         )
+        if method.split("/")[1].rpartition(".")[2] in STORAGE_SERVICES or method.rpartition("/")[2] in HOLDER_CALLS:
+            allowed = {"node"}
         if method.endswith("/ListCoordinators"):
             allowed = {"node", "user"}
         if method.endswith("/GetStatus"):  # a member looks there for what it has promised

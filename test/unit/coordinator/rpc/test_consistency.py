@@ -105,7 +105,13 @@ async def test_a_node_that_asks_for_what_people_read_causes_no_barrier() -> None
     with pytest.raises(PermissionDenied):
         await ask(store, call(GET), denied, known=lambda call: Principal("node", "n1", "", 0))
     assert store.barriers == 0
-    assert not {kind for method in READS for kind in METHODS[method].access.kinds} & {"node", "coordinator"}
+
+
+@pytest.mark.parametrize("method", sorted(name for name in READS if "node" in METHODS[name].access.kinds))
+async def test_a_node_waits_for_the_barrier_in_a_read_that_is_meant_for_nodes(method: str) -> None:
+    store = FakeStore()
+    await ask(store, call(method), known=lambda call: Principal("node", "n1", "", 0))
+    assert store.barriers == (0 if METHODS[method].own_barrier else 1)
 
 
 async def test_without_a_leader_nobody_is_called_unknown() -> None:
