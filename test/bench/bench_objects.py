@@ -16,7 +16,7 @@ RATIO_MAX = 1.25
 
 def main() -> None:
     with tempfile.TemporaryDirectory(prefix="cloudless-bench-") as directory:
-        small, large = object_growth.run(Path(directory), counts=(OBJECTS // 10, OBJECTS), timeout_s=900)
+        small, large = object_growth.run(Path(directory), counts=(OBJECTS // 10, OBJECTS), turns=60, timeout_s=900)
     report = Report("objects", f"Object metadata with {OBJECTS:,} objects of one chunk and three copies")
     growth_mib, bar = large["growth_mib"], f"below {GROWTH_MIB_MAX} MiB"
     report.row("growth of peak memory", sample([growth_mib], "MiB"), bar=bar, met=growth_mib < GROWTH_MIB_MAX)

@@ -1,7 +1,7 @@
-"""Fills a bucket of a real coordinator, and measures its memory and the cost of reads as the bucket grows.
+"""Fills a bucket of a real coordinator, and measures its memory and the cost of reads.
 
 The coordinator is started through this module, which runs the ordinary program and calls `ObjectStore` in it, so no
-figure includes gRPC. Of each step, `REQUESTS` objects are ordinary requests with random keys. The others are proposed
+figure includes gRPC. `REQUESTS` objects are ordinary requests with random keys. The others are proposed
 as ready-made entries in key order, which gives the same rows in a fraction of the time.
 """
 
@@ -14,6 +14,7 @@ import re
 import sys
 import time
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, Final
 
@@ -44,17 +45,37 @@ class _Fabric(InProcessCtlFabric):
         return super().spawn(name, argv, environment=environment)
 
 
-def run(directory: Path, *, counts: Sequence[int], timeout_s: float) -> list[dict[str, Any]]:
-    """The figures at each of these numbers of objects, which ascend and are multiples of 10,000."""
+def run(directory: Path, *, counts: Sequence[int], turns: int, timeout_s: float) -> list[dict[str, Any]]:
+    """The figures of one coordinator for each of these numbers of objects, which are multiples of 10,000. Their reads
+    are timed in turns, because the speed of a shared machine changes from minute to minute."""
+    with ExitStack() as stack:
+        fabrics = [_start(stack, directory / str(count)) for count in counts]
+        figures = [_ask(fabric, count, timeout_s) | {"ms": {}} for fabric, count in zip(fabrics, counts, strict=True)]
+        for _ in range(turns):
+            for fabric, own in zip(fabrics, figures, strict=True):
+                turn = _ask(fabric, 0, timeout_s)
+                own["growth_mib"] = turn.pop("growth_mib")
+                for what, durations in turn.items():
+                    own["ms"].setdefault(what, []).extend(durations)
+    return figures
+
+
+def _start(stack: ExitStack, directory: Path) -> _Fabric:
+    directory.mkdir()
     fabric = _Fabric(directory, tag="clobjects", subnet_prefix="10.241", coordinator_settings={"backup-interval": "0"})
-    try:
-        fabric.start_coordinators(1)
-        _write(directory / _REQUEST, list(counts))
-        fabric.wait_for((directory / _RESULT).exists, what="the figures", timeout_s=timeout_s)
-    finally:
-        fabric.stop_together([fabric.coordinator_process(each) for each in fabric.coordinators()])
-    figures = json.loads((directory / _RESULT).read_text())
-    assert isinstance(figures, list), figures
+    stack.callback(lambda: fabric.stop_together([fabric.coordinator_process(each) for each in fabric.coordinators()]))
+    fabric.start_coordinators(1)
+    return fabric
+
+
+def _ask(fabric: _Fabric, count: int, timeout_s: float) -> dict[str, Any]:
+    """Has the coordinator grow to `count` objects, or time one turn of reads if it is 0."""
+    result = fabric.directory / _RESULT
+    _write(fabric.directory / _REQUEST, count)
+    fabric.wait_for(result.exists, what="the figures", timeout_s=timeout_s)
+    figures = json.loads(result.read_text())
+    result.unlink()
+    assert isinstance(figures, dict), figures
     return figures
 
 
@@ -70,7 +91,7 @@ def _memory_mib(field: str) -> float:
 class _Load:
     def __init__(self, client: ObjectClient) -> None:
         self._client, self._rng = client, random.Random(1)
-        self._steps: list[int] = []  # how many objects each one proposed in bulk
+        self._count = 0  # of the objects that were proposed in bulk
 
     async def grow_to(self, count: int) -> dict[str, Any]:
         client, began = self._client, time.monotonic()
@@ -83,31 +104,31 @@ class _Load:
             "fill_s": fill_s,
             "put": puts,
             "get": await _rate(self._lookup),
-            "ms": {
-                "lookup": await _durations_ms(self._lookup, 2000),
-                "list 1,000 keys": await _durations_ms(self._list_keys, 100),
-                f"list {DIRECTORIES} prefixes": await _durations_ms(self._list_prefixes, 100),
-            },
             "file_mib": await client.store.tables.read(View.used_bytes) / 2**20,
         }
 
-    def _key(self, step: int, number: int) -> str:
-        return f"album-{number * DIRECTORIES // self._steps[step]:03}/{step}/IMG_{number:08}.jpg"
+    async def time_reads(self) -> dict[str, Any]:
+        return {
+            "lookup": await _durations_ms(self._lookup, 200),
+            "list 1,000 keys": await _durations_ms(self._list_keys, 10),
+            f"list {DIRECTORIES} prefixes": await _durations_ms(self._list_prefixes, 10),
+        }
+
+    def _key(self, number: int) -> str:
+        return f"album-{number * DIRECTORIES // self._count:03}/IMG_{number:08}.jpg"
 
     def _any_key(self) -> str:
-        (step,) = self._rng.choices(range(len(self._steps)), self._steps)
-        return self._key(step, self._rng.randrange(self._steps[step]))
+        return self._key(self._rng.randrange(self._count))
 
     async def _bulk(self, count: int) -> None:
-        store, step = self._client.store, len(self._steps)
-        self._steps.append(count)
+        store, self._count = self._client.store, count
         bucket = bucket_named(store.snapshot.state, self._client.bucket)
         assert bucket is not None
         attributes, holders = _ATTRIBUTES.SerializeToString(), pack_positions(range(len(NODES)))
         for first in range(0, count, _ENTRY_OBJECTS):
             index, now_ms, changes = store.applied_index, store.now_ms(), []
             for number in range(first, min(first + _ENTRY_OBJECTS, count)):
-                key, data = self._key(step, number), index.to_bytes(8) + number.to_bytes(8)
+                key, data = self._key(number), index.to_bytes(8) + number.to_bytes(8)
                 name = (number * 2**32 // count).to_bytes(4) + chunk_name(key)[4:]
                 version = c.StoredVersion(
                     key.encode(), -index, "null", data, _SIZE, etag_of(key), now_ms, attributes=attributes
@@ -165,14 +186,18 @@ async def _rate(call: Callable[[], Awaitable[None]]) -> dict[str, float]:
 
 async def _measure(coordinator: Coordinator) -> None:
     directory, client = coordinator.config.data_dir.parent, ObjectClient(coordinator.store)
-    while not (directory / _REQUEST).exists():  # noqa: ASYNC110 - another process writes it
-        await asyncio.sleep(0.02)
+    load, empty_mib = None, 0.0
     try:
-        await client.prepare()
-        load, empty_mib, figures = _Load(client), _memory_mib("VmRSS"), []
-        for count in json.loads((directory / _REQUEST).read_text()):
-            figures.append(await load.grow_to(count) | {"growth_mib": _memory_mib("VmHWM") - empty_mib})
-        _write(directory / _RESULT, figures)
+        while True:
+            while not (directory / _REQUEST).exists():  # noqa: ASYNC110 - another process writes it
+                await asyncio.sleep(0.02)
+            count = json.loads((directory / _REQUEST).read_text())
+            (directory / _REQUEST).unlink()
+            if load is None:
+                await client.prepare()
+                load, empty_mib = _Load(client), _memory_mib("VmRSS")
+            figures = await (load.grow_to(count) if count else load.time_reads())
+            _write(directory / _RESULT, figures | {"growth_mib": _memory_mib("VmHWM") - empty_mib})
     except Exception as error:
         _write(directory / _RESULT, repr(error))
         raise

@@ -51,6 +51,7 @@ _RETRY_S_MIN, _RETRY_S_MAX = 5.0, 1800.0
 # The rest between two surveys grows with their cost. Writes get the longer one, because they never stop.
 _CHUNKS_PER_REST_S: Final = 30_000
 _WRITE_REST_FACTOR: Final = 10
+_PAGE_REST_S: Final = 0.05  # about four times what a page takes
 
 
 @dataclass(slots=True)
@@ -174,8 +175,10 @@ class _Term:
             return survey.add(chunks), last
 
         after: bytes | None = b""
-        complete = True
+        complete, routine = True, basis[:-INDEX_BYTES] == self._basis[:-INDEX_BYTES] and not self._worked
         while after is not None:
+            if after and routine:  # a survey at full speed doubles the latency of reads
+                await asyncio.sleep(_PAGE_REST_S)
             seen = store.snapshot.index
             unreferenced, after = await store.tables.read(partial(read, after))
             complete &= await self._drop(unreferenced, seen)
