@@ -52,8 +52,7 @@ def fetch_backup(
 
     \b
     cloudlessctl cluster fetch-backup s3://backups/home --endpoint https://s3.example --credentials-file s3.env
-    cloudlessctl cluster fetch-backup s3://backups/home fabric.backup --endpoint https://s3.example \\
-        --credentials-file s3.env
+    cloudlessctl cluster fetch-backup s3://backups last.backup --endpoint https://s3.example --credentials-file s3.env
     """
     from cloudless import remote_backup
     from cloudless.s3_endpoint import S3Directory

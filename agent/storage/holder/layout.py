@@ -6,7 +6,7 @@ incoming/       files that are being written
 trash/HOUR/     discarded chunks
 damaged/        copies that failed verification, until the coordinators know
 usage.json      bytes in each of 00/ to ff/, as an estimate until they are counted again
-note            the scrubber's position
+scrub.json      the scrubber's position
 """
 
 from __future__ import annotations

@@ -118,11 +118,11 @@ class LocalStore:
         await self._in(self._writers, self.directory.discard_damaged, names)
 
     async def load_note(self) -> bytes:
-        path = self.directory.root / "note"
+        path = self.directory.root / "scrub.json"
         return await self._in(self._readers, lambda: path.read_bytes() if path.exists() else b"")
 
     async def save_note(self, note: bytes) -> None:
-        await self._in(self._writers, write_private, self.directory.root / "note", note)
+        await self._in(self._writers, write_private, self.directory.root / "scrub.json", note)
 
     def _check(self, ticket: int) -> None:
         if not 0 <= ticket <= self._ticket() + TICKET_LEAD_MAX:

@@ -190,7 +190,8 @@ def names_kind(source: str, kind: Kind) -> bool:
     rpcs = rf"(Put|Get|Delete){name}|(List|Watch){kind.plural_name}"
     record = RECORDS.get(name, name)
     identifier = re.compile(rf"{record}|{name}(Spec|Record|Manifest)|({rpcs})(Request|Response)?")
-    words = name if name in RECORDS else f"{name}|{singular}|{plural}"
+    # In lower case, the example kind's name is an ordinary word too.
+    words = name if name in (*RECORDS, "Note") else f"{name}|{singular}|{plural}"
     string = re.compile(rf"{words}|(.*/)?({rpcs})")
     if not re.search(f"{singular}|{plural}{released}", source, re.IGNORECASE):
         return False

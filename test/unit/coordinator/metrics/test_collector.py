@@ -27,7 +27,7 @@ def store():
     fabric.put("none", service(replicas=0))
     fabric.settle()
     fabric.apply(ReportNode("n3", NodeState.UNREACHABLE, "silent"))
-    yield SimpleNamespace(leading=True, snapshot=SimpleNamespace(state=fabric.state))
+    yield SimpleNamespace(leading=True, snapshot=SimpleNamespace(state=fabric.state), now_ms=lambda: 0)
     collector._latest.families = ()
 
 
