@@ -48,7 +48,7 @@ class Fabric:
     begun: bool
 
 
-class Note:
+class IndexFile:
     """How far this coordinator has applied the log, on its own disk. `index` is 0 where there is no note. Blocks."""
 
     def __init__(self, filesystem: Filesystem, directory: Path) -> None:
@@ -82,7 +82,7 @@ class Note:
             self.index = index
 
 
-async def settle(client: EtcdClient, keys: Keys, parts: EngineParts, fabric: Fabric, note: Note) -> None:
+async def settle(client: EtcdClient, keys: Keys, parts: EngineParts, fabric: Fabric, note: IndexFile) -> None:
     """Returns once etcd holds a log that this coordinator can follow.
 
     Raises InvalidArgument: WrongFabric (another fabric's), WrongEngine (this one's log is on the disk),

@@ -28,7 +28,7 @@ from cloudless.coordinator.engine.single import COMMIT_SECONDS, STATE
 from cloudless.coordinator.etcd.appender import Appender, no_longer_leads, store_closed
 from cloudless.coordinator.etcd.client import EtcdClient
 from cloudless.coordinator.etcd.compaction import Compactor
-from cloudless.coordinator.etcd.consistency_check import Fabric, Note, settle
+from cloudless.coordinator.etcd.consistency_check import Fabric, IndexFile, settle
 from cloudless.coordinator.etcd.layout import ENTRY_BYTES_MAX, Head, Keys, SnapshotPointer
 from cloudless.coordinator.etcd.leadership import Leadership
 from cloudless.coordinator.etcd.replica import Replica
@@ -57,7 +57,7 @@ async def open_etcd(
     """
     client = client or EtcdClient(parts.config.etcd)
     try:
-        note = await parts.run_blocking(lambda: Note(parts.filesystem, parts.directory))
+        note = await parts.run_blocking(lambda: IndexFile(parts.filesystem, parts.directory))
         if fabric is not None:
             keys = Keys(parts.config.etcd.prefix)
             await client.at_any(lambda: settle(client, keys, parts, fabric, note))
@@ -72,7 +72,7 @@ async def open_etcd(
 class EtcdEngine:
     """See the module. Made by `open_etcd`."""
 
-    def __init__(self, parts: EngineParts, host: StateHost, client: EtcdClient, note: Note) -> None:
+    def __init__(self, parts: EngineParts, host: StateHost, client: EtcdClient, note: IndexFile) -> None:
         self._parts = parts
         self._host = host
         self._client = client

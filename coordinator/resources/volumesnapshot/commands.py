@@ -90,7 +90,7 @@ class TransferStep(StrEnum):
     SWITCH = "Switch"
     FINISH = "Finish"
     FAIL = "Fail"
-    EXPLAIN = "Explain"  # only changes the message
+    NOTE = "Note"  # only changes the message
     RESET = "Reset"  # the drain or the absence is over, so its failed attempts no longer count
 
 

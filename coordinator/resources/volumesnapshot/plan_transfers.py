@@ -84,7 +84,7 @@ def _advance(state: State, members: Members, deadlines: Deadlines) -> Iterator[C
         step, to_node = _waiting(state, members, deadlines)
     else:
         step = _filling(state, members, deadlines)
-    if step is not None and step != (TransferStep.EXPLAIN, transfer.message):
+    if step is not None and step != (TransferStep.NOTE, transfer.message):
         yield _command(members[0], step[0], step[1], to_node)
 
 
@@ -229,7 +229,7 @@ def _waiting(state: State, members: Members, deadlines: Deadlines) -> tuple[Step
     target = starts.failover_target(state, members, transfer.to_node)
     if not target.node_id:
         deadlines.passed(deadlines.now_ms + _RECHECK_MS)
-        return (TransferStep.EXPLAIN, target.obstacle), ""
+        return (TransferStep.NOTE, target.obstacle), ""
     return (TransferStep.BEGIN, ""), target.node_id
 
 
@@ -264,7 +264,7 @@ def _before_stop(state: State, members: Members, deadlines: Deadlines) -> Step |
     captures = (each for one in members for each in snapshots_of(state, one.metadata.namespace, one.metadata.name))
     running = (f"waits for snapshot {s.metadata.name}" for s in captures if s.status.phase is SnapshotPhase.CAPTURING)
     if why := rules.stop_obstacle(state, members) or next(running, ""):
-        return TransferStep.EXPLAIN, why
+        return TransferStep.NOTE, why
     stale = deadlines.now_ms - deadlines.since(transfer.phase_since_ms) > ROUND_MS
     if stale and transfer.rounds < ROUNDS_MAX and rules.attached(state, members):
         return TransferStep.COPY, ""

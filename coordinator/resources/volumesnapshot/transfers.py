@@ -169,7 +169,7 @@ def advance_transfer(t: Transition, command: AdvanceVolumeTransfer) -> ApplyResu
     members, step, phase = members_of(t.state, volume), command.step, transfer.phase
     if step is TransferStep.FAIL and phase in UNDECIDED:
         _fail(t, members, command.message)
-    elif step is TransferStep.EXPLAIN and phase in UNDECIDED:
+    elif step is TransferStep.NOTE and phase in UNDECIDED:
         _change(t, members, message=command.message)
     elif step is TransferStep.RESET and phase is TransferPhase.FAILED:
         _change(t, members, failures=0)
