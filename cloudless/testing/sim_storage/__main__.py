@@ -7,8 +7,11 @@ import multiprocessing
 import sys
 import time
 from collections import Counter
+from typing import Final
 
 from cloudless.testing.sim_storage.scenario import run_seed
+
+_REPORT_EVERY: Final = 20  # seeds
 
 
 def main() -> int:
@@ -27,7 +30,11 @@ def main() -> int:
             return 1
     else:
         with multiprocessing.get_context("spawn").Pool(options.jobs) as pool:
-            outcomes = pool.map(run_seed, range(options.first, options.first + options.seeds), chunksize=1)
+            outcomes = []
+            for outcome in pool.imap(run_seed, range(options.first, options.first + options.seeds)):
+                outcomes.append(outcome)
+                if len(outcomes) % _REPORT_EVERY == 0:
+                    print(f"{len(outcomes):,} seeds, {sum(bool(o.violation) for o in outcomes)} failed", flush=True)
     counts: Counter[str] = Counter()
     for outcome in outcomes:
         counts.update(dict(outcome.counts))
