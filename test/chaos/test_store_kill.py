@@ -74,7 +74,7 @@ def test_a_second_process_is_refused_while_the_first_lives(tmp_path):
 def killed(tmp_path) -> tuple[Path, dict[str, int]]:
     """A data directory as a kill left it, and what was acknowledged."""
     data = tmp_path / "data"
-    output = run_until_killed(writer(data, "--in-flight", 1, "--snapshot-entries", 10**6), after_s=0.2, once="ack")
+    output = run_until_killed(writer(data, "--in-flight", 1, "--snapshot-entries", 10**6), after_s=0.2, once="ack 30 ")
     assert len(output.acknowledged) > 20
     return data, output.acknowledged
 
