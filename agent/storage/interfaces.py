@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
-from pathlib import Path
 from typing import Any, NamedTuple, Protocol
 
 from cloudless.core.chunk_placement import Holder
@@ -122,15 +120,3 @@ class Terms(Protocol):
         """Why the owner allows no new chunks and no background work now, such as OutsideHours; empty: both are
         allowed. Reads are always served."""
         ...
-
-
-@dataclass(frozen=True, slots=True)
-class StorageContext:
-    """What the storage process gives to the services that it hosts, once it has its first map."""
-
-    coordinators: Coordinators
-    view: StorageView
-    holders: Holders
-    store: ChunkStore | None  # None: this node is no holder
-    terms: Terms
-    data_dir: Path  # of the agent
