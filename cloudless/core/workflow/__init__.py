@@ -1,0 +1,10 @@
+"""The workflow engine. It is pure, so coordinators, the simulator and `workflow test` run the same code.
+
+graph, limits     what YAML and BPMN compile to, and the bounds of a run
+run, history      the state of a run, and the records of what happened to it
+events, advance   what can happen to a run, and the one function that computes its next state
+handlers          the effect of each event; `interventions` has those of operators
+moves             how a token passes through a node; with `repetition`, `joins` and `outcomes`
+draft, variables  a run while `advance` changes it, and its scoped variables
+evaluation        expressions and templates; `context` is what they can read
+"""

@@ -1,0 +1,63 @@
+"""Starts the work that accompanies a step, such as a notification or a lineage event."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from cloudless.core.workflow import json_values, limits
+from cloudless.core.workflow.draft import Blocked, Draft
+from cloudless.core.workflow.graph import Node
+from cloudless.core.workflow.history import Type
+from cloudless.core.workflow.run import INPUT, Failure, Role, Stage, Token, step_key
+from cloudless.core.workflow.variables import Scope
+
+CHECKS = "checks"  # a value of a token: the outcome of its checks
+
+
+def error_json(failure: Failure | None) -> str | None:
+    if failure is None:
+        return None
+    return json_values.encode({"code": failure.code, "message": failure.message, "step": failure.node})
+
+
+def fire(draft: Draft, token: Token, event: str, failure: Failure | None = None) -> None:
+    """`offered` concerns each task, so also each item of a fan-out. The other events concern the whole step."""
+    if token.role in (Role.WATCH, Role.HOOK) or (token.role is Role.ITEM and event != "offered"):
+        return
+    for hook in draft.node(token).hooks:
+        if event in hook.on:
+            try:
+                _start(
+                    draft, draft.graph.nodes[hook.node], Scope(draft, token, event=_fact(draft, token, event, failure))
+                )
+            except Blocked as blocked:
+                draft.record(Type.HOOK_FAILED, token, error=error_json(blocked.failure))
+
+
+def _start(draft: Draft, node: Node, scope: Scope) -> None:
+    assert node.work is not None
+    if len(draft.children(0)) > limits.TOKENS_MAX // 2:  # the run's own steps must keep room
+        raise Blocked("TooManyTokens", "too many notifications and events are waiting to be sent")
+    task_type, text = scope.name(node.work.type, "task type"), scope.json(node.work.input, "input")
+    draft.require_room([(0, INPUT, text)])
+    token = draft.spawn(node.id, 0, role=Role.HOOK, stage=Stage.ATTEMPT, task_type=task_type)
+    draft.update(token, visit=token.id, retries=node.retry.max_retries)
+    draft.put(token.id, INPUT, text)
+
+
+def _fact(draft: Draft, token: Token, event: str, failure: Failure | None) -> dict[str, Any]:
+    node = draft.node(token)
+    return {
+        "type": event,
+        "step": node.id,
+        "key": step_key(draft.origin, token),
+        "token": token.id,
+        "timeMs": draft.now_ms,
+        "sinceMs": token.since_ms,
+        "deadlineMs": token.deadline_ms,
+        "assignees": [token.holder] if token.holder else list(token.candidates),
+        "reads": list(node.reads),
+        "writes": list(node.writes),
+        "checks": json_values.decode(draft.values(token.id).get(CHECKS, json_values.NULL)),
+        "error": json_values.decode(error_json(failure) or json_values.NULL),
+    }

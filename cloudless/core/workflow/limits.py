@@ -1,0 +1,34 @@
+"""The limits of workflows and runs. A call that exceeds one is refused; a run that does gets an incident."""
+
+from __future__ import annotations
+
+from typing import Final
+
+DEFINITION_BYTES_MAX: Final = 2**20
+NODES_MAX: Final = 1000
+
+VALUE_BYTES_MAX: Final = 256 * 2**10  # an input, an output or one variable, as JSON
+VALUE_DEPTH_MAX: Final = 64
+VARIABLES_BYTES_MAX: Final = 2**20  # the variables and step outputs of a run
+RUN_BYTES_MAX: Final = 8 * 2**20  # the same, with the inputs of its unfinished tasks
+TOKENS_MAX: Final = 1000
+ITEMS_MAX: Final = 10_000  # of one fan-out
+CALL_DEPTH_MAX: Final = 16
+NAME_CHARS_MAX: Final = 256  # task types, message names, correlation keys, error codes and variable names
+MESSAGE_CHARS_MAX: Final = 2000  # of an error; a longer one is cut
+CANDIDATES_MAX: Final = 100
+LOSSES_MAX: Final = 100  # lost attempts of one step, which use no retry
+
+# Both count from the start of a run, and again from each resolved incident. They end a loop without end.
+STEPS_MAX: Final = 100_000
+HISTORY_BYTES_MAX: Final = 64 * 2**20
+
+# When one call of `advance` has used any of these, the run pauses, so that other runs get their turn.
+MOVES_PER_ADVANCE: Final = 1000
+BYTES_PER_ADVANCE: Final = 128 * 2**10
+COST_PER_ADVANCE: Final = 20_000  # in the unit of `Context.charge`
+PAUSE_MS: Final = 20
+
+LIVE_RUNS_MAX: Final = 100_000
+LIVE_BYTES_MAX: Final = 256 * 2**20
+RETENTION_MS: Final = 30 * 86_400_000
