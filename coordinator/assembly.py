@@ -40,6 +40,7 @@ from cloudless.coordinator.resources.autoscaler.controller import AutoscalerLoop
 from cloudless.coordinator.resources.object.cleanup import Cleanup
 from cloudless.coordinator.resources.object.expiry import Expiry
 from cloudless.coordinator.resources.repair.controller import RepairController
+from cloudless.coordinator.resources.run import loops as run_loops
 from cloudless.coordinator.resources.secret import key_api
 from cloudless.coordinator.resources.secret.key_controller import KeyController
 from cloudless.coordinator.resources.storagenode import api as storage_api
@@ -221,6 +222,7 @@ class Coordinator:
         self._run(Expiry(store).run(), "object-expiry")
         self._run(RepairController(store, config.repair).run(), "repair")
         self._run(storage_api.sessions_of(backend).run(), "storage-nodes")
+        self._run(run_loops.run(backend), "workflows")
         self._run(recorder.run(), "audit-records")
         self._run(checkpoints.run(), "audit-checkpoints")
         self._run(lateness.watch(), "event-loop-lateness")

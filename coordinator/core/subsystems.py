@@ -6,7 +6,7 @@ import importlib
 from types import ModuleType
 from typing import Final
 
-SUBSYSTEMS: Final = ("storagenode", "object", "repair")
+SUBSYSTEMS: Final = ("storagenode", "object", "repair", "run")
 
 
 def load(module: str) -> tuple[ModuleType, ...]:

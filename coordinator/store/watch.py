@@ -204,6 +204,11 @@ class Watch(Generic[S], AsyncIterator[Batch[S]]):
                 return batch
             await self._feed.wait()
 
+    async def wait(self) -> None:
+        """Returns when a batch may be ready, without taking it. Raises as iteration does."""
+        if self._feed.take(self.number) is None:
+            await self._feed.wait()
+
     async def several(self) -> list[Batch[S]]:
         """The next batches, all that are there already; waits for the first one. Empty: the watch was closed. Raises as
         iteration does, and costs a fraction of it where many come."""

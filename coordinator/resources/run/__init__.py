@@ -1,0 +1,7 @@
+"""Workflow runs: the replicated state around `core.workflow.advance`, and the loops that feed it events.
+
+commands, records, tables, apply, versions, state   what the log carries and stores; apply evaluates nothing
+transaction, starts, effects                        pure decisions over several runs
+index, committer, polling, engine                   on every coordinator: lookups, batched commits, leases
+scheduler, loops                                    on the leader: timers and effects
+"""

@@ -1,0 +1,102 @@
+"""`Engine`: how handlers and controllers read and change runs on one coordinator, leader or not."""
+
+from __future__ import annotations
+
+import random
+import weakref
+from collections.abc import Callable, Sequence
+from typing import TypeVar, cast
+
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.resources.run import starts
+from cloudless.coordinator.resources.run.committer import Committer, Outcome
+from cloudless.coordinator.resources.run.decoding import version_of
+from cloudless.coordinator.resources.run.index import RunIndex
+from cloudless.coordinator.resources.run.polling import Polls
+from cloudless.coordinator.resources.run.records import WorkflowVersion, live_run
+from cloudless.coordinator.resources.run.transaction import Observer, Outdated, Transaction
+from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.store.store import Store
+from cloudless.coordinator.tables.view import View
+from cloudless.core.workflow import events
+from cloudless.core.workflow.run import Run
+
+T = TypeVar("T")
+L = TypeVar("L")
+
+OBSERVERS: Sequence[Observer] = ()
+
+
+class Engine:
+    """A `decide` function runs on the event loop, again after each conflict, and must have no other effect. It may
+    read `index`, which matches `transaction.state`; `transaction.run` also shows the batch's earlier changes."""
+
+    def __init__(self, store: Store[State], *, member: str, rng: random.Random) -> None:
+        self.store = store
+        self.index = RunIndex(store)
+        self.polls = Polls(self.index, lambda decide: self.transact(decide, linearizable=False))
+        self.committer = Committer(
+            store, self.index, member=member, rng=rng, observers=OBSERVERS, extend=self.polls.hand_over
+        )
+
+    async def run(self) -> None:
+        try:
+            await self.index.run()
+        finally:
+            self.committer.close()
+
+    def live(self, namespace: str, run_id: int) -> tuple[WorkflowVersion, Run] | None:
+        """The run as this coordinator has applied it, while it is live."""
+        state = self.store.snapshot.state
+        found = live_run(state, namespace, run_id)
+        return None if found is None else (version_of(state, found), self.index.cache.decode(found))
+
+    async def transact(self, decide: Callable[[Transaction], T], *, linearizable: bool = True) -> T:
+        """Returns what `decide` returned once its changes are committed, and raises what it raised. If it changes
+        nothing, `linearizable` repeats it on a state that has caught up with the leader."""
+        outcome = await self.committer.commit(decide)
+        if linearizable and not outcome.written:
+            await self.store.read_barrier()
+            outcome = await self.committer.commit(decide)
+        return cast(T, _result(outcome))
+
+    async def transact_on(self, lookup: Callable[[View], L], decide: Callable[[Transaction, L], T]) -> T:
+        """As `transact`, for a decision that rests on rows of the on-disk tables. It must call `transaction.guard`."""
+        caught_up = False
+        while True:
+            read_index = self.store.snapshot.index
+            found = await self.store.tables.read(lookup)
+            outcome = await self.committer.commit(lambda each: decide(each, found), read_index=read_index)  # noqa: B023
+            if outcome.written or (caught_up and not isinstance(outcome.error, Outdated)):
+                return cast(T, _result(outcome))
+            await self.store.read_barrier()
+            caught_up = True
+
+    async def send(self, namespace: str, run_id: int, event: events.Event) -> Run:
+        return await self.transact(lambda transaction: transaction.send(namespace, run_id, event))
+
+    async def start(self, request: starts.StartRequest) -> tuple[int, Run | None]:
+        """The run's id, and the run unless an earlier request with the same key has started it."""
+        if not request.key:
+            run = await self.transact(lambda transaction: starts.start(transaction, request))
+            return run.id, run
+        return await self.transact_on(
+            lambda view: starts.run_with_key(view, request),
+            lambda transaction, found: starts.start_once(transaction, request, found),
+        )
+
+
+def _result(outcome: Outcome) -> object:
+    if outcome.error is not None:
+        raise outcome.error
+    return outcome.value
+
+
+_ENGINES: weakref.WeakKeyDictionary[object, Engine] = weakref.WeakKeyDictionary()
+
+
+def engine_of(backend: Backend) -> Engine:
+    """The one of this coordinator. `loops.run` runs it."""
+    if backend.hub not in _ENGINES:
+        _ENGINES[backend.hub] = Engine(backend.store, member=backend.config.id, rng=random.SystemRandom())
+    return _ENGINES[backend.hub]

@@ -1,0 +1,20 @@
+"""Starts the loops of workflows on one coordinator."""
+
+from __future__ import annotations
+
+import asyncio
+
+from cloudless.coordinator.resources.run.engine import engine_of
+from cloudless.coordinator.resources.run.scheduler import RunScheduler
+from cloudless.coordinator.rpc.backend import Backend
+
+
+async def run(backend: Backend) -> None:
+    engine = engine_of(backend)
+    tasks = [asyncio.create_task(loop) for loop in (engine.run(), RunScheduler(engine).run())]
+    try:
+        await asyncio.gather(*tasks)
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)

@@ -1,0 +1,97 @@
+"""The in-memory tables of workflow runs. Each class has the fields of its message in run_log.proto."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Mapping
+from typing import Final
+
+from cloudless.coordinator.core.persistent import Map
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Key, Table
+from cloudless.core.quick import quick_frozen
+from cloudless.core.spec import Metadata
+
+SCHEMA: Final = 16  # of the log
+SNAPSHOT_SCHEMA: Final = 10
+
+
+@quick_frozen
+class WorkflowVersion:
+    namespace: str = ""
+    name: str = ""
+    uid: int = 0
+    generation: int = 0
+    graph: bytes = b""
+    spec: bytes = b""
+    created_at_ms: int = 0
+    retired: bool = False
+    live_runs: int = 0
+    revision: int = 0
+
+
+@quick_frozen
+class LiveRun:
+    namespace: str = ""
+    id: int = 0
+    workflow: str = ""
+    version: int = 0
+    parts: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    size_bytes: int = 0
+    revision: int = 0
+
+
+@quick_frozen
+class EngineRecord:
+    """The first segment of its name says which module owns it. That module defines `data`, a stored format."""
+
+    namespace: str = ""
+    name: str = ""
+    data: str = ""
+    revision: int = 0
+
+
+def _check_total(runs: Map[Key, LiveRun], total_bytes: int) -> None:
+    assert total_bytes == sum(run.size_bytes for run in runs.values()), "the size of the live runs is miscounted"
+
+
+VERSIONS: Final = Table(
+    kind="workflowversion",
+    record=WorkflowVersion,
+    field="workflow_versions",
+    since=SNAPSHOT_SCHEMA,
+    metadata=lambda each: Metadata(f"{each.name}/{each.uid}" if each.retired else each.name, each.namespace),
+)
+RUNS: Final = Table(
+    kind="workflowrun",
+    record=LiveRun,
+    field="live_runs",
+    since=SNAPSHOT_SCHEMA,
+    epoch_field="live_run_bytes",
+    invariants=_check_total,
+    metadata=lambda each: Metadata(str(each.id), each.namespace),
+)
+RECORDS: Final = Table(
+    kind="enginerecord",
+    record=EngineRecord,
+    field="engine_records",
+    since=SNAPSHOT_SCHEMA,
+    metadata=lambda each: Metadata(each.name, each.namespace),
+)
+
+
+def live_run(state: State, namespace: str, run_id: int) -> LiveRun | None:
+    return state.table(LiveRun).get((namespace, str(run_id)))
+
+
+def current_version(state: State, namespace: str, name: str) -> WorkflowVersion | None:
+    version = state.table(WorkflowVersion).get((namespace, name))
+    return None if version is None or version.retired else version
+
+
+def find_version(state: State, namespace: str, name: str, uid: int) -> WorkflowVersion | None:
+    """The version, if it is current or has live runs. Others are in `tables.VERSIONS`."""
+    current = current_version(state, namespace, name)
+    if current is not None and current.uid == uid:
+        return current
+    return state.table(WorkflowVersion).get((namespace, f"{name}/{uid}"))

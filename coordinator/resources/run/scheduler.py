@@ -1,0 +1,117 @@
+"""The leader's loop that fires timers, continues paused runs and delivers effects.
+
+It is level-triggered: a run stays in the index until its work is committed, so a failure only delays it. Revisions
+make it safe on a former leader too.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+from collections import OrderedDict
+from collections.abc import Collection
+from typing import Final
+
+import structlog
+
+from cloudless.coordinator.resources.run import effects
+from cloudless.coordinator.resources.run.engine import Engine
+from cloudless.coordinator.resources.run.index import OUTBOX, PAUSED, Entry
+from cloudless.coordinator.resources.run.transaction import Transaction
+from cloudless.core.workflow import events
+from cloudless.core.workflow.handlers import is_due
+from cloudless.errors import CloudlessError
+
+log = structlog.get_logger(__name__)
+
+IN_FLIGHT_MAX: Final = 128
+RETRY_S: Final = 1.0
+SLEEP_MAX_S: Final = 1.0  # fabric time can jump
+
+RunKey = tuple[str, int]
+
+
+class RunScheduler:
+    def __init__(self, engine: Engine) -> None:
+        self._engine = engine
+        self._wake = asyncio.Event()
+        self._busy: set[RunKey] = set()
+        # Paused runs take turns one at a time, so that loops without end delay other runs by one turn at most.
+        self._paused: OrderedDict[RunKey, None] = OrderedDict()
+        self._turn: RunKey | None = None
+        self._outboxes: OrderedDict[RunKey, None] = OrderedDict()
+        engine.index.on_run.append(self._on_run)
+
+    def _on_run(self, namespace: str, run_id: int, _added: Collection[Entry]) -> None:
+        self._note_outbox((namespace, run_id))
+        self._wake.set()
+
+    def _note_outbox(self, key: RunKey) -> None:
+        if (*key, 0) in self._engine.index.members((OUTBOX,)):
+            self._outboxes[key] = None
+        else:
+            self._outboxes.pop(key, None)
+
+    async def run(self) -> None:
+        store, index = self._engine.store, self._engine.index
+        store.on_leadership(lambda _: self._wake.set())
+        await index.settle()
+        self._outboxes.update((member[:2], None) for member in index.members((OUTBOX,)))
+        async with asyncio.TaskGroup() as tasks:
+            while True:
+                await index.settle()
+                self._wake.clear()
+                sleep_s = None
+                if store.leading:
+                    for key in self._take_work(store.now_ms()):
+                        tasks.create_task(self._work(key))
+                    if (due_ms := index.next_timer_ms()) is not None and len(self._busy) < IN_FLIGHT_MAX:
+                        sleep_s = min(max(due_ms - store.now_ms(), 1) / 1000, SLEEP_MAX_S)
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(sleep_s):
+                        await self._wake.wait()
+
+    def _take_work(self, now_ms: int) -> list[RunKey]:
+        """A run that is busy is passed over: `_work` puts it back when it ends."""
+        index, found = self._engine.index, list[RunKey]()
+
+        def take(key: RunKey) -> None:
+            if key not in self._busy:
+                self._busy.add(key)
+                found.append(key)
+
+        for key in list(itertools.islice(self._outboxes, max(0, IN_FLIGHT_MAX // 2 - len(self._busy)))):
+            del self._outboxes[key]
+            take(key)
+        while len(self._busy) < IN_FLIGHT_MAX and (due := index.take_due(now_ms)) is not None:
+            if (*due, 0) in index.members((PAUSED,)):
+                self._paused[due] = None
+            else:
+                take(due)
+        while self._turn is None and self._paused:
+            key = self._paused.popitem(last=False)[0]
+            self._turn = None if key in self._busy else key
+            take(key)
+        return found
+
+    async def _work(self, key: RunKey) -> None:
+        try:
+            await self._engine.transact(lambda transaction: self._decide(transaction, key), linearizable=False)
+        except CloudlessError as error:
+            log.warning("workflows.run_delayed", run=key[1], reason=error.reason, cause=error.message)
+            await asyncio.sleep(RETRY_S)
+        finally:
+            self._busy.discard(key)
+            self._turn = None if self._turn == key else self._turn
+            self._engine.index.restore_timer(*key)
+            self._note_outbox(key)
+            self._wake.set()
+
+    def _decide(self, transaction: Transaction, key: RunKey) -> None:
+        effects.deliver(transaction, *key)
+        run = transaction.run(*key)
+        if run is None or transaction.full or not is_due(run.header.wake_ms, transaction.now_ms):
+            return
+        if not run.header.paused or self._turn == key:
+            transaction.send(*key, events.Tick())

@@ -1,0 +1,89 @@
+"""Starts runs. Every cause goes through `start`."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+from cloudless.coordinator.resources.run.records import WorkflowVersion, current_version
+from cloudless.coordinator.resources.run.transaction import Transaction
+from cloudless.coordinator.tables.view import View
+from cloudless.core.workflow import events, json_values, limits
+from cloudless.core.workflow.run import Origin, Parent, Run
+from cloudless.errors import NotFound, ResourceExhausted
+
+_GROWTH_BYTES: Final = limits.LIVE_BYTES_MAX // 8  # that new runs leave for the live ones to finish in
+
+
+@dataclass(frozen=True, slots=True)
+class StartRequest:
+    """The fields are those of `Origin`. `input` is canonical JSON."""
+
+    namespace: str
+    workflow: str
+    input: str = json_values.NULL
+    actor: str = ""
+    cause: str = "manual"
+    key: str = ""
+    date_ms: int | None = None
+    correlation_key: str = ""
+    parent: Parent | None = None
+    traceparent: str = ""
+    at: tuple[str, ...] = ()
+
+
+def start(transaction: Transaction, request: StartRequest) -> Run:
+    """Starts a run on the current version. It does not look for an earlier run with the key: see `start_once`."""
+    version = require_version(transaction, request.namespace, request.workflow)
+    if transaction.batch.live_runs >= limits.LIVE_RUNS_MAX or transaction.room_bytes < _GROWTH_BYTES:
+        raise ResourceExhausted(
+            f"the fabric has reached its limit of live runs: {limits.LIVE_RUNS_MAX:,}, or 256 MiB with room to grow",
+            reason="TooManyRuns",
+            remedy="retry when some have finished, or cancel runs that wait",
+        )
+    origin = Origin(
+        transaction.new_run_id(),
+        transaction.new_uid(),
+        request.namespace,
+        request.workflow,
+        version.uid,
+        version.generation,
+        actor=request.actor,
+        cause=request.cause,
+        key=request.key,
+        date_ms=transaction.now_ms if request.date_ms is None else request.date_ms,
+        correlation_key=request.correlation_key,
+        parent=request.parent,
+        traceparent=request.traceparent,
+        at=request.at,
+    )
+    return transaction.begin(version, events.Start(origin, request.input, actor=request.actor))
+
+
+def require_version(transaction: Transaction, namespace: str, workflow: str) -> WorkflowVersion:
+    version = current_version(transaction.state, namespace, workflow)
+    if version is None:
+        raise NotFound(
+            f"workflow {namespace}/{workflow[:100]} does not exist",
+            reason="WorkflowNotFound",
+            remedy=f"list them with: cloudlessctl get workflows -n {namespace}",
+        )
+    return version
+
+
+def run_with_key(view: View, request: StartRequest) -> int:
+    """The lookup for `start_once`: the id of the kept run that has the request's key, or 0."""
+    rows = view.query(
+        "SELECT id FROM workflow_runs WHERE namespace = ? AND workflow = ? AND start_key = ? LIMIT 1",
+        (request.namespace, request.workflow, request.key),
+    )
+    return int(rows[0][0]) if rows else 0
+
+
+def start_once(transaction: Transaction, request: StartRequest, found: int) -> tuple[int, Run | None]:
+    """The id of the run with the request's key, and the run if this call started it."""
+    if found:
+        return found, None
+    transaction.guard(f"key/{request.namespace}/{request.workflow}/{request.key}")
+    run = start(transaction, request)
+    return run.id, run

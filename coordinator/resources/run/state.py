@@ -1,0 +1,12 @@
+"""Registers the commands and tables of workflow runs."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.coordinator.core.command_type import CommandType
+from cloudless.coordinator.resources.run import apply, commands, records, tables
+
+COMMANDS: Final = (CommandType(commands.ChangeRuns, apply.change_runs, since=records.SCHEMA),)
+TABLES: Final = (records.VERSIONS, records.RUNS, records.RECORDS)
+DISK_TABLES: Final = tables.ALL

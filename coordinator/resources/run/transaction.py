@@ -1,0 +1,263 @@
+"""Decides changes of several runs and records on one state. Pure: `committer` proposes the result.
+
+A transaction is applied only if the runs that it changed and the records that it read are still as it saw them. The
+transactions of one batch see each other's changes, and one that does is applied only if the earlier one was.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import hashlib
+import random
+import uuid
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final, TypeAlias
+
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Key
+from cloudless.coordinator.resources.run import summaries
+from cloudless.coordinator.resources.run.commands import ANY_REVISION, RecordChange, RunChange, RunTransaction
+from cloudless.coordinator.resources.run.decoding import RunCache, graph_of, version_of
+from cloudless.coordinator.resources.run.records import EngineRecord, LiveRun, WorkflowVersion, live_run
+from cloudless.core.workflow import events, json_values, limits
+from cloudless.core.workflow import run as runs
+from cloudless.core.workflow.advance import advance
+from cloudless.core.workflow.draft import Advanced
+from cloudless.core.workflow.graph import Graph
+from cloudless.core.workflow.history import HistoryRecord
+from cloudless.core.workflow.run import Run
+from cloudless.errors import NotFound
+
+GUARDS: Final = 4096
+_ID_BLOCK: Final = 1000
+_OVERHEAD_BYTES: Final = 100  # of a change or a history record in an entry
+
+# Called after each `advance`, with the run as it was before. It may read and write records, and must not raise.
+Observer: TypeAlias = Callable[["Transaction", Graph, Run | None, Advanced], None]
+
+
+class Outdated(Exception):
+    """What was looked up on disk may have changed since: look it up and decide again."""
+
+
+@dataclass(slots=True)
+class PendingRun:
+    """The changes of one run in a transaction."""
+
+    version: WorkflowVersion
+    before: Run | None
+    run: Run
+    expected_revision: int
+    restored: bool = False
+    parts: dict[str, str | None] = dataclasses.field(default_factory=dict)
+    history: list[HistoryRecord] = dataclasses.field(default_factory=list)
+
+
+class Batch:
+    """The transactions of one log entry. `member` is the id of this coordinator."""
+
+    def __init__(
+        self,
+        state: State,
+        now_ms: int,
+        *,
+        member: str,
+        cache: RunCache,
+        rng: random.Random,
+        observers: Sequence[Observer] = (),
+    ) -> None:
+        self.state, self.now_ms, self.member = state, now_ms, member
+        self.cache, self.rng, self.observers = cache, rng, observers
+        self.transactions: list[RunTransaction] = []
+        self.runs: dict[int, tuple[PendingRun, int]] = {}  # each with the position of its last transaction
+        self.records: dict[Key, tuple[str, int]] = {}
+        self.size_bytes = 0
+        self.live_runs = len(state.table(LiveRun))
+
+    def add(self, transaction: Transaction) -> None:
+        position = len(self.transactions)
+        self.transactions.append(transaction.command())
+        self.runs |= {run_id: (pending, position) for run_id, pending in transaction.runs.items()}
+        self.records |= {key: (data, position) for key, data in transaction.written.items()}
+        self.size_bytes += transaction.size_bytes
+        self.live_runs += sum(pending.before is None for pending in transaction.runs.values())
+
+
+class Transaction:
+    """`read_index`: the on-disk tables were looked up at this index or a later one; see `guard`."""
+
+    def __init__(self, batch: Batch, *, read_index: int = 0) -> None:
+        self.batch, self.state, self.now_ms = batch, batch.state, batch.now_ms
+        self.runs: dict[int, PendingRun] = {}
+        self.written: dict[Key, str] = {}
+        self.after: set[int] = set()
+        self.size_bytes = self.cost = 0
+        self._read_index = read_index
+        self._read: dict[Key, int] = {}
+
+    @property
+    def writes(self) -> bool:
+        return bool(self.runs or self.written)
+
+    @property
+    def full(self) -> bool:
+        """Whether a loop over many runs should leave the rest to another transaction."""
+        return self.size_bytes > limits.BYTES_PER_ADVANCE or self.cost > limits.COST_PER_ADVANCE
+
+    @property
+    def room_bytes(self) -> int:
+        return limits.LIVE_BYTES_MAX - self.state.epoch(LiveRun) - self.batch.size_bytes - self.size_bytes
+
+    # Runs
+
+    def _find(self, namespace: str, run_id: int) -> PendingRun | None:
+        found = self.runs.get(run_id)
+        if found is None and run_id in self.batch.runs:
+            earlier, position = self.batch.runs[run_id]
+            self.after.add(position)
+            found = PendingRun(earlier.version, earlier.run, earlier.run, ANY_REVISION)
+        elif found is None and (live := live_run(self.state, namespace, run_id)) is not None:
+            run = self.batch.cache.decode(live)
+            found = PendingRun(version_of(self.state, live), run, run, live.revision)
+        return None if found is None or found.run.done or found.version.namespace != namespace else found
+
+    def run(self, namespace: str, run_id: int) -> Run | None:
+        """The run, while it is live."""
+        found = self._find(namespace, run_id)
+        return None if found is None else found.run
+
+    def version(self, run: Run) -> WorkflowVersion:
+        """Of a run that this transaction has returned."""
+        found = self.runs.get(run.id) or self._find(run.header.origin.namespace, run.id)
+        assert found is not None
+        return found.version
+
+    def graph(self, run: Run) -> Graph:
+        return graph_of(self.version(run))
+
+    def send(self, namespace: str, run_id: int, event: events.Event) -> Run:
+        """Advances a live run. A refused event raises, and leaves the transaction as it was."""
+        found = self._find(namespace, run_id)
+        if found is None:
+            raise NotFound(f"run {run_id} in namespace {namespace} has ended, or never existed", reason="RunNotLive")
+        return self._keep(found, found.run, self._advance(found.version, found.run, event))
+
+    def begin(self, version: WorkflowVersion, event: events.Start) -> Run:
+        """Use `starts.start`, which applies the limits."""
+        advanced = self._advance(version, None, event)
+        return self._keep(PendingRun(version, None, advanced.run, 0), None, advanced)
+
+    def revive(self, version: WorkflowVersion, parts: Mapping[str, str], event: events.Event) -> Run:
+        """Advances a finished run, whose version and parts were looked up on disk."""
+        run = runs.decode(parts)
+        self.guard(f"run/{run.id}")
+        if run.id in self.batch.runs or live_run(self.state, version.namespace, run.id) is not None:
+            raise Outdated
+        advanced = self._advance(version, run, event)
+        self.size_bytes += len(version.graph) + len(version.spec) + sum(map(json_values.size, parts.values()))
+        return self._keep(PendingRun(version, None, run, 0, True, dict(parts)), run, advanced)
+
+    def _advance(self, version: WorkflowVersion, run: Run | None, event: events.Event) -> Advanced:
+        advanced = advance(graph_of(version), run, event, self.now_ms, room_bytes=self.room_bytes)
+        self.cost += advanced.cost
+        return advanced
+
+    def _keep(self, pending: PendingRun, before: Run | None, advanced: Advanced) -> Run:
+        run = advanced.run
+        if not advanced.changed and not advanced.removed:
+            return run
+        self.runs[run.id], pending.run = pending, run
+        pending.parts |= dict.fromkeys(advanced.removed) | dict(advanced.changed)
+        pending.history += advanced.history
+        self.size_bytes += sum(len(key) + json_values.size(text) for key, text in advanced.changed.items())
+        self.size_bytes += sum(_OVERHEAD_BYTES + json_values.size(each.detail) for each in advanced.history)
+        self.size_bytes += _OVERHEAD_BYTES + sum(map(len, advanced.removed))
+        if run.done and _was_rerun(run):
+            self.put_record("", _guard_name(f"run/{run.id}"), "1")  # its earlier final state is outdated
+        for observer in self.batch.observers:
+            observer(self, graph_of(pending.version), before, advanced)
+        return run
+
+    def new_run_id(self) -> int:
+        """Each coordinator draws from its own block of numbers, so that their starts do not conflict."""
+        name = f"ids/{self.batch.member}"
+        number = int(self.record("", name) or 0)
+        if number % _ID_BLOCK == 0:
+            number = int(self.record("", "ids") or 0)
+            self.put_record("", "ids", str(number + _ID_BLOCK))
+        self.put_record("", name, str(number + 1))
+        return number + 1
+
+    def new_uid(self) -> str:
+        return str(uuid.UUID(int=self.batch.rng.getrandbits(128), version=4))
+
+    # Records. Empty data means that there is none.
+
+    def peek(self, namespace: str, name: str) -> str:
+        """The data of a record, without a check that it stays the same."""
+        key = (namespace, name)
+        if key in self.written:
+            return self.written[key]
+        if key in self.batch.records:
+            data, position = self.batch.records[key]
+            self.after.add(position)
+            return data
+        found = self.state.table(EngineRecord).get(key)
+        return "" if found is None else found.data
+
+    def record(self, namespace: str, name: str) -> str:
+        key = (namespace, name)
+        if key not in self.written and key not in self.batch.records:
+            found = self.state.table(EngineRecord).get(key)
+            self._read[key] = 0 if found is None else found.revision
+        return self.peek(namespace, name)
+
+    def put_record(self, namespace: str, name: str, data: str) -> None:
+        """Overwrites whatever is there, unless `record` has read it."""
+        self.written[namespace, name] = data
+        self.size_bytes += _OVERHEAD_BYTES + len(name) + json_values.size(data)
+
+    def guard(self, subject: str) -> None:
+        """Protects a decision that rests on rows of the on-disk tables, which apply cannot read. Every transaction
+        that changes those rows must guard the same subject. Raises Outdated if one has since the lookup."""
+        name = _guard_name(subject)
+        self.record("", name)
+        if ("", name) in self.batch.records or self._read.get(("", name), 0) > self._read_index:
+            raise Outdated
+        self.put_record("", name, "1")
+
+    def command(self) -> RunTransaction:
+        records = (
+            RecordChange(*key, self._read.get(key, ANY_REVISION), self.written.get(key))
+            for key in self._read | self.written
+        )
+        return RunTransaction(tuple(map(_change, self.runs.values())), tuple(records), tuple(sorted(self.after)))
+
+
+def _was_rerun(run: Run) -> bool:
+    return run.value(runs.ROOT_TOKEN, runs.VISITS) not in (None, "1")
+
+
+def _guard_name(subject: str) -> str:
+    """Subjects share a fixed number of records; a collision costs a retry. Every release must compute the same."""
+    return f"guard/{int.from_bytes(hashlib.blake2b(subject.encode(), digest_size=4).digest()) % GUARDS}"
+
+
+def _change(pending: PendingRun) -> RunChange:
+    run, version, graph = pending.run, pending.version, graph_of(pending.version)
+    summary = summaries.summary(graph, run)
+    return RunChange(
+        namespace=version.namespace,
+        id=run.id,
+        expected_revision=pending.expected_revision,
+        workflow=version.name,
+        version=version.uid,
+        changed={key: text for key, text in pending.parts.items() if text is not None},
+        removed=tuple(key for key, text in pending.parts.items() if text is None),
+        history=tuple(pending.history),
+        summary=summary if pending.before is None or summary != summaries.summary(graph, pending.before) else None,
+        archive=run.done,
+        restored=version if pending.restored else None,
+        events=summaries.events(run, pending.history),
+    )
