@@ -16,7 +16,7 @@ import structlog
 from cloudless.backup import BackupInfo
 from cloudless.clock import Clock
 from cloudless.config import CoordinatorConfig, MetricsConfig
-from cloudless.coordinator import bootstrap, engine_factory
+from cloudless.coordinator import bootstrap, engine_factory, workflow_loops
 from cloudless.coordinator.audit.checkpoints import Checkpoints
 from cloudless.coordinator.audit.recorder import Recorder
 from cloudless.coordinator.backup import restore
@@ -40,7 +40,6 @@ from cloudless.coordinator.resources.autoscaler.controller import AutoscalerLoop
 from cloudless.coordinator.resources.object.cleanup import Cleanup
 from cloudless.coordinator.resources.object.expiry import Expiry
 from cloudless.coordinator.resources.repair.controller import RepairController
-from cloudless.coordinator.resources.run import loops as run_loops
 from cloudless.coordinator.resources.secret import key_api
 from cloudless.coordinator.resources.secret.key_controller import KeyController
 from cloudless.coordinator.resources.storagenode import api as storage_api
@@ -222,7 +221,7 @@ class Coordinator:
         self._run(Expiry(store).run(), "object-expiry")
         self._run(RepairController(store, config.repair).run(), "repair")
         self._run(storage_api.sessions_of(backend).run(), "storage-nodes")
-        self._run(run_loops.run(backend), "workflows")
+        self._run(workflow_loops.run(backend), "workflows")
         self._run(recorder.run(), "audit-records")
         self._run(checkpoints.run(), "audit-checkpoints")
         self._run(lateness.watch(), "event-loop-lateness")

@@ -3,5 +3,5 @@
 commands, records, tables, apply, versions, state   what the log carries and stores; apply evaluates nothing
 transaction, starts, effects                        pure decisions over several runs
 index, committer, polling, engine                   on every coordinator: lookups, batched commits, leases
-scheduler, loops                                    on the leader: timers and effects
+scheduler                                           on the leader: timers and effects
 """

@@ -96,7 +96,7 @@ _ENGINES: weakref.WeakKeyDictionary[object, Engine] = weakref.WeakKeyDictionary(
 
 
 def engine_of(backend: Backend) -> Engine:
-    """The one of this coordinator. `loops.run` runs it."""
+    """The one of this coordinator. `workflow_loops.run` runs it."""
     if backend.hub not in _ENGINES:
         _ENGINES[backend.hub] = Engine(backend.store, member=backend.config.id, rng=random.SystemRandom())
     return _ENGINES[backend.hub]

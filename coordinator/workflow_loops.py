@@ -1,4 +1,4 @@
-"""Starts the loops of workflows on one coordinator."""
+"""Starts the loops of workflows on one coordinator. It is above all packages of `resources`, so it may name any."""
 
 from __future__ import annotations
 
@@ -11,7 +11,11 @@ from cloudless.coordinator.rpc.backend import Backend
 
 async def run(backend: Backend) -> None:
     engine = engine_of(backend)
-    tasks = [asyncio.create_task(loop) for loop in (engine.run(), RunScheduler(engine).run())]
+    loops = [
+        engine.run(),
+        RunScheduler(engine).run(),
+    ]
+    tasks = [asyncio.create_task(loop) for loop in loops]
     try:
         await asyncio.gather(*tasks)
     finally:
