@@ -49,6 +49,7 @@ TOP: Final[Mapping[str, tuple[str, str]]] = {
     "workload": ("workload:workload", "Manage workloads."),
     "replica": ("replica:replica", "Inspect replicas."),
     **{k.singular: (f"{k.singular}:{k.singular}", k.command_help) for k in KINDS if k.command_help},
+    "workflow": ("workflow:workflow", "Develop workflows and operate on their runs."),
     "storage": ("storage:storage", "Show the object store's health, and start its maintenance."),
     "image": ("image.command:image", "Manage images on nodes."),
     "doctor": ("doctor.command:doctor", "Diagnose problems in the fabric and suggest fixes."),
