@@ -221,6 +221,7 @@ class Node(Stored, frozen=True):
     outputs: tuple[Assignment, ...] = ()
     reads: tuple[str, ...] = ()
     writes: tuple[str, ...] = ()
+    uses_previous: bool = False  # its expressions read `previous`, so its last good output is kept
 
     edges: tuple[Edge, ...] = ()
     split: Split = Split.ALL
@@ -241,12 +242,26 @@ class StartEvent(Stored, frozen=True):
     at: str = ""
 
 
+class Schedule(Stored, frozen=True):
+    """The fields and values are those of a cron's schedule."""
+
+    cron: str
+    time_zone: str = "UTC"
+    concurrency: str = "Forbid"
+    missed: str = "RunOnce"
+    suspend: bool = False
+
+
 class Definition(Stored, frozen=True):
     """`nodes` begin with the root."""
 
     nodes: tuple[Node, ...]
     start_events: tuple[StartEvent, ...] = ()
     retention_ms: int = RETENTION_MS
+    schedule: Schedule | None = None
+    max_active_runs: int = 0  # further runs are queued; 0: no limit
+    due_ms: int = 0  # a run that is unfinished this long after its creation is overdue; 0: never
+    freshness: Mapping[str, int] = {}  # by dataset: the age in ms at which it is stale
 
 
 class Graph:

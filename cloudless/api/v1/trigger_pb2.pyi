@@ -1,0 +1,231 @@
+from google.protobuf.internal import containers as _containers
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+
+DESCRIPTOR: _descriptor.FileDescriptor
+
+class WorkflowTriggers(_message.Message):
+    __slots__ = ("paused", "paused_by", "suspended", "next_due_ms", "last_due_ms", "skipped", "skip_reason", "active_runs", "queued_runs")
+    PAUSED_FIELD_NUMBER: _ClassVar[int]
+    PAUSED_BY_FIELD_NUMBER: _ClassVar[int]
+    SUSPENDED_FIELD_NUMBER: _ClassVar[int]
+    NEXT_DUE_MS_FIELD_NUMBER: _ClassVar[int]
+    LAST_DUE_MS_FIELD_NUMBER: _ClassVar[int]
+    SKIPPED_FIELD_NUMBER: _ClassVar[int]
+    SKIP_REASON_FIELD_NUMBER: _ClassVar[int]
+    ACTIVE_RUNS_FIELD_NUMBER: _ClassVar[int]
+    QUEUED_RUNS_FIELD_NUMBER: _ClassVar[int]
+    paused: bool
+    paused_by: str
+    suspended: bool
+    next_due_ms: int
+    last_due_ms: int
+    skipped: int
+    skip_reason: str
+    active_runs: int
+    queued_runs: int
+    def __init__(self, paused: bool = ..., paused_by: _Optional[str] = ..., suspended: bool = ..., next_due_ms: _Optional[int] = ..., last_due_ms: _Optional[int] = ..., skipped: _Optional[int] = ..., skip_reason: _Optional[str] = ..., active_runs: _Optional[int] = ..., queued_runs: _Optional[int] = ...) -> None: ...
+
+class GetTriggersRequest(_message.Message):
+    __slots__ = ("namespace", "workflow")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    WORKFLOW_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    workflow: str
+    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ...) -> None: ...
+
+class GetTriggersResponse(_message.Message):
+    __slots__ = ("triggers",)
+    TRIGGERS_FIELD_NUMBER: _ClassVar[int]
+    triggers: WorkflowTriggers
+    def __init__(self, triggers: _Optional[_Union[WorkflowTriggers, _Mapping]] = ...) -> None: ...
+
+class PauseWorkflowRequest(_message.Message):
+    __slots__ = ("namespace", "workflow")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    WORKFLOW_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    workflow: str
+    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ...) -> None: ...
+
+class PauseWorkflowResponse(_message.Message):
+    __slots__ = ("triggers", "changed")
+    TRIGGERS_FIELD_NUMBER: _ClassVar[int]
+    CHANGED_FIELD_NUMBER: _ClassVar[int]
+    triggers: WorkflowTriggers
+    changed: bool
+    def __init__(self, triggers: _Optional[_Union[WorkflowTriggers, _Mapping]] = ..., changed: bool = ...) -> None: ...
+
+class ResumeWorkflowRequest(_message.Message):
+    __slots__ = ("namespace", "workflow")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    WORKFLOW_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    workflow: str
+    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ...) -> None: ...
+
+class ResumeWorkflowResponse(_message.Message):
+    __slots__ = ("triggers", "changed")
+    TRIGGERS_FIELD_NUMBER: _ClassVar[int]
+    CHANGED_FIELD_NUMBER: _ClassVar[int]
+    triggers: WorkflowTriggers
+    changed: bool
+    def __init__(self, triggers: _Optional[_Union[WorkflowTriggers, _Mapping]] = ..., changed: bool = ...) -> None: ...
+
+class Backfill(_message.Message):
+    __slots__ = ("namespace", "workflow", "id", "state", "from_ms", "to_ms", "next_ms", "reprocess", "max_active_runs", "total", "started", "skipped", "active", "failed", "actor", "created_ms", "message")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    WORKFLOW_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    FROM_MS_FIELD_NUMBER: _ClassVar[int]
+    TO_MS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_MS_FIELD_NUMBER: _ClassVar[int]
+    REPROCESS_FIELD_NUMBER: _ClassVar[int]
+    MAX_ACTIVE_RUNS_FIELD_NUMBER: _ClassVar[int]
+    TOTAL_FIELD_NUMBER: _ClassVar[int]
+    STARTED_FIELD_NUMBER: _ClassVar[int]
+    SKIPPED_FIELD_NUMBER: _ClassVar[int]
+    ACTIVE_FIELD_NUMBER: _ClassVar[int]
+    FAILED_FIELD_NUMBER: _ClassVar[int]
+    ACTOR_FIELD_NUMBER: _ClassVar[int]
+    CREATED_MS_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    workflow: str
+    id: int
+    state: str
+    from_ms: int
+    to_ms: int
+    next_ms: int
+    reprocess: str
+    max_active_runs: int
+    total: int
+    started: int
+    skipped: int
+    active: int
+    failed: int
+    actor: str
+    created_ms: int
+    message: str
+    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., id: _Optional[int] = ..., state: _Optional[str] = ..., from_ms: _Optional[int] = ..., to_ms: _Optional[int] = ..., next_ms: _Optional[int] = ..., reprocess: _Optional[str] = ..., max_active_runs: _Optional[int] = ..., total: _Optional[int] = ..., started: _Optional[int] = ..., skipped: _Optional[int] = ..., active: _Optional[int] = ..., failed: _Optional[int] = ..., actor: _Optional[str] = ..., created_ms: _Optional[int] = ..., message: _Optional[str] = ...) -> None: ...
+
+class CreateBackfillRequest(_message.Message):
+    __slots__ = ("namespace", "workflow", "start", "end", "reprocess", "max_active_runs", "input", "dry_run")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    WORKFLOW_FIELD_NUMBER: _ClassVar[int]
+    START_FIELD_NUMBER: _ClassVar[int]
+    END_FIELD_NUMBER: _ClassVar[int]
+    REPROCESS_FIELD_NUMBER: _ClassVar[int]
+    MAX_ACTIVE_RUNS_FIELD_NUMBER: _ClassVar[int]
+    INPUT_FIELD_NUMBER: _ClassVar[int]
+    DRY_RUN_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    workflow: str
+    start: str
+    end: str
+    reprocess: str
+    max_active_runs: int
+    input: str
+    dry_run: bool
+    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., start: _Optional[str] = ..., end: _Optional[str] = ..., reprocess: _Optional[str] = ..., max_active_runs: _Optional[int] = ..., input: _Optional[str] = ..., dry_run: bool = ...) -> None: ...
+
+class CreateBackfillResponse(_message.Message):
+    __slots__ = ("backfill", "dates_ms")
+    BACKFILL_FIELD_NUMBER: _ClassVar[int]
+    DATES_MS_FIELD_NUMBER: _ClassVar[int]
+    backfill: Backfill
+    dates_ms: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, backfill: _Optional[_Union[Backfill, _Mapping]] = ..., dates_ms: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class ListBackfillsRequest(_message.Message):
+    __slots__ = ("namespace", "workflow")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    WORKFLOW_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    workflow: str
+    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ...) -> None: ...
+
+class ListBackfillsResponse(_message.Message):
+    __slots__ = ("backfills",)
+    BACKFILLS_FIELD_NUMBER: _ClassVar[int]
+    backfills: _containers.RepeatedCompositeFieldContainer[Backfill]
+    def __init__(self, backfills: _Optional[_Iterable[_Union[Backfill, _Mapping]]] = ...) -> None: ...
+
+class CancelBackfillRequest(_message.Message):
+    __slots__ = ("namespace", "workflow", "id")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    WORKFLOW_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    workflow: str
+    id: int
+    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., id: _Optional[int] = ...) -> None: ...
+
+class CancelBackfillResponse(_message.Message):
+    __slots__ = ("backfill",)
+    BACKFILL_FIELD_NUMBER: _ClassVar[int]
+    backfill: Backfill
+    def __init__(self, backfill: _Optional[_Union[Backfill, _Mapping]] = ...) -> None: ...
+
+class MessageReceiver(_message.Message):
+    __slots__ = ("workflow", "run", "started")
+    WORKFLOW_FIELD_NUMBER: _ClassVar[int]
+    RUN_FIELD_NUMBER: _ClassVar[int]
+    STARTED_FIELD_NUMBER: _ClassVar[int]
+    workflow: str
+    run: int
+    started: bool
+    def __init__(self, workflow: _Optional[str] = ..., run: _Optional[int] = ..., started: bool = ...) -> None: ...
+
+class PublishMessageRequest(_message.Message):
+    __slots__ = ("namespace", "name", "correlation_key", "payload", "ttl_ms", "id")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    CORRELATION_KEY_FIELD_NUMBER: _ClassVar[int]
+    PAYLOAD_FIELD_NUMBER: _ClassVar[int]
+    TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    correlation_key: str
+    payload: str
+    ttl_ms: int
+    id: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., correlation_key: _Optional[str] = ..., payload: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., id: _Optional[str] = ...) -> None: ...
+
+class PublishMessageResponse(_message.Message):
+    __slots__ = ("key", "receivers", "buffered", "duplicate", "retried")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    RECEIVERS_FIELD_NUMBER: _ClassVar[int]
+    BUFFERED_FIELD_NUMBER: _ClassVar[int]
+    DUPLICATE_FIELD_NUMBER: _ClassVar[int]
+    RETRIED_FIELD_NUMBER: _ClassVar[int]
+    key: int
+    receivers: _containers.RepeatedCompositeFieldContainer[MessageReceiver]
+    buffered: bool
+    duplicate: bool
+    retried: bool
+    def __init__(self, key: _Optional[int] = ..., receivers: _Optional[_Iterable[_Union[MessageReceiver, _Mapping]]] = ..., buffered: bool = ..., duplicate: bool = ..., retried: bool = ...) -> None: ...
+
+class CorrelateMessageRequest(_message.Message):
+    __slots__ = ("namespace", "name", "correlation_key", "payload")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    CORRELATION_KEY_FIELD_NUMBER: _ClassVar[int]
+    PAYLOAD_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    correlation_key: str
+    payload: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., correlation_key: _Optional[str] = ..., payload: _Optional[str] = ...) -> None: ...
+
+class CorrelateMessageResponse(_message.Message):
+    __slots__ = ("key", "receivers")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    RECEIVERS_FIELD_NUMBER: _ClassVar[int]
+    key: int
+    receivers: _containers.RepeatedCompositeFieldContainer[MessageReceiver]
+    def __init__(self, key: _Optional[int] = ..., receivers: _Optional[_Iterable[_Union[MessageReceiver, _Mapping]]] = ...) -> None: ...
