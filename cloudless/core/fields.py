@@ -5,7 +5,12 @@ from __future__ import annotations
 import dataclasses
 from typing import Any, Final, Literal
 
-Kind = Literal["cpu", "bytes", "bitrate", "duration", "age", "pause", "grace", "port", "scalar_string", "mode"]
+Kind = Literal[
+    "cpu", "bytes", "bitrate", "duration", "age", "pause", "grace", "port", "scalar_string", "mode",
+    "json",  # any value, held as canonical JSON text
+    "names",  # a list of text, or one text
+    "expression",  # text, or true or false
+]  # fmt: skip
 
 KEY: Final = "key"
 KIND: Final = "kind"

@@ -1,0 +1,121 @@
+"""Turns the text of a spec into the values of a graph, and collects the violations that it finds on the way."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, Final
+
+from cloudless.core.violations import Violation
+from cloudless.core.workflow import evaluation, json_values, limits, schemas, templates, timers
+from cloudless.core.workflow.context import ExpressionError
+from cloudless.core.workflow.graph import Language, Timer, Value
+from cloudless.errors import InvalidArgument
+
+NULL: Final = Value(Language.JSON, json_values.NULL)
+
+
+class Checker:
+    """Paths are spelled as in the manifest. After a violation, a method returns a placeholder."""
+
+    def __init__(self) -> None:
+        self.violations: list[Violation] = []
+        self.references: list[tuple[str, evaluation.References]] = []  # by path; `steps` takes and checks them
+
+    def report(self, path: str, message: str, remedy: str = "") -> None:
+        self.violations.append(Violation(path, message, remedy))
+
+    def checked(self, path: str, value: Value) -> Value:
+        try:
+            self.references.append((path, evaluation.check(value)))
+        except ExpressionError as error:
+            self.report(path, str(error), "correct the expression")
+            return NULL
+        return value
+
+    def template(self, path: str, value: Any) -> Value:
+        """A JSON value whose strings may contain `${{ }}`. An error names the string's own path."""
+        before = len(self.violations)
+        for here, text in _strings(path, value):
+            if templates.has_expression(text):
+                self.checked(here, evaluation.value_of(text))
+        return evaluation.value_of(value) if len(self.violations) == before else NULL
+
+    def decoded(self, path: str, text: str) -> Any:
+        """The value of a `*_json` field; None if it is not set."""
+        try:
+            return json_values.decode(json_values.canonical(text, "the value"))
+        except InvalidArgument as error:
+            self.report(path, error.message, "use a smaller or simpler value")
+            return None
+
+    def json(self, path: str, text: str) -> Value:
+        """A `*_json` field as a template."""
+        return self.template(path, self.decoded(path, text))
+
+    def condition(self, path: str, text: str) -> Value | None:
+        """CEL, with or without `${{ }}` around it. None if the text is empty."""
+        text = text.strip()
+        if text.startswith("${{") and text.endswith("}}") and "${{" not in text[3:]:
+            return self.checked(path, Value(Language.CEL, text[3:-2].strip()))
+        return self.checked(path, Value(Language.CEL, text)) if text else None
+
+    def schema(self, path: str, text: str) -> str:
+        """A `*_json` field that holds a JSON Schema, as canonical text; empty if it is not set."""
+        if (value := self.decoded(path, text)) is None:
+            return ""
+        try:
+            return schemas.check(value)
+        except ExpressionError as error:
+            self.report(path, str(error), "write a JSON Schema of draft 2020-12")
+            return ""
+
+    def name(self, path: str, text: str, what: str) -> Value:
+        """A template for short text that is required, such as a task type."""
+        if not text:
+            self.report(path, f"{what} is missing", "name it")
+        elif not templates.has_expression(text):
+            self.literal(path, text, what)
+        return self.template(path, text)
+
+    def literal(self, path: str, text: str, what: str) -> str:
+        """Short text that is no template."""
+        if not 0 < len(text) <= limits.NAME_CHARS_MAX or not text.isprintable():
+            self.report(path, f"{what} is not valid", f"use 1 to {limits.NAME_CHARS_MAX} printable characters")
+        elif templates.has_expression(text):
+            self.report(path, f"{what} cannot contain an expression", "write fixed text")
+        return text
+
+    def timer(self, path: str, timer: Timer, text: str) -> Value:
+        if not templates.has_expression(text):
+            try:
+                timers.check(timer, text)
+            except ExpressionError as error:
+                self.report(path, str(error), "write a duration such as 10m, or a time such as 2030-01-31T09:00:00Z")
+        return self.template(path, text)
+
+    def one_of(self, path: str, **fields: object) -> str:
+        """The key of the one field that is set; empty after a violation."""
+        found = [key for key, value in fields.items() if value]
+        if len(found) == 1:
+            return found[0]
+        if found:
+            self.report(f"{path}.{found[1]}", f"{found[0]} and {found[1]} exclude each other", "keep one of them")
+        else:
+            self.report(path, f"none of {', '.join(fields)} is set", "set one of them")
+        return ""
+
+    def within(self, path: str, value: int, low: int, high: int) -> int:
+        if not low <= value <= high:
+            self.report(path, f"{value} is out of range", f"use {low} to {high}")
+        return value
+
+
+def _strings(path: str, value: Any) -> Iterable[tuple[str, str]]:
+    if isinstance(value, str):
+        yield path, value
+    elif isinstance(value, dict):
+        for key, item in value.items():
+            yield from _strings(f"{path}.{key}", item)
+    elif isinstance(value, list | tuple):
+        for index, item in enumerate(value):
+            yield from _strings(f"{path}[{index}]", item)

@@ -1,0 +1,50 @@
+"""Job steps: which parts of their WorkloadSpec are templates, and how an attempt's values fill them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from cloudless.core.quick import replace
+from cloudless.core.spec import Container, WorkloadSpec
+from cloudless.core.workflow import json_values
+from cloudless.resources.workflow.model import WorkflowSpec, WorkflowStep
+
+
+def walk(steps: Sequence[WorkflowStep], path: str = "spec", scope: str = "") -> Iterator[tuple[str, str, WorkflowStep]]:
+    """The path, the node id and the step, for all steps and nested steps."""
+    for index, step in enumerate(steps):
+        here, node = f"{path}.steps[{index}]", f"{scope}.{step.name}" if scope else step.name
+        yield here, node, step
+        yield from walk(step.steps, here, node)
+
+
+def find_step(spec: WorkflowSpec, node: str) -> WorkflowStep:
+    """The step of a node. Raises KeyError."""
+    step = WorkflowStep(steps=spec.steps)
+    for name in node.split("."):
+        step = {each.name: each for each in step.steps}[name]
+    return step
+
+
+def filled(job: WorkloadSpec, task_input: Mapping[str, Any]) -> WorkloadSpec:
+    """The job with the values of its templates. A value that is not text becomes JSON."""
+    return replace(
+        job,
+        containers=tuple(map(_filled, job.containers, task_input["containers"])),
+        init_containers=tuple(map(_filled, job.init_containers, task_input["initContainers"])),
+    )
+
+
+def _filled(container: Container, values: Mapping[str, Any]) -> Container:
+    env = values["env"]
+    return replace(
+        container,
+        command=tuple(map(_text, values["command"])),
+        args=tuple(map(_text, values["args"])),
+        env=tuple(replace(each, value=_text(env[each.name])) if each.name in env else each for each in container.env),
+    )
+
+
+def _text(value: Any) -> str:
+    return value if isinstance(value, str) else json_values.encode(value)

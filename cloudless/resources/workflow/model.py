@@ -1,0 +1,366 @@
+"""Workflows. Each class has the fields of its message in workflow.proto; `docs` describes them.
+
+A field named `*_json` holds canonical JSON text, or is empty if it is not set.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Mapping
+from enum import StrEnum
+
+from cloudless.core.fields import quantity
+from cloudless.core.quick import quick_frozen
+from cloudless.core.spec import ConcurrencyPolicy, Egress, Metadata, MissedRuns, SecretKeyReference, WorkloadSpec
+
+
+class WorkflowOnError(StrEnum):
+    FAIL = "Fail"
+    INCIDENT = "Incident"
+    CONTINUE = "Continue"
+
+
+class StepOnLost(StrEnum):
+    RETRY = "Retry"
+    INCIDENT = "Incident"
+
+
+class StepTrigger(StrEnum):
+    ALL_SUCCEEDED = "allSucceeded"
+    ALL_DONE = "allDone"
+    ALL_FAILED = "allFailed"
+    ONE_SUCCEEDED = "oneSucceeded"
+    ONE_FAILED = "oneFailed"
+
+
+@quick_frozen
+class WorkflowSchedule:
+    """Starts runs at the times of a cron expression."""
+
+    cron: str = ""
+    time_zone: str = ""
+    concurrency: ConcurrencyPolicy | None = None
+    missed: MissedRuns | None = None
+    suspend: bool = False
+
+
+@quick_frozen
+class WorkflowStart:
+    """Starts a run for each message with this name. The payload is the run's input."""
+
+    message: str = ""
+
+
+@quick_frozen
+class WorkflowProvider:
+    """An OpenAI-compatible server."""
+
+    name: str = ""
+    url: str = ""
+    model: str = ""
+    api_key: SecretKeyReference | None = None
+
+
+@quick_frozen
+class WorkflowPrompt:
+    """One version of a prompt. Both texts are templates."""
+
+    name: str = ""
+    version: int = 0
+    system: str = ""
+    text: str = ""
+
+
+@quick_frozen
+class WorkflowMail:
+    """The SMTP server for notifications."""
+
+    url: str = ""
+    sender: str = ""
+    username: str = ""
+    password: SecretKeyReference | None = None
+
+
+@quick_frozen
+class WorkflowLineage:
+    """The receiver of OpenLineage events."""
+
+    url: str = ""
+    namespace: str = ""
+    api_key: SecretKeyReference | None = None
+
+
+@quick_frozen
+class WorkflowBpmn:
+    """A BPMN 2.0 process."""
+
+    xml: str = ""
+    process_id: str = ""
+    forms: Mapping[str, str] = dataclasses.field(default_factory=dict)
+
+
+@quick_frozen
+class WorkerStep:
+    """A task for an external program, which polls for its type."""
+
+    type: str = ""
+    headers: Mapping[str, str] = dataclasses.field(default_factory=dict)
+
+
+@quick_frozen
+class SecretHeader:
+    """An HTTP header whose value comes from a secret."""
+
+    name: str = ""
+    prefix: str = ""
+    secret_key_ref: SecretKeyReference | None = None
+
+
+@quick_frozen
+class HttpStep:
+    """An HTTP request. Its output has status, headers and body."""
+
+    method: str = ""
+    url: str = ""
+    query: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    headers: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    secret_headers: tuple[SecretHeader, ...] = ()
+    body_json: str = quantity("json", key="body", default="")
+    accept_status: tuple[int, ...] = ()
+
+
+@quick_frozen
+class WaitStep:
+    """Waits for a time or a message. Exactly one of `after`, `until` and `message` is set."""
+
+    after: str = ""
+    until: str = ""
+    message: str = ""
+    key: str = quantity("scalar_string", key="key", default="")
+
+
+@quick_frozen
+class PublishStep:
+    """Publishes a message in the namespace."""
+
+    message: str = ""
+    key: str = quantity("scalar_string", key="key", default="")
+    payload_json: str = quantity("json", key="payload", default="")
+    ttl_ms: int = quantity("duration", key="ttl")
+
+
+@quick_frozen
+class StepNotification:
+    """Tells people about a task. Exactly one of `webhook`, `webhook_from` and `mail` is set."""
+
+    webhook: str = ""
+    webhook_from: SecretKeyReference | None = None
+    mail: tuple[str, ...] = quantity("names", key="mail", default=())
+    message: str = ""
+
+
+@quick_frozen
+class FormStep:
+    """A task for a person, whose answer is the output."""
+
+    title: str = ""
+    schema_json: str = quantity("json", key="schema", default="")
+    assignee: str = ""
+    candidates: tuple[str, ...] = quantity("names", key="candidates", default=())
+    notify: tuple[StepNotification, ...] = ()
+
+
+@quick_frozen
+class ApprovalStep:
+    """A decision by a person. Its output has approved, comment and by."""
+
+    title: str = ""
+    approvers: tuple[str, ...] = quantity("names", key="approvers", default=())
+    notify: tuple[StepNotification, ...] = ()
+
+
+@quick_frozen
+class PromptReference:
+    """An entry of the workflow's prompts."""
+
+    name: str = ""
+    version: int = 0
+
+
+@quick_frozen
+class AiStep:
+    """A chat completion. Exactly one of `prompt` and `prompt_ref` is set."""
+
+    provider: str = ""
+    model: str = ""
+    system: str = ""
+    prompt: str = ""
+    prompt_ref: PromptReference | None = None
+    schema_json: str = quantity("json", key="schema", default="")
+    temperature: str = quantity("scalar_string", key="temperature", default="")
+    max_tokens: int = 0
+
+
+@quick_frozen
+class CallStep:
+    """Runs another workflow of the namespace, and waits for its output."""
+
+    workflow: str = ""
+
+
+@quick_frozen
+class SwitchCase:
+    """A branch. The first whose condition holds is taken."""
+
+    when: str = quantity("expression", key="when", default="")
+    next: str = ""
+
+
+@quick_frozen
+class FailStep:
+    """Raises a business error, which is never retried."""
+
+    code: str = ""
+    message: str = ""
+
+
+@quick_frozen
+class EndStep:
+    """Ends its list of steps successfully, and cancels those that still run."""
+
+
+@quick_frozen
+class StepForEach:
+    """Runs the step for each item, as `item` and `index`. Its output is the list of their outputs."""
+
+    items_json: str = quantity("json", key="items", default="")
+    parallelism: int = 0
+
+
+@quick_frozen
+class StepLoop:
+    """Repeats the step. A condition sees the last round's `output`, and the number of rounds as `index`."""
+
+    condition: str = quantity("expression", key="while", default="")
+    until: str = quantity("expression", key="until", default="")
+    max_rounds: int = 0
+
+
+@quick_frozen
+class StepRetry:
+    """Repeats a failed attempt."""
+
+    max_retries: int = 0
+    delay_ms: int = quantity("duration", key="delay")
+    factor: str = quantity("scalar_string", key="factor", default="")
+    max_delay_ms: int = quantity("duration", key="maxDelay")
+
+
+@quick_frozen
+class StepCatch:
+    """Handles an error that remains after the retries."""
+
+    codes: tuple[str, ...] = quantity("names", key="codes", default=())
+    next: str = ""
+    output_json: str = quantity("json", key="output", default="")
+
+
+@quick_frozen
+class StepInterrupt:
+    """A time or message that interrupts the step. Exactly one of `after`, `until`, `every` and `message` is set."""
+
+    after: str = ""
+    until: str = ""
+    every: str = ""
+    message: str = ""
+    key: str = quantity("scalar_string", key="key", default="")
+    next: str = ""
+    code: str = ""
+    keep_running: bool = False
+
+
+@quick_frozen
+class StepCheck:
+    """A condition on the output."""
+
+    name: str = ""
+    cel: str = quantity("expression", key="cel", default="")
+    warn: bool = False
+
+
+@quick_frozen
+class WorkflowStep:
+    """A step. Exactly one of the fields from `job` to `steps` is set."""
+
+    name: str = ""
+    needs: tuple[str, ...] = quantity("names", key="needs", default=())
+    trigger: StepTrigger | None = None
+    when: str = quantity("expression", key="when", default="")
+    for_each: StepForEach | None = None
+    loop: StepLoop | None = None
+    vars_json: str = quantity("json", key="vars", default="")
+    job: WorkloadSpec | None = None
+    worker: WorkerStep | None = None
+    http: HttpStep | None = None
+    wait: WaitStep | None = None
+    publish: PublishStep | None = None
+    form: FormStep | None = None
+    approval: ApprovalStep | None = None
+    ai: AiStep | None = None
+    call: CallStep | None = None
+    set_json: str = quantity("json", key="set", default="")
+    switch: tuple[SwitchCase, ...] = ()
+    fail: FailStep | None = None
+    end: EndStep | None = None
+    steps: tuple[WorkflowStep, ...] = ()
+    input_json: str = quantity("json", key="input", default="")
+    output_json: str = quantity("json", key="output", default="")
+    output_schema_json: str = quantity("json", key="outputSchema", default="")
+    checks: tuple[StepCheck, ...] = ()
+    retry: StepRetry | None = None
+    timeout_ms: int = quantity("duration", key="timeout")
+    catch: tuple[StepCatch, ...] = ()
+    interrupts: tuple[StepInterrupt, ...] = ()
+    on_error: WorkflowOnError | None = None
+    on_lost: StepOnLost | None = None
+    reads: tuple[str, ...] = quantity("names", key="reads", default=())
+    writes: tuple[str, ...] = quantity("names", key="writes", default=())
+    next: tuple[str, ...] = quantity("names", key="next", default=())
+
+
+@quick_frozen
+class WorkflowSpec:
+    """A workflow. Exactly one of `steps` and `bpmn` is set."""
+
+    description: str = ""
+    schedule: WorkflowSchedule | None = None
+    start_on: tuple[WorkflowStart, ...] = ()
+    max_active_runs: int = 0
+    input_schema_json: str = quantity("json", key="inputSchema", default="")
+    vars_json: str = quantity("json", key="vars", default="")
+    output_json: str = quantity("json", key="output", default="")
+    timeout_ms: int = quantity("duration", key="timeout")
+    due_ms: int = quantity("duration", key="due")
+    freshness: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    on_error: WorkflowOnError | None = None
+    retention_ms: int = quantity("age", key="retention")
+    providers: tuple[WorkflowProvider, ...] = ()
+    prompts: tuple[WorkflowPrompt, ...] = ()
+    mail: WorkflowMail | None = None
+    lineage: WorkflowLineage | None = None
+    mask: tuple[str, ...] = quantity("names", key="mask", default=())
+    bucket: str = ""
+    egress: Egress | None = None
+    bpmn: WorkflowBpmn | None = None
+    steps: tuple[WorkflowStep, ...] = ()
+
+
+@quick_frozen
+class Workflow:
+    metadata: Metadata = Metadata()
+    spec: WorkflowSpec = WorkflowSpec()
+    revision: int = 0
+    created_at_ms: int = 0
+    updated_at_ms: int = 0
+    generation: int = 0
+    version: int = 0  # `WorkflowVersion.uid` of the current version
