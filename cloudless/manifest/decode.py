@@ -8,11 +8,14 @@ from __future__ import annotations
 
 import dataclasses
 import difflib
+import json
+import math
 import re
 from collections.abc import Callable, Mapping
 from typing import Any, Final, TypeVar
 
-from cloudless.core import quantity
+from cloudless.core import defaults, quantity
+from cloudless.core.spec import WorkloadSpec
 from cloudless.manifest import schema
 from cloudless.manifest.loader import Mapping as MappingNode
 from cloudless.manifest.loader import Node, Scalar
@@ -107,7 +110,13 @@ class Decoder:
         if isinstance(node, Scalar) and node.kind == "null":
             return MISSING
         if kind.kind == "object":
-            return self.object(kind.cls, node, path, attributes) if self._is(node, MappingNode, path) else MISSING
+            base = defaults.STARTING_SPEC if kind.cls is WorkloadSpec else None
+            return self.object(kind.cls, node, path, attributes, base) if self._is(node, MappingNode, path) else MISSING
+        if kind.kind == "json":
+            return json.dumps(self._plain(node, path), ensure_ascii=False, sort_keys=True, separators=(",", ":"))
+        if kind.kind == "names":
+            items = SequenceNode(node.line, node.column, [node]) if isinstance(node, Scalar) else node
+            return self._list(Type("list", item=Type("text")), items, path, attributes)
         if kind.kind == "list":
             return self._list(kind, node, path, attributes)
         if kind.kind == "map":
@@ -161,6 +170,25 @@ class Decoder:
             else:
                 read[key] = value.text
         return read
+
+    def _plain(self, node: Node, path: str) -> Any:
+        """The JSON value of a node. Dates, `on` and `010` are text, as everywhere in a manifest."""
+        if isinstance(node, MappingNode):
+            self.positions |= {child(path, key): at for key, at in node.keys.items()}
+            return {key: self._plain(item, child(path, key)) for key, item in node.items.items()}
+        if isinstance(node, SequenceNode):
+            self.positions |= {f"{path}[{index}]": (item.line, item.column) for index, item in enumerate(node.items)}
+            return [self._plain(item, f"{path}[{index}]") for index, item in enumerate(node.items)]
+        if node.kind == "int" and len(node.text) <= 20 and -(2**63) <= int(node.text) < 2**63:
+            return int(node.text)
+        if node.kind == "float" and math.isfinite(float(node.text)):
+            return float(node.text)
+        if node.kind in ("int", "float"):
+            self.report(path, f"{node.text[:40]} is out of range", "quote it, to keep it as text")
+        return None if node.kind == "null" else node.text.lower() == "true" if node.kind == "bool" else node.text
+
+    def _expression(self, kind: Type, node: Scalar, path: str) -> Any:
+        return node.text.lower() if node.kind == "bool" else self._text(kind, node, path)
 
     def _text(self, _kind: Type, node: Scalar, path: str) -> Any:
         if node.kind == "str":
@@ -269,6 +297,7 @@ _EXPECTED: Final[Mapping[str, str]] = {
     "port": "a port's number or name",
     "scalar_string": "text or a number",
     "mode": "a file mode",
+    "expression": "an expression",
     "cpu": "a number of CPUs",
     "bytes": "a size",
     "bitrate": "a bit rate",
@@ -281,6 +310,7 @@ _REMEDY: Final[Mapping[str, str]] = {
     "text": "write one text",
     "number": "write digits only",
     "seconds": "write digits only",
+    "expression": "write it in quotes",
     "switch": "write true or false",
     "choice": "write one word",
     "port": "write a number from 1 to 65535 or a port's name",

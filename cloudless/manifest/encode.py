@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Mapping
 from dataclasses import is_dataclass
 from typing import Any, Final
 
 import yaml
 
-from cloudless.core import quantity
+from cloudless.core import defaults, quantity
 from cloudless.core.node_spec import NodeSpec
 from cloudless.core.policy import PolicySpec
 from cloudless.core.service import ServiceSpec
@@ -70,6 +71,9 @@ def encode(value: Any) -> dict[str, Any]:
         item = getattr(value, field.attribute)
         if field.attribute in done or (field.type.kind == "seconds" and item % 1000):
             continue
+        if field.type.kind == "json":
+            written |= {field.key: json.loads(item)} if item else {}
+            continue
         encoded = _value(field, item)
         if encoded is None or (encoded in (0, "", [], {}) and not _kept(cls, field, item)):
             continue
@@ -86,9 +90,12 @@ def _value(field: Field, item: Any) -> Any:
     kind = field.type
     if item is None:
         return None
+    if kind.cls is WorkloadSpec:  # within another kind
+        implied = {key for key in _ALWAYS if getattr(item, key) == getattr(defaults.STARTING_SPEC, key)}
+        return {key: value for key, value in encode(item).items() if key not in implied}
     if kind.kind == "object":
         return encode(item)
-    if kind.kind == "list":
+    if kind.kind in ("list", "names"):
         if kind.item is not None and kind.item.kind == "object":
             return [encode(element) for element in item]
         return [element if isinstance(element, int) else str(element) for element in item]

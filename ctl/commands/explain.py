@@ -41,6 +41,7 @@ _WORDS: Final[Mapping[str, str]] = {
     "grace": "duration, as in 30s or 1m30s", "age": "duration, as in 30d or 12h",
     "port": "port number or name", "seconds": "whole number of seconds",
     "scalar_string": "text or number", "mode": "file mode, as in 0644",
+    "json": "any value", "names": "text, or list of texts", "expression": "CEL expression",
 }  # fmt: skip
 _WRITERS: Final[Mapping[str, Callable[[int], str]]] = {
     "cpu": quantity.format_cpu, "bytes": quantity.format_bytes, "duration": quantity.format_duration,
@@ -157,7 +158,7 @@ def _children(app: App, cls: Any, path: str, depth: int, recursive: bool) -> Non
     for field in schema.fields(cls):
         app.print(_line(cls, field, f"{path}.{field.key}", indent))
         inner = _inner(field.type)
-        if recursive and inner is not None:
+        if recursive and inner not in (None, cls):  # steps contain steps
             _children(app, inner, f"{path}.{field.key}", depth + 1, recursive)
     for key in schema.UNSUPPORTED.get(cls, ()):
         app.print(f"{indent}{key}  (not supported by this version)")
@@ -248,7 +249,7 @@ def paths() -> list[str]:
         for field in schema.fields(cls):
             here = f"{path}.{field.key}"
             inner = _inner(field.type)
-            found += [here] if inner is None else below(inner, here)
+            found += [here] if inner in (None, cls) else below(inner, here)
         return found
 
     roots = [(cls, _prefix(each) + name) for each in CLASSES.values() for name, cls in _roots(each).items()]

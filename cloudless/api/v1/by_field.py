@@ -67,7 +67,8 @@ def _writer(cls: type, descriptor: Any) -> _Write:
                 f"    write_{name}(v, part)",
             ]
         elif field.kind == "messages":
-            names[f"write_{name}"] = _writer(field.cls, field.descriptor.message_type)
+            recursive = field.cls is cls
+            names[f"write_{name}"] = fill if recursive else _writer(field.cls, field.descriptor.message_type)
             lines += [
                 "if v:",
                 f"    add = message.{name}.add",
@@ -103,6 +104,8 @@ def _reader(cls: type, descriptor: Any) -> _Read:
             # What is read from nothing is the same each time, and immutable: one for all.
             names[f"absent_{name}"] = None if field.optional else read_part(_empty(field.descriptor.message_type))
             value = f"read_{name}({value}) if message.HasField({name!r}) else absent_{name}"
+        elif field.kind == "messages" and field.cls is cls:
+            value = f"tuple([read(item) for item in {value}])"
         elif field.kind == "messages":
             names[f"read_{name}"] = _reader(field.cls, field.descriptor.message_type)
             value = f"tuple([read_{name}(item) for item in {value}])"

@@ -86,6 +86,8 @@ def _codec(cls: type, descriptor: Any) -> Any:
     """With the table that codec.c goes by. Raises NotImplementedError for what is not known there."""
     table, absent = [], []
     for place, field in enumerate(fields(cls, descriptor)):
+        if field.cls is cls:
+            raise NotImplementedError("messages that contain their own type")
         extra = _extra(field)
         absent.append(_absent(field, extra))
         for part in field.parts or (field,):
