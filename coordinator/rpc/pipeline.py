@@ -89,6 +89,8 @@ class Pipeline(grpc.GenericRpcHandler):  # type: ignore[misc]
             metadata = dict(context.invocation_metadata() or ())
             call = Call(name, context, request_streaming, response_streaming, metadata)
             enter(call)
+            if early:  # gRPC passes an iterator; `_exchange` reads the request, and notes it in the call
+                request = None
             return run(call, GrpcMessageStream(context) if request_streaming else request)
 
         async def serve(request: Any, context: Any) -> Any:

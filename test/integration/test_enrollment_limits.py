@@ -130,6 +130,15 @@ async def test_one_address_cannot_take_what_all_share(c: RunningCoordinator) -> 
         await enroll(jwt, "n3")
 
 
+async def test_a_call_that_ends_without_its_request_is_refused_and_no_internal_error(c: RunningCoordinator) -> None:
+    credentials, options = grpc.ssl_channel_credentials(c.admin.bundle_pem), channel_options(c.trust_domain)
+    async with grpc.aio.secure_channel(c.enroll_address, credentials, options=options) as channel:
+        with capture_logs() as lines, pytest.raises(grpc.aio.AioRpcError) as refused:
+            await channel.stream_unary(ENROLL)(iter(()))
+    assert error_from_rpc(refused.value).reason == "RequestMissing"
+    assert [line for line in lines if line["log_level"] == "error"] == []
+
+
 async def test_many_devices_behind_one_address_enrol_at_once(c: RunningCoordinator) -> None:
     jwt = await c.token(node_pattern="*", max_uses=100)
     root = c.admin.bundle_pem
