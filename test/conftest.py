@@ -14,6 +14,7 @@ from typing import Any
 
 import hypothesis
 import pytest
+import structlog
 
 from cloudless.dev.fabric import LocalFabric
 from cloudless.testing.addresses import free_port
@@ -168,6 +169,14 @@ def default_signals() -> None:
             signal.signal(number, lambda *_: None)
     if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:  # tests of Ctrl-C expect KeyboardInterrupt in this process
         signal.signal(signal.SIGINT, signal.default_int_handler)
+
+
+@pytest.fixture(autouse=True)
+def plain_tracebacks() -> None:
+    """Unconfigured, structlog draws each logged exception with Rich, which stalls the event loop for 0.2 s or more."""
+    for processor in structlog.get_config()["processors"]:
+        if isinstance(processor, structlog.dev.ConsoleRenderer):
+            processor.exception_formatter = structlog.dev.plain_traceback
 
 
 @pytest.hookimpl(wrapper=True)
