@@ -262,6 +262,7 @@ class Definition(Stored, frozen=True):
     max_active_runs: int = 0  # further runs are queued; 0: no limit
     due_ms: int = 0  # a run that is unfinished this long after its creation is overdue; 0: never
     freshness: Mapping[str, int] = {}  # by dataset: the age in ms at which it is stale
+    mask: tuple[str, ...] = ()  # names of fields whose values the API does not show
 
 
 class Graph:
