@@ -1,31 +1,5 @@
-"""What an expression can read."""
+"""What an expression can read, and how it fails."""
 
-from __future__ import annotations
+from cloudless.core.expressions.context import Context, ExpressionError, References
 
-from typing import Any, Protocol
-
-
-class ExpressionError(ValueError):
-    """An expression is invalid or has no value here. The text says why, and never contains a variable's value."""
-
-
-class Context(Protocol):
-    """Values are decoded on demand, and shared: never change one. Unknown names raise KeyError."""
-
-    now_ms: int
-
-    def variable(self, name: str) -> Any:
-        """`vars.NAME` in CEL, `NAME` in FEEL."""
-
-    def variable_names(self) -> list[str]: ...
-
-    def step(self, name: str) -> dict[str, Any]:
-        """`steps.NAME`: its `state`, `output` and `error`, from the innermost scope that has such a step."""
-
-    def step_names(self) -> list[str]: ...
-
-    def fact(self, name: str) -> Any:
-        """`input`, `run`, `step`, `item`, `index`, `output`, `previous`, `error` or `event`."""
-
-    def charge(self, cost: int) -> None:
-        """Counts work, in about microseconds. It must follow from the inputs, never from a clock."""
+__all__ = ["Context", "ExpressionError", "References"]

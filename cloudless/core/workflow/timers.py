@@ -18,3 +18,13 @@ def due_ms(timer: Timer, value: Any, *, since_ms: int, fired: int) -> int | None
         return None if fired else since_ms + quantity.parse_duration(value)
     except quantity.QuantityError:
         raise ExpressionError("the value is not a duration") from None
+
+
+def check(timer: Timer, value: Any) -> None:
+    """For compilers. Raises ExpressionError for a constant that is no such timer."""
+    due_ms(timer, value, since_ms=0, fired=0)
+
+
+def duration_ms(text: str) -> int:
+    """Raises ExpressionError."""
+    return due_ms(Timer.AFTER, text, since_ms=0, fired=0) or 0

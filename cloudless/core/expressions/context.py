@@ -1,0 +1,54 @@
+"""What an expression can read."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Any, Protocol
+
+
+class ExpressionError(ValueError):
+    """An expression is invalid or has no value here. The text says why, and never contains a variable's value."""
+
+
+class Context(Protocol):
+    """Values are decoded on demand, and shared: never change one. Unknown names raise KeyError."""
+
+    now_ms: int
+
+    def variable(self, name: str) -> Any:
+        """`vars.NAME` in CEL, `NAME` in FEEL."""
+
+    def variable_names(self) -> list[str]: ...
+
+    def step(self, name: str) -> dict[str, Any]:
+        """`steps.NAME`: its `state`, `output` and `error`, from the innermost scope that has such a step."""
+
+    def step_names(self) -> list[str]: ...
+
+    def fact(self, name: str) -> Any:
+        """`input`, `run`, `step`, `item`, `index`, `output`, `previous`, `error` or `event`."""
+
+    def charge(self, cost: int) -> None:
+        """Counts work, in about microseconds. It must follow from the inputs, never from a clock."""
+
+
+@dataclass(frozen=True, slots=True)
+class References:
+    """The names that an expression spells out. One that it computes, as in `steps[item]`, is not among them."""
+
+    steps: frozenset[str] = frozenset()
+    variables: frozenset[str] = frozenset()
+    facts: frozenset[str] = frozenset()
+
+    def __or__(self, other: References) -> References:
+        return References(self.steps | other.steps, self.variables | other.variables, self.facts | other.facts)
+
+    @staticmethod
+    def union(all_of: Iterable[References]) -> References:
+        each = list(all_of)
+        return References(
+            frozenset(name for one in each for name in one.steps),
+            frozenset(name for one in each for name in one.variables),
+            frozenset(name for one in each for name in one.facts),
+        )
