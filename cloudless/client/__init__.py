@@ -7,7 +7,7 @@
 The names in `__all__` are the public API; every module is private. `_routing`, `_retries` and `_resuming` decide where
 a call goes, whether it is retried and where a stream continues. `_transport` and `_async_transport` execute those
 decisions, and `cloudlessctl` uses the first. Each operation is written once, as a generator of `_steps`, which
-`_stream` and `_async_stream` run for `_client` and `_async_client`.
+`_stream` and `_async_stream` run for `_client` and `_async_client`. `_worker` does the `worker` steps of workflows.
 """
 
 from __future__ import annotations
@@ -19,19 +19,35 @@ if TYPE_CHECKING:
     from cloudless.client._async_client import AsyncClient, AsyncResources
     from cloudless.client._async_stream import AsyncStream
     from cloudless.client._client import Client, Resources
+    from cloudless.client._fake_tasks import FakeTasks, TaskOutcome
+    from cloudless.client._handlers import BusinessError, Task, TaskError
     from cloudless.client._results import Applied, Change, ExecResult
+    from cloudless.client._run_records import HumanTask, StepError, WorkflowRun, WorkflowRunRecord, WorkflowRunStep
     from cloudless.client._stream import Stream
+    from cloudless.client._worker import AsyncWorker, Worker
 
 __all__ = [
     "Applied",
     "AsyncClient",
     "AsyncResources",
     "AsyncStream",
+    "AsyncWorker",
+    "BusinessError",
     "Change",
     "Client",
     "ExecResult",
+    "FakeTasks",
+    "HumanTask",
     "Resources",
+    "StepError",
     "Stream",
+    "Task",
+    "TaskError",
+    "TaskOutcome",
+    "Worker",
+    "WorkflowRun",
+    "WorkflowRunRecord",
+    "WorkflowRunStep",
 ]
 
 _MODULES = {
@@ -40,6 +56,10 @@ _MODULES = {
     "_client": ("Client", "Resources"),
     "_results": ("Applied", "Change", "ExecResult"),
     "_stream": ("Stream",),
+    "_fake_tasks": ("FakeTasks", "TaskOutcome"),
+    "_handlers": ("BusinessError", "Task", "TaskError"),
+    "_run_records": ("HumanTask", "StepError", "WorkflowRun", "WorkflowRunRecord", "WorkflowRunStep"),
+    "_worker": ("AsyncWorker", "Worker"),
 }
 
 if not TYPE_CHECKING:  # a type checker would accept any name

@@ -9,6 +9,7 @@ from typing import Generic, Literal, Self, TypeVar
 from google.protobuf.message import Message
 
 from cloudless.client import _events, _replicas, _rpcs, _secrets, _workloads, _writes
+from cloudless.client._async_run_client import AsyncRuns, AsyncTasks
 from cloudless.client._async_stream import AsyncStream, run
 from cloudless.client._async_transport import AsyncTransport
 from cloudless.client._collection import REPLICA, Collection, kind_of
@@ -34,6 +35,8 @@ class AsyncClient(Connection):
         self.nodes = AsyncNodes(transport, Collection(NODE, Node, self.namespace))
         self.secrets = AsyncSecrets(self, Collection(kind_of(Secret), Secret, self.namespace))
         self.events = AsyncEvents(transport, self.namespace)
+        self.runs = AsyncRuns(transport, self.namespace)
+        self.tasks = AsyncTasks(transport, self.namespace)
 
     async def __aenter__(self) -> Self:
         return self

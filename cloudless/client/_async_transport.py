@@ -34,10 +34,17 @@ class AsyncTransport(Router):
             await channel.close()
 
     async def call(
-        self, service: str, method: str, request: Any, *, write: bool = False, at_most_once: bool = False
+        self,
+        service: str,
+        method: str,
+        request: Any,
+        *,
+        write: bool = False,
+        timeout_ms: int | None = None,
+        at_most_once: bool = False,
     ) -> Any:
         """As `Transport.call`."""
-        retries = self._retries(method, request, write=write, timeout_ms=None)
+        retries = self._retries(method, request, write=write, timeout_ms=timeout_ms)
         while True:
             used = self._credentials
             try:

@@ -12,6 +12,7 @@ from cloudless.client import _events, _replicas, _rpcs, _secrets, _workloads, _w
 from cloudless.client._collection import REPLICA, Collection, kind_of
 from cloudless.client._connection import TIMEOUT_S, Connection
 from cloudless.client._results import Applied, Change, ExecResult
+from cloudless.client._run_client import Runs, Tasks
 from cloudless.client._stream import Stream, run
 from cloudless.client._transport import Transport
 from cloudless.contexts import Context
@@ -34,6 +35,8 @@ class Client(Connection):
         self.nodes = Nodes(transport, Collection(NODE, Node, self.namespace))
         self.secrets = Secrets(self, Collection(kind_of(Secret), Secret, self.namespace))
         self.events = Events(transport, self.namespace)
+        self.runs = Runs(transport, self.namespace)
+        self.tasks = Tasks(transport, self.namespace)
 
     def __enter__(self) -> Self:
         return self

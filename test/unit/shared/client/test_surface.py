@@ -15,7 +15,7 @@ import pytest
 
 import cloudless.client
 from cloudless.api.v1 import control_pb2, secret_pb2
-from cloudless.client import Client, _async_client, _client, _rpcs, _writes
+from cloudless.client import Client, _async_client, _async_run_client, _client, _rpcs, _run_client, _writes
 from cloudless.client._collection import Collection, kind_of
 from cloudless.contexts import Context
 from cloudless.coordinator.rpc.method import WRITE
@@ -77,10 +77,11 @@ def test_both_flavours_have_the_same_methods() -> None:
         public = [(name, member) for name, member in inspect.getmembers(cls, callable) if not name.startswith("_")]
         return {name: f"{inspect.signature(each)} {each.__doc__}".replace("Async", "") for name, each in public}
 
-    classes = [cls for _, cls in inspect.getmembers(_client, inspect.isclass) if cls.__module__ == _client.__name__]
-    assert Client in classes
-    for cls in classes:
-        assert methods(cls) == methods(getattr(_async_client, f"Async{cls.__name__}"))
+    for own, other in ((_client, _async_client), (_run_client, _async_run_client)):
+        classes = [cls for _, cls in inspect.getmembers(own, inspect.isclass) if cls.__module__ == own.__name__]
+        assert classes
+        for cls in classes:
+            assert methods(cls) == methods(getattr(other, f"Async{cls.__name__}"))
     assert all(inspect.isclass(getattr(cloudless.client, name)) for name in cloudless.client.__all__)
 
 
@@ -91,7 +92,7 @@ import cloudless.ctl.client.client
 assert not {"cloudless.core.model", "cloudless.client._client", "cloudless.client._steps"} & set(sys.modules)
 for name in "jwt OpenSSL numpy aiohttp httpx psutil opentelemetry prometheus_client grpc_health immutables".split():
     sys.modules[name] = None
-from cloudless.client import AsyncClient, Client, _rpcs, _writes
+from cloudless.client import AsyncClient, Client, FakeTasks, Worker, _rpcs, _writes
 _rpcs.rpcs()
 _writes.read(["{apiVersion: v1, kind: ConfigMap, metadata: {name: a}, data: {b: c}}"], "default")
 assert not [name for name in sys.modules if name.startswith(("cloudless.coordinator", "cloudless.agent"))]
