@@ -62,7 +62,7 @@ class AsyncRuns:
         return AsyncStream(self._transport, steps)
 
     async def cancel(self, id: int, *, reason: str = "", namespace: str | None = None) -> WorkflowRun:
-        """Also cancels its jobs and the runs that it called. Raises FailedPrecondition if it has succeeded or failed."""
+        """Also cancels its jobs and called runs. Raises FailedPrecondition if it has ended otherwise."""
         steps = _runs.unary("CancelWorkflowRun", namespace or self._namespace, id, reason=reason)
         return await run(self._transport, steps)
 

@@ -131,7 +131,7 @@ class Consumer:
             log.warning("a task of run/%d is offered again only when its lease ends", id.run_id)
 
     async def _report(self, id: Any, report: Report) -> Any | None:
-        """Returns the next task, if the coordinator had one ready. A report may be repeated, so it is never given up."""
+        """Returns the next task, if the coordinator had one ready. A report is repeated until it is answered."""
         report.namespace = self._namespace
         report.id.CopyFrom(id)
         try:
