@@ -141,7 +141,7 @@ class Runs:
         due by `until_ms`, and to the end of a pause. False: there was nothing to do."""
         live = [each.run for each in self.by_id.values() if not each.run.done]
         if (sender := next((run for run in live if run.outbox), None)) is not None:
-            self.transact(lambda transaction: effects.deliver(transaction, NAMESPACE, sender.id))
+            self.transact(lambda transaction: effects.deliver(transaction, NAMESPACE, sender.id, lambda *_: None))
             return True
         due = [run for run in live if run.header.paused or 0 < run.header.wake_ms <= max(until_ms, self.now_ms)]
         if due:

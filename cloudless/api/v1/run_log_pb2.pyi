@@ -7,7 +7,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class WorkflowVersion(_message.Message):
-    __slots__ = ("namespace", "name", "uid", "generation", "graph", "spec", "created_at_ms", "retired", "live_runs", "revision")
+    __slots__ = ("namespace", "name", "uid", "generation", "graph", "spec", "created_at_ms", "retired", "live_runs", "revision", "first_uid")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     UID_FIELD_NUMBER: _ClassVar[int]
@@ -18,6 +18,7 @@ class WorkflowVersion(_message.Message):
     RETIRED_FIELD_NUMBER: _ClassVar[int]
     LIVE_RUNS_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
+    FIRST_UID_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     uid: int
@@ -28,7 +29,8 @@ class WorkflowVersion(_message.Message):
     retired: bool
     live_runs: int
     revision: int
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., uid: _Optional[int] = ..., generation: _Optional[int] = ..., graph: _Optional[bytes] = ..., spec: _Optional[bytes] = ..., created_at_ms: _Optional[int] = ..., retired: bool = ..., live_runs: _Optional[int] = ..., revision: _Optional[int] = ...) -> None: ...
+    first_uid: int
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., uid: _Optional[int] = ..., generation: _Optional[int] = ..., graph: _Optional[bytes] = ..., spec: _Optional[bytes] = ..., created_at_ms: _Optional[int] = ..., retired: bool = ..., live_runs: _Optional[int] = ..., revision: _Optional[int] = ..., first_uid: _Optional[int] = ...) -> None: ...
 
 class LiveRun(_message.Message):
     __slots__ = ("namespace", "id", "workflow", "version", "parts", "size_bytes", "revision")
@@ -188,15 +190,27 @@ class RecordChange(_message.Message):
     data: str
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., expected_revision: _Optional[int] = ..., data: _Optional[str] = ...) -> None: ...
 
+class WorkflowEvent(_message.Message):
+    __slots__ = ("namespace", "workflow", "event")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    WORKFLOW_FIELD_NUMBER: _ClassVar[int]
+    EVENT_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    workflow: str
+    event: RunEvent
+    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., event: _Optional[_Union[RunEvent, _Mapping]] = ...) -> None: ...
+
 class RunTransaction(_message.Message):
-    __slots__ = ("runs", "records", "after")
+    __slots__ = ("runs", "records", "after", "events")
     RUNS_FIELD_NUMBER: _ClassVar[int]
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     AFTER_FIELD_NUMBER: _ClassVar[int]
+    EVENTS_FIELD_NUMBER: _ClassVar[int]
     runs: _containers.RepeatedCompositeFieldContainer[RunChange]
     records: _containers.RepeatedCompositeFieldContainer[RecordChange]
     after: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, runs: _Optional[_Iterable[_Union[RunChange, _Mapping]]] = ..., records: _Optional[_Iterable[_Union[RecordChange, _Mapping]]] = ..., after: _Optional[_Iterable[int]] = ...) -> None: ...
+    events: _containers.RepeatedCompositeFieldContainer[WorkflowEvent]
+    def __init__(self, runs: _Optional[_Iterable[_Union[RunChange, _Mapping]]] = ..., records: _Optional[_Iterable[_Union[RecordChange, _Mapping]]] = ..., after: _Optional[_Iterable[int]] = ..., events: _Optional[_Iterable[_Union[WorkflowEvent, _Mapping]]] = ...) -> None: ...
 
 class ChangeRuns(_message.Message):
     __slots__ = ("transactions",)

@@ -28,6 +28,8 @@ class Start(Event):
 class Release(Event):
     """A queued run gets its turn."""
 
+    previous: Mapping[str, str] = dataclasses.field(default_factory=dict)  # as of now
+
 
 @dataclass(frozen=True, slots=True)
 class Tick(Event):

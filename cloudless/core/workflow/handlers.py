@@ -49,8 +49,10 @@ def start(draft: Draft, event: events.Start) -> None:
         release(draft, events.Release())
 
 
-def release(draft: Draft, _: events.Release) -> None:
+def release(draft: Draft, event: events.Release) -> None:
     if draft.header.phase is Phase.QUEUED:
+        for node, output in event.previous.items():
+            draft.put(ROOT_TOKEN, PREVIOUS + node, output)
         draft.set_header(phase=Phase.RUNNING, started_ms=draft.now_ms)
         draft.record(Type.RUN_STARTED)
         draft.update(draft.tokens[ROOT_TOKEN], status=Status.READY)

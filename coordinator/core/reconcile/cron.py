@@ -53,7 +53,10 @@ def due_runs(record: WorkloadRecord, deadlines: Deadlines) -> tuple[list[JobRun]
     return _decide(record, schedule, due, deadlines.now_ms), due[-1]
 
 
-def _decide(record: WorkloadRecord, schedule: Schedule, due: tuple[int, ...], now_ms: int) -> list[JobRun]:
+def choose(
+    schedule: Schedule, due: tuple[int, ...], *, unfinished: int, now_ms: int
+) -> tuple[list[int], list[tuple[int, str]]]:
+    """The due times that get a run, and the last of those that do not, with the reason. Workflows use it too."""
     newest = due[-1]
     missed = due[:-1] if now_ms - newest <= ON_TIME_MS else due
     made_up = schedule.missed is MissedRuns.RUN_ALL and schedule.concurrency is not ConcurrencyPolicy.REPLACE
@@ -65,7 +68,6 @@ def _decide(record: WorkloadRecord, schedule: Schedule, due: tuple[int, ...], no
         starting = [at_ms for at_ms in due if at_ms not in missed]
     else:
         starting = [newest]
-    unfinished = sum(map(runs.is_unfinished, record.runs))
     waits = made_up and bool(missed)
     if unfinished and schedule.concurrency in (None, ConcurrencyPolicy.FORBID) and not waits:
         skipped += [(at_ms, "Forbidden") for at_ms in starting]
@@ -75,6 +77,11 @@ def _decide(record: WorkloadRecord, schedule: Schedule, due: tuple[int, ...], no
         over = starting[: len(starting) - room]
         skipped += [(at_ms, "TooManyRuns") for at_ms in over[-runs.HISTORY_KEPT :]]
         starting = starting[len(over) :]
+    return starting, skipped
+
+
+def _decide(record: WorkloadRecord, schedule: Schedule, due: tuple[int, ...], now_ms: int) -> list[JobRun]:
+    starting, skipped = choose(schedule, due, unfinished=sum(map(runs.is_unfinished, record.runs)), now_ms=now_ms)
     decided = sorted([*skipped, *((at_ms, "") for at_ms in starting)])
     return [
         JobRun(

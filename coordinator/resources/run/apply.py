@@ -19,6 +19,7 @@ from cloudless.coordinator.resources.run.commands import (
     ChangeRuns,
     RecordChange,
     RunChange,
+    RunEvent,
     RunTransaction,
 )
 from cloudless.coordinator.resources.run.records import (
@@ -48,6 +49,8 @@ def change_runs(t: Transition, command: ChangeRuns) -> ApplyResult:
                 _change_run(t, change)
             for record in transaction.records:
                 _change_record(t, record)
+            for each in transaction.events:
+                _emit(t, each.namespace, each.workflow, each.event, {})
             verdicts.append(APPLIED)
         else:
             verdicts.append(STALE)
@@ -103,14 +106,18 @@ def _change_run(t: Transition, change: RunChange) -> None:
         t.rows.append(PutRow(tables.RUNS, tables.run_row(change.summary)))
     t.rows += [PutRow(tables.HISTORY, (run.id, *tables.history_row(record))) for record in change.history]
     for event in change.events:
-        t.emit(
-            event.type,
-            f"workflow/{run.namespace}/{run.workflow}",
-            event.description,
-            namespace=run.namespace,
-            severity=Severity.WARNING if event.warning else Severity.INFO,
-            metadata={"run": str(run.id)},
-        )
+        _emit(t, run.namespace, run.workflow, event, {"run": str(run.id)})
+
+
+def _emit(t: Transition, namespace: str, workflow: str, event: RunEvent, metadata: dict[str, str]) -> None:
+    t.emit(
+        event.type,
+        f"workflow/{namespace}/{workflow}",
+        event.description,
+        namespace=namespace,
+        severity=Severity.WARNING if event.warning else Severity.INFO,
+        metadata=metadata,
+    )
 
 
 def _version(state: State, run: LiveRun, restored: WorkflowVersion | None) -> WorkflowVersion:

@@ -72,10 +72,18 @@ class RecordChange:
 
 
 @quick_frozen
+class WorkflowEvent:
+    namespace: str = ""
+    workflow: str = ""
+    event: RunEvent = RunEvent()
+
+
+@quick_frozen
 class RunTransaction:
     runs: tuple[RunChange, ...] = ()
     records: tuple[RecordChange, ...] = ()
     after: tuple[int, ...] = ()
+    events: tuple[WorkflowEvent, ...] = ()
 
 
 @quick_frozen

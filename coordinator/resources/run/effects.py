@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from typing import TypeAlias
+
 from cloudless.coordinator.resources.run import starts
 from cloudless.coordinator.resources.run.transaction import Transaction
 from cloudless.core.workflow import events, json_values, limits
@@ -13,6 +16,7 @@ from cloudless.core.workflow.run import (
     NotifyParent,
     Parent,
     Phase,
+    PublishMessage,
     Run,
     StartChild,
     Status,
@@ -23,8 +27,11 @@ from cloudless.core.workflow.run import (
 )
 from cloudless.errors import CloudlessError, InvalidArgument, ResourceExhausted
 
+# Publishes a message of a run. It raises ResourceExhausted if the message must stay in the outbox for now.
+Publisher: TypeAlias = Callable[[Transaction, Run, PublishMessage], None]
 
-def deliver(transaction: Transaction, namespace: str, run_id: int) -> None:
+
+def deliver(transaction: Transaction, namespace: str, run_id: int, publish: Publisher) -> None:
     """Does the run's effects in order, until the transaction is full."""
     while (run := transaction.run(namespace, run_id)) is not None and run.outbox and not transaction.full:
         number, effect = next(iter(run.outbox.items()))
@@ -35,6 +42,10 @@ def deliver(transaction: Transaction, namespace: str, run_id: int) -> None:
             _cancel_child(transaction, namespace, effect.run)
         elif isinstance(effect, NotifyParent):
             _notify_parent(transaction, run)
+        elif transaction.writes:
+            return  # a refusal of the message must not undo the other effects
+        else:
+            publish(transaction, run, effect)
         transaction.send(namespace, run_id, events.EffectDone(number, child))
 
 

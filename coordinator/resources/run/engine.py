@@ -8,9 +8,10 @@ from collections.abc import Callable, Sequence
 from typing import TypeVar, cast
 
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.resources.run import starts
+from cloudless.coordinator.resources.run import previous, starts
 from cloudless.coordinator.resources.run.committer import Committer, Outcome
 from cloudless.coordinator.resources.run.decoding import version_of
+from cloudless.coordinator.resources.run.effects import Publisher
 from cloudless.coordinator.resources.run.index import RunIndex
 from cloudless.coordinator.resources.run.polling import Polls
 from cloudless.coordinator.resources.run.records import WorkflowVersion, live_run
@@ -20,11 +21,12 @@ from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.tables.view import View
 from cloudless.core.workflow import events
 from cloudless.core.workflow.run import Run
+from cloudless.errors import Internal
 
 T = TypeVar("T")
 L = TypeVar("L")
 
-OBSERVERS: Sequence[Observer] = ()
+OBSERVERS: Sequence[Observer] = (previous.observe,)
 
 
 class Engine:
@@ -35,8 +37,11 @@ class Engine:
         self.store = store
         self.index = RunIndex(store)
         self.polls = Polls(self.index, lambda decide: self.transact(decide, linearizable=False))
+        # The package `trigger` adds to the one and sets the other, before the first transaction.
+        self.observers = list(OBSERVERS)
+        self.publish: Publisher = _no_publisher
         self.committer = Committer(
-            store, self.index, member=member, rng=rng, observers=OBSERVERS, extend=self.polls.hand_over
+            store, self.index, member=member, rng=rng, observers=self.observers, extend=self.polls.hand_over
         )
 
     async def run(self) -> None:
@@ -84,6 +89,10 @@ class Engine:
             lambda view: starts.run_with_key(view, request),
             lambda transaction, found: starts.start_once(transaction, request, found),
         )
+
+
+def _no_publisher(*_: object) -> None:
+    raise Internal("messages need a TriggerLoop on this engine")
 
 
 def _result(outcome: Outcome) -> object:

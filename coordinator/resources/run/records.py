@@ -28,6 +28,7 @@ class WorkflowVersion:
     retired: bool = False
     live_runs: int = 0
     revision: int = 0
+    first_uid: int = 0
 
 
 @quick_frozen
@@ -87,6 +88,17 @@ def live_run(state: State, namespace: str, run_id: int) -> LiveRun | None:
 def current_version(state: State, namespace: str, name: str) -> WorkflowVersion | None:
     version = state.table(WorkflowVersion).get((namespace, name))
     return None if version is None or version.retired else version
+
+
+def successor(state: State, version: WorkflowVersion) -> WorkflowVersion | None:
+    """The current version of the same workflow. None: it was deleted, even if another one now has its name."""
+    current = current_version(state, version.namespace, version.name)
+    return current if current is not None and current.first_uid <= version.uid else None
+
+
+def record_name(current: WorkflowVersion, kind: str, item: str = "") -> str:
+    """The name of an engine record that belongs to a workflow, and is removed after it."""
+    return f"workflow/{current.name}/{current.first_uid}/{kind}/{item}"
 
 
 def find_version(state: State, namespace: str, name: str, uid: int) -> WorkflowVersion | None:

@@ -100,6 +100,8 @@ class RunScheduler:
             await self._engine.transact(lambda transaction: self._decide(transaction, key), linearizable=False)
         except CloudlessError as error:
             log.warning("workflows.run_delayed", run=key[1], reason=error.reason, cause=error.message)
+            with contextlib.suppress(CloudlessError):  # an effect that must wait does not hold up the run's timers
+                await self._engine.transact(lambda transaction: self._tick(transaction, key), linearizable=False)
             await asyncio.sleep(RETRY_S)
         finally:
             self._busy.discard(key)
@@ -109,7 +111,10 @@ class RunScheduler:
             self._wake.set()
 
     def _decide(self, transaction: Transaction, key: RunKey) -> None:
-        effects.deliver(transaction, *key)
+        effects.deliver(transaction, *key, self._engine.publish)
+        self._tick(transaction, key)
+
+    def _tick(self, transaction: Transaction, key: RunKey) -> None:
         run = transaction.run(*key)
         if run is None or transaction.full or not is_due(run.header.wake_ms, transaction.now_ms):
             return

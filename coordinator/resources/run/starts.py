@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
+from cloudless.coordinator.resources.run import previous
+from cloudless.coordinator.resources.run.decoding import graph_of
 from cloudless.coordinator.resources.run.records import WorkflowVersion, current_version
 from cloudless.coordinator.resources.run.transaction import Transaction
 from cloudless.coordinator.tables.view import View
@@ -57,7 +59,10 @@ def start(transaction: Transaction, request: StartRequest) -> Run:
         traceparent=request.traceparent,
         at=request.at,
     )
-    return transaction.begin(version, events.Start(origin, request.input, actor=request.actor))
+    # Only the leader releases queued runs, so starts on different coordinators cannot exceed the limit together.
+    queued = bool(graph_of(version).definition.max_active_runs) and request.cause != "inference"
+    outputs = {} if queued else previous.outputs(transaction, version)
+    return transaction.begin(version, events.Start(origin, request.input, queued, outputs, actor=request.actor))
 
 
 def require_version(transaction: Transaction, namespace: str, workflow: str) -> WorkflowVersion:

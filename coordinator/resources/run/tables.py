@@ -24,6 +24,7 @@ RUNS: Final = DiskTable(
         ("namespace", "created_ms"),
         ("namespace", "workflow", "created_ms"),
         ("namespace", "workflow", "start_key"),
+        ("namespace", "workflow", "date_ms"),
         ("expires_ms",),
     ),
 )

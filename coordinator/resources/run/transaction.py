@@ -17,7 +17,14 @@ from typing import Final, TypeAlias
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.resources.run import summaries
-from cloudless.coordinator.resources.run.commands import ANY_REVISION, RecordChange, RunChange, RunTransaction
+from cloudless.coordinator.resources.run.commands import (
+    ANY_REVISION,
+    RecordChange,
+    RunChange,
+    RunEvent,
+    RunTransaction,
+    WorkflowEvent,
+)
 from cloudless.coordinator.resources.run.decoding import RunCache, graph_of, version_of
 from cloudless.coordinator.resources.run.records import EngineRecord, LiveRun, WorkflowVersion, live_run
 from cloudless.core.workflow import events, json_values, limits
@@ -92,6 +99,7 @@ class Transaction:
         self.runs: dict[int, PendingRun] = {}
         self.written: dict[Key, str] = {}
         self.after: set[int] = set()
+        self.events: list[WorkflowEvent] = []
         self.size_bytes = self.cost = 0
         self._read_index = read_index
         self._read: dict[Key, int] = {}
@@ -227,12 +235,18 @@ class Transaction:
             raise Outdated
         self.put_record("", name, "1")
 
+    def emit(self, version: WorkflowVersion, type_: str, description: str, *, warning: bool = False) -> None:
+        """An event of the fabric about a workflow. It is stored only if the transaction also writes something."""
+        self.events.append(WorkflowEvent(version.namespace, version.name, RunEvent(type_, description, warning)))
+        self.size_bytes += _OVERHEAD_BYTES + len(description)
+
     def command(self) -> RunTransaction:
         records = (
             RecordChange(*key, self._read.get(key, ANY_REVISION), self.written.get(key))
             for key in self._read | self.written
         )
-        return RunTransaction(tuple(map(_change, self.runs.values())), tuple(records), tuple(sorted(self.after)))
+        changes = tuple(map(_change, self.runs.values()))
+        return RunTransaction(changes, tuple(records), tuple(sorted(self.after)), tuple(self.events))
 
 
 def _was_rerun(run: Run) -> bool:

@@ -11,8 +11,10 @@ from cloudless.core.quick import replace
 
 def publish(t: Transition, namespace: str, name: str, *, generation: int, graph: bytes, spec: bytes) -> WorkflowVersion:
     """Makes a new version the current one. At most once in an entry, whose index becomes its uid."""
+    before = current_version(t.state, namespace, name)
     retire(t, namespace, name)
-    version = WorkflowVersion(namespace, name, t.index, generation, graph, spec, t.now_ms)
+    first_uid = t.index if before is None else before.first_uid
+    version = WorkflowVersion(namespace, name, t.index, generation, graph, spec, t.now_ms, first_uid=first_uid)
     t.put(VERSIONS, version)
     t.rows.append(PutRow(tables.VERSIONS, tables.version_row(version)))
     return version
