@@ -19,19 +19,19 @@ class LimitExceeded(ExpressionError):
 
 
 class Meter:
-    __slots__ = ("_result_chars", "cost", "patterns")
+    __slots__ = ("_result_chars", "cost", "limit", "patterns")
 
-    def __init__(self) -> None:
-        self.cost = 0
+    def __init__(self, limit: int = COST_MAX) -> None:
+        self.cost, self.limit = 0, limit
         self.patterns: dict[str, Any] = {}  # compiled and paid for
         self._result_chars = 0
 
     def spend(self, cost: int) -> None:
         """Call it before the work."""
         self.cost += cost
-        if self.cost > COST_MAX:
-            self.cost = COST_MAX + 1
-            raise LimitExceeded(f"it needs more than {COST_MAX:,} operations; do this work in a job or a worker")
+        if self.cost > self.limit:
+            self.cost = self.limit + 1
+            raise LimitExceeded(f"it needs more than {self.limit:,} operations; do this work in a job or a worker")
 
     def text(self, chars: int) -> None:
         self.spend(1 + chars // CHARS_PER_COST)

@@ -49,6 +49,7 @@ ARITIES: Final[dict[str, tuple[int, ...]]] = {
 _ORDERS: Final = {"_<_": operator.lt, "_<=_": operator.le, "_>_": operator.gt, "_>=_": operator.ge}
 _ARITHMETIC: Final = {"_+_": operator.add, "_-_": operator.sub, "_*_": operator.mul}
 _SCALARS: Final = (type(None), bool, int, UInt, float, str, bytes, datetime, timedelta)
+_PASSED_AS_TEXT: Final = (UInt, datetime, timedelta)  # the library cannot take them from Python
 _SAFE_ERRORS: Final = ("divide by zero", "modulus by zero", "overflow", "out of range")
 _LIBRARY_COST: Final = 15
 
@@ -104,10 +105,15 @@ def _library_call(name: str, arguments: Sequence[Any], meter: Meter) -> Any:
         raise ExpressionError("an integer does not fit in 64 bits")
     meter.spend(sum(len(each) for each in flat if type(each) in (str, bytes)) // 16)
     _pay_for_growth(name, arguments, meter)
-    unsigned = tuple(type(each) is UInt for each in arguments)
-    data = {key: str(each) if type(each) is UInt else each for key, each in zip("abcd", arguments, strict=False)}
+    if any("\0" in each for each in flat if type(each) is str):  # the library would end the string there
+        raise ExpressionError(f"{name.strip('._')} cannot take a string that has the character U+0000")
+    if name.startswith(".get") and list(map(type, arguments)) == [datetime, str]:
+        meter.spend(_LIBRARY_COST)
+        arguments = (arguments[0], _offset(*arguments))
+    wrappers = tuple(type_name(each) if type(each) in _PASSED_AS_TEXT else "" for each in arguments)
+    data = {key: str(to_json(v)) if wrap else v for key, v, wrap in zip("abcd", arguments, wrappers, strict=False)}
     try:
-        value = _program(name, unsigned).eval(data=data)
+        value = _program(name, wrappers).eval(data=data)
         kind, result = value.type().name(), value.plain_value()
     except (RuntimeError, ValueError, TypeError, OverflowError, SystemError):
         kind, result = "ERROR", ""
@@ -132,16 +138,22 @@ def _pay_for_growth(name: str, arguments: Sequence[Any], meter: Meter) -> None:
         if re.search(r"%\.[0-9]{3}", first):
             raise ExpressionError("format allows a precision of at most 99")
         meter.spend(10 * first.count("%"))
-    elif name.startswith(".get") and second:
-        meter.spend(50)
-        # The library would open any other name as a file.
-        if second not in cron.zone_names() and not re.fullmatch(r"[-+]?[0-9]{2}:[0-9]{2}", second):
-            raise ExpressionError("the time zone is neither a name such as Europe/Berlin nor an offset such as +02:00")
+
+
+def _offset(moment: datetime, zone: str) -> str:
+    """The library would use the rules of the host, which differ between coordinators."""
+    if re.fullmatch(r"[-+]?[0-9]{2}:[0-9]{2}", zone):
+        return zone
+    try:
+        text = f"{moment.astimezone(cron.zone_of(zone)):%z}"
+    except (ValueError, OverflowError):
+        raise ExpressionError("the time zone is not a name such as Europe/Berlin or an offset such as +02:00") from None
+    return f"{text[:3]}:{text[3:5]}"
 
 
 @lru_cache(512)
-def _program(name: str, unsigned: tuple[bool, ...]) -> Any:
-    names = [f"uint({key})" if wrap else key for key, wrap in zip("abcd", unsigned, strict=False)]
+def _program(name: str, wrappers: tuple[str, ...]) -> Any:
+    names = [f"{wrapper}({key})" for key, wrapper in zip("abcd", wrappers, strict=False)]
     name = {"math.@min": "math.least", "math.@max": "math.greatest"}.get(name, name)
     if name[0] == "_":
         text = name.strip("_").join(names)
@@ -245,6 +257,7 @@ _OWN: Final[dict[str, Callable[..., Any]]] = {
     "@in": _in,
     "size": _size,
     ".size": _size,
+    "string": lambda _, value: value if type(value) is str else NotImplemented,
     "dyn": lambda _, value: value,
     "type": lambda _, value: TypeName(TYPE_NAMES[type(value)]),
     "matches": _matches,

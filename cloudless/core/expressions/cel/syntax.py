@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 from cloudless.core.expressions.cel.values import UInt
 from cloudless.core.expressions.context import ExpressionError
 
-CHARS_MAX: Final = 4096
+CHARS_MAX: Final = 2048
 _DEPTH_MAX: Final = 100
 
 _Message = dict[int, list[Any]]
@@ -42,11 +42,13 @@ def parse(text: str) -> Tree:
         raise ExpressionError(f"the expression has {len(text):,} characters; the limit is {CHARS_MAX:,}")
     if not text.strip():
         raise ExpressionError("the expression is empty")
+    if re.search(r"\bopt(Flat)?Map\b", text):  # the parser copies their receiver, so a chain doubles at each link
+        raise ExpressionError("optMap and optFlatMap are not supported; use has(a.b) ? x : y")
     try:
         data = environment().compile(text, disable_check=True).serialize()
     except (RuntimeError, TypeError, UnicodeError) as error:
         found = re.search(r"ERROR: <input>:(\d+):(\d+): ([^\n]*)", str(error))
-        if found is None:
+        if found is None or "recursion depth" in found[3]:
             raise ExpressionError("the expression is not valid CEL, or is nested too deeply") from None
         place = f"column {found[2]}" if found[1] == "1" else f"line {found[1]}, column {found[2]}"
         raise ExpressionError(f"{place} of the expression: {found[3].partition(' expecting {')[0][:160]}") from None
