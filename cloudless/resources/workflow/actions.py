@@ -1,0 +1,115 @@
+"""What a step does, by its type: the fields of its node that follow from `job`, `worker`, `wait` and so on."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Any, Final
+
+from cloudless.core.validation import validate_name
+from cloudless.core.workflow import json_values, limits, templates
+from cloudless.core.workflow.graph import Assignment, Executor, Kind, Language, Publish, Timer, Value, Wait, Work
+from cloudless.resources.workflow import builtin_steps
+from cloudless.resources.workflow.checker import Checker
+from cloudless.resources.workflow.job_rules import job_work
+from cloudless.resources.workflow.model import StepInterrupt, WaitStep, WorkflowSpec, WorkflowStep
+
+_APPROVAL: Final = json_values.encode(
+    {
+        "type": "object",
+        "required": ["approved"],
+        "properties": {"approved": {"type": "boolean"}, "comment": {"type": "string"}, "by": {"type": "string"}},
+    }
+)
+_PRINCIPAL: Final = re.compile(r"(user|group|serviceaccount)/\S+")
+_TIMERS: Final = {"after": Timer.AFTER, "until": Timer.UNTIL, "every": Timer.CYCLE}
+
+
+def type_of(c: Checker, path: str, step: WorkflowStep) -> str:
+    names = ("job", "worker", "http", "wait", "publish", "form", "approval", "ai", "call", "switch", "fail", "end")
+    return c.one_of(path, **{name: getattr(step, name) for name in names}, set=step.set_json, steps=step.steps)
+
+
+def fields_of(c: Checker, path: str, step: WorkflowStep, spec: WorkflowSpec, namespace: str) -> dict[str, Any]:
+    """For a step of any type but `steps`."""
+    if (work := _work(c, path, step, spec, namespace)) is not None:
+        schema = c.schema(f"{path}.form.schema", step.form.schema_json) if step.form else ""
+        return {"kind": Kind.WORK, "work": work, "schema": _APPROVAL if step.approval else schema}
+    if step.wait is not None:
+        return {"kind": Kind.WAIT, "wait": wait_of(c, f"{path}.wait", step.wait)}
+    if (publish := step.publish) is not None:
+        here = f"{path}.publish"
+        name, key = c.name(f"{here}.message", publish.message, "the message"), c.template(f"{here}.key", publish.key)
+        payload, ttl_ms = c.json(f"{here}.payload", publish.payload_json), c.duration(f"{here}.ttl", publish.ttl_ms)
+        return {"kind": Kind.SET, "publish": Publish(name, key, payload, ttl_ms)}
+    if step.set_json:
+        outputs = (Assignment(Value(Language.CEL, "output")),)
+        return {"kind": Kind.SET, "result": variables(c, f"{path}.set", step.set_json), "outputs": outputs}
+    if step.fail is not None:
+        code = c.literal(f"{path}.fail.code", step.fail.code or "Failed", "the code")
+        return {"kind": Kind.END, "error": code, "error_message": c.template(f"{path}.fail.message", step.fail.message)}
+    return {"kind": Kind.END, "terminate": True} if step.end is not None else {"kind": Kind.ROUTE}
+
+
+def variables(c: Checker, path: str, text: str) -> Value:
+    """A template for an object of variables."""
+    value = c.decoded(path, text)
+    if not isinstance(value, dict) and not (isinstance(value, str) and templates.has_expression(value)):
+        c.report(path, "expected a mapping of variables", "write NAME: value lines under it")
+    return c.template(path, value)
+
+
+def wait_of(c: Checker, path: str, wait: WaitStep | StepInterrupt) -> Wait:
+    key = c.one_of(path, **{name: getattr(wait, name) for name in (*_TIMERS, "message") if hasattr(wait, name)})
+    if key == "message":
+        return Wait(message=c.name(f"{path}.message", wait.message, "the message"), key=c.template(f"{path}.key", wait.key))
+    if key and wait.key:
+        c.report(f"{path}.key", "only a message has a correlation key", "remove it")
+    return Wait(_TIMERS[key], c.timer(f"{path}.{key}", _TIMERS[key], getattr(wait, key))) if key else Wait()
+
+
+def _work(c: Checker, path: str, step: WorkflowStep, spec: WorkflowSpec, namespace: str) -> Work | None:
+    data = c.decoded(f"{path}.input", step.input_json)
+    value = c.template(f"{path}.input", data)
+    if step.job is not None:
+        return job_work(c, f"{path}.job", step.job, data)
+    if step.worker is not None:
+        task_type = c.name(f"{path}.worker.type", step.worker.type, "the task type")
+        for name, text in step.worker.headers.items():
+            if templates.has_expression(text):
+                c.report(f"{path}.worker.headers.{name}", "a header cannot contain an expression", "use input")
+        return Work(Executor.WORKER, task_type, value, dict(step.worker.headers))
+    if step.call is not None:
+        here, name = f"{path}.call.workflow", step.call.workflow
+        c.violations += () if templates.has_expression(name) else validate_name(name, here)
+        return Work(Executor.CALL, c.template(here, name), value)
+    if step.http is not None:
+        return builtin_steps.http_work(c, f"{path}.http", step.http)
+    if step.ai is not None:
+        return builtin_steps.ai_work(c, f"{path}.ai", step.ai, spec, namespace)
+    if (form := step.form) is not None:
+        assignee = _person(c, f"{path}.form.assignee", form.assignee) if form.assignee else None
+        candidates = _people(c, f"{path}.form.candidates", form.candidates)
+        return _human(c, path, "form", form.title or step.name, data, assignee=assignee, candidates=candidates)
+    if (approval := step.approval) is not None:
+        candidates = _people(c, f"{path}.approval.approvers", approval.approvers)
+        return _human(c, path, "approval", approval.title or step.name, data, candidates=candidates)
+    return None
+
+
+def _human(c: Checker, path: str, task_type: str, title: str, data: Any, **people: Any) -> Work:
+    c.template(f"{path}.{task_type}.title", title)
+    return Work(Executor.HUMAN, c.assembled(task_type), c.assembled({"title": title, "input": data}), **people)
+
+
+def _people(c: Checker, path: str, names: Sequence[str]) -> tuple[Value, ...]:
+    if len(names) > limits.CANDIDATES_MAX:
+        c.report(path, f"{len(names)} entries are too many", f"name at most {limits.CANDIDATES_MAX}, or a group")
+    return tuple(_person(c, f"{path}[{index}]", name) for index, name in enumerate(names))
+
+
+def _person(c: Checker, path: str, name: str) -> Value:
+    if not templates.has_expression(name) and not _PRINCIPAL.fullmatch(name):
+        c.report(path, f"{name[:70]!r} is neither a user nor a group", "write user/NAME or group/NAME")
+        return c.assembled(name)
+    return c.name(path, name, "the name")

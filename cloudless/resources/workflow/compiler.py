@@ -1,0 +1,132 @@
+"""Compiles a workflow to the engine's graph. It is also the validation: a spec is valid if it compiles."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from msgspec.structs import replace
+
+from cloudless.core import defaults, job_rules, quantity
+from cloudless.core import spec as workloads
+from cloudless.core.spec import Metadata
+from cloudless.core.validation import validate_metadata, validate_name
+from cloudless.core.violations import Violation
+from cloudless.core.workflow import limits
+from cloudless.core.workflow.graph import ROOT, Definition, Hook, Node, Schedule, StartEvent, Wait
+from cloudless.resources.workflow import builtin_steps
+from cloudless.resources.workflow.checker import Checker, TooLarge
+from cloudless.resources.workflow.model import WorkflowOnError, WorkflowSchedule, WorkflowSpec
+from cloudless.resources.workflow.steps import StepCompiler, assignments
+
+DATASETS_MAX: Final = 1000
+_LIST_MAX: Final = 100  # entries of `startOn` and of `mask`
+_DESCRIPTION_CHARS_MAX: Final = 4096
+_RETENTION_MS_MAX: Final = 3660 * 86_400_000
+_VIOLATIONS_MAX: Final = 100
+
+
+@dataclass(frozen=True, slots=True)
+class Compiled:
+    """`definition` is None if there are violations. Warnings are about a definition that can run."""
+
+    definition: Definition | None
+    violations: tuple[Violation, ...] = ()
+    warnings: tuple[str, ...] = ()
+
+
+def compile_workflow(metadata: Metadata, spec: WorkflowSpec) -> Compiled:
+    c, definition = Checker(), None
+    c.violations += validate_metadata(metadata)
+    try:
+        definition = _definition(c, spec, defaults.metadata_of(metadata).namespace)
+    except TooLarge as error:
+        c.report(error.path, error.message, "split it into workflows that call each other")
+    violations = tuple(dict.fromkeys(c.violations))[:_VIOLATIONS_MAX]
+    return Compiled(None if violations else definition, violations, tuple(c.warnings))
+
+
+def _definition(c: Checker, spec: WorkflowSpec, namespace: str) -> Definition | None:
+    source = c.one_of("spec", steps=spec.steps, bpmn=spec.bpmn)
+    if not source:
+        return None
+    if spec.on_error is WorkflowOnError.CONTINUE:
+        c.report("spec.onError", "only a step can continue after an error", "use Fail or Incident")
+    hidden = builtin_steps.inference_nodes(c, spec, namespace)
+    lineage = builtin_steps.lineage_node(c, spec, namespace)
+    hooks = (Hook(("started", "succeeded", "failed", "cancelled"), lineage.id),) if lineage else ()
+    c.references.clear()  # a prompt is checked with each step that uses it
+    steps = StepCompiler(c, spec, namespace, hooks)
+    inputs = assignments(c, "spec.vars", spec.vars_json)
+    steps.check_references("spec", (), None)
+    if spec.bpmn is None:
+        root = Node(ROOT, element="workflow", **steps.scope("spec", ROOT, spec, ()))
+        flow = Definition((root, *steps.nodes))
+    else:
+        c.report("spec.bpmn", "BPMN is not supported by this version", "write steps")
+        return None
+    root = replace(
+        flow.nodes[0],
+        inputs=inputs,
+        schema=c.schema("spec.inputSchema", spec.input_schema_json),
+        timeout_ms=c.duration("spec.timeout", spec.timeout_ms),
+        hooks=hooks,
+    )
+    _check_settings(c, spec)
+    return Definition(
+        (root, *flow.nodes[1:], *hidden, *([lineage] if lineage else [])),
+        start_events=(*flow.start_events, *_start_events(c, spec)),
+        retention_ms=spec.retention_ms or limits.RETENTION_MS,
+        schedule=_schedule(c, spec.schedule) if spec.schedule else None,
+        max_active_runs=c.within("spec.maxActiveRuns", spec.max_active_runs, 0, limits.LIVE_RUNS_MAX),
+        due_ms=c.duration("spec.due", spec.due_ms),
+        freshness=_freshness(c, spec, flow.nodes),
+        mask=tuple(c.literal(f"spec.mask[{index}]", name, "the name") for index, name in enumerate(spec.mask)),
+    )
+
+
+def _check_settings(c: Checker, spec: WorkflowSpec) -> None:
+    if len(spec.description) > _DESCRIPTION_CHARS_MAX:
+        c.report("spec.description", "the text is too long", f"use at most {_DESCRIPTION_CHARS_MAX} characters")
+    if not 0 <= spec.retention_ms <= _RETENTION_MS_MAX:
+        c.report("spec.retention", "the duration is out of range", "use at most 3660d")
+    for key, entries in (("startOn", spec.start_on), ("mask", spec.mask)):
+        if len(entries) > _LIST_MAX:
+            c.report(f"spec.{key}", f"{len(entries)} entries are too many", f"use at most {_LIST_MAX}")
+    c.violations += validate_name(spec.bucket, "spec.bucket") if spec.bucket else ()
+
+
+def _start_events(c: Checker, spec: WorkflowSpec) -> list[StartEvent]:
+    names = [c.literal(f"spec.startOn[{at}].message", each.message, "the name") for at, each in enumerate(spec.start_on)]
+    return [StartEvent(Wait(message=c.assembled(name))) for name in dict.fromkeys(names)]
+
+
+def _schedule(c: Checker, schedule: WorkflowSchedule) -> Schedule:
+    default = defaults.SCHEDULE
+    filled = workloads.Schedule(
+        schedule.cron,
+        schedule.time_zone or default.time_zone,
+        schedule.concurrency or default.concurrency,
+        schedule.missed or default.missed,
+    )
+    c.violations += job_rules.schedule_violations(filled, "spec.schedule")
+    return Schedule(filled.cron, filled.time_zone, str(filled.concurrency), str(filled.missed), schedule.suspend)
+
+
+def _freshness(c: Checker, spec: WorkflowSpec, nodes: Sequence[Node]) -> dict[str, int]:
+    datasets = {name for node in nodes for name in (*node.reads, *node.writes)}
+    if len(datasets) > DATASETS_MAX:
+        c.report("spec.steps", f"the steps name {len(datasets)} datasets", f"name at most {DATASETS_MAX}")
+    found = {}
+    for name, text in sorted(spec.freshness.items()):
+        path = f"spec.freshness.{name}"
+        if name not in datasets:
+            c.report(path, "no step reads or writes this dataset", "name it in reads or writes")
+        try:
+            found[name] = quantity.parse_age(text)
+        except quantity.QuantityError:
+            found[name] = 0
+        if not 0 < found[name] <= _RETENTION_MS_MAX:
+            c.report(path, f"{text[:40]!r} is not an age", "write a duration such as 26h or 7d")
+    return found

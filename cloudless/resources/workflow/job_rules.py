@@ -1,0 +1,109 @@
+"""Validates and compiles job steps. Templates fill arguments and variables, never the text of a script."""
+
+from __future__ import annotations
+
+import dataclasses
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final
+
+from cloudless.core import defaults, validation
+from cloudless.core.fields import KEY
+from cloudless.core.quick import replace
+from cloudless.core.spec import Container, RestartPolicy, WorkloadSpec, WorkloadType
+from cloudless.core.workflow import templates
+from cloudless.core.workflow.graph import Executor, Work
+from cloudless.resources.workflow.checker import Checker
+
+# Programs, and their option after which the first operand is a script.
+_INTERPRETERS: Final = (
+    (re.compile(r"(a|ba|c|da|fi|k|mk|tc|z)?sh|python[0-9.]*|su"), re.compile(r"-[A-Za-z]*c[a-z]*|--command")),
+    (re.compile(r"node(js)?|perl|ruby"), re.compile(r"-[a-z]*[eEp]|--eval|--print")),
+)
+_OPTIONS_WITH_VALUE: Final = re.compile(r"[-+][A-Za-z]*[oO]")
+_TEMPLATED: Final = re.compile(r"\.(initC|c)ontainers\[\d+\]\.((command|args)\[\d+\]|env\[\d+\]\.value)")
+_VARIABLE: Final = re.compile(r"\$\((\w+)\)")
+
+
+def as_job(job: WorkloadSpec) -> WorkloadSpec:
+    """The step's spec as that of a workload, with defaults."""
+    return defaults.spec_of(replace(job, type=WorkloadType.JOB))
+
+
+def job_work(c: Checker, path: str, job: WorkloadSpec, step_input: Any) -> Work:
+    """`step_input` is a template that has been checked."""
+    before = len(c.violations)
+    refused = {
+        "type": (job.type not in (None, WorkloadType.JOB), "a step always runs a job"),
+        "restartPolicy": (job.restart_policy != RestartPolicy(), "use the step's retry"),
+        "completion": (job.completion, "use the step's forEach and timeout"),
+        "schedule": (job.schedule, "use the workflow's schedule"),
+        "dependsOn": (job.depends_on, "use the step's needs"),
+    }
+    for key, (stated, instead) in refused.items():
+        if stated:
+            c.report(f"{path}.{key}", f"a job step has no {key}", f"remove it; {instead}")
+    for here, text in _texts(job, ""):
+        if not templates.has_expression(text):
+            continue
+        if _TEMPLATED.fullmatch(here):
+            c.template(path + here, text)
+        else:
+            c.report(path + here, "this field cannot contain an expression", "use one in command, args or env")
+    if len(c.violations) == before:
+        for violation in validation.validate_spec(as_job(job)):
+            c.report(path + violation.path.removeprefix("spec"), violation.message, violation.remedy)
+    values: dict[str, Any] = {"input": step_input}
+    for key, containers in (("containers", job.containers), ("initContainers", job.init_containers)):
+        values[key] = [_values(c, f"{path}.{key}[{index}]", each) for index, each in enumerate(containers)]
+    return Work(Executor.JOB, input=c.assembled(values))
+
+
+def _values(c: Checker, path: str, container: Container) -> dict[str, Any]:
+    filled = {each.name for each in container.env if templates.has_expression(each.value)}
+    words = (*container.command, *container.args)
+    for index in _scripts(words if container.command else ("sh", *words)):  # the image's entry point may be a shell
+        index -= not container.command
+        after = index - len(container.command)
+        here = f"{path}.command[{index}]" if after < 0 else f"{path}.args[{after}]"
+        if templates.has_expression(words[index]):
+            remedy = 'put the expression into an env value, and read that in the script, as in "$NAME"'
+            c.report(here, "an expression in a script would let its value run as code", remedy)
+        elif not container.literal and (names := sorted(filled.intersection(_VARIABLE.findall(words[index])))):
+            what = f"$({names[0]}) is replaced before the script runs, which would let its value run as code"
+            c.report(here, what, f'write "${names[0]}"')
+    env = {each.name: each.value for each in container.env if "${{" in each.value}
+    return {"command": list(container.command), "args": list(container.args), "env": env}
+
+
+def _scripts(words: Sequence[str]) -> Iterator[int]:
+    """The positions of words that an interpreter runs. It may follow a wrapper, such as env or timeout."""
+    option, armed, is_value = None, False, False
+    for index, word in enumerate(words):
+        if is_value:
+            is_value = False
+        elif option is not None and word[:1] in ("-", "+"):
+            armed = armed or option.fullmatch(word) is not None
+            is_value = _OPTIONS_WITH_VALUE.fullmatch(word) is not None
+        elif armed:
+            yield index
+            option, armed = None, False
+        else:
+            program = word.rpartition("/")[2]
+            option = next((flag for name, flag in _INTERPRETERS if name.fullmatch(program)), None)
+
+
+def _texts(value: Any, path: str) -> Iterator[tuple[str, str]]:
+    if isinstance(value, str):
+        yield path, value
+    elif isinstance(value, tuple):
+        for index, item in enumerate(value):
+            yield from _texts(item, f"{path}[{index}]")
+    elif isinstance(value, Mapping):
+        for key, item in value.items():
+            yield from _texts(item, f"{path}.{key}")
+    elif dataclasses.is_dataclass(value):
+        for field in dataclasses.fields(value):
+            if item := getattr(value, field.name):
+                key = field.metadata.get(KEY) or re.sub("_(.)", lambda found: found[1].upper(), field.name)
+                yield from _texts(item, f"{path}.{key}")

@@ -1,0 +1,82 @@
+"""Turns a put request into its command: compiles the spec, and asks the policies about its job steps."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from typing import Any, Final
+
+from cloudless.api.v1 import convert, workflow_pb2
+from cloudless.coordinator.core.commands import PutWorkload
+from cloudless.coordinator.core.policy.admission import Denied
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.resources.workflow.state import PutWorkflow
+from cloudless.coordinator.rpc.backend import Backend, refuse_violations
+from cloudless.coordinator.rpc.services.admission import Admissions
+from cloudless.core import defaults
+from cloudless.core.quick import replace
+from cloudless.core.spec import Metadata
+from cloudless.core.workflow import graph, limits
+from cloudless.errors import InvalidArgument, PermissionDenied
+from cloudless.resources.workflow.job_steps import walk
+from cloudless.resources.workflow.model import WorkflowSpec
+
+_COMPILING_MAX: Final = 1  # threads; more would only take the interpreter from the event loop
+
+
+class Preparation:
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+        self._admissions = Admissions(backend)
+        self._compiling = asyncio.Semaphore(_COMPILING_MAX)
+
+    async def command(self, request: Any) -> tuple[PutWorkflow, list[str]]:
+        """The command, and warnings for the author. Raises InvalidArgument and PermissionDenied."""
+        if (size := request.spec.ByteSize()) > limits.DEFINITION_BYTES_MAX:
+            raise InvalidArgument(
+                f"the workflow has {size:,} bytes; the limit is {limits.DEFINITION_BYTES_MAX // 2**20} MiB",
+                reason="DefinitionTooLarge",
+                remedy="split it into workflows that call each other",
+            )
+        async with self._compiling:
+            put, spec, warnings = await asyncio.to_thread(_compiled, request)
+        await self._admit(put.metadata, spec)
+        return put, [*warnings, *_missing(self._backend.state, put.metadata.namespace, spec)]
+
+    async def _admit(self, metadata: Metadata, spec: WorkflowSpec) -> None:
+        """An early answer for the author. Each attempt is admitted again, with its values and the policies of then."""
+        from cloudless.resources.workflow.job_rules import as_job
+
+        for path, node, step in walk(spec.steps):
+            if step.job is not None:
+                put = PutWorkload(replace(metadata, annotations={}), as_job(step.job))
+                try:
+                    self._admissions.decided(self._backend.state, put, metadata.namespace)
+                except Denied as denial:
+                    message = f"{path}.job: step {node}: {denial.message}"
+                    raise PermissionDenied(message, reason=denial.reason, remedy=denial.remedy) from None
+                await asyncio.sleep(0)
+
+
+def _compiled(request: Any) -> tuple[PutWorkflow, WorkflowSpec, tuple[str, ...]]:
+    from cloudless.resources.workflow.compiler import compile_workflow  # a fabric without workflows never loads it
+
+    metadata = defaults.metadata_of(convert.from_proto(request.metadata, Metadata))
+    spec = convert.from_proto(request.spec, WorkflowSpec)
+    compiled = compile_workflow(metadata, spec)
+    refuse_violations(compiled.violations)
+    assert compiled.definition is not None
+    expected = request.expected_revision if request.HasField("expected_revision") else None
+    put = PutWorkflow(
+        metadata, convert.encode(spec, workflow_pb2.WorkflowSpec), expected, graph.encode(compiled.definition)
+    )
+    return put, spec, compiled.warnings
+
+
+def _missing(state: State, namespace: str, spec: WorkflowSpec) -> Iterator[str]:
+    from cloudless.core.service import Service
+
+    declared = {"mock", *(provider.name for provider in spec.providers)}
+    for name in sorted({step.ai.provider for _, _, step in walk(spec.steps) if step.ai} - declared):
+        if (namespace, name) not in state.table(Service):
+            yield f"provider {name!r} is not in spec.providers, and namespace {namespace} has no service of that name"

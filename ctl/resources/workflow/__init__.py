@@ -1,0 +1,1 @@
+"""The Workflow kind in `cloudlessctl`."""

@@ -1,0 +1,45 @@
+"""The table columns of workflows, and how they are applied."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any, Final
+
+from cloudless.api.v1 import workflow_pb2
+from cloudless.ctl.app import App
+from cloudless.ctl.output.times import age
+from cloudless.ctl.resources.resource import Column
+from cloudless.ctl.resources.standard import standard
+from cloudless.ctl.resources.stub import Stub
+from cloudless.resources import registered
+
+if TYPE_CHECKING:
+    from cloudless.resources.document import Document
+
+_STUB: Final = Stub(registered("Workflow"), "Workflow", workflow_pb2)
+
+
+def _put(app: App, documents: Sequence[Document], *, dry_run: bool) -> list[Any]:
+    answers = []
+    for document in documents:
+        answers.append(_STUB.put(app, document, dry_run=dry_run))
+        for warning in answers[-1].warnings:
+            app.warn(f"workflow/{document.metadata.name}: {warning}")
+    return answers
+
+
+WORKFLOW: Final = dataclasses.replace(
+    standard(
+        _STUB,
+        (
+            Column("NAME", lambda each, _: each.metadata.name),
+            Column("VERSION", lambda each, _: str(each.generation)),
+            Column("STEPS", lambda each, _: "BPMN" if each.spec.HasField("bpmn") else str(len(each.spec.steps))),
+            Column("SCHEDULE", lambda each, _: each.spec.schedule.cron or "-"),
+            Column("AGE", lambda each, at: age(each.created_at_ms, at.now_ms)),
+        ),
+        status=lambda each: {"generation": each.generation, "version": each.version},
+    ),
+    put=_put,
+)
