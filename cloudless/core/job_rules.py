@@ -60,7 +60,7 @@ def job_violations(spec: WorkloadSpec) -> Iterator[Violation]:
         what = f"a {spec.type} has no rollout: a run keeps the version that it started with"
         yield Violation("spec.rollout", what, "remove it")
     if spec.type is WorkloadType.CRON:
-        yield from _schedule(spec.schedule, "spec.schedule")
+        yield from schedule_violations(spec.schedule, "spec.schedule")
     if spec.completion is not None:
         yield from _completion(spec.completion, spec.type, "spec.completion")
 
@@ -75,7 +75,7 @@ def _keep_finished(spec: WorkloadSpec, path: str) -> Iterator[Violation]:
         yield Violation(path, what, "use RollingUpdate or Recreate")
 
 
-def _schedule(schedule: Schedule | None, path: str) -> Iterator[Violation]:
+def schedule_violations(schedule: Schedule | None, path: str) -> Iterator[Violation]:
     if schedule is None or not schedule.cron:
         what = "a cron needs a schedule"
         yield Violation(f"{path}.cron" if schedule else path, what, 'give a schedule such as {cron: "*/5 * * * *"}')

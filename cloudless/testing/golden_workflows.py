@@ -16,7 +16,7 @@ def commands() -> Iterator[tuple[str, Command]]:
     yield alice, PutWorkflow(orders, b"second spec", 0, b"second graph")  # rejected: it exists
     yield alice, PutWorkflow(orders, b"first spec", None, b"first graph")  # unchanged
     yield alice, PutWorkflow(labelled, b"first spec", None, b"first graph")  # no new version
-    yield alice, PutWorkflow(labelled, b"second spec", None, b"second graph")
+    yield alice, PutWorkflow(labelled, b"second spec", None, b"second graph", "operator")
     yield alice, PutWorkflow(Metadata("reports", "shop"), b"first spec", None, b"first graph")
     yield alice, DeleteWorkflow("shop", "reports")
     yield alice, DeleteWorkflow("shop", "reports")  # rejected: it is gone

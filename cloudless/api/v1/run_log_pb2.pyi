@@ -7,7 +7,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class WorkflowVersion(_message.Message):
-    __slots__ = ("namespace", "name", "uid", "generation", "graph", "spec", "created_at_ms", "retired", "live_runs", "revision", "first_uid")
+    __slots__ = ("namespace", "name", "uid", "generation", "graph", "spec", "created_at_ms", "retired", "live_runs", "revision", "first_uid", "author", "author_role")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     UID_FIELD_NUMBER: _ClassVar[int]
@@ -19,6 +19,8 @@ class WorkflowVersion(_message.Message):
     LIVE_RUNS_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     FIRST_UID_FIELD_NUMBER: _ClassVar[int]
+    AUTHOR_FIELD_NUMBER: _ClassVar[int]
+    AUTHOR_ROLE_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     uid: int
@@ -30,7 +32,9 @@ class WorkflowVersion(_message.Message):
     live_runs: int
     revision: int
     first_uid: int
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., uid: _Optional[int] = ..., generation: _Optional[int] = ..., graph: _Optional[bytes] = ..., spec: _Optional[bytes] = ..., created_at_ms: _Optional[int] = ..., retired: bool = ..., live_runs: _Optional[int] = ..., revision: _Optional[int] = ..., first_uid: _Optional[int] = ...) -> None: ...
+    author: str
+    author_role: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., uid: _Optional[int] = ..., generation: _Optional[int] = ..., graph: _Optional[bytes] = ..., spec: _Optional[bytes] = ..., created_at_ms: _Optional[int] = ..., retired: bool = ..., live_runs: _Optional[int] = ..., revision: _Optional[int] = ..., first_uid: _Optional[int] = ..., author: _Optional[str] = ..., author_role: _Optional[str] = ...) -> None: ...
 
 class LiveRun(_message.Message):
     __slots__ = ("namespace", "id", "workflow", "version", "parts", "size_bytes", "revision")

@@ -153,14 +153,7 @@ class SecretHeader(_message.Message):
     def __init__(self, name: _Optional[str] = ..., prefix: _Optional[str] = ..., secret_key_ref: _Optional[_Union[_spec_pb2.SecretKeyReference, _Mapping]] = ...) -> None: ...
 
 class HttpStep(_message.Message):
-    __slots__ = ("method", "url", "query", "headers", "secret_headers", "body_json", "accept_status")
-    class QueryEntry(_message.Message):
-        __slots__ = ("key", "value")
-        KEY_FIELD_NUMBER: _ClassVar[int]
-        VALUE_FIELD_NUMBER: _ClassVar[int]
-        key: str
-        value: str
-        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    __slots__ = ("method", "url", "headers", "secret_headers", "body_json", "accept_status")
     class HeadersEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -170,19 +163,17 @@ class HttpStep(_message.Message):
         def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     METHOD_FIELD_NUMBER: _ClassVar[int]
     URL_FIELD_NUMBER: _ClassVar[int]
-    QUERY_FIELD_NUMBER: _ClassVar[int]
     HEADERS_FIELD_NUMBER: _ClassVar[int]
     SECRET_HEADERS_FIELD_NUMBER: _ClassVar[int]
     BODY_JSON_FIELD_NUMBER: _ClassVar[int]
     ACCEPT_STATUS_FIELD_NUMBER: _ClassVar[int]
     method: str
     url: str
-    query: _containers.ScalarMap[str, str]
     headers: _containers.ScalarMap[str, str]
     secret_headers: _containers.RepeatedCompositeFieldContainer[SecretHeader]
     body_json: str
     accept_status: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, method: _Optional[str] = ..., url: _Optional[str] = ..., query: _Optional[_Mapping[str, str]] = ..., headers: _Optional[_Mapping[str, str]] = ..., secret_headers: _Optional[_Iterable[_Union[SecretHeader, _Mapping]]] = ..., body_json: _Optional[str] = ..., accept_status: _Optional[_Iterable[int]] = ...) -> None: ...
+    def __init__(self, method: _Optional[str] = ..., url: _Optional[str] = ..., headers: _Optional[_Mapping[str, str]] = ..., secret_headers: _Optional[_Iterable[_Union[SecretHeader, _Mapping]]] = ..., body_json: _Optional[str] = ..., accept_status: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class WaitStep(_message.Message):
     __slots__ = ("after", "until", "message", "key")
@@ -441,7 +432,7 @@ class WorkflowStep(_message.Message):
     def __init__(self, name: _Optional[str] = ..., needs: _Optional[_Iterable[str]] = ..., trigger: _Optional[_Union[StepTrigger, str]] = ..., when: _Optional[str] = ..., for_each: _Optional[_Union[StepForEach, _Mapping]] = ..., loop: _Optional[_Union[StepLoop, _Mapping]] = ..., vars_json: _Optional[str] = ..., job: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., worker: _Optional[_Union[WorkerStep, _Mapping]] = ..., http: _Optional[_Union[HttpStep, _Mapping]] = ..., wait: _Optional[_Union[WaitStep, _Mapping]] = ..., publish: _Optional[_Union[PublishStep, _Mapping]] = ..., form: _Optional[_Union[FormStep, _Mapping]] = ..., approval: _Optional[_Union[ApprovalStep, _Mapping]] = ..., ai: _Optional[_Union[AiStep, _Mapping]] = ..., call: _Optional[_Union[CallStep, _Mapping]] = ..., set_json: _Optional[str] = ..., switch: _Optional[_Iterable[_Union[SwitchCase, _Mapping]]] = ..., fail: _Optional[_Union[FailStep, _Mapping]] = ..., end: _Optional[_Union[EndStep, _Mapping]] = ..., steps: _Optional[_Iterable[_Union[WorkflowStep, _Mapping]]] = ..., input_json: _Optional[str] = ..., output_json: _Optional[str] = ..., output_schema_json: _Optional[str] = ..., checks: _Optional[_Iterable[_Union[StepCheck, _Mapping]]] = ..., retry: _Optional[_Union[StepRetry, _Mapping]] = ..., timeout_ms: _Optional[int] = ..., catch: _Optional[_Iterable[_Union[StepCatch, _Mapping]]] = ..., interrupts: _Optional[_Iterable[_Union[StepInterrupt, _Mapping]]] = ..., on_error: _Optional[_Union[WorkflowOnError, str]] = ..., on_lost: _Optional[_Union[StepOnLost, str]] = ..., reads: _Optional[_Iterable[str]] = ..., writes: _Optional[_Iterable[str]] = ..., next: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class WorkflowSpec(_message.Message):
-    __slots__ = ("description", "schedule", "start_on", "max_active_runs", "input_schema_json", "vars_json", "output_json", "timeout_ms", "due_ms", "freshness", "on_error", "retention_ms", "providers", "prompts", "mail", "lineage", "mask", "bucket", "egress", "bpmn", "steps")
+    __slots__ = ("description", "schedule", "start_on", "max_active_runs", "input_schema_json", "vars_json", "output_json", "timeout_ms", "due_ms", "freshness", "on_error", "retention_ms", "providers", "prompts", "mail", "lineage", "mask", "bucket", "bpmn", "steps")
     class FreshnessEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -467,7 +458,6 @@ class WorkflowSpec(_message.Message):
     LINEAGE_FIELD_NUMBER: _ClassVar[int]
     MASK_FIELD_NUMBER: _ClassVar[int]
     BUCKET_FIELD_NUMBER: _ClassVar[int]
-    EGRESS_FIELD_NUMBER: _ClassVar[int]
     BPMN_FIELD_NUMBER: _ClassVar[int]
     STEPS_FIELD_NUMBER: _ClassVar[int]
     description: str
@@ -488,10 +478,9 @@ class WorkflowSpec(_message.Message):
     lineage: WorkflowLineage
     mask: _containers.RepeatedScalarFieldContainer[str]
     bucket: str
-    egress: _spec_pb2.Egress
     bpmn: WorkflowBpmn
     steps: _containers.RepeatedCompositeFieldContainer[WorkflowStep]
-    def __init__(self, description: _Optional[str] = ..., schedule: _Optional[_Union[WorkflowSchedule, _Mapping]] = ..., start_on: _Optional[_Iterable[_Union[WorkflowStart, _Mapping]]] = ..., max_active_runs: _Optional[int] = ..., input_schema_json: _Optional[str] = ..., vars_json: _Optional[str] = ..., output_json: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., due_ms: _Optional[int] = ..., freshness: _Optional[_Mapping[str, str]] = ..., on_error: _Optional[_Union[WorkflowOnError, str]] = ..., retention_ms: _Optional[int] = ..., providers: _Optional[_Iterable[_Union[WorkflowProvider, _Mapping]]] = ..., prompts: _Optional[_Iterable[_Union[WorkflowPrompt, _Mapping]]] = ..., mail: _Optional[_Union[WorkflowMail, _Mapping]] = ..., lineage: _Optional[_Union[WorkflowLineage, _Mapping]] = ..., mask: _Optional[_Iterable[str]] = ..., bucket: _Optional[str] = ..., egress: _Optional[_Union[_spec_pb2.Egress, _Mapping]] = ..., bpmn: _Optional[_Union[WorkflowBpmn, _Mapping]] = ..., steps: _Optional[_Iterable[_Union[WorkflowStep, _Mapping]]] = ...) -> None: ...
+    def __init__(self, description: _Optional[str] = ..., schedule: _Optional[_Union[WorkflowSchedule, _Mapping]] = ..., start_on: _Optional[_Iterable[_Union[WorkflowStart, _Mapping]]] = ..., max_active_runs: _Optional[int] = ..., input_schema_json: _Optional[str] = ..., vars_json: _Optional[str] = ..., output_json: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., due_ms: _Optional[int] = ..., freshness: _Optional[_Mapping[str, str]] = ..., on_error: _Optional[_Union[WorkflowOnError, str]] = ..., retention_ms: _Optional[int] = ..., providers: _Optional[_Iterable[_Union[WorkflowProvider, _Mapping]]] = ..., prompts: _Optional[_Iterable[_Union[WorkflowPrompt, _Mapping]]] = ..., mail: _Optional[_Union[WorkflowMail, _Mapping]] = ..., lineage: _Optional[_Union[WorkflowLineage, _Mapping]] = ..., mask: _Optional[_Iterable[str]] = ..., bucket: _Optional[str] = ..., bpmn: _Optional[_Union[WorkflowBpmn, _Mapping]] = ..., steps: _Optional[_Iterable[_Union[WorkflowStep, _Mapping]]] = ...) -> None: ...
 
 class Workflow(_message.Message):
     __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "generation", "version")
@@ -598,7 +587,7 @@ class DeleteWorkflowResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class WorkflowVersionView(_message.Message):
-    __slots__ = ("namespace", "name", "generation", "version", "created_at_ms", "current", "live_runs", "spec", "graph")
+    __slots__ = ("namespace", "name", "generation", "version", "created_at_ms", "current", "live_runs", "spec", "graph", "author")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     GENERATION_FIELD_NUMBER: _ClassVar[int]
@@ -608,6 +597,7 @@ class WorkflowVersionView(_message.Message):
     LIVE_RUNS_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     GRAPH_FIELD_NUMBER: _ClassVar[int]
+    AUTHOR_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     generation: int
@@ -617,7 +607,8 @@ class WorkflowVersionView(_message.Message):
     live_runs: int
     spec: WorkflowSpec
     graph: bytes
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., generation: _Optional[int] = ..., version: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., current: bool = ..., live_runs: _Optional[int] = ..., spec: _Optional[_Union[WorkflowSpec, _Mapping]] = ..., graph: _Optional[bytes] = ...) -> None: ...
+    author: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., generation: _Optional[int] = ..., version: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., current: bool = ..., live_runs: _Optional[int] = ..., spec: _Optional[_Union[WorkflowSpec, _Mapping]] = ..., graph: _Optional[bytes] = ..., author: _Optional[str] = ...) -> None: ...
 
 class ListWorkflowVersionsRequest(_message.Message):
     __slots__ = ("namespace", "name", "page_size", "page_token")
@@ -657,19 +648,37 @@ class GetWorkflowVersionResponse(_message.Message):
     version: WorkflowVersionView
     def __init__(self, version: _Optional[_Union[WorkflowVersionView, _Mapping]] = ...) -> None: ...
 
+class StoredWorkflow(_message.Message):
+    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "generation", "version")
+    METADATA_FIELD_NUMBER: _ClassVar[int]
+    SPEC_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    UPDATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    GENERATION_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    metadata: _spec_pb2.Metadata
+    spec: bytes
+    revision: int
+    created_at_ms: int
+    updated_at_ms: int
+    generation: int
+    version: int
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[bytes] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., generation: _Optional[int] = ..., version: _Optional[int] = ...) -> None: ...
+
 class PutWorkflow(_message.Message):
-    __slots__ = ("metadata", "spec", "expected_revision", "graph", "definition")
+    __slots__ = ("metadata", "spec", "expected_revision", "graph", "author_role")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_REVISION_FIELD_NUMBER: _ClassVar[int]
     GRAPH_FIELD_NUMBER: _ClassVar[int]
-    DEFINITION_FIELD_NUMBER: _ClassVar[int]
+    AUTHOR_ROLE_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
-    spec: WorkflowSpec
+    spec: bytes
     expected_revision: int
     graph: bytes
-    definition: bytes
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[WorkflowSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., graph: _Optional[bytes] = ..., definition: _Optional[bytes] = ...) -> None: ...
+    author_role: str
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[bytes] = ..., expected_revision: _Optional[int] = ..., graph: _Optional[bytes] = ..., author_role: _Optional[str] = ...) -> None: ...
 
 class DeleteWorkflow(_message.Message):
     __slots__ = ("namespace", "name")

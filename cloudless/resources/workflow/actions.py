@@ -62,7 +62,9 @@ def variables(c: Checker, path: str, text: str) -> Value:
 def wait_of(c: Checker, path: str, wait: WaitStep | StepInterrupt) -> Wait:
     key = c.one_of(path, **{name: getattr(wait, name) for name in (*_TIMERS, "message") if hasattr(wait, name)})
     if key == "message":
-        return Wait(message=c.name(f"{path}.message", wait.message, "the message"), key=c.template(f"{path}.key", wait.key))
+        return Wait(
+            message=c.name(f"{path}.message", wait.message, "the message"), key=c.template(f"{path}.key", wait.key)
+        )
     if key and wait.key:
         c.report(f"{path}.key", "only a message has a correlation key", "remove it")
     return Wait(_TIMERS[key], c.timer(f"{path}.{key}", _TIMERS[key], getattr(wait, key))) if key else Wait()

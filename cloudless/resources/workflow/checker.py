@@ -5,13 +5,20 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Final
 
-from cloudless.core.violations import Violation
+from cloudless.core.expressions.context import ExpressionError, References
+from cloudless.core.violations import Violation, duration
 from cloudless.core.workflow import evaluation, json_values, limits, schemas, templates, timers
-from cloudless.core.workflow.context import ExpressionError
 from cloudless.core.workflow.graph import Language, Timer, Value
 from cloudless.errors import InvalidArgument
 
 NULL: Final = Value(Language.JSON, json_values.NULL)
+
+
+class TooLarge(Exception):
+    """A limit ends the compilation."""
+
+    def __init__(self, path: str, message: str) -> None:
+        self.path, self.message = path, message
 
 
 class Checker:
@@ -19,7 +26,8 @@ class Checker:
 
     def __init__(self) -> None:
         self.violations: list[Violation] = []
-        self.references: list[tuple[str, evaluation.References]] = []  # by path; `steps` takes and checks them
+        self.warnings: list[str] = []
+        self.references: list[tuple[str, References]] = []  # by path; `steps` takes and checks them
 
     def report(self, path: str, message: str, remedy: str = "") -> None:
         self.violations.append(Violation(path, message, remedy))
@@ -39,6 +47,14 @@ class Checker:
             if templates.has_expression(text):
                 self.checked(here, evaluation.value_of(text))
         return evaluation.value_of(value) if len(self.violations) == before else NULL
+
+    def assembled(self, value: Any) -> Value:
+        """A template whose parts have been checked."""
+        return NULL if self.violations else evaluation.value_of(value)
+
+    def duration(self, path: str, value_ms: int) -> int:
+        self.violations += duration(value_ms, path)
+        return value_ms
 
     def decoded(self, path: str, text: str) -> Any:
         """The value of a `*_json` field; None if it is not set."""

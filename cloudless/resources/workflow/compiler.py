@@ -53,7 +53,8 @@ def _definition(c: Checker, spec: WorkflowSpec, namespace: str) -> Definition | 
         return None
     if spec.on_error is WorkflowOnError.CONTINUE:
         c.report("spec.onError", "only a step can continue after an error", "use Fail or Incident")
-    hidden = builtin_steps.inference_nodes(c, spec, namespace)
+    builtin_steps.mail_server(c, spec)
+    hidden = builtin_steps.inference_nodes(c, spec)
     lineage = builtin_steps.lineage_node(c, spec, namespace)
     hooks = (Hook(("started", "succeeded", "failed", "cancelled"), lineage.id),) if lineage else ()
     c.references.clear()  # a prompt is checked with each step that uses it
@@ -98,7 +99,9 @@ def _check_settings(c: Checker, spec: WorkflowSpec) -> None:
 
 
 def _start_events(c: Checker, spec: WorkflowSpec) -> list[StartEvent]:
-    names = [c.literal(f"spec.startOn[{at}].message", each.message, "the name") for at, each in enumerate(spec.start_on)]
+    names = [
+        c.literal(f"spec.startOn[{at}].message", each.message, "the name") for at, each in enumerate(spec.start_on)
+    ]
     return [StartEvent(Wait(message=c.assembled(name))) for name in dict.fromkeys(names)]
 
 

@@ -31,7 +31,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "text": "User message.",
     },
     model.WorkflowMail: {
-        "url": "smtp://HOST:PORT, which uses STARTTLS if offered, or smtps://HOST:PORT.",
+        "url": "smtp://HOST:PORT for STARTTLS, smtps://HOST:PORT for TLS, or smtp+plain://HOST:PORT for neither.",
         "sender": "Address in the From header.",
         "username": "User name for the server.",
         "password": "Secret that holds the password.",
@@ -58,11 +58,10 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
     model.HttpStep: {
         "method": "HTTP method; GET by default, or POST with a body.",
         "url": "URL; a template.",
-        "query": "Query parameters; the values are templates.",
         "headers": "Request headers; the values are templates.",
         "secret_headers": "Request headers with values from secrets.",
         "body_json": "Request body; a template. Text is sent as it is, and other values as JSON.",
-        "accept_status": "Status codes that count as success; 200 to 299 by default.",
+        "accept_status": "Status codes that count as success, beside 200 to 299.",
     },
     model.WaitStep: {
         "after": "Duration, such as 10m or PT10M; a template.",
@@ -100,7 +99,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
     },
     model.AiStep: {
         "provider": "An entry of providers, mock, or a Service of the namespace that serves /v1 on port 80.",
-        "model": "Model; the provider's by default.",
+        "model": "Model; the provider's by default. For mock: good, offSchema, slow or failOnce.",
         "system": "System message; a template.",
         "prompt": "User message; a template.",
         "prompt_ref": "A versioned prompt, instead of system and prompt.",
@@ -210,7 +209,6 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "lineage": "Receiver of OpenLineage events.",
         "mask": "Names of fields that hold personal data. Their values are masked in history and events.",
         "bucket": "Bucket of the namespace for the logs and files of job steps.",
-        "egress": "Destinations outside the fabric that http and ai steps and notifications may reach; any by default.",
         "bpmn": "A BPMN process, instead of steps.",
         "steps": "The steps.",
     },

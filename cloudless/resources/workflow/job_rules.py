@@ -38,6 +38,7 @@ def job_work(c: Checker, path: str, job: WorkloadSpec, step_input: Any) -> Work:
         "restartPolicy": (job.restart_policy != RestartPolicy(), "use the step's retry"),
         "completion": (job.completion, "use the step's forEach and timeout"),
         "schedule": (job.schedule, "use the workflow's schedule"),
+        "ordinals": (job.ordinals, "use the step's forEach"),
         "dependsOn": (job.depends_on, "use the step's needs"),
     }
     for key, (stated, instead) in refused.items():

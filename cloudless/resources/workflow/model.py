@@ -11,7 +11,7 @@ from enum import StrEnum
 
 from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
-from cloudless.core.spec import ConcurrencyPolicy, Egress, Metadata, MissedRuns, SecretKeyReference, WorkloadSpec
+from cloudless.core.spec import ConcurrencyPolicy, MissedRuns, SecretKeyReference, WorkloadSpec
 
 
 class WorkflowOnError(StrEnum):
@@ -122,7 +122,6 @@ class HttpStep:
 
     method: str = ""
     url: str = ""
-    query: Mapping[str, str] = dataclasses.field(default_factory=dict)
     headers: Mapping[str, str] = dataclasses.field(default_factory=dict)
     secret_headers: tuple[SecretHeader, ...] = ()
     body_json: str = quantity("json", key="body", default="")
@@ -350,17 +349,5 @@ class WorkflowSpec:
     lineage: WorkflowLineage | None = None
     mask: tuple[str, ...] = quantity("names", key="mask", default=())
     bucket: str = ""
-    egress: Egress | None = None
     bpmn: WorkflowBpmn | None = None
     steps: tuple[WorkflowStep, ...] = ()
-
-
-@quick_frozen
-class Workflow:
-    metadata: Metadata = Metadata()
-    spec: WorkflowSpec = WorkflowSpec()
-    revision: int = 0
-    created_at_ms: int = 0
-    updated_at_ms: int = 0
-    generation: int = 0
-    version: int = 0  # `WorkflowVersion.uid` of the current version

@@ -25,7 +25,9 @@ class Ordering:
         for index, step in enumerate(steps):
             if not _NAME.fullmatch(step.name):
                 what = f"{step.name[:70]!r} is not a valid step name" if step.name else "the step has no name"
-                c.report(self._at(index, "name"), what, "use up to 63 letters, digits, _ and -, and begin with a letter")
+                c.report(
+                    self._at(index, "name"), what, "use up to 63 letters, digits, _ and -, and begin with a letter"
+                )
             elif self.positions.setdefault(step.name, index) != index:
                 c.report(self._at(index, "name"), f"another step is named {step.name!r}", "rename one of the two")
         self.dag = not any(any(targets(step)) for step in steps)

@@ -78,7 +78,9 @@ class StepCompiler:
         self._c, self._spec, self._namespace, self._hooks = c, spec, namespace, hooks
         self._bytes = 0
 
-    def scope(self, path: str, node_id: str, owner: WorkflowSpec | WorkflowStep, outer: Sequence[Place]) -> dict[str, Any]:
+    def scope(
+        self, path: str, node_id: str, owner: WorkflowSpec | WorkflowStep, outer: Sequence[Place]
+    ) -> dict[str, Any]:
         """Compiles the steps of the workflow or of a step. Returns the fields of the scope's own node."""
         c = self._c
         if len(outer) >= DEPTH_MAX:
@@ -217,7 +219,9 @@ class StepCompiler:
             known = [each for place in places for each in place.ordering.positions]
             c.report(path, f"no step {name[:70]!r} is visible here", suggestion(c, name, known))
         elif name == place.step.name and place.ordering.dag:
-            c.report(path, f"step {name!r} reads its own result", "write output instead" if own else "read another step")
+            c.report(
+                path, f"step {name!r} reads its own result", "write output instead" if own else "read another step"
+            )
         elif not place.ordering.may_read(place.step.name, name):
             what = f"step {name!r} may not have ended when this is evaluated"
             c.report(path, what, f"add {name} to the needs of {place.step.name}")

@@ -25,6 +25,8 @@ class WorkflowVersion:
     graph: bytes = b""
     spec: bytes = b""
     created_at_ms: int = 0
+    author: str = ""  # policies admit its jobs as if this caller, with this role, had applied them
+    author_role: str = ""
     retired: bool = False
     live_runs: int = 0
     revision: int = 0

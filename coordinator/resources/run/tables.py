@@ -37,7 +37,17 @@ HISTORY: Final = DiskTable(
 # Every version that a kept run may name. `WorkflowVersion(*row)` reads a row.
 VERSIONS: Final = DiskTable(
     "workflow_versions",
-    {"namespace": str, "name": str, "uid": int, "generation": int, "graph": bytes, "spec": bytes, "created_ms": int},
+    {
+        "namespace": str,
+        "name": str,
+        "uid": int,
+        "generation": int,
+        "graph": bytes,
+        "spec": bytes,
+        "created_ms": int,
+        "author": str,
+        "author_role": str,
+    },
     key=("uid",),
     indexes=(("namespace", "name"),),
 )
@@ -45,4 +55,6 @@ ALL: Final = (RUNS, STATES, HISTORY, VERSIONS)
 
 run_row: Final = attrgetter(*(field.name for field in dataclasses.fields(StoredRun)))
 history_row: Final = attrgetter(*(field.name for field in dataclasses.fields(HistoryRecord)))
-version_row: Final = attrgetter("namespace", "name", "uid", "generation", "graph", "spec", "created_at_ms")
+version_row: Final = attrgetter(
+    "namespace", "name", "uid", "generation", "graph", "spec", "created_at_ms", "author", "author_role"
+)

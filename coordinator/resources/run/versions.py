@@ -9,12 +9,16 @@ from cloudless.coordinator.resources.run.records import VERSIONS, WorkflowVersio
 from cloudless.core.quick import replace
 
 
-def publish(t: Transition, namespace: str, name: str, *, generation: int, graph: bytes, spec: bytes) -> WorkflowVersion:
+def publish(
+    t: Transition, namespace: str, name: str, *, generation: int, graph: bytes, spec: bytes, author_role: str = ""
+) -> WorkflowVersion:
     """Makes a new version the current one. At most once in an entry, whose index becomes its uid."""
     before = current_version(t.state, namespace, name)
     retire(t, namespace, name)
     first_uid = t.index if before is None else before.first_uid
-    version = WorkflowVersion(namespace, name, t.index, generation, graph, spec, t.now_ms, first_uid=first_uid)
+    version = WorkflowVersion(
+        namespace, name, t.index, generation, graph, spec, t.now_ms, t.actor, author_role, first_uid=first_uid
+    )
     t.put(VERSIONS, version)
     t.rows.append(PutRow(tables.VERSIONS, tables.version_row(version)))
     return version

@@ -92,11 +92,13 @@ class Workflows:
         namespace, name = _key(request)
         token = request.page_token or str(_NEWEST)
         if not (token.isascii() and token.isdigit() and len(token) <= 19 and int(token) <= _NEWEST):
-            raise InvalidArgument("the page token is not valid", reason="InvalidPageToken", remedy="list from the start")
+            raise InvalidArgument(
+                "the page token is not valid", reason="InvalidPageToken", remedy="list from the start"
+            )
         size = min(max(request.page_size, 0) or _VERSIONS_PER_PAGE, _VERSIONS_PER_PAGE)
         rows = await self._backend.store.tables.read(
             lambda view: view.query(
-                "SELECT namespace, name, uid, generation, x'', x'', created_ms FROM workflow_versions "
+                "SELECT namespace, name, uid, generation, x'', x'', created_ms, author FROM workflow_versions "
                 "WHERE namespace = ? AND name = ? AND uid < ? ORDER BY uid DESC LIMIT ?",
                 (namespace, name, int(token), size + 1),
             )
@@ -116,7 +118,7 @@ class Workflows:
             # A workflow that was deleted and applied again counts its generations from 1, so the newest one is meant.
             rows = await self._backend.store.tables.read(
                 lambda view: view.query(
-                    "SELECT namespace, name, uid, generation, graph, spec, created_ms "
+                    "SELECT namespace, name, uid, generation, graph, spec, created_ms, author "
                     "FROM workflow_versions WHERE namespace = ? AND name = ? AND ? IN (0, generation) "
                     "AND ? IN (0, uid) ORDER BY uid DESC LIMIT 1",
                     (namespace, name, generation, uid),
@@ -143,6 +145,7 @@ class Workflows:
             live_runs=kept.live_runs if kept else 0,
             spec=workflow_pb2.WorkflowSpec.FromString(version.spec) if version.spec else None,
             graph=version.graph,
+            author=version.author,
         )
 
 

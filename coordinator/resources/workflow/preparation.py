@@ -12,7 +12,8 @@ from cloudless.coordinator.core.policy.admission import Denied
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.resources.workflow.state import PutWorkflow
 from cloudless.coordinator.rpc.backend import Backend, refuse_violations
-from cloudless.coordinator.rpc.services.admission import Admissions
+from cloudless.coordinator.rpc.call import current
+from cloudless.coordinator.rpc.services.admission import Admissions, role_in
 from cloudless.core import defaults
 from cloudless.core.quick import replace
 from cloudless.core.spec import Metadata
@@ -41,6 +42,7 @@ class Preparation:
         async with self._compiling:
             put, spec, warnings = await asyncio.to_thread(_compiled, request)
         await self._admit(put.metadata, spec)
+        put = replace(put, author_role=role_in(current().caller, put.metadata.namespace))
         return put, [*warnings, *_missing(self._backend.state, put.metadata.namespace, spec)]
 
     async def _admit(self, metadata: Metadata, spec: WorkflowSpec) -> None:

@@ -38,6 +38,7 @@ class PutWorkflow(Command):
     spec: bytes = b""
     expected_revision: int | None = None
     graph: bytes = b""
+    author_role: str = ""
 
 
 @quick_frozen
@@ -69,7 +70,15 @@ def put_workflow(t: Transition, command: PutWorkflow) -> ApplyResult:
             remedy="delete workflows, or cancel the runs of old versions",
         )
     generation, created_at_ms = (1, t.now_ms) if before is None else (before.generation + 1, before.created_at_ms)
-    version = versions.publish(t, namespace, name, generation=generation, graph=command.graph, spec=command.spec)
+    version = versions.publish(
+        t,
+        namespace,
+        name,
+        generation=generation,
+        graph=command.graph,
+        spec=command.spec,
+        author_role=command.author_role,
+    )
     t.put(TABLE, StoredWorkflow(metadata, command.spec, 0, created_at_ms, t.now_ms, generation, version.uid))
     return t.accepted("created" if before is None else "updated")
 

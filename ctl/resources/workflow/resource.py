@@ -25,7 +25,7 @@ def _put(app: App, documents: Sequence[Document], *, dry_run: bool) -> list[Any]
     for document in documents:
         answers.append(_STUB.put(app, document, dry_run=dry_run))
         for warning in answers[-1].warnings:
-            app.warn(f"workflow/{document.metadata.name}: {warning}")
+            app.note(f"warning: workflow/{document.metadata.name}: {warning}")
     return answers
 
 
