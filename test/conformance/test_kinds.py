@@ -26,6 +26,7 @@ from cloudless.api.v1 import log_pb2
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.fsm import snapshot
+from cloudless.coordinator.resources.run.records import VERSIONS
 from cloudless.coordinator.rpc.method import READ, WRITE
 from cloudless.core import replacing
 from cloudless.core.model import Role
@@ -183,7 +184,7 @@ async def test_watch(subject: Subject, coordinator: RunningCoordinator, channel:
         changes: list[Change] = []
         async with asyncio.timeout(60):
             while len(changes) < 2:
-                changes += (await anext(batches)).changes
+                changes += [each for each in (await anext(batches)).changes if each.kind != VERSIONS.kind]
     assert changes == [Change(s.kind.singular, s.name, s.namespace, deleted) for deleted in (False, True)]
     if stream is not None:
         assert s.record(await stream.read()) == updated

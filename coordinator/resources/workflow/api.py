@@ -1,5 +1,7 @@
 """WorkflowService."""
 
+# ruff: noqa: N802 (gRPC names the handlers)
+
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
