@@ -15,10 +15,11 @@ from typing import Any, Final, Self, TypeVar
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
+from cloudless.coordinator.fsm import log_entry
 from cloudless.coordinator.resources.run import apply, effects, starts, versions
 from cloudless.coordinator.resources.run.commands import APPLIED, ChangeRuns
 from cloudless.coordinator.resources.run.decoding import RunCache
-from cloudless.coordinator.resources.run.records import WorkflowVersion
+from cloudless.coordinator.resources.run.records import SCHEMA, WorkflowVersion
 from cloudless.coordinator.resources.run.transaction import Batch, Transaction
 from cloudless.core.workflow import events, graph, json_values
 from cloudless.core.workflow.draft import Advanced
@@ -89,13 +90,13 @@ def drive(
 class Runs:
     """The runs of one namespace, in virtual time. Without `settles`, the caller takes each `turn` itself."""
 
-    def __init__(self, *, settles: bool = True) -> None:
-        self.settles = settles
+    def __init__(self, *, settles: bool = True, validates: bool = True) -> None:
+        self.settles, self.validates = settles, validates
         self.now_ms = START_MS
         self.state = State.empty("test.local")
         self.by_id: dict[int, DrivenRun] = {}
         self.published: list[PublishMessage] = []
-        self.last_command = ChangeRuns()
+        self.entry_bytes_max = 0  # of the log entries that it would have written
         self._index = 0
         self._cache, self._rng = RunCache(), random.Random(0)
 
@@ -124,8 +125,10 @@ class Runs:
         transaction = Transaction(batch, read_index=self._index)
         result = decide(transaction)
         if transaction.writes:
-            t, self.last_command = self._transition(), ChangeRuns((transaction.command(),))
-            assert apply.change_runs(t, self.last_command).changed == APPLIED
+            t, command = self._transition(), ChangeRuns((transaction.command(),))
+            entry = log_entry.encode(log_entry.Entry(SCHEMA, "request", self.now_ms, "test", command))
+            self.entry_bytes_max = max(self.entry_bytes_max, len(entry))
+            assert apply.change_runs(t, command).changed == APPLIED
             self.state = t.state
         for version, found, before, advanced in seen:
             run = advanced.run
@@ -179,7 +182,8 @@ class DrivenRun:
         assert [each.sequence for each in advanced.history] == list(
             range(len(self.history) - len(advanced.history) + 1, self.run.header.sequence + 1)
         ), "the history has a gap"
-        validate(self.graph, self.run, self.parts)
+        if self.runs.validates:
+            validate(self.graph, self.run, self.parts, self.runs.now_ms)
 
     # Events
 

@@ -47,8 +47,10 @@ def advance(
     _HANDLERS[type(event)](draft, event)
     # Only `Tick` continues a paused run, so that a stream of other events neither shortens nor prolongs a pause.
     if run.header.paused and not isinstance(event, events.Tick) and draft.tokens:
-        return draft.finish(resume_ms=run.header.wake_ms)
-    return draft.finish(resume_ms=now_ms + limits.PAUSE_MS if _drain(draft) else 0)
+        return draft.finish(paused=True, earliest_ms=run.header.wake_ms)
+    paused = _drain(draft)
+    rests = paused or (isinstance(event, events.Tick) and draft.changed)
+    return draft.finish(paused=paused, earliest_ms=now_ms + limits.PAUSE_MS if rests else 0)
 
 
 def _drain(draft: Draft) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -30,6 +30,8 @@ from cloudless.core.workflow.run import (
 _COUNTED: Final = (VARIABLE, STEP_OUTPUT, ITEM_OUTPUT)
 _ALWAYS_FITS_BYTES: Final = 256  # so that small runs can finish in a full fabric
 _RECORD_BYTES: Final = 64  # besides its detail
+_TOKEN_BYTES: Final = 160  # besides its texts
+_KEY_BYTES: Final = 16  # of a value, besides its name
 
 
 class Blocked(Exception):
@@ -65,7 +67,7 @@ class Draft:
         self._fabric_bytes_max = run.header.value_bytes + room_bytes
         self._values = dict(run.values)
         self._own_values: dict[int, dict[str, str]] = {}
-        self._changed_tokens: set[int] = set()
+        self._changed_tokens: dict[int, int] = {}  # about how many bytes each writes
         self._changed_values: set[tuple[int, str]] = set()
         self._last_id = run.header.last_id
         self._variable_bytes, self._value_bytes = run.header.variable_bytes, run.header.value_bytes
@@ -95,28 +97,47 @@ class Draft:
     def add(self, token: Token) -> Token:
         self._children.setdefault(token.parent, {})[token.id] = None
         self.tokens[token.id] = token
-        self._changed_tokens.add(token.id)
+        self._touch(token)
         if token.status is Status.READY:
             self.ready.append(token.id)
         return token
 
     def update(self, token: Token, **fields: Any) -> Token:
         before = self.tokens[token.id]
+        if before.incident and fields.get("status", Status.INCIDENT) is not Status.INCIDENT:
+            fields["incident"] = 0
         after = self.tokens[token.id] = replace(before, **fields)
-        self._changed_tokens.add(token.id)
+        self._touch(after)
         if after.status is Status.READY and before.status is not Status.READY:
             self.ready.append(token.id)
         return after
 
+    def _touch(self, token: Token) -> None:
+        size = _TOKEN_BYTES + json_values.size(token.node + token.task_type + token.key + token.holder)
+        if token.candidates or token.failure:
+            size += json_values.size('","'.join((*token.candidates, token.failure.message if token.failure else "")))
+        self.written_bytes += size - self._changed_tokens.get(token.id, 0)
+        self._changed_tokens[token.id] = size
+
     def remove(self, token: Token) -> None:
         del self.tokens[token.id], self._children[token.parent][token.id]
-        self._changed_tokens.add(token.id)
+        self.written_bytes += _KEY_BYTES - self._changed_tokens.get(token.id, 0)
+        self._changed_tokens[token.id] = _KEY_BYTES
         if token.id != ROOT_TOKEN:
             for name in list(self.values(token.id)):
                 self.put(token.id, name, None)
 
+    @property
+    def hooks(self) -> int:
+        return len(self._children.get(0, ())) - (ROOT_TOKEN in self.tokens)
+
+    @property
+    def live_tokens(self) -> int:
+        """Without the root and the hooks."""
+        return len(self.tokens) - len(self._children.get(0, ()))
+
     def require_tokens(self, more: int) -> None:
-        if len(self.tokens) + more > limits.TOKENS_MAX + 1:  # the root is not counted
+        if self.live_tokens + more > limits.TOKENS_MAX:
             message = f"the run would have more than {limits.TOKENS_MAX} live tokens; start fewer steps at a time"
             raise Blocked("TooManyTokens", message, incident=True)
 
@@ -135,17 +156,18 @@ class Draft:
         self._value_bytes += growth
         self._variable_bytes += growth if name.startswith(_COUNTED) else 0
         self._changed_values.add((token_id, name))
+        self.written_bytes += _written_bytes(name, text or "")
         if text is None:
             del self._own_values[token_id][name]
         else:
             self._own_values[token_id][name] = text
-            self.written_bytes += json_values.size(text)
 
     def _growth(self, token_id: int, name: str, text: str | None) -> int:
         before = self.values(token_id).get(name)
         return sum(sign * (len(name) + json_values.size(each)) for sign, each in ((1, text), (-1, before)) if each)
 
-    def require_room(self, writes: Iterable[tuple[int, str, str]]) -> None:
+    def require_room(self, writes: Sequence[tuple[int, str, str]], *, other_bytes: int = 0) -> None:
+        """`other_bytes`: what the same stage writes besides these values."""
         growths = [(name, self._growth(token_id, name, text)) for token_id, name, text in writes]
         counted = sum(growth for name, growth in growths if name.startswith(_COUNTED))
         if counted > 0 and self._variable_bytes + counted > limits.VARIABLES_BYTES_MAX:
@@ -158,6 +180,10 @@ class Draft:
         if total > _ALWAYS_FITS_BYTES and self._value_bytes + total > self._fabric_bytes_max:
             message = "the live runs of the fabric would exceed 256 MiB; finish or cancel some"
             raise Blocked("LiveRunsTooLarge", message, incident=True)
+        written = sum(_written_bytes(name, text) for _, name, text in writes) + other_bytes
+        if written and self.written_bytes + written > limits.CHANGE_BYTES_MAX:
+            message = "the step would write more than 1 MiB at once; set fewer or smaller variables in one step"
+            raise Blocked("ChangeTooLarge", message, incident=True)
 
     # Everything else
 
@@ -188,13 +214,17 @@ class Draft:
     def spent(self) -> bool:
         return self.written_bytes > limits.BYTES_PER_ADVANCE or self.cost > limits.COST_PER_ADVANCE
 
-    def finish(self, *, resume_ms: int) -> Advanced:
-        """`resume_ms`: when a paused run goes on; 0: it is not paused."""
+    @property
+    def changed(self) -> bool:
+        return bool(self._changed_tokens)
+
+    def finish(self, *, paused: bool, earliest_ms: int) -> Advanced:
+        """`earliest_ms`: a paused run goes on then, and another is not woken before."""
         before = self._before
         times = [time for token in self.tokens.values() for time in (token.due_ms, token.deadline_ms) if time]
         self.set_header(
-            wake_ms=resume_ms or min(times, default=0),
-            paused=bool(resume_ms),
+            wake_ms=earliest_ms if paused else max(min(times), earliest_ms) if times else 0,
+            paused=paused,
             last_id=self._last_id,
             sequence=self.header.sequence + len(self.history),
             steps=self.steps,
@@ -217,3 +247,7 @@ class Draft:
         run = Run(self.header, tokens, self._values, self.outbox)
         removed = tuple(key for key, new in differing if new is None)
         return Advanced(run, changed, removed, tuple(self.history), self.cost)
+
+
+def _written_bytes(name: str, text: str) -> int:
+    return _KEY_BYTES + json_values.size(name) + json_values.size(text)

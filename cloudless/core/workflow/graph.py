@@ -278,6 +278,8 @@ class Graph:
         self.incoming: dict[str, dict[str, str]] = {}  # by target: the source of each `edge_key`
         self._sources: dict[str, list[str]] = {}
         self._upstream: dict[tuple[str, str], frozenset[str]] = {}
+        self.repeats_scopes = any(node.kind is Kind.SCOPE and node.each for node in definition.nodes)
+        self._widths: dict[str, int] = {}
         for node in definition.nodes:
             self._index(node)
 
@@ -304,6 +306,21 @@ class Graph:
                 todo += new
             self._upstream[source, join] = frozenset(found)
         return self._upstream[source, join]
+
+    def width(self, node: Node) -> int:
+        """About the most tokens that one visit of the node has at a time, with one item for each fan-out inside."""
+        if node.id not in self._widths:
+            members = self.members.get(node.id, []) if node.kind is Kind.SCOPE else []
+            branches = sum(not each.needs for each in members) if node.dag else len(node.starts)
+            for each in members:
+                branches += max(len(self.dependents.get(each.id, ())) - 1, 0)
+                branches += max(len(each.edges) - 1, 0) if each.split is not Split.FIRST else 0
+            widths = (
+                self.width(each) + bool(each.each or each.loop) + len(self.boundaries.get(each.id, ()))
+                for each in members
+            )
+            self._widths[node.id] = 1 + sum(sorted(widths, reverse=True)[:branches])
+        return self._widths[node.id]
 
     def scopes_of(self, node: Node) -> Iterator[Node]:
         """The scopes around a node, from the innermost to the root."""

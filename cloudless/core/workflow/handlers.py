@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from cloudless.core.workflow import events, limits, moves, outcomes, schemas
 from cloudless.core.workflow.draft import Blocked, Draft
 from cloudless.core.workflow.graph import ROOT, Executor, Work
@@ -71,7 +73,8 @@ def _task(draft: Draft, token_id: int, attempt: int, *, any_attempt: bool = Fals
     if work is None or token.role is Role.BODY:
         raise FailedPrecondition(f"step {token.node} is not a task", reason="NotATask")
     if any_attempt:
-        wanted = token.stage is Stage.ATTEMPT and token.status is not Status.INCIDENT and attempt <= token.attempt
+        wanted = token.stage is Stage.ATTEMPT and token.status is not Status.INCIDENT
+        wanted &= token.settled < (attempt or token.attempt) <= token.attempt
     else:
         wanted = token.status in _ACTIVE and attempt in (0, token.attempt)
     if not wanted or not token.attempt:
@@ -109,10 +112,9 @@ def complete(draft: Draft, event: events.Complete) -> None:
         fail(draft, events.Fail(token.id, event.attempt, cause.failure, incident=True, info=event.info))
         return
     current = event.attempt in (0, token.attempt)
-    winner = token if current else draft.update(token, attempt=event.attempt, holder="")
+    winner = token if current else replace(token, attempt=event.attempt, holder="")
     draft.record(Type.ATTEMPT_SUCCEEDED, winner, holder=_holder(winner), info=event.info)
-    if current:
-        token = draft.update(token, child=0)  # it has ended by itself
+    token = draft.update(token, settled=token.attempt, child=0 if current else token.child)
     _resume(draft, outcomes.stop_attempt(draft, token), event.output)
 
 
@@ -162,7 +164,10 @@ def lose(draft: Draft, event: events.Lose) -> None:
 
 
 def set_retries(draft: Draft, event: events.SetRetries) -> None:
-    draft.update(token_of(draft, event.token), retries=event.retries)
+    token = token_of(draft, event.token)
+    if draft.node(token).work is None or token.role is Role.BODY:
+        raise FailedPrecondition(f"step {token.node} is not a task", reason="NotATask")
+    draft.update(token, retries=event.retries)
 
 
 def assign(draft: Draft, event: events.Assign) -> None:

@@ -36,8 +36,9 @@ def fire(draft: Draft, token: Token, event: str, failure: Failure | None = None)
 
 def _start(draft: Draft, node: Node, scope: Scope) -> None:
     assert node.work is not None
-    if len(draft.children(0)) > limits.TOKENS_MAX // 2:  # the run's own steps must keep room
-        raise Blocked("TooManyTokens", "too many notifications and events are waiting to be sent")
+    # A cancellation fires the hooks of all steps at once, and must still fit into one log entry.
+    if draft.hooks >= limits.HOOKS_MAX or draft.written_bytes > limits.CHANGE_BYTES_MAX // 2:
+        raise Blocked("TooManyHooks", "too many notifications and events are waiting to be sent")
     task_type, text = scope.name(node.work.type, "task type"), scope.json(node.work.input, "input")
     draft.require_room([(0, INPUT, text)])
     token = draft.spawn(node.id, 0, role=Role.HOOK, stage=Stage.ATTEMPT, task_type=task_type)

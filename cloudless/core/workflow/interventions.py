@@ -27,6 +27,8 @@ from cloudless.core.workflow.run import (
 from cloudless.core.workflow.variables import assign, fields_of
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
 
+_PARTS = (Role.WATCH, Role.ITEM)  # of their parent's step
+
 
 def cancel(draft: Draft, event: events.Cancel) -> None:
     if draft.header.phase is event.phase:
@@ -60,8 +62,12 @@ def resolve(draft: Draft, event: events.Resolve) -> None:
         return
     if token.role is Role.WATCH and event.action == "skip":
         draft.remove(token)
+        if not draft.node(token).host and not draft.children(token.parent):  # the last branch of a race
+            outcomes.finish(draft, draft.tokens[token.parent], StepState.SKIPPED)
     elif event.action == "fail" or token.id == ROOT_TOKEN:
-        outcomes.propagate(draft, draft.tokens[token.parent] if token.role is Role.WATCH else token, failure)
+        if token.role is Role.ITEM:  # its body fails with it, instead of asking the operator again
+            outcomes.discard(draft, token, StepState.FAILED, failure)
+        outcomes.propagate(draft, draft.tokens[token.parent] if token.role in _PARTS else token, failure)
     elif token.stage is Stage.LEAVE and (token.role is Role.ITEM or draft.node(token).edges):
         outcomes.finish(draft, token, StepState.SKIPPED)  # its conditions are what failed
     else:
@@ -95,7 +101,7 @@ def move(draft: Draft, event: events.Move) -> None:
     _require_started(draft)
     cancelled = [token_of(draft, each) for each in event.cancel]
     started = [_node(draft, each) for each in event.start]
-    if len(draft.tokens) + len(started) > limits.TOKENS_MAX + len(cancelled):
+    if draft.live_tokens + len(started) > limits.TOKENS_MAX + len(cancelled):
         raise ResourceExhausted(f"a run can have {limits.TOKENS_MAX} live tokens", reason="TooManyTokens")
     if any(token.id == ROOT_TOKEN or token.role in (Role.WATCH, Role.HOOK) for token in cancelled):
         raise InvalidArgument("only the token of a step can be cancelled", reason="NotAStep")
@@ -141,6 +147,8 @@ def _scope_for(draft: Draft, node: Node, chosen: int) -> Token:
 def _cancel_upwards(draft: Draft, token: Token) -> None:
     """A scope that loses its last token to an operator is cancelled too: it has not done its work."""
     parent = draft.tokens[token.parent]
+    if token.role is not Role.ITEM and draft.node(parent).dag:
+        draft.update(parent, failure=parent.failure or Failure("Cancelled", "the step was cancelled", node=token.node))
     if token.role is Role.ITEM or draft.node(parent).dag or len(draft.steps_in(parent.id)) > 1:
         outcomes.finish(draft, token, StepState.CANCELLED)
     elif parent.id == ROOT_TOKEN:
@@ -152,7 +160,7 @@ def _cancel_upwards(draft: Draft, token: Token) -> None:
 def rerun(draft: Draft, event: events.Rerun) -> None:
     root = draft.graph.root
     _require_started(draft)
-    nodes = [_node(draft, each) for each in event.nodes]
+    nodes = [_node(draft, each) for each in dict.fromkeys(event.nodes)]
     if nested := [node.id for node in nodes if node.scope != ROOT or node.host]:
         raise InvalidArgument(f"{nested[0]} is not a top-level step", reason="NotTopLevel", remedy="name its scope")
     if any(draft.graph.nodes[each].hidden for each in draft.origin.at) or not draft.header.started_ms:

@@ -12,6 +12,7 @@ VALUE_DEPTH_MAX: Final = 64
 VARIABLES_BYTES_MAX: Final = 2**20  # the variables and step outputs of a run
 RUN_BYTES_MAX: Final = 8 * 2**20  # the same, with the inputs of its unfinished tasks
 TOKENS_MAX: Final = 1000
+HOOKS_MAX: Final = 1000  # notifications and lineage events of a run that wait to be sent
 ITEMS_MAX: Final = 10_000  # of one fan-out
 CALL_DEPTH_MAX: Final = 16
 NAME_CHARS_MAX: Final = 256  # task types, message names, correlation keys, error codes and variable names
@@ -27,7 +28,9 @@ HISTORY_BYTES_MAX: Final = 64 * 2**20
 MOVES_PER_ADVANCE: Final = 1000
 BYTES_PER_ADVANCE: Final = 128 * 2**10
 COST_PER_ADVANCE: Final = 20_000  # in the unit of `Context.charge`
-PAUSE_MS: Final = 20
+PAUSE_MS: Final = 20  # also the least time between two ticks, so that short timers cannot keep a run busy
+# What one call may write at all. With what a transaction adds, it stays below etcd's limit of 1.5 MB for an entry.
+CHANGE_BYTES_MAX: Final = 2**20
 
 LIVE_RUNS_MAX: Final = 100_000
 LIVE_BYTES_MAX: Final = 256 * 2**20

@@ -13,7 +13,7 @@ from cloudless.core.workflow.context import ExpressionError
 from cloudless.core.workflow.draft import Blocked, Draft
 from cloudless.core.workflow.graph import Executor, Join, Kind, Node, Split, Value, Wait, Work, edge_key
 from cloudless.core.workflow.history import Type
-from cloudless.core.workflow.json_values import NULL, encode
+from cloudless.core.workflow.json_values import NULL, encode, size
 from cloudless.core.workflow.run import (
     INPUT,
     OUTPUT,
@@ -32,6 +32,7 @@ from cloudless.core.workflow.run import (
     Status,
     StepState,
     Token,
+    encode_part,
     step_key,
 )
 from cloudless.core.workflow.variables import Scope, as_name, assign, fields_of
@@ -53,7 +54,7 @@ def move(draft: Draft, token_id: int) -> None:
             _STAGES[token.stage](draft, token)
         except Blocked as cause:
             outcomes.blocked(draft, token, cause)
-        if draft.written_bytes > limits.BYTES_PER_ADVANCE:
+        if draft.spent:
             draft.ready.appendleft(token_id)
             return
 
@@ -273,19 +274,22 @@ def _complete(draft: Draft, token: Token) -> None:
     merged = fields_of(output) if node.merge else {}
     scope.extra = dict(merged)
     variables = scope.assignments(node.outputs) if node.outputs else merged
-    message = None
+    message, message_bytes = None, 0
     if (publish := node.publish) is not None:
         name, key = scope.name(publish.name, "message name"), scope.name(publish.key, "correlation key")
         message = PublishMessage(name, key, scope.json(publish.payload, "payload"), publish.ttl_ms)
-        if len(draft.outbox) >= limits.TOKENS_MAX:
+        message_bytes = size(encode_part(message))
+        waiting = [len(each.payload) for each in draft.outbox.values() if isinstance(each, PublishMessage)]
+        draft.cost += len(waiting) // 8
+        if len(waiting) >= limits.TOKENS_MAX or sum(waiting) > limits.RUN_BYTES_MAX:
             raise Blocked("TooManyMessages", "the run publishes messages faster than they are delivered", incident=True)
-        draft.require_room([(0, INPUT, message.payload * (len(draft.outbox) + 1))] if draft.outbox else ())
     # As in Camunda 8, the output mappings of an item are local to it, for `Each.collect` to read.
     local = bool(node.outputs) and node.merge and node.each is not None
-    assign(draft, token.parent if node.outputs and not local else token.id, variables, local=local)
+    owner = token.parent if node.outputs and not local else token.id
+    assign(draft, owner, variables, local=local, other_bytes=message_bytes)
     if message is not None:
         draft.send(message)
-        draft.written_bytes += len(message.payload)
+        draft.written_bytes += message_bytes
     draft.put(token.id, OUTPUT, output)
     draft.update(token, stage=Stage.LEAVE, failure=None)
 
@@ -310,6 +314,9 @@ def _check(draft: Draft, token: Token, node: Node) -> bool:
         message = "; ".join([f"failed checks: {', '.join(results['failed'])}", *causes])
         # To resolve its incident runs the step again: the same output would fail again.
         outcomes.give_up(draft, draft.update(token, stage=Stage.ATTEMPT), Failure("CheckFailed", message))
+        stays = token.id in draft.tokens and draft.tokens[token.id].incident
+        if stays and token.role is Role.STEP and not draft.children(token.id):
+            arm_boundaries(draft, token)  # the result had disarmed them
     return not results["failed"]
 
 
@@ -344,7 +351,7 @@ def _leave(draft: Draft, token: Token) -> None:
 def _taken(draft: Draft, token: Token, node: Node) -> list[int]:
     taken: list[int] = []
     for position, edge in enumerate(node.edges):
-        if edge.default or (taken and node.split is Split.FIRST):
+        if edge.default or (taken and node.split is not Split.ALL):
             continue
         if edge.when is None or Scope(draft, token).holds(edge.when, f"the condition of {edge.id or edge.to}"):
             taken.append(position)

@@ -163,9 +163,14 @@ def blocked(draft: Draft, token: Token, cause: Blocked) -> None:
     """The engine itself could not move the token. A retry would fail in the same way."""
     token = draft.tokens[token.id]
     failure = _located(cause.failure, token)
-    if token.role is Role.WATCH and not cause.incident and draft.node(token).on_error is not OnError.INCIDENT:
-        give_up(draft, draft.tokens[token.parent], failure)
-    elif token.role is Role.WATCH or (cause.incident and token.role is not Role.HOOK):
+    if token.role is Role.WATCH:
+        host = draft.tokens[token.parent]
+        if cause.incident or OnError.INCIDENT in (draft.node(token).on_error, draft.node(host).on_error):
+            raise_incident(draft, token, failure)
+        else:
+            draft.remove(token)
+            give_up(draft, host, failure)
+    elif cause.incident and token.role is not Role.HOOK:
         raise_incident(draft, token, failure)
     else:
         give_up(draft, token, failure)
@@ -177,6 +182,8 @@ def give_up(draft: Draft, token: Token, failure: Failure, payload: str = json_va
         finish(draft, token, StepState.FAILED, failure)
     elif (catch := _catch_of(draft, token, failure)) is not None:
         _take(draft, token, catch, failure, payload)
+    elif token.role is Role.ITEM and _catch_of(draft, draft.tokens[token.parent], failure) is not None:
+        propagate(draft, token, failure, payload)
     elif node.on_error is OnError.CONTINUE and token.stage is not Stage.LEAVE and token.id != ROOT_TOKEN:
         draft.put(token.id, OUTPUT, None)
         draft.update(stop_attempt(draft, token), status=Status.READY, stage=Stage.LEAVE, failure=failure)

@@ -6,8 +6,19 @@ from typing import Any, Final
 
 from cloudless.core.workflow import json_values, limits, outcomes
 from cloudless.core.workflow.draft import Blocked, Draft
-from cloudless.core.workflow.graph import Each, Kind, Loop
-from cloudless.core.workflow.run import ITEM_OUTPUT, ITEMS, OUTPUT, VARIABLE, Role, Stage, Status, StepState, Token
+from cloudless.core.workflow.graph import Each, Loop
+from cloudless.core.workflow.run import (
+    ITEM_OUTPUT,
+    ITEMS,
+    OUTPUT,
+    ROOT_TOKEN,
+    VARIABLE,
+    Role,
+    Stage,
+    Status,
+    StepState,
+    Token,
+)
 from cloudless.core.workflow.variables import Scope, assign, stored
 
 _SPARE_TOKENS: Final = 100  # that a fan-out leaves to the rest of the run
@@ -40,11 +51,11 @@ def _fan_out(draft: Draft, body: Token, each: Each) -> None:
     items, live = _items(draft, body, each), len(draft.steps_in(body.id))
     draft.cost += live // 8 + len(items) // 128
     body = draft.update(body, total=len(items))
-    # The items of a scope need tokens for their own steps.
-    room = limits.TOKENS_MAX // 4 if draft.node(body).kind is Kind.SCOPE else limits.TOKENS_MAX - _SPARE_TOKENS
-    while body.count < len(items) and (not live or (live != each.parallelism and len(draft.tokens) < room)):
+    room = _room(draft, body) if body.count < len(items) else 0
+    while body.count < len(items) and (not live or (live != each.parallelism and room > 0)):
         if draft.spent and live:
-            break  # the next item that ends starts more
+            return  # the body stays ready, and goes on after the pause
+        room -= 1
         named = {each.variable: items[body.count], each.counter: body.count + 1}
         body = _start_item(draft, body, dict.fromkeys(each.locals) | named)
         live += 1
@@ -64,6 +75,19 @@ def _fan_out(draft: Draft, body: Token, each: Each) -> None:
     draft.update(body, stage=Stage.LEAVE, failure=None)
 
 
+def _room(draft: Draft, body: Token) -> int:
+    """How many more items fit. An item of a scope counts with the tokens that its steps may still need."""
+    graph, taken = draft.graph, draft.live_tokens
+    if graph.repeats_scopes:
+        draft.cost += len(draft.tokens) // 4
+        sizes = dict.fromkeys((0, *draft.tokens), 0)  # of each token's subtree
+        for token in reversed(draft.tokens.values()):  # children come after their parents
+            size = 1 + sizes[token.id]
+            sizes[token.parent] += max(size, graph.width(draft.node(token))) if token.role is Role.ITEM else size
+        taken = sizes[ROOT_TOKEN]
+    return (limits.TOKENS_MAX - _SPARE_TOKENS - taken) // graph.width(draft.node(body))
+
+
 def _loop(draft: Draft, body: Token, loop: Loop) -> None:
     scope = Scope(draft, body, index=body.count)
     scope.extra = {loop.counter: body.count} if loop.counter else {}
@@ -79,7 +103,7 @@ def _loop(draft: Draft, body: Token, loop: Loop) -> None:
 
 def _start_item(draft: Draft, body: Token, variables: dict[str, Any]) -> Token:
     texts = {VARIABLE + name: json_values.encode(value) for name, value in variables.items() if name}
-    draft.require_room((0, name, text) for name, text in texts.items())
+    draft.require_room([(0, name, text) for name, text in texts.items()])
     item = draft.spawn(body.node, body.id, role=Role.ITEM, index=body.count)
     for name, text in texts.items():
         draft.put(item.id, name, text)
@@ -102,7 +126,7 @@ def leave(draft: Draft, item: Token, state: StepState) -> None:
             output = scope.json(each.collect, "the output element")
         if output != json_values.NULL:
             draft.require_room([(body.id, f"{ITEM_OUTPUT}{item.index}", output)])
-            draft.put(body.id, f"{ITEM_OUTPUT}{item.index}", output)
+        draft.put(body.id, f"{ITEM_OUTPUT}{item.index}", None if output == json_values.NULL else output)
     outcomes.finish(draft, item, state, item.failure)
     if enough:
         draft.update(outcomes.stop_attempt(draft, draft.tokens[body.id]), count=body.total)

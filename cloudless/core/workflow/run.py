@@ -110,6 +110,7 @@ class Token(Stored, frozen=True):
     since_ms: int = 0
     attempt: int = 0  # from 1; a lost attempt counts too
     attempt_ms: int = 0
+    settled: int = 0  # a result was accepted while this attempt was current, so none up to it counts again
     failures: int = 0
     losses: int = 0
     retries: int = 0  # that are left
@@ -271,18 +272,31 @@ def decode_header(parts: Mapping[str, str]) -> Header:
 
 
 def decode(parts: Mapping[str, str], before: tuple[Mapping[str, str], Run] | None = None) -> Run:
-    """`before` is an earlier state of the run with its parts; unchanged tokens are taken from it."""
-    tokens: dict[int, Token] = {}
-    values: dict[int, dict[str, str]] = {}
-    outbox: dict[int, Effect] = {}
-    for key, text in parts.items():
+    """`before` is an earlier state of the run with its parts; only the parts that differ from those are decoded."""
+    known, run = before or ({}, None)
+    tokens, values, outbox = (dict(run.tokens), dict(run.values), dict(run.outbox)) if run else ({}, {}, {})
+    changed: list[tuple[str, str | None]] = [(key, text) for key, text in parts.items() if known.get(key) != text]
+    if len(known) + sum(key not in known for key, _ in changed) > len(parts):
+        changed += [(key, None) for key in known.keys() - parts.keys()]
+    copied: dict[int, dict[str, str]] = {}
+    for key, text in changed:
         if key[0] == "t":
-            number = int(key[1:])
-            tokens[number] = before[1].tokens[number] if before and before[0].get(key) == text else _TOKEN(text)
+            _set(tokens, int(key[1:]), None if text is None else _TOKEN(text))
         elif key[0] == "e":
-            outbox[int(key[1:])] = _EFFECT(text)
+            _set(outbox, int(key[1:]), None if text is None else _EFFECT(text))
         elif key != HEADER:
-            owner, _, name = key.partition("/")
-            values.setdefault(int(owner), {})[name] = text
+            number, _, name = key.partition("/")
+            if (owner := int(number)) not in copied:
+                copied[owner] = dict(values.get(owner, ()))
+            _set(copied[owner], name, text)
+    for owner, own in copied.items():
+        _set(values, owner, own or None)
     # Tokens and effects are handled in the order of their ids, whatever the order of the parts.
     return Run(decode_header(parts), dict(sorted(tokens.items())), values, dict(sorted(outbox.items())))
+
+
+def _set(mapping: dict[Any, Any], key: object, value: object) -> None:
+    if value is None:
+        del mapping[key]
+    else:
+        mapping[key] = value

@@ -192,7 +192,7 @@ def stored(value: Any, what: str) -> str:
         raise Blocked(error.reason, error.message, incident=error.reason != "InvalidJson") from None
 
 
-def assign(draft: Draft, token_id: int, variables: Mapping[str, Any], *, local: bool) -> None:
+def assign(draft: Draft, token_id: int, variables: Mapping[str, Any], *, local: bool, other_bytes: int = 0) -> None:
     """Sets all or none: on the token if `local`, else on the nearest token that has the variable, or on the root."""
     chain = [token_id] if local else list(ancestry(draft.tokens, token_id))
     writes = []
@@ -200,7 +200,7 @@ def assign(draft: Draft, token_id: int, variables: Mapping[str, Any], *, local: 
         key = VARIABLE + as_name(name, "a variable's name")
         owner = next((each for each in chain if key in draft.values(each)), chain[-1])
         writes.append((owner, key, stored(value, f"variable {name[:60]}")))
-    draft.require_room(writes)
+    draft.require_room(writes, other_bytes=other_bytes)
     draft.cost += 5 * len(writes)
     for write in writes:
         draft.put(*write)

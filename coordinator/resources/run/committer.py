@@ -133,6 +133,7 @@ class Committer:
                 cost += transaction.cost
                 if found is not None and decided and batch.size_bytes + transaction.size_bytes > ENTRY_BYTES_MAX:
                     found.settle(False)
+                    self._waiting.appendleft(taken.pop())  # the fate of this entry is not its own
                     break
                 if found is not None:
                     decided.append(found)

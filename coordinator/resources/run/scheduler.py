@@ -37,6 +37,7 @@ class RunScheduler:
         self._engine = engine
         self._wake = asyncio.Event()
         self._busy: set[RunKey] = set()
+        self._sending: set[RunKey] = set()  # the busy runs that were taken for their effects
         # Paused runs take turns one at a time, so that loops without end delay other runs by one turn at most.
         self._paused: OrderedDict[RunKey, None] = OrderedDict()
         self._turn: RunKey | None = None
@@ -81,8 +82,9 @@ class RunScheduler:
                 self._busy.add(key)
                 found.append(key)
 
-        for key in list(itertools.islice(self._outboxes, max(0, IN_FLIGHT_MAX // 2 - len(self._busy)))):
+        for key in list(itertools.islice(self._outboxes, IN_FLIGHT_MAX // 2 - len(self._sending))):
             del self._outboxes[key]
+            self._sending.add(key)
             take(key)
         while len(self._busy) < IN_FLIGHT_MAX and (due := index.take_due(now_ms)) is not None:
             if (*due, 0) in index.members((PAUSED,)):
@@ -105,6 +107,7 @@ class RunScheduler:
             await asyncio.sleep(RETRY_S)
         finally:
             self._busy.discard(key)
+            self._sending.discard(key)
             self._turn = None if self._turn == key else self._turn
             self._engine.index.restore_timer(*key)
             self._note_outbox(key)
