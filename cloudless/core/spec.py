@@ -699,6 +699,20 @@ class BucketUse:
 
 
 @quick_frozen
+class StepAttempt:
+    """The attempt of a workflow's step that a job runs. Only the workflow engine sets it."""
+
+    run: int = 0
+    token: int = 0
+    attempt: int = 0
+    key: str = ""
+    has_input: bool = False
+    bucket: str = ""
+    prefix: str = ""
+    verbatim: tuple[str, ...] = ()
+
+
+@quick_frozen
 class WorkloadSpec:
     type: WorkloadType | None = None
     replicas: int = 0
@@ -728,6 +742,7 @@ class WorkloadSpec:
     dns: DnsConfig | None = None
     service_account: str = ""
     bucket: BucketUse | None = None
+    step: StepAttempt | None = None
 
 
 def all_containers(spec: WorkloadSpec) -> tuple[Container, ...]:

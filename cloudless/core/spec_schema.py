@@ -47,7 +47,7 @@ _UNSET_14, _UNSET_15 = (
 
 def spec_schema_of(spec: s.WorkloadSpec) -> int:
     """The schema that coordinators and the agent must support; 0 if the spec has no field of schema 14 or later."""
-    if spec.bucket is not None:
+    if spec.bucket is not None or spec.step is not None:
         return 16
     if _sets_any(_UNSET_15, spec) or _has_secrets_without_image(spec):
         return 15

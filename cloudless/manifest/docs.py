@@ -64,6 +64,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "subdomain": "Name of a headless service under which each replica resolves as HOSTNAME.SUBDOMAIN.",
         "service_account": "Service account in the same namespace, whose API token the replicas get.",
         "bucket": "Bucket whose S3 endpoint and access key the containers get, in the usual AWS_* variables.",
+        "step": "Read-only: the attempt of a workflow's step that this job runs.",
         "domainname": "NIS domain name of the replicas.",
         "host_aliases": "Additional entries of /etc/hosts.",
         "dns": "Additional resolver settings.",
@@ -486,6 +487,16 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
     spec.BucketUse: {
         "name": "Name of a bucket in the same namespace.",
         "read_only": "Whether the key may only read and list objects.",
+    },
+    spec.StepAttempt: {
+        "run": "Id of the workflow run.",
+        "token": "Number of the step's visit or item within the run.",
+        "attempt": "Number of the attempt, from 1.",
+        "key": "The value of CLOUDLESS_STEP_KEY.",
+        "has_input": "Whether the step's input is other than null.",
+        "bucket": "Bucket for the attempt's logs and files.",
+        "prefix": "Prefix of their keys.",
+        "verbatim": "CONTAINER/NAME of the variables that hold values of the run, in which $(NAME) is not expanded.",
     },
     spec.HostAlias: {
         "ip": "An IP address, self for the replica's own, or host-gateway for its node's.",

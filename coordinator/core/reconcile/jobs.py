@@ -10,6 +10,9 @@ Terminated replicas hold no resources, and are kept for their logs until their r
 
 Work may run twice: a node that is unreachable for longer than `offlineGrace` may have finished work that is restarted
 elsewhere. If it returns in time, `onReconnect` selects the copy that continues.
+
+The job of a workflow's step has one replica, which is never replaced. Its node reports the result to the workflow
+engine, which then deletes the job; so its run ends here only if that replica is lost.
 """
 
 from __future__ import annotations
@@ -203,6 +206,8 @@ class _Runs:
     # -- one run ------------------------------------------------------------------------------------------
 
     def _advance(self, run: JobRun) -> None:
+        if self._spec.step is not None:
+            return self._advance_step(run)
         number, completion = run.number, self._completion
         succeeded, failed = of_runs.tally(run, self._held[number])
         if succeeded >= completion.completions:
@@ -224,6 +229,19 @@ class _Runs:
             self._remove_surplus(held, len(held) - wanted)
         self._place(number, attempts, wanted=wanted, held=len(held))
         return None
+
+    def _advance_step(self, run: JobRun) -> None:
+        held = self._held[run.number]
+        placed = [replica for replica in held if replica.node_id]
+        if not held and any(each.number == run.number for each in self._record.runs):
+            reasons = [replica.stop_reason for replica in self._stopping]
+            self._finish(run, RunPhase.FAILED, next(filter(None, reasons), "NodeLost"))
+        elif any(map(self._is_away, placed)):
+            self._finish(run, RunPhase.FAILED, "NodeLost")
+        elif any(each.status.phase not in of_runs.ENDED and self._must_stop(each) for each in placed):
+            self._finish(run, RunPhase.FAILED, "Evicted")
+        else:
+            self._place(run.number, [], wanted=1, held=len(placed))
 
     def _release(self, run: JobRun) -> JobRun:
         """Forgets what ended where it cannot be kept, and what is too much to keep."""

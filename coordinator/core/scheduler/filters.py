@@ -289,7 +289,7 @@ def _needed_features(spec: WorkloadSpec) -> set[str]:
         needed.add("containerd.volumes")
     if any(volume.config or volume.secret for volume in volumes):
         needed.add("containerd.volume-files")
-    if spec.bucket is not None:
+    if spec.bucket is not None or (spec.step is not None and spec.step.bucket):
         needed.add(STORAGE_FEATURE)
     if only_images and (spec.bucket or any(map(secrets_of, all_containers(spec)))):
         needed.add("containerd.secret-variables")

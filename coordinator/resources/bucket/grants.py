@@ -2,6 +2,7 @@
 
     a stored access key           on gateway nodes
     a replica's key               on the replica's node and on gateway nodes, until the replica ends
+    a workflow step's key         on the node of the step's replica, until the replica is removed
     an internal bucket's key      on nodes that have a task for that bucket
 
 An unknown key is NotFound, not Unauthenticated: the caller is the node, whose own identity is valid.
@@ -16,7 +17,7 @@ from cloudless.coordinator.core.volumes.tasks import bucket_grants
 from cloudless.coordinator.resources.bucket import keys
 from cloudless.coordinator.resources.bucket.state import bucket_named
 from cloudless.core.bucket_access import GATEWAY_LABEL as GATEWAY_LABEL
-from cloudless.core.bucket_access import REPLICA_KEY_PREFIX
+from cloudless.core.bucket_access import REPLICA_KEY_PREFIX, STEP_KEY_PREFIX
 from cloudless.core.model import Node, Replica, ReplicaPhase
 from cloudless.core.spec import BucketUse
 from cloudless.errors import FailedPrecondition, NotFound, PermissionDenied
@@ -60,7 +61,15 @@ def serves_buckets(state: State, node_id: str) -> bool:
         return True
     if not in_use(state):
         return False
-    return is_gateway(node) or any(bucket_use(state, replica) for replica in state.replicas_on(node_id))
+    replicas = state.replicas_on(node_id)
+    return is_gateway(node) or any(bucket_use(state, each) or _step_bucket(state, each) for each in replicas)
+
+
+def _step_bucket(state: State, replica: Replica) -> str:
+    spec = state.spec_of(replica)
+    if spec is None or spec.step is None or replica.status.phase is ReplicaPhase.LOST or is_internal(spec.step.bucket):
+        return ""
+    return spec.step.bucket
 
 
 def bucket_use(state: State, replica: Replica) -> BucketUse | None:
@@ -99,6 +108,12 @@ def _grant(state: State, node: Node, access_key_id: str, now_ms: int) -> Grant |
         if use is None:
             return None
         return Grant(replica.namespace, use.name, use.read_only, f"replica/{replica.id}", subject)
+    if access_key_id.startswith(STEP_KEY_PREFIX):
+        replica = state.replicas.get(access_key_id.removeprefix(STEP_KEY_PREFIX))
+        if replica is None or replica.node_id != node.id or not (name := _step_bucket(state, replica)):
+            return None
+        subject = f"step/{replica.id}/{node.id}/{replica.created_at_ms}"
+        return Grant(replica.namespace, name, False, f"replica/{replica.id}", subject)
     if access_key_id.startswith(INTERNAL_KEY_PREFIX):
         name = access_key_id.removeprefix(INTERNAL_KEY_PREFIX)
         bucket, write = bucket_named(state, name), bucket_grants(state, node.id).get(name)

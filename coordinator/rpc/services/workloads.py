@@ -152,6 +152,9 @@ class Workloads:
 
     async def RestartWorkload(self, request: Any, context: Any) -> Any:
         namespace, name = _named(request)
+        record = self._backend.state.workloads.get((namespace, name))
+        if record is not None and record.spec.step is not None:
+            refuse_violations([_of_a_run(record.spec.step.run)])
         restart = RestartWorkload(namespace=namespace, name=name)
         result = await self._admissions.write(restart, namespace)
         return to_proto(changed(self._backend.state, (namespace, name), result), control_pb2.RestartWorkloadResponse)
@@ -262,6 +265,8 @@ def _filled(
     else:
         violations = validation.validate_metadata(metadata) + spec_violations
     violations += tuple(ordinal_name_violations(metadata.name, spec))
+    if stored is not None and stored.spec.step is not None:
+        violations = (_of_a_run(stored.spec.step.run), *violations)
     if small and not violations and not metadata.annotations:
         return metadata, spec, ()  # names and labels alone do not make it large
     size_bytes = len(encode(asked.metadata, spec_pb2.Metadata)) + len(data)
@@ -269,6 +274,11 @@ def _filled(
         large = Violation("spec", f"the workload has {size_bytes} bytes", f"use at most {WORKLOAD_BYTES_MAX}")
         violations = (large, *violations)
     return metadata, spec, violations
+
+
+def _of_a_run(run_id: int) -> Violation:
+    what = f"this job runs a step of workflow run {run_id}, and cannot be changed"
+    return Violation("metadata.name", what, "choose another name, or cancel or rerun the run")
 
 
 def _spec(data: bytes) -> tuple[WorkloadSpec, tuple[Violation, ...]]:
