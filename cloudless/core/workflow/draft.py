@@ -80,6 +80,11 @@ class Draft:
     def node(self, token: Token) -> Node:
         return self.graph.nodes[token.node]
 
+    @property
+    def hidden_entry(self) -> str:
+        """The node of a run that is not one of the author's workflow, such as a direct inference; else empty."""
+        return next((each for each in self.origin.at if self.graph.nodes[each].hidden), "")
+
     def children(self, token_id: int) -> list[Token]:
         return [self.tokens[each] for each in self._children.get(token_id, ())]
 

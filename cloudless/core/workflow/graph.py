@@ -293,6 +293,9 @@ class Graph:
             self._sources.setdefault(node.id, []).append(node.host)
         for position, edge in enumerate(node.edges):
             self.incoming.setdefault(edge.to, {})[edge_key(node, position)] = node.id
+        for catch in node.catches:
+            if catch.to and self.nodes[catch.to].join is Join.ACTIVE:
+                self.incoming.setdefault(catch.to, {})[catch_key(node)] = node.id
         for target in (*(edge.to for edge in node.edges), *(catch.to for catch in node.catches if catch.to)):
             self._sources.setdefault(target, []).append(node.id)
 
@@ -331,6 +334,11 @@ class Graph:
 
 def edge_key(source: Node, position: int) -> str:
     return f"{position}:{source.id}"
+
+
+def catch_key(source: Node) -> str:
+    """The `edge_key` of the source's catches. Only an inclusive join waits for them; a caught token passes another."""
+    return f"catch:{source.id}"
 
 
 def encode(definition: Definition) -> bytes:

@@ -8,7 +8,7 @@ from cloudless.core.workflow import json_values, limits
 from cloudless.core.workflow.draft import Blocked, Draft
 from cloudless.core.workflow.graph import Node
 from cloudless.core.workflow.history import Type
-from cloudless.core.workflow.run import INPUT, Failure, Role, Stage, Token, step_key
+from cloudless.core.workflow.run import INPUT, ROOT_TOKEN, Failure, Role, Stage, Token, step_key
 from cloudless.core.workflow.variables import Scope
 
 CHECKS = "checks"  # a value of a token: the outcome of its checks
@@ -23,6 +23,8 @@ def error_json(failure: Failure | None) -> str | None:
 def fire(draft: Draft, token: Token, event: str, failure: Failure | None = None) -> None:
     """`offered` concerns each task, so also each item of a fan-out. The other events concern the whole step."""
     if token.role in (Role.WATCH, Role.HOOK) or (token.role is Role.ITEM and event != "offered"):
+        return
+    if token.id == ROOT_TOKEN and draft.hidden_entry:
         return
     for hook in draft.node(token).hooks:
         if event in hook.on:

@@ -59,6 +59,9 @@ def resolve(draft: Draft, event: events.Resolve) -> None:
     # In the last stage, the failure of a token without an output decides whether it counts as failed.
     token = draft.update(token, status=Status.READY, incident=0, losses=0, failure=None)
     if event.action == "retry":
+        # A boundary event has raised the error, or a result that failed its check has disarmed them all.
+        if token.role in (Role.STEP, Role.BODY) and token.stage in (Stage.ATTEMPT, Stage.REPEAT):
+            moves.arm_boundaries(draft, token, every=token.settled == token.attempt > 0)
         return
     if token.role is Role.WATCH and event.action == "skip":
         draft.remove(token)
@@ -163,7 +166,7 @@ def rerun(draft: Draft, event: events.Rerun) -> None:
     nodes = [_node(draft, each) for each in dict.fromkeys(event.nodes)]
     if nested := [node.id for node in nodes if node.scope != ROOT or node.host]:
         raise InvalidArgument(f"{nested[0]} is not a top-level step", reason="NotTopLevel", remedy="name its scope")
-    if any(draft.graph.nodes[each].hidden for each in draft.origin.at) or not draft.header.started_ms:
+    if draft.hidden_entry or not draft.header.started_ms:
         raise FailedPrecondition("this run has no steps to repeat", reason="NothingToRerun", remedy="start a new run")
     if not root.dag and not draft.header.phase.finished:
         raise FailedPrecondition(

@@ -98,9 +98,11 @@ def visit(draft: Draft, token: Token) -> Token:
     return token
 
 
-def arm_boundaries(draft: Draft, token: Token) -> None:
+def arm_boundaries(draft: Draft, token: Token, *, every: bool = True) -> None:
+    """Those that are not armed; without `every`, only the interrupting ones."""
+    armed = {each.node for each in draft.children(token.id)}
     for boundary in draft.graph.boundaries.get(token.node, ()):
-        if boundary.wait is not None:
+        if boundary.wait is not None and boundary.id not in armed and (boundary.interrupting or every):
             draft.spawn(boundary.id, token.id, role=Role.WATCH, stage=Stage.ATTEMPT)
 
 
@@ -125,6 +127,9 @@ def _enter(draft: Draft, token: Token) -> None:
 
 def _begin(draft: Draft, token: Token) -> None:
     node, scope = draft.node(token), Scope(draft, token)
+    if token.id == ROOT_TOKEN and draft.hidden_entry:  # its input is not the workflow's
+        draft.update(token, stage=Stage.ATTEMPT)
+        return
     if token.id == ROOT_TOKEN and node.merge:
         scope.extra = dict(fields_of(draft.values(ROOT_TOKEN).get(INPUT)))
     scope.assignments(node.inputs)
@@ -247,9 +252,8 @@ def _close(draft: Draft, token: Token) -> None:
         outcomes.fail_attempt(draft, token, token.failure)
         return
     if node.keeps_steps or node.result is not None:
-        hidden = token.id == ROOT_TOKEN and [at for at in draft.origin.at if draft.graph.nodes[at].hidden]
-        if hidden:  # an entry of its own, such as direct inference, gives its output to the run
-            output = draft.values(token.id).get(STEP_OUTPUT + hidden[0], NULL)
+        if token.id == ROOT_TOKEN and draft.hidden_entry:
+            output = draft.values(token.id).get(STEP_OUTPUT + draft.hidden_entry, NULL)
         else:
             output = Scope(draft, token).json(node.result, "output")
         draft.put(token.id, OUTPUT, output)
@@ -314,9 +318,6 @@ def _check(draft: Draft, token: Token, node: Node) -> bool:
         message = "; ".join([f"failed checks: {', '.join(results['failed'])}", *causes])
         # To resolve its incident runs the step again: the same output would fail again.
         outcomes.give_up(draft, draft.update(token, stage=Stage.ATTEMPT), Failure("CheckFailed", message))
-        stays = token.id in draft.tokens and draft.tokens[token.id].incident
-        if stays and token.role is Role.STEP and not draft.children(token.id):
-            arm_boundaries(draft, token)  # the result had disarmed them
     return not results["failed"]
 
 

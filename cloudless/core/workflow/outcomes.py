@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from cloudless.core.workflow import hooks, joins, json_values, limits
 from cloudless.core.workflow.draft import Blocked, Draft
-from cloudless.core.workflow.graph import ANY_CODE, Catch, Node, OnError, Retry
+from cloudless.core.workflow.graph import ANY_CODE, Catch, Join, Node, OnError, Retry, catch_key
 from cloudless.core.workflow.history import Type
 from cloudless.core.workflow.hooks import error_json
 from cloudless.core.workflow.run import (
@@ -227,7 +227,10 @@ def _catch_of(draft: Draft, token: Token, failure: Failure) -> Catch | None:
 def _take(draft: Draft, token: Token, catch: Catch, failure: Failure, payload: str) -> None:
     if catch.to:
         discard(draft, token, StepState.FAILED, failure)
-        draft.put(draft.spawn(catch.to, token.parent).id, OUTPUT, payload)
+        caught = draft.spawn(catch.to, token.parent)
+        if draft.node(caught).join is Join.ACTIVE:
+            draft.update(caught, stage=Stage.JOIN, via=catch_key(draft.node(token)))
+        draft.put(caught.id, OUTPUT, payload)
         return
     token = draft.update(stop_attempt(draft, token), status=Status.READY, stage=Stage.LEAVE, failure=failure)
     try:

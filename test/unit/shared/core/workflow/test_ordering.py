@@ -5,7 +5,19 @@ import itertools
 import pytest
 
 from cloudless.core.workflow import events
-from cloudless.core.workflow.graph import Catch, Edge, Join, Kind, OnError, Split, Timer, Trigger, Wait
+from cloudless.core.workflow.graph import (
+    Assignment,
+    Catch,
+    Edge,
+    Hook,
+    Join,
+    Kind,
+    OnError,
+    Split,
+    Timer,
+    Trigger,
+    Wait,
+)
 from cloudless.core.workflow.history import Type
 from cloudless.core.workflow.run import Phase
 from cloudless.errors import FailedPrecondition, NotFound
@@ -181,3 +193,26 @@ def test_a_terminating_end_cancels_its_own_scope_only():
     scope = step("s", Kind.SCOPE, "next", starts=("a", "b"))
     run = drive(flow(step("f", ROUTE, "s", "other"), scope, *inner, task("next"), task("other"))).complete("a")
     assert (run.states["b"], run.active) == ("cancelled", ["next", "other"])
+
+
+def test_a_caught_error_waits_at_an_inclusive_join_as_a_result_would():
+    nodes = task("a", "j", catches=(Catch(to="j"),)), task("b", "j"), task("j", join=Join.ACTIVE)
+    run = drive(flow(step("f", ROUTE, "a", "b"), *nodes)).fail("a")
+    assert (run.active, run.complete("b").active) == (["b"], ["j"])
+
+
+def test_a_boundary_event_that_raised_an_incident_guards_the_next_attempt_too():
+    run = drive(
+        dag(
+            task("a", on_error=OnError.INCIDENT), step("w", WAIT, host="a", hidden=True, wait=after("1s"), error="Late")
+        )
+    )
+    for _ in range(2):
+        assert run.sleep(1000).incidents == {"a": "Late"}
+        run.send(events.Resolve(run.token("a").id))
+
+
+def test_a_hidden_entry_runs_without_the_variables_and_hooks_of_the_workflow():
+    root = {"inputs": (Assignment(cel("input.missing"), ("x",)),), "hooks": (Hook(("started", "succeeded"), "tell"),)}
+    run = drive(dag(task("a"), task("infer", hidden=True), task("tell", hidden=True), **root), at=("infer",))
+    assert (run.active, run.complete("infer", "answer").output, run.run.done) == (["infer"], "answer", True)
