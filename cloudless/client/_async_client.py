@@ -18,7 +18,8 @@ from cloudless.client._results import Applied, Change, ExecResult
 from cloudless.contexts import Context
 from cloudless.core.model import Event, Node, Replica, Workload
 from cloudless.core.secret import Secret
-from cloudless.resources import NODE, WORKLOAD
+from cloudless.resources import NODE, WORKLOAD, registered
+from cloudless.resources.workflow.model import Workflow
 
 T = TypeVar("T")
 M = TypeVar("M", bound=Message)
@@ -35,6 +36,7 @@ class AsyncClient(Connection):
         self.nodes = AsyncNodes(transport, Collection(NODE, Node, self.namespace))
         self.secrets = AsyncSecrets(self, Collection(kind_of(Secret), Secret, self.namespace))
         self.events = AsyncEvents(transport, self.namespace)
+        self.workflows = AsyncResources(transport, Collection(registered("Workflow"), Workflow, self.namespace))
         self.runs = AsyncRuns(transport, self.namespace)
         self.tasks = AsyncTasks(transport, self.namespace)
 

@@ -18,7 +18,8 @@ from cloudless.client._transport import Transport
 from cloudless.contexts import Context
 from cloudless.core.model import Event, Node, Replica, Workload
 from cloudless.core.secret import Secret
-from cloudless.resources import NODE, WORKLOAD
+from cloudless.resources import NODE, WORKLOAD, registered
+from cloudless.resources.workflow.model import Workflow
 
 T = TypeVar("T")
 M = TypeVar("M", bound=Message)
@@ -35,6 +36,7 @@ class Client(Connection):
         self.nodes = Nodes(transport, Collection(NODE, Node, self.namespace))
         self.secrets = Secrets(self, Collection(kind_of(Secret), Secret, self.namespace))
         self.events = Events(transport, self.namespace)
+        self.workflows = Resources(transport, Collection(registered("Workflow"), Workflow, self.namespace))
         self.runs = Runs(transport, self.namespace)
         self.tasks = Tasks(transport, self.namespace)
 

@@ -119,7 +119,7 @@ async def _in_thread(handler: Handler, task: Task) -> Any:
         except BaseException as error:
             outcome = None, error
         with contextlib.suppress(RuntimeError):  # the loop has closed
-            loop.call_soon_threadsafe(lambda: ended.done() or ended.set_result(outcome))
+            loop.call_soon_threadsafe(lambda: None if ended.done() else ended.set_result(outcome))
 
     threading.Thread(target=contextvars.copy_context().run, args=(work,), name=task.type, daemon=True).start()
     output, error = await ended

@@ -113,7 +113,8 @@ _NESTED: Final[Mapping[str, type]] = {"StepError": StepError, "WorkflowRunStep":
 
 
 def decode(message: Any, cls: type[T]) -> T:
-    return cls(*[read(message) for read in _readers(cls, message.DESCRIPTOR)])
+    key: type = cls
+    return cls(*[read(message) for read in _readers(key, message.DESCRIPTOR)])
 
 
 def from_json(text: str) -> Any:

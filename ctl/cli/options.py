@@ -71,7 +71,7 @@ ProjectDirectory = Annotated[
 ]
 
 
-def _app(ctx: Context) -> App:
+def app_of(ctx: Context) -> App:
     app = ctx.find_object(App) or App()
     every: Context | None = ctx
     while every is not None:
@@ -87,7 +87,7 @@ def names_of(kind: str) -> Callable[[typer.Context, str], list[str]]:
     """Completes names of one kind, and `TYPE/NAME`. An error (no fabric, no permission) yields no candidates."""
 
     def complete(ctx: typer.Context, incomplete: str) -> list[str]:
-        return _typed(ctx, incomplete) if "/" in incomplete else _names(_app(ctx), kind)
+        return _typed(ctx, incomplete) if "/" in incomplete else _names(app_of(ctx), kind)
 
     return complete
 
@@ -101,7 +101,7 @@ def complete_targets(ctx: typer.Context, incomplete: str) -> list[str]:
     if "/" in incomplete:
         return _typed(ctx, incomplete)
     if given:
-        return _names(_app(ctx), given[0])
+        return _names(app_of(ctx), given[0])
     names = [word for kind in TYPES for word in (kind.plural, kind.singular)]
     # An alias is offered only if no name matches, so that `rep` still completes to `replica`.
     if any(name.startswith(incomplete) for name in names):
@@ -112,14 +112,14 @@ def complete_targets(ctx: typer.Context, incomplete: str) -> list[str]:
 def _typed(ctx: Context, incomplete: str) -> list[str]:
     """Completes the name in `TYPE/NAME`."""
     kind = incomplete.partition("/")[0]
-    return [f"{kind}/{found}" for found in _names(_app(ctx), kind)]
+    return [f"{kind}/{found}" for found in _names(app_of(ctx), kind)]
 
 
 def complete_contexts(ctx: typer.Context) -> list[str]:
     from cloudless.errors import CloudlessError
 
     try:
-        return [context.name for context in _app(ctx).contexts.contexts]
+        return [context.name for context in app_of(ctx).contexts.contexts]
     except (CloudlessError, OSError):
         return []
 

@@ -1,32 +1,108 @@
-"""`run`: starts a job or cron workload manually."""
+"""`run`: starts a workflow, or a job or cron workload."""
 
 from __future__ import annotations
 
-from typing import Annotated
+import json
+from typing import Annotated, Any
 
 import typer
 
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
-from cloudless.ctl.cli import options
+from cloudless.ctl.arguments import usage
+from cloudless.ctl.cli import options, run_options
 from cloudless.ctl.cli.tree import command
+from cloudless.errors import CloudlessError, NotFound
 from cloudless.resources import WORKLOAD
+
+
+def _complete(ctx: typer.Context, incomplete: str) -> list[str]:
+    workloads = options.names_of("workload")(ctx, incomplete)
+    return workloads if "/" in incomplete else [*workloads, *options.names_of("workflow")(ctx, "workflow/")]
 
 
 @command("run")
 def run(
     app: App,
     *,
-    name: Annotated[str, typer.Argument(metavar="NAME", autocompletion=options.names_of("workload"))],
+    name: Annotated[str, typer.Argument(metavar="NAME | workflow/NAME", autocompletion=_complete)],
+    sets: run_options.Sets = (),
+    file: run_options.File = "",
+    input: Annotated[str, typer.Option("--input", metavar="JSON", help="The whole input, as JSON.")] = "",
+    key: Annotated[
+        str, typer.Option("--key", metavar="TEXT", help="Idempotency key: a run that has it is not started again.")
+    ] = "",
+    wait: run_options.Wait = False,
+    timeout: run_options.Timeout = "",
+    format: options.Output = "table",
 ) -> None:
-    """Run a job or cron workload now, in addition to its schedule.
+    """Start a workflow, or run a job or cron workload now, in addition to its schedule.
+
+    The options are for workflows. --set, -f and --input give the run's input. With --wait, progress goes to stderr and
+    the run's output to stdout; the exit status is 0 if the run succeeds, 1 if it fails or is cancelled, and 6 after
+    --timeout. Ctrl-C ends the waiting, not the run.
 
     \b
     cloudlessctl run backup
-    cloudlessctl describe workload backup
+    cloudlessctl run workflow/orders --set customer=ada --set count=3 --wait
+    cloudlessctl run workflow/orders -f order.json --key order-1041 -o name
+    cloudlessctl run workflow/orders --wait -o jsonpath='{.output.total}'
     """
+    if (workflow := run_options.workflow_name(name)) == name:
+        if sets or file or input or key or wait or timeout or format != "table":
+            remedy = (
+                f"write workflow/{name}; for a job, follow `run` with `cloudlessctl wait workload/NAME --for complete`"
+            )
+            raise usage("the options of `run` are for workflows", remedy)
+        _run_workload(app, name)
+        return
+
+    from cloudless.api.v1 import run_pb2
+    from cloudless.core.workflow import json_values
+    from cloudless.ctl.output import formats
+    from cloudless.ctl.resources.run import calls, values
+    from cloudless.ctl.resources.run import wait as waiting
+
+    formats.check(format)
+    timeout_ms = run_options.timeout_ms(timeout, wait=wait)
+    value = values.build("the input", text=input, file=file, sets=sets, schema=lambda: _input_schema(app, workflow))
+    request = run_pb2.StartWorkflowRunRequest(
+        namespace=app.namespace, workflow=workflow, input_json=json_values.checked(value, "the input"), key=key
+    )
+    response = app.client.call(calls.SERVICE, "StartWorkflowRun", request, write=True)
+    started = response.run
+    said = f"run/{started.id} " + ("started" if response.created or not key else "has this key already")
+    if wait:
+        app.note(said)
+        waiting.outcome(app, started.id, timeout_ms, format)
+    elif format in ("table", "wide"):
+        app.print(said)
+    else:
+        waiting.show(app, started, format)
+
+
+def _get_workflow(app: App, name: str) -> Any:
+    from cloudless.api.v1 import workflow_pb2
+
+    request = workflow_pb2.GetWorkflowRequest(namespace=app.namespace, name=name)
+    return app.client.call("Workflow", "GetWorkflow", request).workflow
+
+
+def _input_schema(app: App, name: str) -> Any:
+    return json.loads(_get_workflow(app, name).spec.input_schema_json or "null")
+
+
+def _run_workload(app: App, name: str) -> None:
     kind, slash, rest = name.partition("/")
     name = rest if slash and kind in WORKLOAD.names else name
     request = control_pb2.StartRunRequest(namespace=app.namespace, name=name)
-    started = app.client.call("Workload", "StartRun", request, write=True).run
+    try:
+        started = app.client.call("Workload", "StartRun", request, write=True).run
+    except NotFound as missing:
+        try:
+            _get_workflow(app, name)
+        except CloudlessError:
+            raise missing from None
+        remedy = f"a workflow has this name: cloudlessctl run workflow/{name}"
+        raise NotFound(missing.message, reason=missing.reason, remedy=remedy) from None
     app.print(f"workload/{request.name} run {started.number} started")

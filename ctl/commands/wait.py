@@ -1,4 +1,4 @@
-"""`wait`: blocks until workloads or nodes meet a condition."""
+"""`wait`: blocks until workloads, nodes or runs meet a condition."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
+from cloudless.ctl.resources import kinds
 from cloudless.ctl.resources.node import wait as nodes
 from cloudless.ctl.resources.node.resource import NODE
 from cloudless.ctl.resources.targets import targets
@@ -27,25 +28,38 @@ def wait(
         tuple[str, ...], typer.Argument(metavar="TYPE NAME... | TYPE/NAME...", autocompletion=options.complete_targets)
     ],
     condition: Annotated[
-        Literal["available", "complete", "deleted", "ready", "drained"],
-        typer.Option("--for", help="Workloads: available, complete, deleted. Nodes: ready, drained."),
-    ],
+        Literal["available", "complete", "deleted", "ready", "drained", "task", "incident"] | None,
+        typer.Option(
+            "--for",
+            metavar="CONDITION",
+            help="Workloads: available, complete, deleted. Nodes: ready, drained. Runs: complete, task, incident.",
+        ),
+    ] = None,
     timeout: options.Timeout = "5m",
 ) -> None:
-    """Wait until workloads or nodes meet a condition.
+    """Wait until workloads, nodes or runs meet a condition.
 
     A node is drained when it is unschedulable and runs no replicas. --for ready also accepts a node that has not joined
     yet.
 
+    For a workflow run, --for is complete by default: it shows the run's progress, and exits with status 1 unless the
+    run succeeds. --for task returns when a form or approval is open.
+
     \b
     cloudlessctl wait workload/web --for available
     cloudlessctl wait workload/migrate --for complete --timeout 10m
+    cloudlessctl wait run/12 --timeout 2h
     cloudlessctl wait node/desk --for ready --timeout 30s
     cloudlessctl wait node/desk --for drained && ssh desk poweroff
     """
     timeout_ms = duration_ms(timeout, "--timeout")
     for kind, name in targets(what):
         resource = resources.find(kind)
+        if resource.kind is kinds.RUN and condition in (None, "complete", "task", "incident"):
+            _wait_for_run(app, name, condition or "complete", timeout_ms)
+            continue
+        if condition is None:
+            raise usage("--for is missing", "name the condition, as in --for available")
         if resource is WORKLOAD and condition in ("available", "ready"):
             key = (app.namespace, resource.get(app, name).metadata.name)
             waiting.available(app, [key], timeout_ms=timeout_ms, done=lambda workload: None)
@@ -64,3 +78,13 @@ def wait(
         else:
             raise usage(f"cannot wait for {resource.plural} to be {condition}")
         app.print(f"{resource.singular}/{name} is {condition}")
+
+
+def _wait_for_run(app: App, name: str, condition: str, timeout_ms: int) -> None:
+    from cloudless.ctl.resources.run import calls
+    from cloudless.ctl.resources.run import wait as runs
+
+    if condition == "complete":
+        runs.outcome(app, calls.id_of(name), timeout_ms)
+    else:
+        runs.condition(app, calls.id_of(name), condition, timeout_ms)

@@ -13,7 +13,8 @@ _GAP: Final = "   "
 _STYLES: Final = {
     "Ready": "green", "Available": "green", "active": "green", "Succeeded": "green",
     "Progressing": "yellow", "Pending": "yellow", "Starting": "yellow", "Preparing": "yellow", "Stopping": "yellow",
-    "Unknown": "yellow",
+    "Unknown": "yellow", "Queued": "yellow", "Waiting": "yellow", "Retrying": "yellow",
+    "Incident": "red", "UpstreamFailed": "red",
     "Unreachable": "yellow", "warning": "yellow", "Degraded": "yellow", "Terminating": "yellow", "Draining": "yellow",
     "Failed": "red", "Lost": "red", "error": "red", "CrashLoopBackOff": "red", "expired": "red", "revoked": "red",
 }  # fmt: skip
@@ -72,6 +73,11 @@ def show(app: App, header: Sequence[str], rows: Sequence[Sequence[object]], *, s
         lines.insert(0, row(header, widths, lambda name: _painted(name, "bold")))
     sys.stdout.write("".join(f"{line}\n" for line in lines))  # `print` would take the colours out
     sys.stdout.flush()
+
+
+def with_colour(line: str, state: str) -> str:
+    """The line of a table, with the cell `state` in its colour."""
+    return line.replace(_GAP + state, _GAP + _painted(state, style(state)), 1)
 
 
 def _painted(cell: str, colour: str) -> str:

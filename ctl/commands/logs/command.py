@@ -14,10 +14,11 @@ from cloudless.client._resuming import RECONNECT_ATTEMPTS_MAX, log_may_return, r
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
-from cloudless.ctl.cli import options
+from cloudless.ctl.cli import options, run_options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.logs import merge
 from cloudless.ctl.commands.logs.resume import Tail
+from cloudless.ctl.resources import kinds
 from cloudless.ctl.resources.replica import lookup
 from cloudless.ctl.resources.replica.resource import REPLICA
 from cloudless.ctl.resources.workload.resource import WORKLOAD
@@ -34,8 +35,9 @@ def logs(
     app: App,
     *,
     what: Annotated[
-        str, typer.Argument(metavar="REPLICA | workload/NAME", autocompletion=options.names_of("replica"))
+        str, typer.Argument(metavar="REPLICA | workload/NAME | run/ID", autocompletion=options.names_of("replica"))
     ] = "",
+    step: run_options.Step = "",
     selector: options.Selector = "",
     container: options.Container = "",
     all_containers: Annotated[bool, typer.Option("--all-containers", help="All containers of each replica.")] = False,
@@ -57,8 +59,15 @@ def logs(
             "--prefix/--no-prefix", help="Prefix each line with its replica.  [default: for several replicas]"
         ),
     ] = None,
+    attempt: Annotated[
+        int,
+        typer.Option(
+            "--attempt", metavar="N", min=0, max=2**30, show_default=False, help="Of a step.  [default: the last one]"
+        ),
+    ] = 0,
+    token: run_options.Token = 0,
 ) -> int:
-    """Print the logs of replicas.
+    """Print the logs of replicas, or of the job steps of a workflow run.
 
     For a workload, the lines of all replicas are merged by timestamp, according to each node's clock, and prefixed with
     the replica's name. Unreachable replicas are listed at the end and cause a nonzero exit status. With -f, the stream
@@ -66,10 +75,25 @@ def logs(
 
     A node keeps the log of a terminated replica for a limited time. Use the full replica ID to read it.
 
+    For a run without STEP, it prints the logs of all its job steps; with -f, until the run has finished.
+
     \b
     cloudlessctl logs workload/web -f --since 10m
     cloudlessctl logs web-x7k2p --previous --tail 50
+    cloudlessctl logs run/12 load --attempt 1
     """
+    if what.partition("/")[0].lower() in kinds.RUN.names and "/" in what:
+        from cloudless.ctl.commands.logs.steps import StepLogs
+        from cloudless.ctl.resources.run.calls import id_of
+
+        if selector or all_containers or all_replicas or since or previous or timestamps or tail == 0:
+            remedy = "it takes -f, -c, --attempt, --token, --prefix, and --tail from 1"
+            raise usage("this option is for the logs of replicas, not of a run", remedy)
+        reader = StepLogs(app, id_of(what), container=container, follow=follow, tail=tail, prefix=prefix)
+        return reader.show(step, token=token, attempt=attempt)
+    if step or attempt or token:
+        remedy = "name one replica, workload/NAME, or run/ID"
+        raise usage(f"unexpected argument {step!r}" if step else "--attempt and --token are for a run's steps", remedy)
     if bool(what) is bool(selector):
         raise usage("name a replica or workload/NAME, or select with -l")
     if previous and follow:

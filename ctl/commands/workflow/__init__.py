@@ -9,7 +9,17 @@ from cloudless.ctl.cli.tree import Group
 
 # Name, location and one line of help. A command's module is imported on first use.
 _COMMANDS: Final[Mapping[str, tuple[str, str]]] = {
-    # "NAME": ("workflow.MODULE:FUNCTION", "Summary."),
+    "validate": ("workflow.validating:validate", "Check workflow files, without a fabric."),
+    "runs": ("workflow.inspecting:runs", "List runs, with filters."),
+    "history": ("workflow.inspecting:history", "List what happened to a run."),
+    "context": ("workflow.inspecting:context", "Show a run's input, variables and step outputs."),
+    "versions": ("workflow.inspecting:versions", "List the versions of a workflow."),
+    "incidents": ("workflow.inspecting:incidents", "List the steps that wait for an operator."),
+    "resolve": ("workflow.operating:resolve", "End incidents: retry, skip or fail their steps."),
+    "cancel": ("workflow.operating:cancel", "Cancel a run."),
+    "rerun": ("workflow.operating:rerun", "Run steps of a run again."),
+    "set": ("workflow.operating:set_", "Set variables of a live run."),
+    "move": ("workflow.operating:move", "Cancel steps of a live run and start others."),
 }
 
 workflow = Group(

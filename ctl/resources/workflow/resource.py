@@ -12,6 +12,7 @@ from cloudless.ctl.output.times import age
 from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.standard import standard
 from cloudless.ctl.resources.stub import Stub
+from cloudless.ctl.resources.workflow.describe import describe
 from cloudless.resources import registered
 
 if TYPE_CHECKING:
@@ -39,6 +40,7 @@ WORKFLOW: Final = dataclasses.replace(
             Column("SCHEDULE", lambda each, _: each.spec.schedule.cron or "-"),
             Column("AGE", lambda each, at: age(each.created_at_ms, at.now_ms)),
         ),
+        describe=describe,
         status=lambda each: {"generation": each.generation, "version": each.version},
     ),
     put=_put,

@@ -1,0 +1,162 @@
+"""The logs of the job steps of a workflow run."""
+
+from __future__ import annotations
+
+import sys
+import threading
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any, Final
+
+from cloudless.api.v1 import step_job_pb2
+from cloudless.client._resuming import RECONNECT_ATTEMPTS_MAX, log_may_return, reconnect_delay_ms
+from cloudless.ctl.app import App
+from cloudless.ctl.output.table import safe
+from cloudless.ctl.resources.run import calls
+from cloudless.ctl.terminal import terminal
+from cloudless.errors import CloudlessError, NotFound
+
+_AT_ONCE: Final = 32  # logs that are followed
+_LINE_BYTES_MAX: Final = 64 * 1024  # a longer line is written in pieces
+
+
+@dataclass(frozen=True, slots=True)
+class Source:
+    step: str
+    token: int = 0
+    attempt: int = 0
+    label: str = ""
+
+
+class StepLogs:
+    """`tail` -1 means all lines. `prefix` None means: if there can be several logs."""
+
+    def __init__(self, app: App, id: int, *, container: str, follow: bool, tail: int, prefix: bool | None) -> None:
+        self._app, self._id = app, id
+        self._container, self._follow, self._tail, self._prefix = container, follow, tail, prefix
+        self._writing = threading.Lock()
+        self._errors: list[CloudlessError] = []
+
+    def show(self, step: str, *, token: int, attempt: int) -> int:
+        """Of one step, or else of all; the last attempt of each visit and item. Returns the exit status."""
+        run = calls.get(self._app, str(self._id))
+        jobs = {each.id: each for each in run.steps if each.type == "job" and step in ("", each.id)}
+        if token or (step and (not jobs or (jobs[step].visits <= 1 and not jobs[step].items))):
+            self._copy(Source(step, token, attempt, step if self._prefix else ""))
+            return 0
+        if not jobs:
+            history = calls.command(self._app, run.namespace, "workflow", "history", f"run/{run.id}")
+            raise NotFound(f"run/{run.id} has no job step, and others have no logs", remedy=f"see `{history}`")
+        sources = self._started(jobs, attempt)
+        if self._follow and not attempt:
+            self._follow_all(jobs, sources)
+        else:
+            for source in sources:
+                self._copy_or_note(source)
+            if not sources:
+                self._app.note(f"no job of run/{run.id} has started" + (f" attempt {attempt}" if attempt else ""))
+        return self._errors[0].exit_code if self._errors else 0
+
+    def _started(self, jobs: dict[str, Any], attempt: int) -> list[Source]:
+        records = calls.history(self._app, self._id, next(iter(jobs)) if len(jobs) == 1 else "")
+        found = {
+            each.token: self._source(jobs[each.step], each.token, each.attempt, each.index)
+            for each in records
+            if each.type == "attempt.started" and each.step in jobs and attempt in (0, each.attempt)
+        }
+        return list(found.values())
+
+    def _source(self, step: Any, token: int, attempt: int, index: int) -> Source:
+        label = step.id + (f" {index}" if step.items or index else "")
+        return Source(step.id, token, attempt, "" if self._prefix is False else label)
+
+    def _follow_all(self, jobs: dict[str, Any], started: list[Source]) -> None:
+        threads: dict[tuple[int, int], threading.Thread] = {}
+        places = threading.Semaphore(_AT_ONCE)
+
+        def read(source: Source) -> None:
+            try:
+                self._copy_or_note(source)
+            except BrokenPipeError:  # the main thread notices it when it flushes
+                pass
+            finally:
+                places.release()
+
+        def start(sources: list[Source]) -> None:
+            for source in sources:
+                if (key := (source.token, source.attempt)) not in threads:
+                    places.acquire()
+                    threads[key] = threading.Thread(target=read, args=(source,), daemon=True)
+                    threads[key].start()
+
+        start(started)
+        for run in calls.changes(self._app, self._id):
+            jobs = {each.id: each for each in run.steps if each.id in jobs}
+            running = (each for each in run.tokens if each.step in jobs and each.status == "running")
+            start([self._source(jobs[each.step], each.id, each.attempt, each.index) for each in running])
+        start(self._started(jobs, 0))  # those that began and ended between two messages
+        for thread in threads.values():
+            thread.join()
+
+    def _copy_or_note(self, source: Source) -> None:
+        try:
+            self._copy(source)
+        except CloudlessError as error:
+            self._errors.append(error)
+            self._app.note(safe(f"error: logs of {source.step}: {error.message}"))
+
+    def _copy(self, source: Source) -> None:
+        prefix, rest = f"[{safe(source.label)}] ".encode() if source.label else b"", b""
+        by_line = bool(prefix) or sys.stdout.isatty()
+        for data in self._chunks(source):
+            if not by_line:
+                self._write(data)
+                continue
+            *lines, rest = (rest + data).split(b"\n")
+            if len(rest) > _LINE_BYTES_MAX:
+                lines, rest = [*lines, rest], b""
+            self._write(b"".join(prefix + line + b"\n" for line in lines))
+        if rest:
+            self._write(prefix + rest + b"\n")
+
+    def _write(self, data: bytes) -> None:
+        with self._writing:
+            sys.stdout.buffer.write(terminal.harmless_lines(data) if sys.stdout.isatty() else data)
+            sys.stdout.buffer.flush()
+
+    def _chunks(self, source: Source) -> Iterator[bytes]:
+        """After a break, it reads the same attempt again, and leaves out what it has had."""
+        request = step_job_pb2.GetStepLogsRequest(
+            namespace=self._app.namespace,
+            run=self._id,
+            step=source.step,
+            token=source.token,
+            attempt=source.attempt,
+            container=self._container,
+            follow=self._follow,
+            tail_lines=max(self._tail, 0),
+        )
+        had = failures = 0
+        while True:
+            position = 0
+            messages, cancel = self._app.client.stream("StepJob", "GetStepLogs", request)
+            try:
+                for message in messages:
+                    request.token, request.attempt, failures = message.token, message.attempt, 0
+                    if message.note:
+                        self._app.note(safe(f"note: {source.step}: {message.note}"))
+                    yield message.data[max(had - position, 0) :]
+                    position += len(message.data)
+                    had = max(had, position)
+                return
+            except CloudlessError as error:
+                failures += 1
+                if not (self._follow and log_may_return(error)) or failures > RECONNECT_ATTEMPTS_MAX:
+                    raise
+            finally:
+                cancel()
+            if had and request.tail_lines:
+                had = 0
+                self._app.note(f"note: after a break in the log of {source.step}, lines may be missing or come twice")
+            time.sleep(reconnect_delay_ms(failures) / 1000)

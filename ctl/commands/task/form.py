@@ -1,0 +1,108 @@
+"""Asks on a terminal for the fields that a form's JSON Schema names."""
+
+from __future__ import annotations
+
+import json
+import sys
+from dataclasses import dataclass
+from typing import Any, Final
+
+from cloudless.core.workflow import json_values
+from cloudless.ctl.app import App
+from cloudless.ctl.output.table import safe
+from cloudless.ctl.resources.run import values
+from cloudless.errors import CloudlessError
+
+_YES: Final = {"y": True, "yes": True, "true": True, "n": False, "no": False, "false": False}
+
+
+@dataclass(frozen=True, slots=True)
+class Field:
+    path: tuple[str, ...]
+    schema: dict[str, Any]
+    required: bool
+
+    @property
+    def name(self) -> str:
+        return ".".join(self.path)
+
+
+def fields(schema: Any, path: tuple[str, ...] = (), *, required: bool = True) -> list[Field]:
+    """The fields of nested objects too. A stored schema has its names sorted, so the order is that of `required`, and
+    then the others."""
+    properties = schema.get("properties") if isinstance(schema, dict) else None
+    if not isinstance(schema, dict) or (not isinstance(properties, dict) and "required" not in schema):
+        return []
+    needed, found = schema.get("required", []), []
+    for name in dict.fromkeys((*needed, *(properties or ()))):
+        own, wanted = (properties or {}).get(name), required and name in needed
+        nested = fields(own, (*path, name), required=wanted)
+        found += nested or [Field((*path, name), own if isinstance(own, dict) else {}, wanted)]
+    return found
+
+
+def cells(field: Field) -> list[str]:
+    return [field.name, _expected(field), "yes" if field.required else "", _about(field)]
+
+
+def _about(field: Field) -> str:
+    return ": ".join(str(field.schema[key]) for key in ("title", "description") if key in field.schema)
+
+
+def _expected(field: Field) -> str:
+    if "enum" in field.schema:
+        return " | ".join(map(_shown, field.schema["enum"]))
+    type = field.schema.get("type", "any")
+    return " or ".join(type) if isinstance(type, list) else str(type)
+
+
+def _shown(value: Any) -> str:
+    return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
+
+
+def ask(app: App, asked: list[Field]) -> dict[str, Any]:
+    """Asks for a field again until its value is valid. Raises EOFError when the input ends; nothing is submitted."""
+    answer: dict[str, Any] = {}
+    for field in asked:
+        if about := _about(field):
+            app.note(safe(f"# {about}"))
+        for value in _answer(app, field):
+            target = answer
+            for name in field.path[:-1]:
+                target = target.setdefault(name, {})
+            target[field.path[-1]] = value
+    return answer
+
+
+def _answer(app: App, field: Field) -> list[Any]:
+    """Its value, or none if it is left out."""
+    type, default = field.schema.get("type"), [field.schema["default"]] if "default" in field.schema else []
+    expected = "y/n" if type == "boolean" else f"{type}, as JSON" if type in ("array", "object") else _expected(field)
+    suffix = f" [{_shown(default[0])}]" if default else "" if field.required else " [optional]"
+    while True:
+        sys.stderr.write(safe(f"{field.name} ({expected}){suffix}: "))
+        sys.stderr.flush()
+        if not (line := sys.stdin.readline()):
+            raise EOFError
+        if not (text := line.strip()):
+            if default or not field.required:
+                return default
+            app.note("  it is required")
+            continue
+        value = _YES.get(text.lower(), text) if type == "boolean" else values.typed(text, field.schema)
+        if (why := _violation(field, value)) is None:
+            return [value]
+        app.note(safe(f"  {why}"))
+
+
+def _violation(field: Field, value: Any) -> str | None:
+    from cloudless.core.workflow import schemas
+
+    if "$ref" in json_values.encode(field.schema):  # it refers to the whole form, which the coordinator checks
+        return None
+    try:
+        return schemas.violation(json_values.encode(field.schema), json_values.checked(value, "the value"))
+    except CloudlessError as error:
+        return error.message
+    except ImportError:  # a compiled dependency is missing on this machine; the coordinator checks anyway
+        return None

@@ -1,0 +1,190 @@
+"""`workflow cancel`, `rerun`, `resolve`, `set` and `move`: what operators do to a run."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, Literal
+
+import typer
+
+from cloudless.core.workflow import json_values
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
+from cloudless.ctl.cli import options, run_options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.output import formats
+from cloudless.ctl.resources.run import calls, values
+from cloudless.ctl.resources.run import wait as waiting
+
+
+def _steps(flag: str, help: str) -> Any:
+    return typer.Option(flag, metavar="STEP", autocompletion=run_options.complete_steps, help=f"{help}; repeatable.")
+
+
+@command("cancel")
+def cancel(
+    app: App,
+    *,
+    run: run_options.Run,
+    reason: Annotated[str, typer.Option("--reason", metavar="TEXT", help="For the run's history.")] = "",
+    format: options.Output = "table",
+) -> None:
+    """Cancel a run, with its jobs, its open tasks and the runs that it called.
+
+    \b
+    cloudlessctl workflow cancel run/12 --reason "ordered twice"
+    """
+    formats.check(format)
+    _report(app, calls.call(app, "CancelWorkflowRun", calls.id_of(run), write=True, reason=reason), "cancelled", format)
+
+
+@command("rerun")
+def rerun(
+    app: App,
+    *,
+    run: run_options.Run,
+    steps: Annotated[tuple[str, ...], _steps("--from", "Top-level step to start from")] = (),
+    only: Annotated[bool, typer.Option("--only", help="Leave out the steps that depend on them.")] = False,
+    wait: run_options.Wait = False,
+    timeout: run_options.Timeout = "",
+    format: options.Output = "table",
+) -> None:
+    """Run steps again: by default those that failed or did not finish, and those after them.
+
+    It is the same run, on the same version of the workflow, and the other steps keep their outputs. A changed workflow
+    needs a new run.
+
+    \b
+    cloudlessctl workflow rerun run/12 --wait
+    cloudlessctl workflow rerun run/12 --from load
+    """
+    formats.check(format)
+    timeout_ms = run_options.timeout_ms(timeout, wait=wait)
+    response = calls.call(app, "RerunWorkflowRun", calls.id_of(run), write=True, steps=steps, only=only)
+    _report(app, response, "runs again", format, wait=wait, timeout_ms=timeout_ms)
+
+
+@command("resolve")
+def resolve(
+    app: App,
+    *,
+    run: run_options.Run,
+    step: run_options.Step = "",
+    action: Annotated[
+        Literal["retry", "skip", "fail"],
+        typer.Option("--action", help="Repeat what failed, skip the step, or fail it."),
+    ] = "retry",
+    token: run_options.Token = 0,
+    wait: run_options.Wait = False,
+    timeout: run_options.Timeout = "",
+    format: options.Output = "table",
+) -> None:
+    """End the incidents of a run, or of one step.
+
+    Fix the cause first, for example with `workflow set`; otherwise a retry raises the incident again.
+
+    \b
+    cloudlessctl workflow resolve run/12 --wait
+    cloudlessctl workflow resolve run/12 notify --action skip
+    """
+    formats.check(format)
+    timeout_ms = run_options.timeout_ms(timeout, wait=wait)
+    response = calls.call(app, "ResolveIncident", calls.id_of(run), write=True, step=step, token=token, action=action)
+    said = f"{response.resolved} incident{'s' * (response.resolved != 1)} resolved"
+    if left := response.run.incidents:
+        said += f", {left} open now"
+    _report(app, response, said, format, wait=wait, timeout_ms=timeout_ms)
+
+
+@command("set")
+def set_(
+    app: App,
+    *,
+    run: run_options.Run,
+    variables: Annotated[tuple[str, ...], typer.Argument(metavar="[NAME=VALUE...]")] = (),
+    file: run_options.File = "",
+    token: run_options.Token = 0,
+    local: Annotated[
+        bool, typer.Option("--local", help="Set them at --token, even if an outer scope has them.")
+    ] = False,
+    format: options.Output = "table",
+) -> None:
+    """Set variables of a live run. Each is replaced as a whole.
+
+    A value is JSON, or else text. `workflow context` shows the present values.
+
+    \b
+    cloudlessctl workflow set run/12 limit=500 'address={"city": "Turku"}'
+    cloudlessctl workflow set run/12 -f variables.json
+    """
+    formats.check(format)
+    if not variables and not file:
+        raise usage("no variable was given", "write NAME=VALUE, or give a file with -f")
+    text = _variables(variables, file)
+    response = calls.call(
+        app, "SetWorkflowRunVariables", calls.id_of(run), write=True, variables_json=text, token=token, local=local
+    )
+    _report(app, response, "variables set", format)
+
+
+@command("move")
+def move(
+    app: App,
+    *,
+    run: run_options.Run,
+    sources: Annotated[tuple[str, ...], _steps("--from", "Step to cancel")] = (),
+    targets: Annotated[tuple[str, ...], _steps("--to", "Step to start")] = (),
+    tokens: Annotated[
+        tuple[int, ...], typer.Option("--token", metavar="N", min=1, max=2**62, help="Token to cancel; repeatable.")
+    ] = (),
+    scope: Annotated[
+        int,
+        typer.Option(
+            "--scope", metavar="N", min=0, max=2**62, show_default=False, help="Token of the scope in which to start."
+        ),
+    ] = 0,
+    sets: run_options.Sets = (),
+    format: options.Output = "table",
+) -> None:
+    """Cancel steps of a live run and start others, in one change.
+
+    It is for BPMN processes and for steps that are ordered by `next`. For steps with `needs`, use `workflow rerun`.
+
+    \b
+    cloudlessctl workflow move run/12 --from review --to ship --set approved=true
+    """
+    formats.check(format)
+    if not (sources or targets or tokens):
+        raise usage("nothing to move", "name steps with --from and --to")
+    response = calls.call(
+        app,
+        "MoveWorkflowRun",
+        calls.id_of(run),
+        write=True,
+        cancel_steps=sources,
+        cancel_tokens=tokens,
+        start_steps=targets,
+        scope=scope,
+        variables_json=_variables(sets, "") if sets else "",
+    )
+    _report(app, response, "moved" if response.run.phase == "Running" else f"moved; it is {response.run.phase}", format)
+
+
+def _variables(sets: tuple[str, ...], file: str) -> str:
+    for name in (each.partition("=")[0] for each in sets):
+        if "." in name:  # it would drop the variable's other fields
+            whole = name.partition(".")[0]
+            raise usage(f"cannot set {name}: a variable is replaced as a whole", f"write '{whole}={{...}}'")
+    return json_values.checked(values.build("the file", file=file, sets=sets, schema=lambda: None), "the variables")
+
+
+def _report(
+    app: App, response: Any, what: str, format: str, *, wait: bool = False, timeout_ms: int | None = None
+) -> None:
+    run = response.run
+    if wait:
+        app.note(f"run/{run.id} {what}")
+        waiting.outcome(app, run.id, timeout_ms, format)
+    elif format in ("table", "wide"):
+        app.print(f"run/{run.id} {what}")
+    else:
+        waiting.show(app, run, format)

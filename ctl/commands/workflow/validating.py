@@ -1,0 +1,65 @@
+"""`workflow validate`: checks workflow files without a fabric."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any
+
+import typer
+
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.output import formats
+from cloudless.ctl.output.table import safe
+from cloudless.ctl.resources import manifests
+from cloudless.errors import InvalidArgument
+
+
+@command("validate")
+def validate(
+    app: App,
+    *,
+    paths: Annotated[
+        tuple[str, ...], typer.Argument(metavar="[FILE...]", click_type=options.PathType(allow_dash=True))
+    ] = (),
+    files: options.Manifests = (),
+    recursive: options.Recursive = False,
+    graph: Annotated[bool, typer.Option("--graph", help="Also draw each workflow's steps.")] = False,
+    format: options.DataOutput = "table",
+) -> None:
+    """Check workflow manifests and BPMN files, without a fabric.
+
+    Each problem is reported on stderr with its file and line, and the exit status is then 2. `apply --dry-run=server`
+    also checks what depends on the fabric, such as policies.
+
+    \b
+    cloudlessctl workflow validate orders.yaml --graph
+    cloudlessctl workflow validate -f workflows/ -o json
+    """
+    from cloudless.core.workflow.graph import Graph
+    from cloudless.ctl.resources.run import drawing
+    from cloudless.resources.workflow.compiler import compile_workflow
+    from cloudless.resources.workflow.manifest import WorkflowManifest
+
+    formats.check_data(format)
+    if not paths and not files:
+        raise usage("no file was given", "name files or directories, or - for stdin")
+    found = manifests.read_all(app, (*files, *paths), recursive=recursive).of(WorkflowManifest)
+    if not found:
+        remedy = "`cloudlessctl apply --dry-run` checks other kinds"
+        raise InvalidArgument(f"there is no workflow in {', '.join((*files, *paths))}", remedy=remedy)
+    items: list[dict[str, Any]] = []
+    for each in found:
+        compiled, name = compile_workflow(each.metadata, each.spec), each.metadata.name
+        assert compiled.definition is not None  # `read_all` has refused the others
+        steps = sum(not node.hidden for node in compiled.definition.nodes[1:])
+        items.append({"name": name, "file": each.file, "steps": steps, "warnings": list(map(str, compiled.warnings))})
+        if format == "table":
+            app.print(f"workflow/{name} is valid: {steps} step{'s' * (steps != 1)}")
+            for line in drawing.of_workflow(Graph(compiled.definition)) if graph else ():
+                app.print(f"  {line}")
+            for warning in compiled.warnings:
+                app.note(safe(f"warning: workflow/{name}: {warning}"))
+    if format != "table":
+        formats.print_data(app, format, {"items": items})

@@ -1,0 +1,156 @@
+"""Draws a workflow's graph, one step in each row. The steps of a scope are indented below it."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+from cloudless.core.quantity import format_duration
+from cloudless.core.workflow.graph import ROOT, Executor, Graph, Join, Language, Node, Split, Trigger, Value, Wait
+from cloudless.ctl.output import rails, table
+from cloudless.ctl.resources.run import status
+
+_NAME_CHARS: Final = 48
+_VALUE_CHARS: Final = 60
+_DETAIL_CHARS: Final = 200
+_NAMES_SHOWN: Final = 4
+
+
+@dataclass(frozen=True, slots=True)
+class Line:
+    node: Node | None  # None: the row only joins two lines
+    label: str
+    notes: str = ""  # what the lines cannot show
+
+
+def lines(graph: Graph) -> list[Line]:
+    return list(_scope(graph, graph.nodes[ROOT], ""))
+
+
+def of_workflow(graph: Graph) -> list[str]:
+    rows = [[each.label, each.node.element if each.node else "", each.notes] for each in lines(graph)]
+    return table.layout(["STEP", "TYPE", "NOTES"], rows)
+
+
+RUN_HEADER: Final = ("STEP", "TYPE", "STATE", "TOOK", "NOTES")
+
+
+def of_run(drawn: Sequence[Line], run: Any, now_ms: int) -> list[list[str]]:
+    """The cells under `RUN_HEADER`. A step's own state comes before what the graph says of it."""
+    steps, tokens = {step.id: step for step in run.steps}, status.tokens_by_step(run)
+    rows = []
+    for line in drawn:
+        if line.node is None or (step := steps.get(line.node.id)) is None:
+            rows.append([line.label, "", "", "", ""])
+            continue
+        detail = status.cut(status.detail(step, tokens.get(step.id), now_ms), _DETAIL_CHARS)
+        notes = "; ".join(part for part in (detail, line.notes) if part)
+        rows.append([line.label, line.node.element, status.state(step), status.took(step, now_ms), notes])
+    return rows
+
+
+def _scope(graph: Graph, scope: Node, indent: str) -> Iterator[Line]:
+    members = {node.id: node for node in graph.members.get(scope.id, ())}
+    successors = {id: [each for each in _successors(graph, node) if each in members] for id, node in members.items()}
+    forward = rails.ordered(successors, [each for each in scope.starts if each in members])
+    rows = rails.draw(forward)
+    sources: dict[str, list[str]] = {}
+    if rows is None:  # too many lines to follow: each step names those before it instead
+        rows = [rails.Row(id, "•", " ") for id in forward]
+        for id, targets in forward.items():
+            for target in targets:
+                sources.setdefault(target, []).append(_short(members[id]))
+    for row in rows:
+        if row.node is None:
+            yield Line(None, indent + row.cells)
+            continue
+        node = members[row.node]
+        notes = [f"after {_some(sources[node.id])}"] if node.id in sources else []
+        notes += [*_entering(graph, node), *_doing(node), *_leaving(graph, node, forward[node.id])]
+        yield Line(node, f"{indent}{row.cells} {_label(node)}", status.cut("; ".join(notes), _DETAIL_CHARS))
+        if node.id in graph.members:
+            yield from _scope(graph, node, f"{indent}{row.below}   ")
+
+
+def _successors(graph: Graph, node: Node) -> list[str]:
+    after = (*graph.dependents.get(node.id, ()), *graph.boundaries.get(node.id, ()))
+    return [*(edge.to for edge in node.edges), *(each.id for each in after), *(each.to for each in node.catches)]
+
+
+def _short(node: Node) -> str:
+    return node.id.removeprefix(f"{node.scope}.")
+
+
+def _label(node: Node) -> str:
+    """Commands take the id; a BPMN element also has a name."""
+    named = node.name and node.name != _short(node)
+    return _short(node) + (f' "{status.cut(node.name, _NAME_CHARS)}"' if named else "")
+
+
+def _some(names: Sequence[str]) -> str:
+    more = f" and {len(names) - _NAMES_SHOWN} more" if len(names) > _NAMES_SHOWN else ""
+    return ", ".join(names[:_NAMES_SHOWN]) + more
+
+
+def _text(value: Value | None) -> str:
+    if value is None:
+        return ""
+    quoted = value.language in (Language.JSON, Language.TEMPLATE) and value.text.startswith('"')
+    return status.cut(json.loads(value.text) if quoted else value.text, _VALUE_CHARS)
+
+
+def _entering(graph: Graph, node: Node) -> Iterator[str]:
+    if node.trigger is not Trigger.ALL_SUCCEEDED:
+        yield f"if {node.trigger}"
+    if node.join is not Join.ANY and len(graph.incoming.get(node.id, ())) > 1:
+        yield f"joins {'all' if node.join is Join.ALL else 'the active'} branches"
+    if node.host:
+        yield f"{'interrupts' if node.interrupting else 'beside'} {_short(graph.nodes[node.host])}"
+    if node.when is not None:
+        yield f"when {_text(node.when)}"
+    if (each := node.each) is not None:
+        yield f"for each of {_text(each.items)}" + (f", {each.parallelism} at a time" if each.parallelism else "")
+    if (loop := node.loop) is not None:
+        limit = f", at most {loop.rounds_max} times" if loop.rounds_max else ""
+        yield "↺ repeats" + (f" while {_text(loop.condition)}" if loop.condition else "") + limit
+
+
+def _doing(node: Node) -> Iterator[str]:
+    if node.work is not None and node.work.executor in (Executor.WORKER, Executor.CALL):
+        yield f"{'type' if node.work.executor is Executor.WORKER else 'calls'} {_text(node.work.type)}"
+    if node.wait is not None:
+        yield _wait(node.wait)
+    if node.publish is not None:
+        yield f"sends {_text(node.publish.name)}"
+    if node.error:
+        yield f"raises {node.error}"
+    if node.terminate:
+        yield "ends all branches"
+    if node.retry.max_retries:
+        yield f"{node.retry.max_retries} {'retry' if node.retry.max_retries == 1 else 'retries'}"
+    if node.timeout_ms:
+        yield f"timeout {format_duration(node.timeout_ms)}"
+    if node.checks:
+        yield f"checks {_some([check.name for check in node.checks])}"
+
+
+def _wait(wait: Wait) -> str:
+    return f"{wait.timer} {_text(wait.time)}" if wait.timer else f"message {_text(wait.message)}"
+
+
+def _leaving(graph: Graph, node: Node, forward: Sequence[str]) -> Iterator[str]:
+    def arrow(target: str) -> str:
+        return f"{'→' if target in forward else '↺'} {_short(graph.nodes[target])}"
+
+    if node.split is Split.RACE:
+        yield "the first event wins"
+    for edge in node.edges:
+        if edge.when is not None:
+            yield f"{arrow(edge.to)} if {_text(edge.when)}"
+        elif edge.default or edge.to not in forward:
+            yield arrow(edge.to) + (" otherwise" if edge.default else "")
+    for catch in node.catches:
+        codes = "any error" if "*" in catch.codes else _some(catch.codes)
+        yield f"{arrow(catch.to)} on {codes}" if catch.to else f"catches {codes}"

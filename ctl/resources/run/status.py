@@ -1,0 +1,125 @@
+"""Puts the state of a run and its steps into words, and names the command that lets a waiting run continue."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from typing import Any, Final
+
+from cloudless.ctl.app import App
+from cloudless.ctl.output.table import safe
+from cloudless.ctl.output.times import span
+from cloudless.ctl.resources.run import calls
+
+ACTIVE: Final = ("queued", "running", "waiting", "retrying", "incident")
+_HINTS_MAX: Final = 5
+
+
+def phase(run: Any) -> str:
+    return "Incident" if run.incidents and run.phase == "Running" else str(run.phase)
+
+
+def state(step: Any) -> str:
+    return str(step.state[:1].upper() + step.state[1:])
+
+
+def took(item: Any, now_ms: int) -> str:
+    """Of a run or a step; so far, if it has not ended."""
+    if not item.started_ms:
+        return ""
+    ms = max((item.ended_ms or now_ms) - item.started_ms, 0)
+    return f"{ms / 1000:.1f}s" if item.ended_ms and ms < 9_950 else span(ms)
+
+
+def cut(text: str, length: int) -> str:
+    line = safe(" ".join(text.split()))
+    return line if len(line) <= length else line[: length - 3] + "..."
+
+
+def error(failure: Any) -> str:
+    return ": ".join(part for part in (failure.code, failure.message) if part)
+
+
+def tally(run: Any) -> str:
+    return ", ".join(f"{count} {name}" for name, count in Counter(step.state for step in run.steps).most_common())
+
+
+def tokens_by_step(run: Any) -> dict[str, Any]:
+    """For each step, the token that says what it waits for."""
+    return {token.step: token for token in reversed(run.tokens) if token.role in ("step", "item", "watch")}
+
+
+def detail(step: Any, token: Any | None, now_ms: int | None) -> str:
+    """Without `now_ms`, it has nothing that changes with time."""
+    left = f" in {span(step.due_ms - now_ms + 999)}" if now_ms is not None and step.due_ms > now_ms else ""
+    parts = []
+    if step.items:
+        parts.append(f"{step.items_done} of {step.items} done")
+    elif step.visits > 1:
+        parts.append(f"visit {step.visits}")
+    if step.attempt > 1:
+        parts.append(f"attempt {step.attempt}")
+    if step.state == "retrying":
+        parts.append(f"next attempt{left or ' soon'}")
+    elif token is not None and step.state in ACTIVE:
+        parts.append(_waits_for(token, left))
+    if step.child:
+        parts.append(f"run/{step.child}")
+    if step.warnings:
+        parts.append(f"warned: {', '.join(step.warnings)}")
+    if step.error.code and step.state != "running":
+        parts.append(("caught " if step.state == "succeeded" else "") + error(step.error))
+    return "; ".join(part for part in parts if part)
+
+
+def _waits_for(token: Any, left: str) -> str:
+    if token.status == "queued":
+        return f"for a worker of type {token.task_type}" if token.executor == "worker" else "for the built-in worker"
+    if token.status == "running":
+        return f"on {token.holder}" if token.holder and token.executor == "worker" else ""
+    if token.status == "joining":
+        return "for the other branches"
+    if token.status != "waiting":
+        return ""
+    if token.executor == "human":
+        return f"for {token.holder or ', '.join(token.candidates) or 'any operator'}"
+    if token.task_type:
+        return f"for message {token.task_type}" + (
+            f" with key {token.correlation_key}" if token.correlation_key else ""
+        )
+    return f"for a timer{f', due{left}' if left else ''}"
+
+
+def hints(app: App, run: Any) -> list[str]:
+    """What users can do now: one text for each open task and incident."""
+    found = list(dict.fromkeys(_hints(app, run)))
+    return (
+        found if len(found) <= _HINTS_MAX else [*found[:_HINTS_MAX], "more wait: see `task list`, `workflow incidents`"]
+    )
+
+
+def _hints(app: App, run: Any) -> Iterator[str]:
+    def command(*words: object) -> str:
+        return calls.command(app, run.namespace, *words)
+
+    name = f"run/{run.id}"
+    tasks = Counter(token.step for token in run.tokens if token.executor == "human" and token.status == "waiting")
+    for token in run.tokens:
+        step = (token.step,) if token.step else ()
+        if token.status == "incident":
+            resolve = command("workflow", "resolve", name, *step)
+            yield f"{token.step or name} has an incident; fix its cause, then: {resolve}"
+        elif token.executor == "human" and token.status == "waiting":
+            chosen = (*step, *(("--token", token.id) if tasks[token.step] > 1 else ()))
+            if token.task_type == "approval":
+                yield f"{token.step} waits for a decision: {command('task', 'approve', name, *chosen)} (or reject)"
+            else:
+                yield f"{token.step} waits for an answer: {command('task', 'complete', name, *chosen)}"
+
+
+def after_failure(app: App, run: Any) -> str:
+    name = f"run/{run.id}"
+    is_job = any(step.id == run.error.step and step.type == "job" for step in run.steps)
+    look = ("logs", name, run.error.step) if is_job else ("describe", name)
+    rerun = calls.command(app, run.namespace, "workflow", "rerun", name)
+    return f"`{calls.command(app, run.namespace, *look)}` shows more; `{rerun}` runs the failed steps again"

@@ -1,0 +1,136 @@
+"""Builds a JSON value from `--input`, `-f` and `--set`: a run's input, its variables, or the answer to a form."""
+
+from __future__ import annotations
+
+import codecs
+import json
+import sys
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+from cloudless.core.workflow.limits import VALUE_BYTES_MAX
+from cloudless.ctl.arguments import usage
+from cloudless.errors import InvalidArgument
+
+FILE_BYTES_MAX: Final = 16 * VALUE_BYTES_MAX  # room for indentation, comments and UTF-16
+
+
+def build(what: str, *, text: str = "", file: str = "", sets: Sequence[str] = (), schema: Callable[[], Any]) -> Any:
+    """`--set` changes what the text or the file holds. `schema` is asked only for it, and may give None."""
+    if text and file:
+        raise usage("give either a value or a file, not both", "--set changes single fields of either")
+    value = _parse(text, "--input") if text else _read(file) if file else None
+    if sets:
+        if value is not None and not isinstance(value, dict):
+            raise usage(f"--set needs an object, but {what} is none")
+        value, known = value or {}, schema()
+        for assignment in sets:
+            _set(value, assignment, known)
+    return value
+
+
+def typed(text: str, schema: Any) -> Any:
+    """Text where the schema asks for it. Otherwise the JSON value that it spells, or else the text."""
+    if isinstance(schema, dict):
+        types, choices = schema.get("type"), schema.get("enum")
+        if types == "string" or (isinstance(choices, list) and text in choices):
+            return text
+        if isinstance(types, list) and set(types) == {"string", "null"} and text != "null":
+            return text
+    try:
+        return _json(text)
+    except (ValueError, RecursionError):
+        return text
+
+
+def _set(value: dict[str, Any], assignment: str, schema: Any) -> None:
+    path, equals, text = assignment.partition("=")
+    *outer, last = names = path.strip().split(".")
+    if not equals or not all(names):
+        raise usage(f"--set: {assignment[:60]!r} is not of the form NAME=VALUE", "a dot nests, as in customer.id=7")
+    for name in names:
+        properties = schema.get("properties") if isinstance(schema, dict) else None
+        schema = properties.get(name) if isinstance(properties, dict) else None
+    for name in outer:
+        value = value.setdefault(name, {})
+        if not isinstance(value, dict):
+            raise usage(f"--set {path}: {name} is not an object")
+    value[last] = typed(text, schema)
+
+
+def _read(file: str) -> Any:
+    name = "stdin" if file == "-" else file
+    try:
+        if file == "-":
+            data = sys.stdin.buffer.read(FILE_BYTES_MAX + 1)
+        else:
+            with Path(file).open("rb") as opened:
+                data = opened.read(FILE_BYTES_MAX + 1)
+    except OSError as error:
+        raise usage(f"cannot read {name}: {error.strerror}", "-f takes a JSON or YAML file, or - for stdin") from None
+    if len(data) > FILE_BYTES_MAX:
+        limit = f"{name} is too large: a value may have {VALUE_BYTES_MAX // 1024} KiB"
+        raise InvalidArgument(limit, reason="ValueTooLarge", remedy="put large data into a bucket, and pass its key")
+    try:  # PowerShell writes UTF-16
+        text = data.decode("utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig")
+    except UnicodeDecodeError as error:
+        line = data.count(b"\n", 0, error.start) + 1
+        raise usage(f"{name}:{line}: the file is not UTF-8 text", "save it as UTF-8") from None
+    return _parse(text, name)
+
+
+def _parse(text: str, name: str) -> Any:
+    """What looks like JSON must be JSON: as YAML, its mistakes would be read as other values."""
+    try:
+        return _json(text)
+    except RecursionError:
+        raise usage(f"{name} is nested too deeply") from None
+    except ValueError as error:
+        if name.lower().endswith(".json") or (text.lstrip()[:1] in ("{", "[") and not name.endswith((".yaml", ".yml"))):
+            where = f"{name}:{error.lineno}" if isinstance(error, json.JSONDecodeError) else name
+            cause = f"{error.msg} at column {error.colno}" if isinstance(error, json.JSONDecodeError) else error
+            remedy = 'write one value, with names and text in double quotes, as in {"id": 7}'
+            raise usage(f"{where}: this is not valid JSON: {cause}", remedy) from None
+    return _yaml(text, name)
+
+
+def _json(text: str) -> Any:
+    def unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+        found: dict[str, Any] = {}
+        for key, value in pairs:
+            if key in found:
+                raise ValueError(f"the name {key[:60]!r} appears twice")
+            found[key] = value
+        return found
+
+    def refuse(constant: str) -> None:
+        raise ValueError(f"{constant} is no number")
+
+    return json.loads(text, object_pairs_hook=unique, parse_constant=refuse)
+
+
+def _yaml(text: str, name: str) -> Any:
+    from cloudless.yamlfile.document import load_document
+    from cloudless.yamlfile.loader import Mapping, Node, Scalar
+
+    def plain(node: Node) -> Any:
+        if isinstance(node, Mapping):
+            return {key: plain(item) for key, item in node.items.items()}
+        if not isinstance(node, Scalar):
+            return [plain(item) for item in node.items]
+        if node.kind in ("int", "float"):
+            return int(node.text) if node.kind == "int" else float(node.text)
+        return None if node.kind == "null" else node.text.lower() == "true" if node.kind == "bool" else node.text
+
+    try:
+        document = load_document(text.encode(), name)
+        if document is None:
+            raise usage(f"{name} is empty", "write a JSON or YAML value, such as {}")
+        if isinstance(document, Scalar):  # any text, CSV too, is a YAML string
+            raise usage(
+                f"{name} is neither JSON nor a YAML mapping or list", 'write {"id": 7}, or text in double quotes'
+            )
+        return plain(document)
+    except ValueError as error:
+        raise usage(str(error)) from None

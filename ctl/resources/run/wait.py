@@ -1,0 +1,81 @@
+"""Follows a run until it has finished, or until it needs somebody."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from contextlib import closing
+from typing import Any, Final
+
+from cloudless.ctl.app import App
+from cloudless.ctl.client.client import deadline
+from cloudless.ctl.output import formats, table
+from cloudless.ctl.output.times import span
+from cloudless.ctl.resources.run import calls, progress, status
+from cloudless.errors import DeadlineExceeded, FailedPrecondition, Unavailable
+
+CONDITIONS: Final[Mapping[str, tuple[str, Callable[[Any], bool]]]] = {
+    "task": ("a task", lambda run: any(t.executor == "human" and t.status == "waiting" for t in run.tokens)),
+    "incident": ("an incident", lambda run: bool(run.incidents)),
+}
+
+
+def follow(app: App, id: int, timeout_ms: int | None, until: Callable[[Any], bool] = lambda run: False) -> Any:
+    """Shows its progress, and returns the run when it has finished or `until` holds."""
+    resume = calls.command(app, app.namespace, "wait", f"run/{id}")
+    run = None
+    try:
+        with closing(progress.on_stderr(app)) as shown:
+            for run in calls.changes(app, id, None if timeout_ms is None else deadline(app.clock, timeout_ms)):
+                shown.show(run)
+                if until(run):
+                    break
+    except DeadlineExceeded:
+        after = f" after {span(timeout_ms)}" if timeout_ms and timeout_ms >= 1000 else ""
+        remedy = f"the run continues; `{resume}` waits again"
+        raise DeadlineExceeded(f"run/{id} has not finished{after}", reason="RunNotFinished", remedy=remedy) from None
+    except Unavailable as error:
+        if run is None:
+            raise
+        remedy = f"the run is not lost; when a coordinator answers, `{resume}` waits again"
+        raise Unavailable(error.message, reason=error.reason, remedy=remedy) from None
+    except KeyboardInterrupt:
+        cancel = calls.command(app, app.namespace, "workflow", "cancel", f"run/{id}")
+        app.note(f"\nrun/{id} continues; `{resume}` waits again, and `{cancel}` stops it")
+        raise
+    return run
+
+
+def outcome(app: App, id: int, timeout_ms: int | None, format: str = "table") -> None:
+    """Prints the finished run. Raises FailedPrecondition unless it succeeded."""
+    run = follow(app, id, timeout_ms)
+    if format not in ("table", "wide"):
+        show(app, run, format)
+    elif run.phase == "Succeeded":
+        warnings = f", with {run.warnings} warning{'s' * (run.warnings > 1)}" if run.warnings else ""
+        app.print(f"run/{id} succeeded in {status.took(run, 0) or '0s'}{warnings}")
+        if run.output_json not in ("", "null", "{}"):
+            app.print(formats.to_json(calls.data(run)["output"]))
+    if run.phase != "Succeeded":
+        raise _unsuccessful(app, run)
+
+
+def condition(app: App, id: int, name: str, timeout_ms: int) -> None:
+    what, holds = CONDITIONS[name]
+    run = follow(app, id, timeout_ms, holds)
+    if not holds(run):
+        raise FailedPrecondition(f"run/{id} ended without {what}: {run.phase}", reason="RunFinished")
+    app.print(f"run/{id} has {what}")
+
+
+def show(app: App, run: Any, format: str) -> None:
+    """As `get` shows it in a format for programs."""
+    formats.show_data(app, format, [run], single=True, data=calls.data, name=lambda each: f"run/{each.id}")
+
+
+def _unsuccessful(app: App, run: Any) -> FailedPrecondition:
+    if run.phase == "Cancelled":
+        reason = f": {table.safe(run.error.message)}" if run.error.message else ""
+        return FailedPrecondition(f"run/{run.id} was cancelled{reason}", reason="RunCancelled")
+    where = f" at {run.error.step}" if run.error.step else ""
+    message = table.safe(f"run/{run.id} failed{where}: {status.error(run.error)}")
+    return FailedPrecondition(message, reason="RunFailed", remedy=status.after_failure(app, run))

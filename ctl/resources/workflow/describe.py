@@ -1,0 +1,43 @@
+"""The description of a workflow: what starts it, its graph and its last runs."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from cloudless.core.quantity import format_duration
+from cloudless.ctl.app import App
+from cloudless.ctl.output import table
+from cloudless.ctl.output.times import instant
+from cloudless.ctl.resources.describe import block, labels, pair
+from cloudless.ctl.resources.resource import Moment
+
+_RUNS_SHOWN: Final = 5
+
+
+def describe(app: App, workflow: Any) -> Iterator[str]:
+    from cloudless.api.v1 import run_pb2
+    from cloudless.ctl.resources.run import calls, drawing, status
+    from cloudless.ctl.resources.run.resource import RUN
+
+    metadata, spec = workflow.metadata, workflow.spec
+    yield pair("Name", metadata.name)
+    yield pair("Namespace", metadata.namespace)
+    yield pair("Labels", labels(metadata.labels))
+    yield pair("Generation", f"{workflow.generation}, updated {instant(workflow.updated_at_ms)}")
+    optional = {
+        "Description": spec.description,
+        "Process": spec.bpmn.process_id,
+        "Schedule": spec.schedule.cron and f"{spec.schedule.cron} ({spec.schedule.time_zone or 'UTC'})",
+        "Starts on": ", ".join(f"message {each.message}" for each in spec.start_on),
+        "Input schema": status.cut(spec.input_schema_json, 400),
+        "Timeout": spec.timeout_ms and format_duration(spec.timeout_ms),
+        "Bucket": spec.bucket,
+    }
+    yield from (pair(label, value) for label, value in optional.items() if value)
+    graph = calls.graph_of(app, metadata.namespace, metadata.name, workflow.version)
+    yield from block("Steps", drawing.of_workflow(graph))
+    request = run_pb2.ListWorkflowRunsRequest(namespace=metadata.namespace, workflow=metadata.name)
+    runs, _ = calls.newest(app, request, _RUNS_SHOWN)
+    header, rows = RUN.table(runs, Moment(app.clock.now_ms()), wide=False, with_namespace=False)
+    yield from block("Last runs", table.layout(header, rows) if runs else ())
