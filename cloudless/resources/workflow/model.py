@@ -11,7 +11,7 @@ from enum import StrEnum
 
 from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
-from cloudless.core.spec import ConcurrencyPolicy, MissedRuns, SecretKeyReference, WorkloadSpec
+from cloudless.core.spec import ConcurrencyPolicy, Metadata, MissedRuns, SecretKeyReference, WorkloadSpec
 
 
 class WorkflowOnError(StrEnum):
@@ -351,3 +351,16 @@ class WorkflowSpec:
     bucket: str = ""
     bpmn: WorkflowBpmn | None = None
     steps: tuple[WorkflowStep, ...] = ()
+
+
+@quick_frozen
+class Workflow:
+    """As the API returns it. `version` is the uid of its current version, and `generation` counts its versions."""
+
+    metadata: Metadata = Metadata()
+    spec: WorkflowSpec = WorkflowSpec()
+    revision: int = 0
+    created_at_ms: int = 0
+    updated_at_ms: int = 0
+    generation: int = 0
+    version: int = 0

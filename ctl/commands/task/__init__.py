@@ -127,6 +127,8 @@ def show(
 
 def _input(found: Any) -> list[str]:
     value = json.loads(found.input_json or "null")
+    if found.type != "user" and isinstance(value, dict):  # its title is shown apart
+        value = value.get("input")
     return [] if value is None else [table.safe(line) for line in formats.to_json(value).split("\n")]
 
 

@@ -171,11 +171,11 @@ def versions(
     from cloudless.api.v1 import workflow_pb2
 
     formats.check_data(format)
-    named = {"namespace": app.namespace, "name": run_options.workflow_name(workflow)}
+    name = run_options.workflow_name(workflow)
     if generation:
-        formats.print_data(app, "json" if format == "json" else "yaml", _manifest(app, named, generation))
+        formats.print_data(app, "json" if format == "json" else "yaml", _manifest(app, name, generation))
         return
-    request = workflow_pb2.ListWorkflowVersionsRequest(**named)
+    request = workflow_pb2.ListWorkflowVersionsRequest(namespace=app.namespace, name=name)
     found, _ = app.client.pages("Workflow", "ListWorkflowVersions", request, "versions")
     now_ms = app.clock.now_ms()
 
@@ -186,16 +186,15 @@ def versions(
     _list(app, found, header, cells, format=format, no_headers=no_headers, none="no versions")
 
 
-def _manifest(app: App, named: dict[str, str], generation: int) -> dict[str, Any]:
+def _manifest(app: App, name: str, generation: int) -> dict[str, Any]:
     """With the workflow's present labels, which belong to no version."""
     from cloudless.api.v1 import workflow_pb2
     from cloudless.ctl import resources
 
     resource = resources.find("workflow")
-    request = workflow_pb2.GetWorkflowVersionRequest(namespace=named["namespace"], name=named["name"])
-    request.generation = generation
+    request = workflow_pb2.GetWorkflowVersionRequest(namespace=app.namespace, name=name, generation=generation)
     version = app.client.call("Workflow", "GetWorkflowVersion", request).version
-    current = resource.get(app, named["name"])
+    current = resource.get(app, name)
     current.spec.CopyFrom(version.spec)
     assert resource.to_manifest is not None
     return resource.to_manifest(current)
