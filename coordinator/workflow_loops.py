@@ -6,6 +6,7 @@ import asyncio
 
 from cloudless.coordinator.resources.run.engine import engine_of
 from cloudless.coordinator.resources.run.scheduler import RunScheduler
+from cloudless.coordinator.resources.runapi.retention import Retention
 from cloudless.coordinator.rpc.backend import Backend
 
 
@@ -14,6 +15,7 @@ async def run(backend: Backend) -> None:
     loops = [
         engine.run(),
         RunScheduler(engine).run(),
+        Retention(engine).run(),
     ]
     tasks = [asyncio.create_task(loop) for loop in loops]
     try:

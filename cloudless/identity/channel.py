@@ -42,6 +42,7 @@ ERROR_TRAILER = "cloudless-error"
 REASON_TRAILER = "cloudless-reason"
 REMEDY_TRAILER = "cloudless-remedy-bin"
 REQUEST_ID_METADATA = "cloudless-request-id"
+IDEMPOTENCY_KEY_METADATA = "idempotency-key"  # over HTTP also the request id; it starts a workflow once
 # Of a write that is repeated under its request id: how many ms ago it was sent for the first time.
 REQUEST_AGE_METADATA = "cloudless-request-age"
 # How new a read has to be (`coordinator.rpc.consistency`).

@@ -35,6 +35,9 @@ _NAME_FIELDS: Final = {
     "node_id": "Node",
     "coordinator_id": "Coordinator",
 }
+# The requests of workflows name a run by its number. Their `key` is the user's own, and may be personal data.
+_OF_WORKFLOWS: Final = re.compile(r".*/(run|task|trigger|step_job)\.proto").fullmatch
+_RUN_FIELDS: Final = ("id", "run_id", "run")
 _DETAIL_FIELDS: Final = ("key", "token_id", "container", "port", "upload", "replicas", "version", "audience")
 
 
@@ -60,6 +63,13 @@ class Subjects:
         self._in_start = start is not None
         self._names = [(field, (kind or noun).lower()) for field, kind in _NAME_FIELDS.items() if field in fields]
         self._details = [field for field in _DETAIL_FIELDS if field in fields]
+        if _OF_WORKFLOWS(rpc.containing_service.file.name):
+            of_runs = rpc.containing_service.name != "TriggerService"
+            numbered = [field for field in _RUN_FIELDS if field in fields and fields[field].message_type is None]
+            named = [(field, "workflow") for field in ("workflow", "name") if field in fields]
+            self.kind = "run" if of_runs else "workflow"
+            self._names = [(field, "run") for field in numbered if of_runs] + named
+            self._details = [field for field in ("step", "action") if field in fields]
         self._has_namespace = "namespace" in fields
 
     def of(self, request: Any) -> Subject:
@@ -72,7 +82,7 @@ class Subjects:
             if field == "metadata":
                 return self.of_metadata(message.metadata)
             if value := getattr(message, field):
-                names = (value,) if isinstance(value, str) else value[:NAMES_MAX]
+                names = (str(value),) if isinstance(value, str | int) else value[:NAMES_MAX]
                 return Subject(self._namespace(request, message), tuple(_named(kind, name) for name in names), detail)
         return Subject(self._namespace(request, message), (self.kind,), detail)
 

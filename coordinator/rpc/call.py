@@ -32,6 +32,7 @@ class Principal:
     actor: str = ""  # as log entries and events name it; by default `kind/name`
     root_sha256: str = ""  # the root under which the certificate was issued
     claims: Any = None  # what a verifier passes on to the handlers of its own RPCs
+    groups: tuple[str, ...] = ()  # of a login, at its identity provider
 
     def __post_init__(self) -> None:
         if not self.actor:

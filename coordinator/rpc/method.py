@@ -55,6 +55,8 @@ class Method:
     http_content_type: str = ""
     # Query parameters that HTTP assumes where the request has none.
     http_defaults: Mapping[str, str] = field(default_factory=dict)
+    http_status: int = 200  # of a successful call
+    http_also: tuple[str, ...] = ()  # further routes
     # Replace the protobuf messages' own parser and serializer, for a handler on a hot path.
     decode: Callable[[bytes], Any] | None = None
     encode: Callable[[Any], bytes] | None = None

@@ -195,7 +195,7 @@ class GetWorkflowRunResponse(_message.Message):
     def __init__(self, run: _Optional[_Union[WorkflowRun, _Mapping]] = ...) -> None: ...
 
 class ListWorkflowRunsRequest(_message.Message):
-    __slots__ = ("namespace", "all_namespaces", "workflow", "phases", "key", "parent", "since_ms", "until_ms", "page_size", "page_token", "cause", "oldest_first")
+    __slots__ = ("namespace", "all_namespaces", "workflow", "phases", "key", "parent", "since_ms", "until_ms", "page_size", "page_token", "cause", "oldest_first", "version", "count")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     ALL_NAMESPACES_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_FIELD_NUMBER: _ClassVar[int]
@@ -208,6 +208,8 @@ class ListWorkflowRunsRequest(_message.Message):
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     CAUSE_FIELD_NUMBER: _ClassVar[int]
     OLDEST_FIRST_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    COUNT_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     all_namespaces: bool
     workflow: str
@@ -220,15 +222,19 @@ class ListWorkflowRunsRequest(_message.Message):
     page_token: str
     cause: str
     oldest_first: bool
-    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: bool = ..., workflow: _Optional[str] = ..., phases: _Optional[_Iterable[str]] = ..., key: _Optional[str] = ..., parent: _Optional[int] = ..., since_ms: _Optional[int] = ..., until_ms: _Optional[int] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., cause: _Optional[str] = ..., oldest_first: bool = ...) -> None: ...
+    version: int
+    count: bool
+    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: bool = ..., workflow: _Optional[str] = ..., phases: _Optional[_Iterable[str]] = ..., key: _Optional[str] = ..., parent: _Optional[int] = ..., since_ms: _Optional[int] = ..., until_ms: _Optional[int] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., cause: _Optional[str] = ..., oldest_first: bool = ..., version: _Optional[int] = ..., count: bool = ...) -> None: ...
 
 class ListWorkflowRunsResponse(_message.Message):
-    __slots__ = ("runs", "next_page_token")
+    __slots__ = ("runs", "next_page_token", "total")
     RUNS_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    TOTAL_FIELD_NUMBER: _ClassVar[int]
     runs: _containers.RepeatedCompositeFieldContainer[WorkflowRun]
     next_page_token: str
-    def __init__(self, runs: _Optional[_Iterable[_Union[WorkflowRun, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+    total: int
+    def __init__(self, runs: _Optional[_Iterable[_Union[WorkflowRun, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., total: _Optional[int] = ...) -> None: ...
 
 class WatchWorkflowRunRequest(_message.Message):
     __slots__ = ("namespace", "id", "outcome_only")
@@ -383,18 +389,20 @@ class Incident(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., workflow: _Optional[str] = ..., token: _Optional[int] = ..., step: _Optional[str] = ..., error: _Optional[_Union[StepError, _Mapping]] = ..., sequence: _Optional[int] = ...) -> None: ...
 
 class ListIncidentsRequest(_message.Message):
-    __slots__ = ("namespace", "all_namespaces", "workflow", "page_size", "page_token")
+    __slots__ = ("namespace", "all_namespaces", "workflow", "page_size", "page_token", "run_id")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     ALL_NAMESPACES_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_FIELD_NUMBER: _ClassVar[int]
     PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    RUN_ID_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     all_namespaces: bool
     workflow: str
     page_size: int
     page_token: str
-    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: bool = ..., workflow: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ...) -> None: ...
+    run_id: int
+    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: bool = ..., workflow: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., run_id: _Optional[int] = ...) -> None: ...
 
 class ListIncidentsResponse(_message.Message):
     __slots__ = ("incidents", "next_page_token")
@@ -471,3 +479,35 @@ class MoveWorkflowRunResponse(_message.Message):
     RUN_FIELD_NUMBER: _ClassVar[int]
     run: WorkflowRun
     def __init__(self, run: _Optional[_Union[WorkflowRun, _Mapping]] = ...) -> None: ...
+
+class DeleteRuns(_message.Message):
+    __slots__ = ("read_index", "runs", "versions")
+    READ_INDEX_FIELD_NUMBER: _ClassVar[int]
+    RUNS_FIELD_NUMBER: _ClassVar[int]
+    VERSIONS_FIELD_NUMBER: _ClassVar[int]
+    read_index: int
+    runs: _containers.RepeatedCompositeFieldContainer[DeletedRun]
+    versions: _containers.RepeatedCompositeFieldContainer[DeletedVersion]
+    def __init__(self, read_index: _Optional[int] = ..., runs: _Optional[_Iterable[_Union[DeletedRun, _Mapping]]] = ..., versions: _Optional[_Iterable[_Union[DeletedVersion, _Mapping]]] = ...) -> None: ...
+
+class DeletedRun(_message.Message):
+    __slots__ = ("namespace", "id", "guard", "history_below")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    GUARD_FIELD_NUMBER: _ClassVar[int]
+    HISTORY_BELOW_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    id: int
+    guard: str
+    history_below: int
+    def __init__(self, namespace: _Optional[str] = ..., id: _Optional[int] = ..., guard: _Optional[str] = ..., history_below: _Optional[int] = ...) -> None: ...
+
+class DeletedVersion(_message.Message):
+    __slots__ = ("namespace", "name", "uid")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    UID_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    uid: int
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., uid: _Optional[int] = ...) -> None: ...

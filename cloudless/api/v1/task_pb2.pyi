@@ -291,10 +291,12 @@ class CompleteTaskRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., id: _Optional[_Union[TaskAttempt, _Mapping]] = ..., output_json: _Optional[str] = ..., next: _Optional[_Union[PollTasksRequest, _Mapping]] = ...) -> None: ...
 
 class CompleteTaskResponse(_message.Message):
-    __slots__ = ("tasks",)
+    __slots__ = ("tasks", "rejection")
     TASKS_FIELD_NUMBER: _ClassVar[int]
+    REJECTION_FIELD_NUMBER: _ClassVar[int]
     tasks: _containers.RepeatedCompositeFieldContainer[WorkerTask]
-    def __init__(self, tasks: _Optional[_Iterable[_Union[WorkerTask, _Mapping]]] = ...) -> None: ...
+    rejection: str
+    def __init__(self, tasks: _Optional[_Iterable[_Union[WorkerTask, _Mapping]]] = ..., rejection: _Optional[str] = ...) -> None: ...
 
 class FailTaskRequest(_message.Message):
     __slots__ = ("namespace", "id", "code", "message", "business", "retries", "delay_ms", "payload_json", "variables_json")

@@ -117,6 +117,18 @@ class Polls:
                 size += len(run.value(token_id, INPUT) or "") or run.header.variable_bytes
         return leased
 
+    def lease_ready(self, transaction: Transaction, poll: Poll) -> list[Leased]:
+        """For a worker that ends a task: the oldest queued tasks, or else those that the transaction has queued."""
+        leased, size = [] if transaction.full else self._lease_queued(transaction, poll), 0
+        for pending in () if leased else list(transaction.runs.values()):
+            for token in pending.run.tokens.values():
+                if len(leased) >= poll.limit or transaction.full or size > RESPONSE_BYTES_MAX:
+                    break
+                if token.status is Status.QUEUED and _offered_in(transaction, pending.run, token) == poll.bucket:
+                    leased.append(_lease(transaction, poll, pending.run, token))
+                    size += len(pending.run.value(token.id, INPUT) or "") or pending.run.header.variable_bytes
+        return leased
+
     def hand_over(self, transaction: Transaction) -> Callable[[bool], None]:
         """Leases the tasks that a transaction leaves queued to workers that wait here."""
         handed: list[tuple[_Waiter, Leased]] = []

@@ -182,7 +182,7 @@ class Transaction:
         self.size_bytes += sum(_OVERHEAD_BYTES + json_values.size(each.detail) for each in advanced.history)
         self.size_bytes += _OVERHEAD_BYTES + sum(map(len, advanced.removed))
         if run.done and _was_rerun(run):
-            self.put_record("", _guard_name(f"run/{run.id}"), "1")  # its earlier final state is outdated
+            self.put_record("", guard_name(f"run/{run.id}"), "1")  # its earlier final state is outdated
         for observer in self.batch.observers:
             observer(self, graph_of(pending.version), before, advanced)
         return run
@@ -229,7 +229,7 @@ class Transaction:
     def guard(self, subject: str) -> None:
         """Protects a decision that rests on rows of the on-disk tables, which apply cannot read. Every transaction
         that changes those rows must guard the same subject. Raises Outdated if one has since the lookup."""
-        name = _guard_name(subject)
+        name = guard_name(subject)
         self.record("", name)
         if ("", name) in self.batch.records or self._read.get(("", name), 0) > self._read_index:
             raise Outdated
@@ -253,7 +253,7 @@ def _was_rerun(run: Run) -> bool:
     return run.value(runs.ROOT_TOKEN, runs.VISITS) not in (None, "1")
 
 
-def _guard_name(subject: str) -> str:
+def guard_name(subject: str) -> str:
     """Subjects share a fixed number of records; a collision costs a retry. Every release must compute the same."""
     return f"guard/{int.from_bytes(hashlib.blake2b(subject.encode(), digest_size=4).digest()) % GUARDS}"
 

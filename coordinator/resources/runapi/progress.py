@@ -1,0 +1,130 @@
+"""The state of each step of a run, from its history and its live tokens. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any, Final
+
+from cloudless.core.workflow import json_values
+from cloudless.core.workflow.graph import ROOT, Graph, Node
+from cloudless.core.workflow.history import HistoryRecord, Type
+from cloudless.core.workflow.run import Failure, Role, Run, Status, StepState, Token
+
+PENDING: Final = "pending"
+_ENDED: Final[dict[str, str]] = {
+    Type.STEP_SUCCEEDED: StepState.SUCCEEDED.value,
+    Type.STEP_FAILED: StepState.FAILED.value,
+    Type.STEP_SKIPPED: StepState.SKIPPED.value,
+    Type.STEP_CANCELLED: StepState.CANCELLED.value,
+}
+_ATTEMPT_ENDED: Final = (Type.ATTEMPT_SUCCEEDED, Type.ATTEMPT_FAILED, Type.ATTEMPT_LOST)
+# Of several tokens at one step, the last in this order gives the step its state.
+_LIVE: Final = {
+    Status.OPEN: "running",
+    Status.READY: "running",
+    Status.JOINING: "waiting",
+    Status.WAITING: "waiting",
+    Status.QUEUED: "queued",
+    Status.BACKOFF: "retrying",
+    Status.RUNNING: "running",
+    Status.INCIDENT: "incident",
+}
+_RANK: Final = {status: rank for rank, status in enumerate(_LIVE)}
+
+
+@dataclass(slots=True)
+class Step:
+    """The fields are those of `WorkflowRunStep`."""
+
+    state: str = PENDING
+    visits: int = 0
+    token: int = 0
+    attempt: int = 0
+    started_ms: int = 0
+    ended_ms: int = 0
+    due_ms: int = 0
+    items: int = 0
+    items_done: int = 0
+    holder: str = ""
+    child: int = 0
+    failure: Failure | None = None
+    info: Any = None
+    warnings: tuple[str, ...] = ()
+
+
+class Progress:
+    """Folds a run's history, in order. Its size depends on the graph only."""
+
+    def __init__(self, graph: Graph) -> None:
+        self.graph = graph
+        self.sequence = 0
+        self._steps: dict[str, Step] = {}
+
+    def add(self, record: HistoryRecord) -> None:
+        self.sequence = record.sequence
+        detail = json_values.decode(record.detail) if record.detail else {}
+        if record.type == Type.RUN_RERUN:
+            self._reset(set(detail["nodes"]))
+            return
+        step, of_item = self._steps.setdefault(record.node, Step()), detail.get("role") == Role.ITEM
+        if record.type == Type.STEP_STARTED and of_item:
+            step.items += 1
+        elif record.type == Type.STEP_STARTED:
+            self._steps[record.node] = Step("running", step.visits + 1, record.token, started_ms=record.time_ms)
+        elif record.type in _ENDED and of_item:
+            step.items_done += record.type != Type.STEP_CANCELLED
+        elif record.type in _ENDED:
+            if record.type == Type.STEP_SKIPPED and record.token != step.token:  # it never started
+                step = self._steps[record.node] = Step(visits=step.visits, token=record.token)
+            step.state, step.ended_ms = detail.get("state", _ENDED[record.type]), record.time_ms
+            step.failure = _failure(detail)
+        else:
+            _add_detail(step, record, detail)
+
+    def _reset(self, top_level: set[str]) -> None:
+        for node_id, step in self._steps.items():
+            node = self.graph.nodes[node_id]
+            if not top_level.isdisjoint(each.id for each in (node, *self.graph.scopes_of(node))):
+                self._steps[node_id] = Step(visits=step.visits)
+
+    def steps(self, run: Run) -> Iterator[tuple[Node, Step]]:
+        """Every step of the author. `run` is the state at `sequence`."""
+        tokens: dict[str, list[Token]] = {}
+        for token in run.tokens.values():
+            tokens.setdefault(token.node, []).append(token)
+        for node in self.graph.definition.nodes:
+            if node.id != ROOT and (not node.hidden or node.id in run.header.origin.at):
+                step = self._steps.get(node.id) or Step()
+                yield node, _with_tokens(step, tokens[node.id]) if node.id in tokens else step
+
+
+def _add_detail(step: Step, record: HistoryRecord, detail: dict[str, Any]) -> None:
+    if record.type == Type.ATTEMPT_STARTED:
+        step.attempt = record.attempt
+    elif record.type in _ATTEMPT_ENDED:
+        step.holder, step.info, step.failure = detail.get("holder", ""), detail.get("info"), _failure(detail)
+    elif record.type == Type.CHILD_STARTED:
+        step.child = detail["run"]
+    elif record.type == Type.CHECKS_EVALUATED:
+        step.warnings = tuple(dict.fromkeys((*step.warnings, *detail["warned"])))
+
+
+def _failure(detail: dict[str, Any]) -> Failure | None:
+    error = detail.get("error")
+    return None if error is None else Failure(error["code"], error["message"], node=error["step"])
+
+
+def _with_tokens(step: Step, tokens: list[Token]) -> Step:
+    token = max(tokens, key=lambda each: _RANK[each.status])
+    return dataclasses.replace(
+        step,
+        state=_LIVE[token.status],
+        started_ms=step.started_ms or token.since_ms,
+        ended_ms=0,
+        due_ms=token.due_ms,
+        items=max(step.items, *(each.total for each in tokens)),
+        holder="" if token.status is Status.BACKOFF else token.holder,
+        failure=token.failure,
+    )
