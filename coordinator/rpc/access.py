@@ -13,6 +13,7 @@ from cloudless.core.model import Role
 from cloudless.identity.spiffe import COORDINATOR, NODE, USER
 
 DEFAULT_NAMESPACE: Final = "default"
+WORKER: Final = "worker"  # the kind of caller that a replica of the built-in worker is
 API: Final = "/cloudless.api.v1."
 
 Namespaces: TypeAlias = Callable[[Any], Iterable[str] | None]
@@ -81,6 +82,7 @@ _USERS: Final = frozenset({USER})
 ANY_CALLER: Final = Rule(frozenset({NODE, USER, COORDINATOR}))
 ANY_USER: Final = Rule(_USERS)
 AGENT: Final = Rule(frozenset({NODE}))
+BUILTIN_WORKER: Final = Rule(frozenset({WORKER}))
 MEMBER: Final = Rule(frozenset({COORDINATOR}))
 CLUSTER_ADMIN: Final = Rule(_USERS, Role.ADMIN, Scope.CLUSTER)
 CLUSTER_OPERATOR: Final = Rule(_USERS, Role.OPERATOR, Scope.CLUSTER)

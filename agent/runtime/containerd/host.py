@@ -11,6 +11,7 @@ import shutil
 from collections.abc import Iterable
 from pathlib import Path
 
+from cloudless.agent.images import builtin_worker
 from cloudless.agent.network import egress, families, isolation, load_balancer, policies, ports, shaping
 from cloudless.agent.runtime.containerd import apparmor, cgroups, classes, idmap, init, profiles, security, storage
 from cloudless.agent.runtime.containerd.spec import APP_ARMOR_PROFILE, CONTROLLERS, Host
@@ -18,6 +19,7 @@ from cloudless.agent.volumes import filesystems
 from cloudless.core import volume_tasks
 from cloudless.core.model import Feature
 from cloudless.core.security_rules import USER_NAMESPACES_FEATURE, is_profile_name
+from cloudless.core.workflow import builtin
 from cloudless.errors import FailedPrecondition
 
 # what our policy module makes of a container's process; MCS categories are added for each replica
@@ -144,6 +146,7 @@ def features(
             cause,
         ),
         _feature(volume_tasks.FEATURE, not (cause := cause or _why_no_snapshots()), "into S3 buckets", cause),
+        _feature(builtin.FEATURE, not (cause := builtin_worker.why_unavailable()), "assembled on this node", cause),
         _feature("containerd.shm-size", True, "tmpfs shared by the replica", ""),
         _feature("containerd.init", bool(host.init_program), host.init_program, _NO_INIT),
         _feature("containerd.volume-limit", True, held, ""),

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from pathlib import Path
 from typing import Final
 
+from cloudless.agent.images.builtin_worker import WorkerImage
 from cloudless.agent.images.credentials import AskSecrets
 from cloudless.agent.images.peers import Neighbours
 from cloudless.agent.images.pull_policy import Keeper
@@ -15,7 +17,7 @@ from cloudless.agent.images.sources import Sources
 from cloudless.agent.images.trust import Trust
 from cloudless.agent.runtime.containerd.blob_export import Shelf
 from cloudless.agent.runtime.containerd.client import Client
-from cloudless.agent.runtime.containerd.images import ImageStore
+from cloudless.agent.runtime.containerd.images import ImageStore, this_platform
 from cloudless.agent.runtime.containerd.pruning import Pruner
 from cloudless.agent.runtime.containerd.pull import Puller
 from cloudless.agent.runtime_api import Image
@@ -40,6 +42,7 @@ class ImageService:
         *,
         ask_secrets: AskSecrets | None,
         neighbours: Neighbours,
+        spool: Path,
     ) -> None:
         self._client = client
         self._registry = Registry(registries, ask_secrets=ask_secrets)
@@ -49,6 +52,9 @@ class ImageService:
         self.store = store
         self.keeper = Keeper(store, self._registry, self._pulls, Trust(store.signatures, self._registry))
         self.shelf = Shelf(client)
+        self.worker = WorkerImage(
+            spool, architecture=this_platform().architecture, take_in=store.import_archive, target=store.target
+        )
 
     async def prune(
         self, keep: frozenset[str], *, used_before_ms: int, enough: Callable[[], bool] | None

@@ -73,6 +73,7 @@ from cloudless.config import RegistriesConfig, RuntimeConfig
 from cloudless.core.downward import NodeFacts
 from cloudless.core.model import Feature, RuntimeInfo
 from cloudless.core.spec import Container, all_containers
+from cloudless.core.workflow import builtin
 from cloudless.errors import (
     CloudlessError,
     FailedPrecondition,
@@ -213,7 +214,14 @@ class ContainerdRuntime:
             client,
             tasks,
             Containers(tasks, records, cgroup_prefix=self._config.cgroup_prefix, lock=self._lock),
-            ImageService(client, images, self._registries, ask_secrets=self._ask_secrets, neighbours=self._neighbours),
+            ImageService(
+                client,
+                images,
+                self._registries,
+                ask_secrets=self._ask_secrets,
+                neighbours=self._neighbours,
+                spool=self._folders.root / "spool",
+            ),
         )
         await self._remove_strays(records)
         log.info(
@@ -396,6 +404,8 @@ class ContainerdRuntime:
         if not container.image:
             return ""
         await self._bring_secrets(sandbox, container)
+        if container.image == builtin.IMAGE:
+            await self._images.worker.ensure()
         record = None
         if sandbox.signatures:
             record = await self._tasks.find(labels.container_id(sandbox.replica_id, container.name))

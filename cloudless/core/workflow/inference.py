@@ -25,6 +25,18 @@ def as_text(value: Any) -> str:
     return value if isinstance(value, str) else "" if value is None else json_values.encode(value)
 
 
+def task_of(given: Mapping[str, Any]) -> Mapping[str, Any]:
+    """The input of an `ai` step for that of direct inference, whose caller chooses neither server nor key."""
+    if "request" not in given:
+        return given
+    request = given["request"] if isinstance(given["request"], dict) else {}
+    names = ("prompt", "system", "schema", "model", "temperature", "maxTokens")
+    task = {name: request[name] for name in names if name in request} | {"provider": given["provider"]}
+    if given["provider"].get("type") == "mock" and "model" in task:
+        task["provider"] = {**given["provider"], "mode": task.pop("model")}
+    return task
+
+
 class Conversation:
     """`task` is the input of an `ai` task. Send `messages` and pass the answer to `hear`, until it returns True."""
 

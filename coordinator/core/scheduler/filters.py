@@ -32,6 +32,7 @@ from cloudless.core.sources import Source, sources_for
 from cloudless.core.spec import ResourceAmounts, TaintEffect, Toleration, WorkloadSpec, all_containers, secrets_of
 from cloudless.core.spec_schema import spec_schema_of
 from cloudless.core.storage_node import STORAGE_FEATURE
+from cloudless.core.workflow import builtin
 from cloudless.resources.networkpolicy.model import FEATURE as NETWORK_POLICY_FEATURE
 
 _RUNTIMES_FOR: Final = {
@@ -300,6 +301,8 @@ def _needed_features(spec: WorkloadSpec) -> set[str]:
     if only_images:  # neither matters to a process or a module
         if any(container.init for container in all_containers(spec)):
             needed.add("containerd.init")
+        if any(container.image == builtin.IMAGE for container in all_containers(spec)):
+            needed.add(builtin.FEATURE)
         if spec.shm_size_bytes:
             needed.add("containerd.shm-size")
     limits = [container.resources.limits for container in all_containers(spec)]

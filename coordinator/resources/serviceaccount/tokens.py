@@ -13,12 +13,13 @@ from typing import Any, Final
 
 from cloudless.api.v1 import auth_pb2
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.rpc.access import AGENT
+from cloudless.coordinator.rpc.access import AGENT, WORKER
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.bearer import Verifier
 from cloudless.coordinator.rpc.call import Principal, current, note_for_audit
 from cloudless.coordinator.rpc.method import LOCAL, Method, Servicer
 from cloudless.core.model import Replica, ReplicaPhase, RoleBinding
+from cloudless.core.workflow import builtin
 from cloudless.errors import NotFound, PermissionDenied, Unauthenticated
 from cloudless.identity.spiffe import USER
 from cloudless.resources.serviceaccount.model import ROLES, ServiceAccount
@@ -40,7 +41,7 @@ class ReplicaTokens:
             raise PermissionDenied(
                 f"no such replica with a service account is assigned to node {node}", reason="ReplicaNotAssigned"
             )
-        if (replica.namespace, name) not in state.table(ServiceAccount):
+        if (replica.namespace, name) not in state.table(ServiceAccount) and not _is_builtin_worker(state, replica):
             raise NotFound(
                 f"service account {replica.namespace}/{name} does not exist",
                 reason="ServiceAccountMissing",
@@ -56,8 +57,14 @@ class ReplicaTokens:
         claims, _, mac = text.rpartition("_")
         replica_id, _, expiry = claims.removeprefix(PREFIX).rpartition("_")
         replica = state.replicas.get(replica_id)
-        account = None
+        account, token_id = None, f"replica/{replica_id}"
         if replica is not None and hmac.compare_digest(mac, self._mac(claims, replica)):
+            if _is_builtin_worker(state, replica):
+                actor = f"{WORKER}/{replica.namespace}/{builtin.NAME}"
+                self._refuse_expired(int(expiry), actor=actor, token_id=token_id)
+                return Principal(
+                    WORKER, replica_id, "", int(expiry), token_id=token_id, actor=actor, claims=replica.namespace
+                )
             account = state.table(ServiceAccount).get((replica.namespace, _account_name(state, replica)))
         if account is None:
             raise Unauthenticated(
@@ -65,14 +72,8 @@ class ReplicaTokens:
                 reason="TokenUnknown",
             )
         namespace, name, role = account.metadata.namespace, account.metadata.name, ROLES.get(account.spec.role)
-        actor, token_id = f"serviceaccount/{namespace}/{name}", f"replica/{replica_id}"
-        if int(expiry) <= self._backend.clock.now_ms():
-            note_for_audit(actor=actor, token_id=token_id)
-            raise Unauthenticated(
-                "the service account token has expired",
-                reason="TokenExpired",
-                remedy="read the token file again before each call; the agent renews it",
-            )
+        actor = f"serviceaccount/{namespace}/{name}"
+        self._refuse_expired(int(expiry), actor=actor, token_id=token_id)
         return Principal(
             USER,
             name,
@@ -82,6 +83,15 @@ class ReplicaTokens:
             token_id=token_id,
             actor=actor,
         )
+
+    def _refuse_expired(self, expiry_ms: int, *, actor: str, token_id: str) -> None:
+        if expiry_ms <= self._backend.clock.now_ms():
+            note_for_audit(actor=actor, token_id=token_id)
+            raise Unauthenticated(
+                "the service account token has expired",
+                reason="TokenExpired",
+                remedy="read the token file again before each call; the agent renews it",
+            )
 
     def _mac(self, claims: str, replica: Replica) -> str:
         """Also covers the assignment, in case an id is used again."""
@@ -95,6 +105,12 @@ def _account_name(state: State, replica: Replica) -> str:
     if spec is None or replica.node_id not in state.nodes or replica.status.phase in _OVER:
         return ""
     return spec.service_account
+
+
+def _is_builtin_worker(state: State, replica: Replica) -> bool:
+    """Its account is no resource, and has no role: it can only work on the built-in tasks of its namespace."""
+    spec = state.spec_of(replica)
+    return spec is not None and bool(_account_name(state, replica)) and builtin.is_worker(replica.workload, spec)
 
 
 SERVICER: Final = Servicer(

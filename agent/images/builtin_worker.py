@@ -1,0 +1,215 @@
+"""Assembles the image of the built-in worker from the agent's own installation, so that it needs no registry.
+
+The image has the interpreter, its standard library, the packages below, the shared libraries of all these, and the
+node's CA certificates. The same installation always gives the same digest.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import hashlib
+import io
+import json
+import os
+import re
+import shutil
+import ssl
+import subprocess
+import sys
+import sysconfig
+import tarfile
+import tempfile
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from importlib import metadata
+from pathlib import Path
+from typing import IO, Final
+
+import cloudless
+from cloudless.agent.images.archive_import import check_space
+from cloudless.agent.runtime_api import Image
+from cloudless.core.workflow.builtin import IMAGE
+from cloudless.errors import FailedPrecondition
+
+_DISTRIBUTIONS: Final = ("grpcio", "protobuf", "httpx", "jsonschema", "google-re2", "msgspec")
+_OWN_PACKAGES: Final = ("api", "builtin_worker", "core", "identity")
+_UNUSED: Final = re.compile(
+    r"(site|dist)-packages|config-.*|tests?|_test.*|idlelib|ensurepip|lib2to3|distutils|pydoc_data|turtledemo"
+    r"|_?(tkinter|sqlite3|curses|curses_panel|g?dbm|readline|nis|sitecustomize)(\..*)?|.*\.(opt-\d\.pyc|pyi|a)"
+)
+_LINKED: Final = re.compile(r"^\s+(\S+)(?: => (/.+))? \(0x[0-9a-f]+\)$", re.MULTILINE)
+# Before 2.34, glibc loads these when it looks up a name or ends a thread.
+_LOADED_LATER: Final = ("libnss_dns.so.2", "libnss_files.so.2", "libresolv.so.2", "libgcc_s.so.1")
+_SPACE_BYTES: Final = 400 * 2**20  # the layer, the archive, the stored blob and the unpacked files
+_TEXTS: Final = {
+    "etc/passwd": "root:x:0:0::/:/\nnobody:x:65534:65534::/:/\n",
+    "etc/group": "root:x:0:\nnogroup:x:65534:\n",
+    "etc/nsswitch.conf": "hosts: files dns\n",
+}
+_CONFIG: Final = {
+    "Entrypoint": ["/python/bin/python3", "-S", "-B", "-m", "cloudless.builtin_worker"],
+    "Env": [
+        "PYTHONHOME=/python",
+        "PYTHONPATH=/python/packages",
+        "PYTHONUTF8=1",
+        "LD_LIBRARY_PATH=/python/shared",
+        "SSL_CERT_FILE=/etc/ssl/cert.pem",
+    ],
+    "User": "65534:65534",
+    "WorkingDir": "/",
+}
+
+
+@functools.cache
+def why_unavailable() -> str:
+    if shutil.which("ldd") is None:
+        return "ldd is not installed"
+    for name in _DISTRIBUTIONS:
+        try:
+            metadata.distribution(name)
+        except metadata.PackageNotFoundError:
+            return f"the Python package {name} is not installed"
+    return ""
+
+
+class WorkerImage:
+    """`take_in` imports an archive; `target` gives the digest that a name stands for, or "" if there is none."""
+
+    def __init__(
+        self,
+        spool: Path,
+        *,
+        architecture: str,
+        take_in: Callable[[Path], Awaitable[Sequence[Image]]],
+        target: Callable[[str], Awaitable[str]],
+    ) -> None:
+        self._spool, self._architecture, self._take_in, self._target = spool, architecture, take_in, target
+        self._lock = asyncio.Lock()
+        self._digest = ""
+
+    async def ensure(self) -> None:
+        """Assembles it once after each start of the agent, which may be an upgrade, and again if it was pruned or
+        replaced. Raises FailedPrecondition, ResourceExhausted."""
+        async with self._lock:
+            if self._digest and await self._target(IMAGE) == self._digest:
+                return
+            try:
+                self._spool.mkdir(mode=0o700, parents=True, exist_ok=True)
+                check_space(self._spool, needed=_SPACE_BYTES)
+                with tempfile.NamedTemporaryFile(prefix="import-", suffix=".tar", dir=self._spool) as archive:
+                    await asyncio.to_thread(write_archive, Path(archive.name), architecture=self._architecture)
+                    await self._take_in(Path(archive.name))
+            except (OSError, subprocess.SubprocessError) as error:
+                raise FailedPrecondition(
+                    f"cannot assemble the image of the built-in worker: {error}", reason="ImageMissing"
+                ) from None
+            self._digest = await self._target(IMAGE)
+
+
+def write_archive(path: Path, *, architecture: str) -> None:
+    """Fills an existing file, in the format of `docker save`."""
+    with path.open("r+b") as file, tempfile.TemporaryFile(dir=path.parent) as layer:
+        _write_layer(layer, contents())
+        size = layer.tell()
+        layer.seek(0)
+        rootfs = {"type": "layers", "diff_ids": [f"sha256:{hashlib.file_digest(layer, 'sha256').hexdigest()}"]}
+        config = {"architecture": architecture, "os": "linux", "config": _CONFIG, "rootfs": rootfs}
+        manifest = [{"Config": "config.json", "RepoTags": [IMAGE], "Layers": ["layer.tar"]}]
+        with tarfile.open(fileobj=file, mode="w") as archive:
+            _add_text(archive, "manifest.json", json.dumps(manifest))
+            _add_text(archive, "config.json", json.dumps(config))
+            layer.seek(0)
+            archive.addfile(_entry("layer.tar", size=size), layer)
+
+
+def contents() -> dict[str, Path]:
+    """The files of this machine, by their paths in the image."""
+    library = f"python/{sys.platlibdir}/{Path(sysconfig.get_path('stdlib')).name}"
+    own = Path(cloudless.__file__).parent
+    files = {"python/bin/python3": Path(sys.executable).resolve()}
+    files |= _tree(Path(sysconfig.get_path("stdlib")), library)
+    for extensions in (Path(each) for each in sys.path if each.endswith("lib-dynload")):
+        files |= _tree(extensions, f"{library}/lib-dynload")
+    files |= {f"python/packages/cloudless/{each.name}": each for each in own.glob("*.py")}
+    for package in _OWN_PACKAGES:
+        files |= _tree(own / package, f"python/packages/cloudless/{package}")
+    for distribution in _with_requirements(_DISTRIBUTIONS):
+        for each in distribution.files or ():
+            if ".." not in each.parts and not _UNUSED.fullmatch(each.name) and (found := Path(each.locate())).is_file():
+                files[f"python/packages/{each}"] = found
+    objects = [found for name, found in files.items() if name.endswith((".so", "bin/python3"))]
+    files |= _shared_libraries(objects)
+    if bundle := ssl.get_default_verify_paths().cafile or _system_bundle():
+        files["etc/ssl/cert.pem"] = Path(bundle)
+    return files
+
+
+def _system_bundle() -> str:
+    known = ("/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt")
+    return next(filter(os.path.isfile, known), "")
+
+
+def _tree(root: Path, target: str) -> Iterator[tuple[str, Path]]:
+    for each in root.iterdir() if root.is_dir() else ():
+        if _UNUSED.fullmatch(each.name):
+            continue
+        if each.is_dir():
+            yield from _tree(each, f"{target}/{each.name}")
+        elif each.is_file():
+            yield f"{target}/{each.name}", each
+
+
+def _with_requirements(names: Sequence[str]) -> Iterator[metadata.Distribution]:
+    """A requirement that is not installed is one for another platform."""
+    todo, seen = list(names), set(names)
+    while todo:
+        try:
+            distribution = metadata.distribution(todo.pop())
+        except metadata.PackageNotFoundError:
+            continue
+        yield distribution
+        required = (text for text in distribution.requires or () if "extra" not in text.partition(";")[2])
+        new = {re.split(r"[^\w.-]", text)[0] for text in required} - seen
+        seen |= new
+        todo += sorted(new)
+
+
+def _shared_libraries(objects: Sequence[Path]) -> dict[str, Path]:
+    """The loader keeps its path, which programs name. A static object has no libraries, and ldd fails for it."""
+    found: dict[str, Path] = {}
+    for each in objects:
+        listing = subprocess.run(["ldd", each], capture_output=True, text=True, check=False, timeout=120).stdout
+        for name, path in _LINKED.findall(listing):
+            if name.startswith("/"):
+                found[name.lstrip("/")] = Path(path or name)
+            elif path:
+                found[f"python/shared/{name}"] = Path(path)
+    if (libc := found.get("python/shared/libc.so.6")) is not None:
+        found |= {
+            f"python/shared/{name}": libc.parent / name for name in _LOADED_LATER if (libc.parent / name).exists()
+        }
+    return found
+
+
+def _write_layer(file: IO[bytes], files: Mapping[str, Path]) -> None:
+    directories = {str(parent) for name in (*files, *_TEXTS) for parent in Path(name).parents[:-1]}
+    with tarfile.open(fileobj=file, mode="w", format=tarfile.GNU_FORMAT) as layer:
+        for name in sorted(directories):
+            layer.addfile(_entry(name, kind=tarfile.DIRTYPE))
+        for name, text in _TEXTS.items():
+            _add_text(layer, name, text)
+        for name in sorted(files):
+            with files[name].open("rb") as source:
+                status = os.fstat(source.fileno())
+                # Compiled modules count only while their sources keep their times.
+                layer.addfile(_entry(name, size=status.st_size, mtime=int(status.st_mtime)), source)
+
+
+def _add_text(archive: tarfile.TarFile, name: str, text: str) -> None:
+    archive.addfile(_entry(name, size=len(text.encode())), io.BytesIO(text.encode()))
+
+
+def _entry(name: str, *, size: int = 0, mtime: int = 0, kind: bytes = tarfile.REGTYPE) -> tarfile.TarInfo:
+    entry = tarfile.TarInfo(name)
+    entry.size, entry.mtime, entry.type, entry.mode = size, mtime, kind, 0o755
+    return entry

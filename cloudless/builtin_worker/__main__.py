@@ -1,0 +1,28 @@
+"""Runs the built-in worker in a replica, until SIGTERM."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import signal
+from concurrent.futures import ThreadPoolExecutor
+
+from cloudless.builtin_worker.coordinator import Coordinator
+from cloudless.builtin_worker.exchange import Outside
+from cloudless.builtin_worker.worker import TASKS_AT_ONCE, Worker
+
+
+async def main() -> None:
+    loop, stop = asyncio.get_running_loop(), asyncio.Event()
+    for number in (signal.SIGTERM, signal.SIGINT):
+        loop.add_signal_handler(number, stop.set)
+    loop.set_default_executor(ThreadPoolExecutor(2 * TASKS_AT_ONCE))  # slow mail must not hold up name lookups
+    async with Coordinator(os.environ) as coordinator, Outside() as outside:
+        await Worker(coordinator, outside).run(stop)
+
+
+if __name__ == "__main__":
+    logging.basicConfig(format="%(asctime)s %(levelname)s %(message)s")
+    logging.getLogger("cloudless").setLevel(logging.INFO)
+    asyncio.run(main())

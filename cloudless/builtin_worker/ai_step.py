@@ -1,0 +1,100 @@
+"""The `ai` step: a chat completion of an OpenAI-compatible server, or of the mock provider."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+from collections.abc import Mapping
+from typing import Any, Final
+
+from cloudless.builtin_worker.exchange import JSON, Answer, Outside, headers_of
+from cloudless.builtin_worker.task import Failed, Task
+from cloudless.core.workflow import inference, json_values
+
+RESPONSE_BYTES_MAX: Final = 2**20
+_DETAIL_CHARS_MAX: Final = 300
+
+
+async def execute(task: Task, outside: Outside) -> Any:
+    given = inference.task_of(task.input)
+    if given["provider"].get("type") == "mock":
+        mocked = inference.mocked(given, attempt=task.attempt)
+        await asyncio.sleep(mocked.delay_ms / 1000)
+        task.info |= mocked.info
+        if mocked.output is None:
+            raise Failed(mocked.code, mocked.message)
+        return json_values.decode(mocked.output)
+    talk = inference.Conversation(given)
+    task.info = talk.info
+    while True:
+        text, usage, cut = await _ask(task, outside, given, talk)
+        counts = _count(usage.get("prompt_tokens")), _count(usage.get("completion_tokens"))
+        if talk.hear(task.redacted(text), prompt_tokens=counts[0], completion_tokens=counts[1]):
+            break
+    if cut:
+        task.info["truncated"] = True
+    if talk.output is None:
+        raise Failed(inference.OFF_SCHEMA, talk.rejection + ("; it was cut off at maxTokens" if cut else ""))
+    return json_values.decode(talk.output)
+
+
+async def _ask(
+    task: Task, outside: Outside, given: Mapping[str, Any], talk: inference.Conversation
+) -> tuple[str, Mapping[str, Any], bool]:
+    """The text of the answer, its token counts, and whether the limit of tokens ended it."""
+    provider = given["provider"]
+    request = {"model": talk.info.get("model", ""), "messages": talk.messages}
+    for ours, theirs in (("temperature", "temperature"), ("maxTokens", "max_tokens")):
+        if given.get(ours) is not None:
+            request[theirs] = given[ours]
+    if talk.schema is not None:
+        request["response_format"] = {"type": "json_schema", "json_schema": {"name": "answer", "schema": talk.schema}}
+    headers = headers_of(task, {}) | {"content-type": JSON, "accept": JSON}
+    del headers["idempotency-key"]  # a server that honours it would repeat the rejected answer
+    base, mark, query = provider["url"].partition("?")
+    url, who = f"{base.rstrip('/')}/chat/completions{mark}{query}", f"provider {provider['name']}"
+    while True:
+        body = json.dumps(request).encode()
+        answer = await outside.send("POST", url, headers, body, limit_bytes=RESPONSE_BYTES_MAX, who=who)
+        if answer.ok:
+            return _completion(answer, who)
+        if not _adapt(request, answer):
+            code = inference.UNAVAILABLE if answer.transient else "ProviderRefused"
+            # A refusal of the key quotes a part of it.
+            detail = "" if answer.status in (401, 403) else task.redacted(_error_of(answer))[:_DETAIL_CHARS_MAX]
+            raise answer.failure(who, code=code, detail=detail)
+
+
+def _adapt(request: dict[str, Any], answer: Answer) -> bool:
+    """Changes a field that the server refuses by name. The system message has the schema too."""
+    if answer.status not in (400, 422):
+        return False
+    if "max_tokens" in request and b"max_completion_tokens" in answer.body:
+        request["max_completion_tokens"] = request.pop("max_tokens")
+        return True
+    return b"response_format" in answer.body and request.pop("response_format", None) is not None
+
+
+def _completion(answer: Answer, who: str) -> tuple[str, Mapping[str, Any], bool]:
+    if not answer.complete:
+        raise Failed("ValueTooLarge", f"the response of {who} is larger than 1 MiB; set maxTokens", incident=True)
+    with contextlib.suppress(ValueError, LookupError, TypeError, AttributeError, RecursionError):
+        document = json.loads(answer.body)
+        choice, usage = document["choices"][0], document.get("usage")
+        if choice["message"].get("refusal"):
+            raise Failed("ProviderRefused", "the model refused to answer", permanent=True)
+        if isinstance(text := choice["message"].get("content") or "", str):
+            return text, usage if isinstance(usage, dict) else {}, choice.get("finish_reason") == "length"
+    raise Failed("InvalidResponse", f"{who} did not answer with a chat completion; check that its url ends in /v1")
+
+
+def _error_of(answer: Answer) -> str:
+    with contextlib.suppress(ValueError, LookupError, TypeError, RecursionError):
+        error = json.loads(answer.body)["error"]
+        return str(error if isinstance(error, str) else error["message"])
+    return ""
+
+
+def _count(value: Any) -> int:
+    return value if isinstance(value, int) and 0 <= value < 2**31 else 0

@@ -1,0 +1,52 @@
+"""The `http` step. Its output has `status`, `headers` and `body`."""
+
+from __future__ import annotations
+
+import contextlib
+from typing import Any, Final
+
+from cloudless.builtin_worker.exchange import JSON, Answer, Outside, headers_of, parse_url
+from cloudless.builtin_worker.task import Failed, Task
+from cloudless.core.workflow import json_values
+from cloudless.core.workflow.limits import VALUE_BYTES_MAX
+from cloudless.errors import InvalidArgument
+
+_SHOWN_CHARS_MAX: Final = 1000  # of the body of a refusal, in the history
+
+
+async def execute(task: Task, outside: Outside) -> Any:
+    given, headers = task.input, headers_of(task, task.input)
+    body = None if given.get("body") is None else _encoded(given["body"], headers)
+    method = given.get("method") or ("GET" if body is None else "POST")
+    answer = await outside.send(method, given["url"], headers, body, limit_bytes=VALUE_BYTES_MAX)
+    task.info["status"] = answer.status
+    if not answer.ok and answer.status not in (given.get("acceptStatus") or ()):
+        if answer.body and len(answer.body) <= _SHOWN_CHARS_MAX:
+            task.info["body"] = _decoded(answer)
+        raise answer.failure(parse_url(given["url"]).netloc.decode())
+    if not answer.complete:
+        message = f"the response is larger than {VALUE_BYTES_MAX // 1024} KiB; fetch large data in a job step"
+        raise Failed("ValueTooLarge", message, incident=True)
+    shown = {name: value for name, value in answer.headers.items() if name != "set-cookie"}
+    return {"status": answer.status, "headers": shown, "body": _decoded(answer)}
+
+
+def _encoded(body: Any, headers: dict[str, str]) -> bytes:
+    """Text is sent as it is, unless the author declares JSON: then it is a JSON string, and can add no structure."""
+    if isinstance(body, str) and not _is_json(headers.get("content-type", "")):
+        headers.setdefault("content-type", "text/plain; charset=utf-8")
+        return body.encode()
+    headers.setdefault("content-type", JSON)
+    return json_values.encode(body).encode()
+
+
+def _decoded(answer: Answer) -> Any:
+    if _is_json(answer.headers.get("content-type", "")):
+        with contextlib.suppress(InvalidArgument):
+            return json_values.decode(json_values.canonical(answer.text, "the body"))
+    return answer.text if answer.body else None
+
+
+def _is_json(content_type: str) -> bool:
+    media_type = content_type.partition(";")[0].strip().lower()
+    return media_type == JSON or media_type.endswith("+json")

@@ -1,0 +1,121 @@
+"""Tells people about a task, by webhook or by mail."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hashlib
+import re
+import smtplib
+import socket
+import ssl
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from email.message import EmailMessage
+from email.utils import format_datetime
+from typing import Any, Final
+
+from cloudless.builtin_worker.exchange import JSON, Outside, cause_of, headers_of
+from cloudless.builtin_worker.task import INVALID_REQUEST, Failed, Task
+from cloudless.core.workflow import json_values
+from cloudless.core.workflow.inference import as_text
+
+RECIPIENTS_MAX: Final = 100
+_SMTP_TIMEOUT_S: Final = 30.0
+# One plain address, so that a value can neither add recipients nor headers.
+_ADDRESS: Final = re.compile(r"[A-Za-z0-9.!#$%&'*+/=^_`{|}~-]{1,64}@[A-Za-z0-9-]{1,63}(\.[A-Za-z0-9-]{1,63}){0,8}")
+
+
+async def execute(task: Task, outside: Outside) -> None:
+    run, event = task.input["run"], task.input["event"]
+    subject = f"Step {event['step']} of workflow {run['namespace']}/{run['workflow']} is waiting (run {run['id']})"
+    text = as_text(task.input.get("message")) or f"{subject}.\nSee: cloudlessctl task list -n {run['namespace']}"
+    if "mail" in task.input:
+        await _mail(task, subject, text, outside.tls)
+        return
+    # Slack, Mattermost and Google Chat show `text`.
+    body = {"text": text, "run": run["id"], "namespace": run["namespace"], "workflow": run["workflow"]}
+    body |= {name: event[name] for name in ("step", "token", "key", "assignees", "deadlineMs")}
+    url, who = task.secrets.get("url") or task.input["webhook"]["url"], "the webhook"
+    headers = headers_of(task, {}) | {"content-type": JSON}
+    answer = await outside.send("POST", url, headers, json_values.encode(body).encode(), limit_bytes=4096, who=who)
+    task.info["status"] = answer.status
+    if not answer.ok:
+        raise answer.failure(who)
+
+
+async def _mail(task: Task, subject: str, text: str, tls: ssl.SSLContext) -> None:
+    settings, password = task.input["mail"], task.secrets.get("password", "")
+    recipients = [each for entry in settings["to"] for each in (entry if isinstance(entry, list) else [entry])]
+    valid = all(isinstance(each, str) and _ADDRESS.fullmatch(each) for each in (settings["from"], *recipients))
+    if not valid or not 0 < len(recipients) <= RECIPIENTS_MAX:
+        message = f"a mail needs a sender and 1 to {RECIPIENTS_MAX} recipients, each a plain address"
+        raise Failed(INVALID_REQUEST, message, permanent=True)
+    if password and settings["tls"] == "None":
+        raise Failed(INVALID_REQUEST, "a password is never sent without TLS; use smtp:// or smtps://", permanent=True)
+    if not (settings.get("username", "") + password).isascii():
+        raise Failed(INVALID_REQUEST, "the user name and password for mail must be ASCII", permanent=True)
+    mail = EmailMessage()
+    mail["From"], mail["To"], mail["Subject"] = settings["from"], ", ".join(recipients), " ".join(subject.split())
+    mail["Date"] = format_datetime(datetime.fromtimestamp(task.input["event"]["timeMs"] / 1000, UTC))
+    # The same for each attempt, so that mail programs show a repeated delivery once.
+    mail["Message-ID"] = f"<{hashlib.sha256(task.key.encode()).hexdigest()[:32]}@{settings['from'].partition('@')[2]}>"
+    mail["Auto-Submitted"] = "auto-generated"
+    mail.set_content(text, cte="quoted-printable")
+    delivery = _Delivery(settings, password, tls)
+    try:
+        refused = await asyncio.to_thread(delivery.send, mail, recipients)
+    except OSError as error:  # which smtplib's errors are too
+        raise _failure(error, f"the mail server {settings['host']}") from None
+    finally:
+        delivery.abort()
+    task.info |= {"accepted": len(recipients) - refused, "refused": refused}
+
+
+class _Delivery:
+    def __init__(self, settings: Mapping[str, Any], password: str, tls: ssl.SSLContext) -> None:
+        self._settings, self._password, self._tls = settings, password, tls
+        self._server: smtplib.SMTP | None = None
+        self._aborted = False
+
+    def send(self, mail: EmailMessage, recipients: list[str]) -> int:
+        """Blocks. Returns the number of recipients that were refused, unless all were."""
+        settings = self._settings
+        # Without a name of its own, smtplib would ask the resolver for one.
+        where = {"host": settings["host"], "port": settings["port"], "local_hostname": socket.gethostname()}
+        if settings["tls"] == "TLS":
+            server: smtplib.SMTP = smtplib.SMTP_SSL(**where, timeout=_SMTP_TIMEOUT_S, context=self._tls)
+        else:
+            server = smtplib.SMTP(**where, timeout=_SMTP_TIMEOUT_S)
+        self._server = server
+        with contextlib.closing(server):
+            if self._aborted:
+                return len(recipients)
+            if settings["tls"] == "StartTLS":
+                server.starttls(context=self._tls)
+            if self._password:
+                server.login(settings["username"], self._password)
+            refused = server.send_message(mail, settings["from"], recipients)
+            with contextlib.suppress(OSError):  # the mail was accepted
+                server.quit()
+        return len(refused)
+
+    def abort(self) -> None:
+        """Ends `send` from another thread."""
+        self._aborted = True
+        if self._server is not None and (connection := self._server.sock) is not None:
+            with contextlib.suppress(OSError):
+                socket.socket.shutdown(connection, socket.SHUT_RDWR)
+
+
+def _failure(error: OSError, who: str) -> Failed:
+    """It leaves out the server's text, which may quote addresses and credentials."""
+    if isinstance(error, smtplib.SMTPNotSupportedError):
+        return Failed("MailRefused", f"{who} does not offer STARTTLS, or no login", permanent=True)
+    if isinstance(error, smtplib.SMTPRecipientsRefused):
+        what, code = "all recipients", min(code for code, _ in error.recipients.values())
+    elif isinstance(error, smtplib.SMTPResponseException):
+        what, code = "the login" if isinstance(error, smtplib.SMTPAuthenticationError) else "the mail", error.smtp_code
+    else:
+        return Failed("ConnectionFailed", f"the request to {who} failed: {cause_of(error)}")
+    return Failed("MailRefused", f"{who} refused {what} with status {code}", permanent=code >= 500)

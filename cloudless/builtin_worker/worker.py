@@ -1,0 +1,177 @@
+"""Leases built-in tasks and does several at once."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import traceback
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any, Final
+
+from cloudless.api.v1 import builtin_pb2 as pb
+from cloudless.builtin_worker import ai_step, http_step, lineage, notifications
+from cloudless.builtin_worker.coordinator import Coordinator
+from cloudless.builtin_worker.exchange import Outside
+from cloudless.builtin_worker.task import Failed, Task
+from cloudless.core.workflow import json_values
+from cloudless.core.workflow.limits import MESSAGE_CHARS_MAX
+from cloudless.errors import CloudlessError, InvalidArgument, Unauthenticated
+
+log = logging.getLogger(__name__)
+
+TASKS_AT_ONCE: Final = 32
+POLL_S: Final = 20.0
+GRACE_S: Final = 20.0  # for running tasks when it stops; less than the workload's grace period
+RETRY_S: Final = 0.2
+RETRY_S_MAX: Final = 3.0
+INFO_BYTES_MAX: Final = 8192
+_LAST_WORD_S: Final = 5.0
+_ENDED: Final = frozenset({"TaskNotFound", "AttemptEnded"})
+
+# Each with the seconds that an attempt may take if its step has no timeout.
+EXECUTORS: Final[Mapping[str, tuple[Callable[[Task, Outside], Awaitable[Any]], float]]] = {
+    "http": (http_step.execute, 60),
+    "ai": (ai_step.execute, 600),
+    "notify": (notifications.execute, 60),
+    "lineage": (lineage.execute, 30),
+}
+
+
+class Worker:
+    def __init__(self, coordinator: Coordinator, outside: Outside, *, grace_s: float = GRACE_S) -> None:
+        self._coordinator, self._outside, self._grace_s = coordinator, outside, grace_s
+        self._running: set[asyncio.Task[None]] = set()
+
+    async def run(self, stop: asyncio.Event) -> None:
+        """After `stop`, it lets running tasks finish for a while, and gives the others back."""
+        polling, stopped = asyncio.create_task(self._poll()), asyncio.create_task(stop.wait())
+        try:
+            await asyncio.wait((polling, stopped), return_when=asyncio.FIRST_COMPLETED)
+            polling.cancel()
+            if self._running:
+                await asyncio.wait(self._running, timeout=self._grace_s)
+        finally:
+            left = (polling, stopped, *self._running)
+            for task in left:
+                task.cancel()
+            await asyncio.wait(left)
+        if not polling.cancelled():
+            polling.result()
+
+    async def _poll(self) -> None:
+        log.info("waiting for tasks")
+        while True:
+            while len(self._running) >= TASKS_AT_ONCE:
+                await asyncio.wait(self._running, return_when=asyncio.FIRST_COMPLETED)
+            request = pb.PollBuiltinTasksRequest(limit=TASKS_AT_ONCE - len(self._running), wait_ms=int(POLL_S * 1000))
+            for leased in (await self._call("PollBuiltinTasks", request, wait_s=POLL_S)).tasks:
+                task = asyncio.create_task(self._serve(leased))
+                self._running.add(task)
+                task.add_done_callback(self._running.discard)
+
+    async def _call(self, method: str, request: Any, *, wait_s: float = 0) -> Any:
+        """Repeats until a coordinator decides. A token is renewed by the agent, so its refusal may pass too."""
+        delay_s = RETRY_S
+        while True:
+            try:
+                return await self._coordinator.call(method, request, wait_s=wait_s)
+            except CloudlessError as error:
+                if not error.retryable and not isinstance(error, Unauthenticated):
+                    raise
+                if delay_s == RETRY_S:
+                    log.warning("%s is delayed: %s", method, error.message)
+            await asyncio.sleep(delay_s)
+            delay_s = min(2 * delay_s, RETRY_S_MAX)
+
+    async def _serve(self, leased: Any) -> None:
+        work, lease = asyncio.create_task(self._attempt(leased)), asyncio.create_task(self._renew(leased))
+        try:
+            await asyncio.wait((work, lease), return_when=asyncio.FIRST_COMPLETED)
+            if work.done():
+                await self._call("SettleBuiltinTask", work.result())
+            else:
+                lease.result()
+        except CloudlessError as error:  # mostly, the step was cancelled or timed out, or another attempt ended it
+            log.info("run %d: the %s task was dropped: %s", leased.id.run_id, leased.type, error.message)
+        except asyncio.CancelledError:
+            if not work.done():
+                work.cancel()
+                with contextlib.suppress(CloudlessError, TimeoutError):  # else its lease ends
+                    async with asyncio.timeout(_LAST_WORD_S):
+                        await self._call("SettleBuiltinTask", pb.SettleBuiltinTaskRequest(id=leased.id, abandoned=True))
+            raise
+        finally:
+            work.cancel()
+            lease.cancel()
+            await asyncio.gather(work, lease, return_exceptions=True)
+
+    async def _renew(self, leased: Any) -> None:
+        while True:
+            await asyncio.sleep(leased.lease_ms / 3000)
+            await self._call("RenewBuiltinTask", pb.RenewBuiltinTaskRequest(id=leased.id))
+
+    async def _attempt(self, leased: Any) -> Any:
+        task = Task(json_values.decode(leased.input_json), leased.id.key, leased.id.attempt)
+        try:
+            if leased.has_secrets:
+                task.secrets = await self._secrets(leased)
+        except Failed as failure:
+            return _report(leased, task, failure)
+        return _report(leased, task, await outcome(leased.type, task, self._outside, leased.timeout_ms / 1000))
+
+    async def _secrets(self, leased: Any) -> dict[str, str]:
+        try:
+            answer = await self._call("GetBuiltinTaskSecrets", pb.GetBuiltinTaskSecretsRequest(id=leased.id))
+            # A value that came from a file mostly ends with a line break.
+            return {purpose: value.decode().rstrip("\r\n") for purpose, value in answer.values.items()}
+        except UnicodeDecodeError:
+            raise Failed("SecretNotText", "a secret of this step is not UTF-8 text", incident=True) from None
+        except CloudlessError as error:
+            if error.reason in _ENDED:
+                raise
+            raise Failed(error.reason, "; ".join(filter(None, (error.message, error.remedy))), incident=True) from None
+
+
+async def outcome(task_type: str, task: Task, outside: Outside, timeout_s: float = 0) -> str | Failed:
+    """Does the task. Returns its output as JSON, or its failure; neither has a secret, and nor has `task.info`."""
+    if task_type not in EXECUTORS:
+        return Failed("WorkerOutdated", f"the agent of the built-in worker is too old for {task_type}", incident=True)
+    execute, default_s = EXECUTORS[task_type]
+    try:
+        async with asyncio.timeout(timeout_s or default_s):
+            return json_values.checked(task.redacted(await execute(task, outside)), "the output")
+    except Failed as failure:
+        failure.message = task.redacted(failure.message)[:MESSAGE_CHARS_MAX]
+        return failure
+    except TimeoutError:
+        return Failed("Timeout", f"it did not finish within {timeout_s or default_s:.0f} s")
+    except InvalidArgument as error:
+        return Failed(error.reason, task.redacted(error.message), incident=True)
+    except Exception as error:  # one task must not end the others; its text may quote a secret
+        log.error(
+            "%s in a %s task\n%s", type(error).__name__, task_type, "".join(traceback.format_tb(error.__traceback__))
+        )
+        return Failed("WorkerError", f"the built-in worker met a {type(error).__name__}; see its log", incident=True)
+    finally:
+        task.info = {name: task.redacted(value) for name, value in task.info.items()}
+
+
+def _report(leased: Any, task: Task, result: str | Failed) -> Any:
+    info = json_values.encode(task.info) if task.info else ""
+    request = pb.SettleBuiltinTaskRequest(id=leased.id, info_json=info if len(info) <= INFO_BYTES_MAX else "")
+    if isinstance(result, str):
+        request.output_json = result
+    else:
+        request.failure.CopyFrom(
+            pb.BuiltinTaskFailure(
+                code=result.code,
+                message=result.message.encode(errors="replace").decode(),
+                permanent=result.permanent,
+                incident=result.incident,
+                delay_ms=result.delay_ms,
+            )
+        )
+    ending = "succeeded" if isinstance(result, str) else f"failed: {result.code}"
+    log.info("run %d: attempt %d of a %s task %s", leased.id.run_id, task.attempt, leased.type, ending)
+    return request

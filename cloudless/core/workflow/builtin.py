@@ -1,0 +1,18 @@
+"""The names by which coordinators, agents and policies know the built-in worker."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.core.spec import WorkloadSpec, all_containers
+
+NAME: Final = "cloudless-worker"  # of its workload and of its service account, which is no resource
+# There is no such registry (RFC 6761). Each agent assembles this image from its own installation.
+IMAGE: Final = "builtin.cloudless.invalid/worker:v1"
+FEATURE: Final = "containerd.builtin-worker"
+SECRET_HEADER: Final = "secret:"  # noqa: S105  in `Work.headers`: followed by a purpose; the value is NAME/KEY
+
+
+def is_worker(workload: str, spec: WorkloadSpec) -> bool:
+    """Whether the replicas of a workload get the credential of the built-in worker."""
+    return workload == NAME == spec.service_account and all(each.image == IMAGE for each in all_containers(spec))
