@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
+from cloudless.coordinator.resources.builtin.controller import WorkerController
 from cloudless.coordinator.resources.run.engine import engine_of
 from cloudless.coordinator.resources.run.scheduler import RunScheduler
 from cloudless.coordinator.resources.runapi.retention import Retention
@@ -15,6 +16,7 @@ async def run(backend: Backend) -> None:
     loops = [
         engine.run(),
         RunScheduler(engine).run(),
+        WorkerController(engine).run(),
         Retention(engine).run(),
     ]
     tasks = [asyncio.create_task(loop) for loop in loops]

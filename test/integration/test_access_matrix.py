@@ -49,6 +49,7 @@ EXPECTED = {
         PutVolumeSnapshot DeleteVolumeSnapshot TransferVolume CancelVolumeTransfer
         GenerateAccessToken ListAccessTokens RevokeAccessToken
         PutBucket DeleteBucket IssueBucketKey RevokeBucketKey
+        Infer
         StartWorkflowRun CancelWorkflowRun RerunWorkflowRun DeleteWorkflowRun ResolveIncident SetWorkflowRunVariables
         MoveWorkflowRun PollTasks RenewTask CompleteTask FailTask PutWorkflow DeleteWorkflow
     """,
@@ -75,6 +76,7 @@ EXPECTED = {
         GetObject ListExtents PutObject TagObject DeleteObjects ListObjects CreateUpload PutPart ListParts ListUploads
         CompleteUpload AbortUpload
     """,
+    "worker": "PollBuiltinTasks GetBuiltinTaskSecrets RenewBuiltinTask SettleBuiltinTask",
     "coordinator": "FetchIdentity AddLearner Observe RelayChannel",
     "secret-token": "ValidateAccessToken GetSecretValue",
     "anyone": """
