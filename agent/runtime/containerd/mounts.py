@@ -20,6 +20,7 @@ from cloudless.agent.runtime.containerd.sub_paths import SubPaths
 from cloudless.agent.runtime.containerd.volume_files import Parts
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.agent.volumes import fs_group
+from cloudless.core import step_jobs
 from cloudless.core.downward import ReplicaFacts
 from cloudless.core.file_rules import is_file_volume, path_parts
 from cloudless.core.spec import Container, EphemeralVolume, all_containers
@@ -63,6 +64,13 @@ class Rooms:
         if limit := container.resources.limits.storage_bytes:
             layer = await asyncio.to_thread(self._storage.layer, replica, container.name, size_bytes=limit)
         return Room(volumes, layer)
+
+    async def step_volume(self, sandbox: Sandbox, *, owner: int) -> Path:
+        """The directory that `make` mounts for the volume of a workflow's step."""
+        (volume,) = (each.ephemeral for each in sandbox.spec.volumes if each.name == step_jobs.VOLUME and each.ephemeral)
+        return await asyncio.to_thread(
+            self._storage.volume, sandbox.replica_id, step_jobs.VOLUME, size_bytes=volume.size_limit_bytes, owner=owner
+        )
 
     async def with_mounts(
         self, room: Room, sandbox: Sandbox, container: Container, facts: ReplicaFacts, *, owner: int

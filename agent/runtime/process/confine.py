@@ -216,6 +216,11 @@ def loader_rules(abilities: Abilities) -> list[str]:
     return [f"{landlock.RUN_FILE}:{abilities.probes['proot'].detail}"] if abilities.has("loader-by-path") else []
 
 
+def home_of(folder: ReplicaFolder, abilities: Abilities) -> str:
+    """Where a replica's programs see its directory."""
+    return "/tmp" if abilities.private_tmp else str(folder.work)  # noqa: S108 (its own)
+
+
 def record(
     sandbox: Sandbox,
     container: Container,
@@ -230,7 +235,7 @@ def record(
     context = merged(sandbox, container)
     _check(context, container, abilities)
     uid, gid = user_of(context, abilities, own=folder.user)
-    home = "/tmp" if abilities.private_tmp else str(folder.work)  # noqa: S108 (its own)
+    home = home_of(folder, abilities)
     fields: dict[str, str | int | list[str]] = {
         "arg": [*(container.command or container.process), *container.args],
         "env": _environment(container, home=home, address=folder.address, proxy=proxy),

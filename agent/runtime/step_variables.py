@@ -1,0 +1,92 @@
+"""Gives the containers of a workflow step's replica their directory, their input and the variables that name them.
+
+As in `bucket_variables`, the variables are a source of `envFrom`, added after the assignment was journaled.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Final, TypeAlias
+
+from cloudless.agent.runtime_api import Sandbox, StepDirectory
+from cloudless.core import step_jobs
+from cloudless.core.model import ConfigMapData
+from cloudless.core.replacing import replace
+from cloudless.core.spec import Container, EnvReference, EnvSource, EphemeralVolume, Volume, VolumeMount, all_containers
+from cloudless.errors import CloudlessError, FailedPrecondition
+
+MOUNT_PATH: Final = "/run/cloudless/step"  # in a container
+# Directly in the step's directory, which the program cannot replace, unlike a directory below it.
+INPUT: Final = "cloudless-input.json"
+OUTPUT: Final = "cloudless-output.json"
+FILES: Final = "cloudless-files"
+_SOURCE: Final = "=step"  # no config map can have this name
+
+ReadInput: TypeAlias = Callable[[str], Awaitable[str]]
+"""The JSON input of the step that a replica runs. Raises CloudlessError."""
+
+
+async def no_input(replica_id: str) -> str:
+    raise FailedPrecondition("this runtime has no source of step inputs")
+
+
+def with_source(sandbox: Sandbox, container: Container, *, mounted: bool) -> Container:
+    """`mounted`: the replica runs images, so its directory is a volume."""
+    if sandbox.spec.step is None:
+        return container
+    mounts = (VolumeMount(step_jobs.VOLUME, MOUNT_PATH),) if mounted else ()
+    source = EnvSource(config_map_ref=EnvReference(_SOURCE))
+    return replace(container, env_from=(*container.env_from, source), volume_mounts=container.volume_mounts + mounts)
+
+
+def with_volume(sandbox: Sandbox, *, mounted: bool) -> Sandbox:
+    """The volume is limited like the largest writable layer, unless a container has no limit."""
+    if sandbox.spec.step is None or not mounted:
+        return sandbox
+    limits = [each.resources.limits.storage_bytes for each in all_containers(sandbox.spec)]
+    volume = Volume(step_jobs.VOLUME, EphemeralVolume(size_limit_bytes=max(limits) if all(limits) else 0))
+    return replace(sandbox, spec=replace(sandbox.spec, volumes=(*sandbox.spec.volumes, volume)))
+
+
+async def prepared(sandbox: Sandbox, directory: StepDirectory, read_input: ReadInput) -> Sandbox:
+    """Repeatable; needs a coordinator only the first time. Raises FailedPrecondition (StepInputUnavailable)."""
+    step = sandbox.spec.step
+    assert step is not None
+    try:
+        if not os.path.lexists(directory.path / INPUT):
+            text = await read_input(sandbox.replica_id) if step.has_input else "null"
+            await asyncio.to_thread(_fill, directory.path, text, files=bool(step.bucket))
+    except (CloudlessError, OSError) as error:
+        raise FailedPrecondition(f"cannot prepare the step's input: {error}", reason="StepInputUnavailable") from None
+    variables = {
+        "CLOUDLESS_INPUT": f"{directory.seen_at}/{INPUT}",
+        "CLOUDLESS_OUTPUT": f"{directory.seen_at}/{OUTPUT}",
+        "CLOUDLESS_STEP_KEY": step.key,
+        "CLOUDLESS_RUN_ID": str(step.run),
+        "CLOUDLESS_ATTEMPT": str(step.attempt),
+    }
+    if step.bucket:
+        variables["CLOUDLESS_FILES"] = f"{directory.seen_at}/{FILES}"
+        variables["CLOUDLESS_FILES_URL"] = f"s3://{step.bucket}/{step_jobs.files_prefix(step)}"
+    return replace(sandbox, config_maps=(*sandbox.config_maps, ConfigMapData(_SOURCE, variables)))
+
+
+def _fill(directory: Path, text: str, *, files: bool) -> None:
+    """Another container of the replica may be running, so nothing that is there is followed."""
+    if files:
+        with contextlib.suppress(FileExistsError):
+            (directory / FILES).mkdir()
+        made = os.open(directory / FILES, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
+        try:
+            os.fchmod(made, 0o777)  # noqa: S103 (the step's user is not known here; others cannot reach the directory)
+        finally:
+            os.close(made)
+    partial = directory / f".{INPUT}.{os.urandom(8).hex()}"
+    with partial.open("xb") as file:
+        file.write(text.encode())
+        os.fchmod(file.fileno(), 0o444)
+    partial.replace(directory / INPUT)

@@ -1,0 +1,116 @@
+"""Reads a step's output, files and logs. All functions block.
+
+A program can put anything into its directory, and the agent may be root: nothing there is followed or opened unless it
+is a regular file.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import stat
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any, BinaryIO, Final
+
+from cloudless.agent.logs.files import read_base, rotated
+from cloudless.agent.runtime.step_variables import FILES, OUTPUT
+from cloudless.core import step_jobs
+from cloudless.core.workflow import json_values
+from cloudless.errors import InvalidArgument
+
+FILES_MAX: Final = 1000
+DEPTH_MAX: Final = 32
+LOG_BYTES_MAX: Final = 32 * 2**20  # of one container, in the bucket
+_INVALID_FILES: Final = "InvalidFiles"
+_NO_FOLLOW: Final = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC
+
+
+def read_output(directory: Path, redact: Callable[[str], str]) -> str:
+    """Canonical JSON; null if there is no file. Raises InvalidArgument (InvalidOutput, OutputTooLarge)."""
+    try:
+        with _regular(str(directory / OUTPUT), None, what="CLOUDLESS_OUTPUT", reason=step_jobs.INVALID_OUTPUT) as file:
+            if (size := os.fstat(file.fileno()).st_size) > step_jobs.OUTPUT_FILE_BYTES_MAX:
+                raise step_jobs.output_too_large(size)
+            text = step_jobs.canonical_output(file.read(size))
+    except FileNotFoundError:
+        return json_values.NULL
+    except OSError as error:
+        raise InvalidArgument(f"cannot read CLOUDLESS_OUTPUT: {error.strerror}", reason=step_jobs.INVALID_OUTPUT) from None
+    return json_values.encode(_redacted(json_values.decode(text), redact))
+
+
+def _redacted(value: Any, redact: Callable[[str], str]) -> Any:
+    if isinstance(value, dict):
+        return {redact(key): _redacted(each, redact) for key, each in value.items()}
+    if isinstance(value, list):
+        return [_redacted(each, redact) for each in value]
+    return redact(value) if isinstance(value, str) else value
+
+
+def output_files(directory: Path) -> Iterator[tuple[str, BinaryIO]]:
+    """Each file below CLOUDLESS_FILES with its relative path, open until the next one is asked for. Raises
+    InvalidArgument (InvalidFiles)."""
+    left = FILES_MAX
+
+    def walk(name: str, parent: int | None, path: tuple[str, ...]) -> Iterator[tuple[str, BinaryIO]]:
+        nonlocal left
+        if len(path) > DEPTH_MAX:
+            raise InvalidArgument(f"CLOUDLESS_FILES is more than {DEPTH_MAX} levels deep", reason=_INVALID_FILES)
+        opened = os.open(name, _NO_FOLLOW | os.O_DIRECTORY, dir_fd=parent)
+        try:
+            with os.scandir(opened) as entries:
+                for entry in entries:
+                    inner, left = (*path, entry.name), left - 1
+                    what = f"{'/'.join(inner)[:200]!r} in CLOUDLESS_FILES"
+                    if left < 0:
+                        message = f"CLOUDLESS_FILES has more than {FILES_MAX} entries; pack them into an archive"
+                        raise InvalidArgument(message, reason=_INVALID_FILES)
+                    if not entry.name.isprintable():
+                        raise InvalidArgument(f"the name {what} is not printable UTF-8", reason=_INVALID_FILES)
+                    if entry.is_dir(follow_symlinks=False):
+                        yield from walk(entry.name, opened, inner)
+                        continue
+                    with _regular(entry.name, opened, what=what, reason=_INVALID_FILES) as file:
+                        yield "/".join(inner), file
+        finally:
+            os.close(opened)
+
+    try:
+        if os.path.lexists(directory / FILES):
+            yield from walk(str(directory / FILES), None, ())
+    except OSError as error:
+        raise InvalidArgument(f"cannot read CLOUDLESS_FILES: {error.strerror}", reason=_INVALID_FILES) from None
+
+
+@contextlib.contextmanager
+def _regular(name: str, parent: int | None, *, what: str, reason: str) -> Iterator[BinaryIO]:
+    def check(found: os.stat_result) -> None:
+        # A hard link could be to a file that the program cannot read.
+        if not stat.S_ISREG(found.st_mode) or found.st_nlink > 1:
+            raise InvalidArgument(f"{what} is a link or not a regular file", reason=reason)
+
+    check(os.stat(name, dir_fd=parent, follow_symlinks=False))  # opening a device can have an effect
+    with open(os.open(name, _NO_FOLLOW, dir_fd=parent), "rb") as file:
+        check(os.fstat(file.fileno()))
+        yield file
+
+
+def read_log(path: Path, bytes_max: int) -> tuple[bytes, int]:
+    """The end of a log, and how many bytes came before it."""
+    data, omitted = b"", 0
+    for part in (path, rotated(path)):
+        with contextlib.suppress(FileNotFoundError), part.open("rb") as file:
+            size = file.seek(0, os.SEEK_END)
+            start = file.seek(max(0, size - (bytes_max - len(data))))
+            data, omitted = file.read(size - start) + data, (read_base(part) or 0) + start
+            if start:
+                break
+    return data, omitted
+
+
+def tail_of(data: bytes, bytes_max: int) -> bytes:
+    """The last whole lines that fit, or the end of a longer line."""
+    if len(data) <= bytes_max:
+        return data
+    return data[-bytes_max - 1 :].partition(b"\n")[2] or data[-bytes_max:]

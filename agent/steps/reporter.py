@@ -1,0 +1,182 @@
+"""Reports the results and logs of the replicas that run workflow steps.
+
+Nothing is journaled: the output stays in the replica's directory until the coordinators delete the job, so a restarted
+agent finds the ended replica and reports again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable, Mapping
+from pathlib import Path
+from typing import Any, Final, Protocol, TypeVar
+
+import structlog
+
+from cloudless.agent.runtime_api import Runtime
+from cloudless.agent.state.status import ReportBook
+from cloudless.agent.steps import outputs, uploads
+from cloudless.api.v1 import step_job_pb2 as pb
+from cloudless.api.v1 import types_pb2
+from cloudless.api.v1.convert import to_proto
+from cloudless.core import step_jobs
+from cloudless.core.bucket_access import REGION, STEP_KEY_PREFIX
+from cloudless.core.model import Assignment, ReplicaPhase, ReplicaStatus
+from cloudless.core.spec import StepAttempt
+from cloudless.errors import CloudlessError, DeadlineExceeded, InvalidArgument, NotFound
+from cloudless.observe import redaction
+from cloudless.s3_endpoint import S3Location
+
+log = structlog.get_logger(__name__)
+T = TypeVar("T")
+
+RETRY_S: Final = 0.5
+RETRY_S_MAX: Final = 10.0
+UPLOAD_TRIES: Final = 12  # about a minute and a half
+UPLOADS_MAX: Final = 2
+LOGS_S: Final = 60.0  # that the removal of a replica waits for its logs
+_ENDED: Final = (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED)
+
+
+class Replicas(Protocol):
+    """What the supervisor knows."""
+
+    reports: ReportBook
+
+    def assignment(self, replica_id: str) -> Assignment | None: ...
+
+
+class StepReporter:
+    """Event loop only. `call` calls a method of StepJobService, `secret_of` returns the secret of an access key, and
+    `gateway` the URL of this node's S3 gateway."""
+
+    def __init__(
+        self,
+        runtime: Runtime,
+        *,
+        call: Callable[[str, Any], Awaitable[Any]],
+        secret_of: Callable[[str], Awaitable[str]],
+        gateway: Callable[[], Awaitable[str]],
+    ) -> None:
+        self._runtime, self._call, self._secret_of, self._gateway = runtime, call, secret_of, gateway
+        self._results: dict[str, asyncio.Task[None]] = {}  # by replica, until it is gone
+        self._file_uploads = asyncio.Semaphore(UPLOADS_MAX)
+        self._log_uploads = asyncio.Semaphore(UPLOADS_MAX)
+
+    async def input_of(self, replica_id: str) -> str:
+        return str((await self._call("GetStepInput", pb.GetStepInputRequest(replica_id=replica_id))).input)
+
+    async def run(self, replicas: Replicas) -> None:
+        """Until cancelled."""
+        version = 0
+        async with asyncio.TaskGroup() as tasks:
+            while True:
+                await replicas.reports.wait_beyond(version)
+                changed, version = replicas.reports.since(version), replicas.reports.version
+                for each in changed:
+                    assignment = replicas.assignment(each.replica_id)
+                    step = assignment.spec.step if assignment else None
+                    if step and each.status.phase in _ENDED and each.replica_id not in self._results:
+                        self._results[each.replica_id] = tasks.create_task(self._report(each.replica_id, step, each.status))
+                for replica_id in [each for each in self._results if replicas.assignment(each) is None]:
+                    self._results.pop(replica_id).cancel()
+
+    async def _report(self, replica_id: str, step: StepAttempt, status: ReplicaStatus) -> None:
+        result = pb.ReportStepResultRequest(replica_id=replica_id, status=to_proto(status, types_pb2.ReplicaStatus))
+        succeeded = status.phase is ReplicaPhase.SUCCEEDED
+        try:
+            directory = (await _retried(lambda: self._runtime.step_directory(replica_id))).path
+            result.output = await asyncio.to_thread(outputs.read_output, directory, redaction.masker(replica_id))
+            if succeeded and step.bucket:
+                result.files = await self._store_files(replica_id, step, directory)
+        except InvalidArgument as error:
+            result.problem, result.problem_message = error.reason, error.message
+        except CloudlessError as error:
+            result.problem, result.problem_message = "OutputNotStored", error.message
+        try:
+            await _retried(lambda: self._call("ReportStepResult", result), final=(NotFound,))
+        except NotFound:
+            log.info("step.result_unwanted", replica=replica_id)
+        else:
+            log.info("step.reported", replica=replica_id, run=step.run, attempt=step.attempt, problem=result.problem)
+
+    async def _store_files(self, replica_id: str, step: StepAttempt, directory: Path) -> int:
+        count = await asyncio.to_thread(lambda: sum(1 for _ in outputs.output_files(directory)))
+        if count:
+            async with self._file_uploads:
+                await self._upload(replica_id, step, step_jobs.files_prefix(step), {}, directory)
+        return count
+
+    async def _upload(
+        self, replica_id: str, step: StepAttempt, prefix: str, objects: Mapping[str, bytes], directory: Path | None
+    ) -> None:
+        key_id = STEP_KEY_PREFIX + replica_id
+        location = S3Location(
+            endpoint=await self._gateway(),
+            bucket=step.bucket,
+            access_key_id=key_id,
+            secret_access_key=await _retried(lambda: self._secret_of(key_id)),
+            prefix=prefix,
+            region=REGION,
+        )
+        await _retried(lambda: uploads.upload(location, objects=objects, directory=directory), tries=UPLOAD_TRIES)
+
+    async def removing(self, assignment: Assignment) -> None:
+        """Before the replica's sandbox is removed. The coordinators delete a job when they have its result, so this is
+        not on the path to the next step. Logs that cannot be saved in time stay only on this node."""
+        if (step := assignment.spec.step) is None:
+            return
+        # A removal without `stopping` is that of an evicted replica on a full disk, which must not wait for long.
+        try:
+            async with asyncio.timeout(LOGS_S if assignment.stopping else RETRY_S_MAX):
+                await self._save_logs(assignment, step)
+        except (CloudlessError, OSError) as error:
+            log.info("step.logs_not_saved", replica=assignment.replica_id, cause=str(error) or "it took too long")
+
+    async def _save_logs(self, assignment: Assignment, step: StepAttempt) -> None:
+        replica_id, names = assignment.replica_id, step_jobs.logged_containers(assignment.spec)
+        mask, tail_bytes = redaction.masker(replica_id), step_jobs.tail_bytes(len(names))
+
+        def read(path: Path, bytes_max: int) -> tuple[bytes, int]:
+            data, omitted = outputs.read_log(path, bytes_max)
+            return mask(data.decode(errors="surrogateescape")).encode(errors="surrogateescape"), omitted
+
+        paths = {name: self._runtime.log_path(replica_id, name) for name in names}
+        request = pb.SaveStepLogsRequest(replica_id=replica_id)
+        for name, path in paths.items():
+            data, omitted = await asyncio.to_thread(read, path, 2 * tail_bytes)  # a secret may span the cut
+            tail = outputs.tail_of(data, tail_bytes)
+            url = step_jobs.log_key(step, name) if step.bucket and data else ""
+            request.logs.add(container=name, tail=tail, omitted_bytes=omitted + len(data) - len(tail), url=url)
+        await _retried(lambda: self._call("SaveStepLogs", request))
+        if not any(each.url for each in request.logs):
+            return
+        try:
+            async with self._log_uploads:
+                for each in [each for each in request.logs if each.url]:
+                    data, _ = await asyncio.to_thread(read, paths[each.container], outputs.LOG_BYTES_MAX)
+                    await self._upload(replica_id, step, "", {each.url: data}, None)
+        except BaseException:
+            for each in request.logs:
+                each.url = ""
+            with contextlib.suppress(CloudlessError):
+                await self._call("SaveStepLogs", request)
+            raise
+
+
+async def _retried(
+    work: Callable[[], Awaitable[T]], *, tries: int = 0, final: tuple[type[CloudlessError], ...] | None = None
+) -> T:
+    """Repeats after a retryable error; with `final`, after every error but those. `tries` 0: without end."""
+    delay_s = RETRY_S
+    while True:
+        try:
+            return await work()
+        except CloudlessError as error:
+            tries -= 1
+            passing = not isinstance(error, final) if final else error.retryable or isinstance(error, DeadlineExceeded)
+            if not passing or tries == 0:
+                raise
+        await asyncio.sleep(delay_s)
+        delay_s = min(2 * delay_s, RETRY_S_MAX)
