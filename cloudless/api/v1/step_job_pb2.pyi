@@ -1,6 +1,9 @@
+from cloudless.api.v1 import types_pb2 as _types_pb2
+from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Optional as _Optional
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -35,3 +38,75 @@ class GetStepLogsResponse(_message.Message):
     attempt: int
     note: str
     def __init__(self, data: _Optional[bytes] = ..., token: _Optional[int] = ..., attempt: _Optional[int] = ..., note: _Optional[str] = ...) -> None: ...
+
+class GetStepInputRequest(_message.Message):
+    __slots__ = ("replica_id",)
+    REPLICA_ID_FIELD_NUMBER: _ClassVar[int]
+    replica_id: str
+    def __init__(self, replica_id: _Optional[str] = ...) -> None: ...
+
+class GetStepInputResponse(_message.Message):
+    __slots__ = ("input",)
+    INPUT_FIELD_NUMBER: _ClassVar[int]
+    input: str
+    def __init__(self, input: _Optional[str] = ...) -> None: ...
+
+class ReportStepResultRequest(_message.Message):
+    __slots__ = ("replica_id", "status", "output", "problem", "problem_message", "files")
+    REPLICA_ID_FIELD_NUMBER: _ClassVar[int]
+    STATUS_FIELD_NUMBER: _ClassVar[int]
+    OUTPUT_FIELD_NUMBER: _ClassVar[int]
+    PROBLEM_FIELD_NUMBER: _ClassVar[int]
+    PROBLEM_MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    FILES_FIELD_NUMBER: _ClassVar[int]
+    replica_id: str
+    status: _types_pb2.ReplicaStatus
+    output: str
+    problem: str
+    problem_message: str
+    files: int
+    def __init__(self, replica_id: _Optional[str] = ..., status: _Optional[_Union[_types_pb2.ReplicaStatus, _Mapping]] = ..., output: _Optional[str] = ..., problem: _Optional[str] = ..., problem_message: _Optional[str] = ..., files: _Optional[int] = ...) -> None: ...
+
+class ReportStepResultResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class SaveStepLogsRequest(_message.Message):
+    __slots__ = ("replica_id", "logs")
+    REPLICA_ID_FIELD_NUMBER: _ClassVar[int]
+    LOGS_FIELD_NUMBER: _ClassVar[int]
+    replica_id: str
+    logs: _containers.RepeatedCompositeFieldContainer[StepLog]
+    def __init__(self, replica_id: _Optional[str] = ..., logs: _Optional[_Iterable[_Union[StepLog, _Mapping]]] = ...) -> None: ...
+
+class SaveStepLogsResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class StepLog(_message.Message):
+    __slots__ = ("container", "tail", "omitted_bytes", "url")
+    CONTAINER_FIELD_NUMBER: _ClassVar[int]
+    TAIL_FIELD_NUMBER: _ClassVar[int]
+    OMITTED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    URL_FIELD_NUMBER: _ClassVar[int]
+    container: str
+    tail: bytes
+    omitted_bytes: int
+    url: str
+    def __init__(self, container: _Optional[str] = ..., tail: _Optional[bytes] = ..., omitted_bytes: _Optional[int] = ..., url: _Optional[str] = ...) -> None: ...
+
+class RecordStepLogs(_message.Message):
+    __slots__ = ("run", "token", "attempt", "node_id", "replica_id", "logs")
+    RUN_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
+    ATTEMPT_FIELD_NUMBER: _ClassVar[int]
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    REPLICA_ID_FIELD_NUMBER: _ClassVar[int]
+    LOGS_FIELD_NUMBER: _ClassVar[int]
+    run: int
+    token: int
+    attempt: int
+    node_id: str
+    replica_id: str
+    logs: _containers.RepeatedCompositeFieldContainer[StepLog]
+    def __init__(self, run: _Optional[int] = ..., token: _Optional[int] = ..., attempt: _Optional[int] = ..., node_id: _Optional[str] = ..., replica_id: _Optional[str] = ..., logs: _Optional[_Iterable[_Union[StepLog, _Mapping]]] = ...) -> None: ...

@@ -39,6 +39,21 @@ class StepJobServiceStub(object):
                 request_serializer=cloudless_dot_api_dot_v1_dot_step__job__pb2.GetStepLogsRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_step__job__pb2.GetStepLogsResponse.FromString,
                 _registered_method=True)
+        self.GetStepInput = channel.unary_unary(
+                '/cloudless.api.v1.StepJobService/GetStepInput',
+                request_serializer=cloudless_dot_api_dot_v1_dot_step__job__pb2.GetStepInputRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_step__job__pb2.GetStepInputResponse.FromString,
+                _registered_method=True)
+        self.ReportStepResult = channel.unary_unary(
+                '/cloudless.api.v1.StepJobService/ReportStepResult',
+                request_serializer=cloudless_dot_api_dot_v1_dot_step__job__pb2.ReportStepResultRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_step__job__pb2.ReportStepResultResponse.FromString,
+                _registered_method=True)
+        self.SaveStepLogs = channel.unary_unary(
+                '/cloudless.api.v1.StepJobService/SaveStepLogs',
+                request_serializer=cloudless_dot_api_dot_v1_dot_step__job__pb2.SaveStepLogsRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_step__job__pb2.SaveStepLogsResponse.FromString,
+                _registered_method=True)
 
 
 class StepJobServiceServicer(object):
@@ -51,6 +66,27 @@ class StepJobServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def GetStepInput(self, request, context):
+        """Returns the input of the step that a replica of the calling node runs.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ReportStepResult(self, request, context):
+        """Ends the attempt that a replica of the calling node has run. Repeatable.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def SaveStepLogs(self, request, context):
+        """Stores the end of the logs of such a replica, before the node removes it. Repeatable.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_StepJobServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -58,6 +94,21 @@ def add_StepJobServiceServicer_to_server(servicer, server):
                     servicer.GetStepLogs,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_step__job__pb2.GetStepLogsRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_step__job__pb2.GetStepLogsResponse.SerializeToString,
+            ),
+            'GetStepInput': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetStepInput,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_step__job__pb2.GetStepInputRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_step__job__pb2.GetStepInputResponse.SerializeToString,
+            ),
+            'ReportStepResult': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReportStepResult,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_step__job__pb2.ReportStepResultRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_step__job__pb2.ReportStepResultResponse.SerializeToString,
+            ),
+            'SaveStepLogs': grpc.unary_unary_rpc_method_handler(
+                    servicer.SaveStepLogs,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_step__job__pb2.SaveStepLogsRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_step__job__pb2.SaveStepLogsResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -87,6 +138,87 @@ class StepJobService(object):
             '/cloudless.api.v1.StepJobService/GetStepLogs',
             cloudless_dot_api_dot_v1_dot_step__job__pb2.GetStepLogsRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_step__job__pb2.GetStepLogsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetStepInput(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.StepJobService/GetStepInput',
+            cloudless_dot_api_dot_v1_dot_step__job__pb2.GetStepInputRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_step__job__pb2.GetStepInputResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReportStepResult(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.StepJobService/ReportStepResult',
+            cloudless_dot_api_dot_v1_dot_step__job__pb2.ReportStepResultRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_step__job__pb2.ReportStepResultResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SaveStepLogs(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.StepJobService/SaveStepLogs',
+            cloudless_dot_api_dot_v1_dot_step__job__pb2.SaveStepLogsRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_step__job__pb2.SaveStepLogsResponse.FromString,
             options,
             channel_credentials,
             insecure,
