@@ -41,6 +41,7 @@ from cloudless.agent.session.transport import Connection, GrpcStream
 from cloudless.agent.snapshots.tasks import VolumeTasks
 from cloudless.agent.state.journal import Journal, fabric_of
 from cloudless.agent.state.signed_assignments import Grants
+from cloudless.agent.steps.reporter import StepReporter
 from cloudless.agent.storage.firewall import StorageFirewall
 from cloudless.agent.storage.launcher import NodeFacts, StorageLauncher
 from cloudless.agent.supervisor.config_watch import follow_config
@@ -175,6 +176,13 @@ class Agent:
             hours=config.runtime.log_kept_hours,
         )
         logbook = LogBook(router, kept)
+        steps = StepReporter(
+            router,
+            call=lambda method, request: _connection(self._session).step_job(method, request),
+            secret_of=lambda key_id: _connection(self._session).bucket_secret(key_id),
+            gateway=self._storage.endpoint,
+        )
+        router.step_input = steps.input_of
         supervisor = Supervisor(
             router,
             journal,
@@ -184,6 +192,7 @@ class Agent:
             runtime_name=router.runtime_name,
             tenure=tenure,
             logbook=logbook,
+            before_removal=steps.removing,
             volume_disk=runtimes.volume_store,
             withdrawn=network.services.withdrawn if network.services is not None else None,
         )
@@ -383,6 +392,7 @@ class Agent:
         jobs = [
             supervisor.run(),
             volume_tasks.run(),
+            steps.run(supervisor),
             session.run(),
             renewer.run(),
             trust.run(renewer, addresses=addresses, connected=lambda: session.connected, jitter=jitter),

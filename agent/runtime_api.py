@@ -147,6 +147,15 @@ class FileAccess:
     capabilities: tuple[int, ...] = ()
 
 
+@dataclass(frozen=True, slots=True)
+class StepDirectory:
+    """Where a replica that runs a workflow's step finds its input and leaves its output. Its programs can change
+    everything in `path`, but not `path` itself, which they see at `seen_at`."""
+
+    path: Path
+    seen_at: str
+
+
 class ExecSession(Protocol):
     """A process inside a container. Runs under the same limits and restrictions as the container.
 
@@ -262,6 +271,10 @@ class Runtime(Protocol):
     async def files(self, replica_id: str, container: str) -> FileAccess:
         """Of a running container. Raises FailedPrecondition (`ContainerNotRunning`; `FeatureMissing` where its files
         are not within this system's reach, in a virtual machine for one)."""
+        ...
+
+    async def step_directory(self, sandbox: Sandbox) -> StepDirectory:
+        """Of a replica with `spec.step`; it lasts as long as the sandbox. Raises NotFound without one."""
         ...
 
     def events(self) -> AsyncIterator[RuntimeEvent]:

@@ -117,6 +117,7 @@ def _definitions(
 ) -> Iterator[_Definition]:
     """In the order in which they override each other."""
     texts = {slot: value.decode(errors="surrogateescape") for slot, value in sorted(secrets.items())}
+    verbatim = frozenset(sandbox.spec.step.verbatim if sandbox.spec.step else ())  # values of a workflow's run
     for index, source in enumerate(container.env_from):
         if source.config_map_ref is not None:
             data = sources.config_map_text(sandbox, source.config_map_ref)
@@ -126,7 +127,8 @@ def _definitions(
                 yield _Definition(source.prefix + key, text, is_secret=True)
     for index, variable in enumerate(container.env):
         if (origin := variable.value_from) is None:
-            yield _Definition(variable.name, variable.value, is_literal=True)
+            is_literal = f"{container.name}/{variable.name}" not in verbatim
+            yield _Definition(variable.name, variable.value, is_literal=is_literal)
         elif origin.secret_key_ref is not None:
             if (slot := _slot(container, index)) in texts:
                 yield _Definition(variable.name, texts[slot], is_secret=True)

@@ -12,7 +12,7 @@ import contextlib
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from pathlib import Path
 
-from cloudless.agent.runtime import bucket_variables
+from cloudless.agent.runtime import bucket_variables, step_variables
 from cloudless.agent.runtime.wasm.modules import is_module
 from cloudless.agent.runtime_api import (
     BLOB_NOT_FOUND,
@@ -28,6 +28,7 @@ from cloudless.agent.runtime_api import (
     RuntimeEvent,
     Sandbox,
     SandboxView,
+    StepDirectory,
 )
 from cloudless.core.model import Feature, RuntimeInfo
 from cloudless.core.replacing import replace
@@ -50,6 +51,7 @@ class RouterRuntime:
 
     def __init__(self, runtimes: Sequence[Runtime]) -> None:
         self.s3_endpoint: bucket_variables.Endpoint = bucket_variables.no_endpoint
+        self.step_input: step_variables.ReadInput = step_variables.no_input
         self._runtimes = tuple(runtimes)
         self._holders: dict[str, Runtime] = {}
         self._tried: dict[str, Runtime] = {}  # could not make a replica's sandbox, and may have it all the same
@@ -158,16 +160,19 @@ class RouterRuntime:
 
     async def prepare_image(self, sandbox: Sandbox, container: Container, *, tell: Callable[[str, str], None]) -> str:
         runtime = self._holders.get(sandbox.replica_id) or self._for(sandbox.spec)
-        source, container = self._source(runtime), bucket_variables.with_sources(sandbox, container)
-        return await runtime.prepare_image(_narrowed(sandbox, source), narrowed(container, source), tell=tell)
+        source = self._source(runtime)
+        return await runtime.prepare_image(_narrowed(sandbox, source), _container(sandbox, container, source), tell=tell)
 
     async def start_container(self, sandbox: Sandbox, container: Container, *, attempt: int) -> ContainerView:
         runtime = self._holders.get(sandbox.replica_id) or self._for(sandbox.spec)
-        source, container = self._source(runtime), bucket_variables.with_sources(sandbox, container)
+        source = self._source(runtime)
         context = sandbox.spec.security_context
         own_network = source is Source.IMAGE and not (context and context.host_network)
         sandbox = await bucket_variables.with_endpoint(sandbox, self.s3_endpoint, own_network=own_network)
-        return await runtime.start_container(_narrowed(sandbox, source), narrowed(container, source), attempt=attempt)
+        sandbox, container = _narrowed(sandbox, source), _container(sandbox, container, source)
+        if sandbox.spec.step is not None:
+            sandbox = await step_variables.prepared(sandbox, await runtime.step_directory(sandbox), self.step_input)
+        return await runtime.start_container(sandbox, container, attempt=attempt)
 
     async def stop_container(self, replica_id: str, container: str, *, grace_ms: int) -> None:
         await self._holding(replica_id).stop_container(replica_id, container, grace_ms=grace_ms)
@@ -203,6 +208,10 @@ class RouterRuntime:
 
     async def files(self, replica_id: str, container: str) -> FileAccess:
         return await self._holding(replica_id).files(replica_id, container)
+
+    async def step_directory(self, sandbox: Sandbox) -> StepDirectory:
+        runtime = self._holding(sandbox.replica_id)
+        return await runtime.step_directory(_narrowed(sandbox, self._source(runtime)))
 
     async def events(self) -> AsyncIterator[RuntimeEvent]:
         """The events of all, until the first runtime's stream ends or fails."""
@@ -310,7 +319,13 @@ async def _views(runtime: Runtime) -> Sequence[SandboxView] | CloudlessError:
         return Unavailable(f"cannot list the replicas of runtime {runtime.name}: {error or 'timed out'}")
 
 
+def _container(sandbox: Sandbox, container: Container, source: Source) -> Container:
+    container = bucket_variables.with_sources(sandbox, narrowed(container, source))
+    return step_variables.with_source(sandbox, container, mounted=source is Source.IMAGE)
+
+
 def _narrowed(sandbox: Sandbox, source: Source) -> Sandbox:
+    sandbox = step_variables.with_volume(sandbox, mounted=source is Source.IMAGE)
     containers = tuple(narrowed(container, source) for container in sandbox.spec.containers)
     init_containers = tuple(narrowed(container, source) for container in sandbox.spec.init_containers)
     if (containers, init_containers) == (sandbox.spec.containers, sandbox.spec.init_containers):

@@ -12,7 +12,7 @@ import grpc.aio
 
 from cloudless.agent.images.reference import PullSecrets
 from cloudless.api.v1 import session_pb2 as pb
-from cloudless.api.v1 import session_pb2_grpc, volume_task_pb2_grpc
+from cloudless.api.v1 import session_pb2_grpc, step_job_pb2_grpc, volume_task_pb2_grpc
 from cloudless.clock import Clock
 from cloudless.core.bucket_access import REPLICA_KEY_PREFIX
 from cloudless.core.registry_credentials import Credential
@@ -94,14 +94,23 @@ class Connection:
         stub = volume_task_pb2_grpc.VolumeTaskServiceStub(self._channel)  # type: ignore[no-untyped-call]
         return await self._ask(getattr(stub, method), request, timeout_s=_SECRET_DATA_TIMEOUT_S)
 
+    async def step_job(self, method: str, request: Any) -> Any:
+        """Calls a method of StepJobService."""
+        stub = step_job_pb2_grpc.StepJobServiceStub(self._channel)  # type: ignore[no-untyped-call]
+        return await self._ask(getattr(stub, method), request, timeout_s=_SECRET_DATA_TIMEOUT_S)
+
     async def bucket_key(self, replica_id: str) -> tuple[str, str]:
-        """The id and secret of a replica's S3 access key. Raises NotFound (NoSuchBucket, InvalidAccessKeyId)."""
+        """The id and secret of a replica's S3 access key. Raises as `bucket_secret` does."""
+        return REPLICA_KEY_PREFIX + replica_id, await self.bucket_secret(REPLICA_KEY_PREFIX + replica_id)
+
+    async def bucket_secret(self, access_key_id: str) -> str:
+        """Raises NotFound (NoSuchBucket, InvalidAccessKeyId)."""
         from cloudless.api.v1 import s3_gateway_pb2, s3_gateway_pb2_grpc  # most nodes never need them
 
         stub = s3_gateway_pb2_grpc.S3GatewayServiceStub(self._channel)  # type: ignore[no-untyped-call]
-        request = s3_gateway_pb2.ResolveAccessKeyRequest(access_key_id=REPLICA_KEY_PREFIX + replica_id)
+        request = s3_gateway_pb2.ResolveAccessKeyRequest(access_key_id=access_key_id)
         answer = await self._ask(stub.ResolveAccessKey, request, timeout_s=_SECRET_DATA_TIMEOUT_S)
-        return request.access_key_id, answer.secret_access_key
+        return str(answer.secret_access_key)
 
     async def _ask(self, method: Any, request: Any, *, timeout_s: float = _SECRETS_TIMEOUT_S) -> Any:
         try:

@@ -14,7 +14,7 @@ from typing import Any, Final, Protocol, TypeVar
 
 import structlog
 
-from cloudless.agent.runtime_api import Runtime
+from cloudless.agent.runtime_api import Runtime, Sandbox
 from cloudless.agent.state.status import ReportBook
 from cloudless.agent.steps import outputs, uploads
 from cloudless.api.v1 import step_job_pb2 as pb
@@ -76,24 +76,26 @@ class StepReporter:
                 changed, version = replicas.reports.since(version), replicas.reports.version
                 for each in changed:
                     assignment = replicas.assignment(each.replica_id)
-                    step = assignment.spec.step if assignment else None
-                    if step and each.status.phase in _ENDED and each.replica_id not in self._results:
-                        self._results[each.replica_id] = tasks.create_task(self._report(each.replica_id, step, each.status))
+                    step = assignment.spec.step if assignment and each.status.phase in _ENDED else None
+                    if assignment and step and each.replica_id not in self._results:
+                        self._results[each.replica_id] = tasks.create_task(self._report(assignment, step, each.status))
                 for replica_id in [each for each in self._results if replicas.assignment(each) is None]:
                     self._results.pop(replica_id).cancel()
 
-    async def _report(self, replica_id: str, step: StepAttempt, status: ReplicaStatus) -> None:
+    async def _report(self, assignment: Assignment, step: StepAttempt, status: ReplicaStatus) -> None:
+        replica_id = assignment.replica_id
+        sandbox = Sandbox(replica_id, assignment.namespace, assignment.workload, assignment.generation, assignment.spec)
         result = pb.ReportStepResultRequest(replica_id=replica_id, status=to_proto(status, types_pb2.ReplicaStatus))
         succeeded = status.phase is ReplicaPhase.SUCCEEDED
         try:
-            directory = (await _retried(lambda: self._runtime.step_directory(replica_id))).path
+            directory = (await _retried(lambda: self._runtime.step_directory(sandbox))).path
             result.output = await asyncio.to_thread(outputs.read_output, directory, redaction.masker(replica_id))
             if succeeded and step.bucket:
                 result.files = await self._store_files(replica_id, step, directory)
         except InvalidArgument as error:
             result.problem, result.problem_message = error.reason, error.message
-        except CloudlessError as error:
-            result.problem, result.problem_message = "OutputNotStored", error.message
+        except (CloudlessError, OSError) as error:
+            result.problem, result.problem_message = "OutputNotStored", str(error)
         try:
             await _retried(lambda: self._call("ReportStepResult", result), final=(NotFound,))
         except NotFound:

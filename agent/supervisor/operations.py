@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable
-from typing import Final
+from collections.abc import Awaitable, Callable
+from typing import Final, TypeAlias
 
 import structlog
 from opentelemetry import trace
@@ -29,6 +29,9 @@ _TIMEOUT_S: Final = 120.0
 # Waiting for a container to end costs nothing, so stops do not take the slots of starts.
 _STOPS_AT_ONCE: Final = 64
 
+BeforeRemoval: TypeAlias = Callable[[Assignment], Awaitable[None]]
+"""Is awaited before a sandbox is removed, outside of the slots. It must end in bounded time, and must not raise."""
+
 
 def sandbox_of(assignment: Assignment) -> Sandbox:
     return Sandbox(
@@ -48,7 +51,15 @@ def sandbox_of(assignment: Assignment) -> Sandbox:
 class Operator:
     """Runs operations; at most `operations_at_once` that work, and a fixed number of stops, at a time."""
 
-    def __init__(self, runtime: Runtime, *, operations_at_once: int, logbook: LogBook | None = None) -> None:
+    def __init__(
+        self,
+        runtime: Runtime,
+        *,
+        operations_at_once: int,
+        logbook: LogBook | None = None,
+        before_removal: BeforeRemoval | None = None,
+    ) -> None:
+        self._before_removal = before_removal
         self._runtime = runtime
         self._logbook = logbook
         self._slots = asyncio.Semaphore(operations_at_once)
@@ -70,6 +81,8 @@ class Operator:
         if isinstance(operation, m.StopContainer):
             slots, timeout_s = self._stops, _TIMEOUT_S + operation.grace_ms / 1000
         attributes = {"replica": replica_id, "container": container}
+        if isinstance(operation, m.RemoveSandbox) and assignment is not None and self._before_removal is not None:
+            await self._before_removal(assignment)
         async with slots:
             started_s = time.perf_counter()
             with tracing.span(_tracer, f"container.{name}", attributes, parent=parent) as span:

@@ -27,7 +27,7 @@ from cloudless.agent.supervisor.events import count_containers, labels_of
 from cloudless.agent.supervisor.executor import Effects, LocalReplica
 from cloudless.agent.supervisor.host_ports import Serving
 from cloudless.agent.supervisor.leases import Tenure
-from cloudless.agent.supervisor.operations import Operator
+from cloudless.agent.supervisor.operations import BeforeRemoval, Operator
 from cloudless.agent.supervisor.probes import Prober
 from cloudless.agent.supervisor.resync import Looking
 from cloudless.agent.supervisor.tracing import Causes
@@ -69,6 +69,7 @@ class Supervisor:
         runtime_name: Callable[[WorkloadSpec], str] | None = None,
         tenure: Tenure | None = None,
         logbook: LogBook | None = None,
+        before_removal: BeforeRemoval | None = None,
         withdrawn: Callable[[str], Awaitable[None]] | None = None,
         volume_disk: VolumeDisk | None = None,
         operations_at_once: int = 4,
@@ -98,7 +99,7 @@ class Supervisor:
         )
         self._effects = Effects(
             self._replicas,
-            operator=Operator(runtime, operations_at_once=operations_at_once, logbook=logbook),
+            operator=Operator(runtime, operations_at_once=operations_at_once, logbook=logbook, before_removal=before_removal),
             prober=prober,
             looking=self._looking,
             serving=self._serving,

@@ -8,10 +8,16 @@ from cloudless.core import defaults
 from cloudless.core.leases import LEASE_MS_MIN
 from cloudless.core.quick import replace
 from cloudless.core.spec import NO_RETRIES, RestartPolicy, RestartPolicyKind, StepAttempt, WorkloadSpec, WorkloadType
+from cloudless.core.workflow import json_values
+from cloudless.core.workflow.limits import VALUE_BYTES_MAX
+from cloudless.errors import InvalidArgument
 
 VOLUME: Final = "cloudless-step"  # holds a container's input, output and files
 LOG_TAIL_BYTES: Final = 64 * 2**10  # of one container's log, which the coordinators keep
 LOG_TAILS_BYTES_MAX: Final = 256 * 2**10  # of all containers of an attempt
+OUTPUT_FILE_BYTES_MAX: Final = 8 * VALUE_BYTES_MAX  # leaves room for indentation and escapes
+INVALID_OUTPUT: Final = "InvalidOutput"
+OUTPUT_TOO_LARGE: Final = "OutputTooLarge"
 
 
 def job_of(spec: WorkloadSpec, timeout_ms: int = 0) -> WorkloadSpec:
@@ -32,3 +38,30 @@ def files_prefix(step: StepAttempt) -> str:
 
 def log_key(step: StepAttempt, container: str) -> str:
     return f"{step.prefix}logs/{step.attempt}/{container}.log"
+
+
+def logged_containers(spec: WorkloadSpec) -> list[str]:
+    """The first is the default."""
+    return [each.name for each in (*spec.containers, *spec.init_containers)]
+
+
+def tail_bytes(containers: int) -> int:
+    return min(LOG_TAIL_BYTES, LOG_TAILS_BYTES_MAX // containers)
+
+
+def canonical_output(text: str | bytes) -> str:
+    """Raises InvalidArgument (InvalidOutput, OutputTooLarge)."""
+    try:
+        return json_values.canonical(text, "the output in CLOUDLESS_OUTPUT")
+    except InvalidArgument as error:
+        if error.reason == "ValueTooLarge":
+            raise output_too_large(len(text)) from None
+        raise InvalidArgument(error.message, reason=INVALID_OUTPUT) from None
+
+
+def output_too_large(size_bytes: int) -> InvalidArgument:
+    return InvalidArgument(
+        f"the output in CLOUDLESS_OUTPUT has {size_bytes:,} bytes, and the limit is {VALUE_BYTES_MAX // 1024} KiB; "
+        "put large data into CLOUDLESS_FILES or a bucket, and output its key",
+        reason=OUTPUT_TOO_LARGE,
+    )

@@ -13,7 +13,7 @@ from __future__ import annotations
 import base64
 import re
 import threading
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 from weakref import WeakSet
 
@@ -24,6 +24,7 @@ VALUE_BYTES_MIN: Final = 4
 TEXT_LENGTH_MAX: Final = 8192  # longer text loses its middle: redaction runs on the event loop
 BASE64_BYTES_MAX: Final = 4096  # of a value whose base64 form is looked for too
 
+_LINE_BYTES_MIN: Final = 16  # of a line of a value that `masker` replaces by itself
 _SEARCHES_MAX: Final = 64  # beyond this, one pass over all fragments is faster than a search for each
 _FRAGMENT: Final = re.compile(b"." * FRAGMENT_BYTES, re.DOTALL)
 _IGNORED: Final = bytes(range(0x21)) + b"\\\x7f"
@@ -58,7 +59,8 @@ class SecretValues:
         self.namespace = namespace
         forms: set[bytes] = set()
         lines: set[bytes] = set()
-        for value in set(values):
+        self.values = frozenset(values)
+        for value in self.values:
             if len(value) >= VALUE_BYTES_MIN:
                 readable = value.decode(errors="ignore").replace(_REPLACEMENT, "").encode()
                 latin_1 = _LATIN_1.sub(lambda found: found[0].decode().encode("latin-1"), readable)
@@ -126,6 +128,23 @@ def redact(text: str, secrets: list[SecretValues]) -> str:
         parts += [text[shown_from : stretch.start()], REDACTED]
         shown_from = stretch.end()
     return "".join(parts) + text[shown_from:]
+
+
+def masker(replica: str) -> Callable[[str], str]:
+    """Returns a function that replaces the replica's own secrets in data of any length. Unlike `redact`, it takes only
+    whole values, their long lines and their base64 form: a fragment would also match, and destroy, ordinary data."""
+    values = {value for each in known(replica=replica) if each.replica == replica for value in each.values}
+    values = {form for value in values for form in (value, value.strip()) if len(form) >= VALUE_BYTES_MIN}
+    forms = values | {base64.b64encode(value).rstrip(b"=") for value in values if len(value) <= BASE64_BYTES_MAX}
+    forms |= {line for value in values for line in _SEPARATORS.split(value) if len(line.strip()) >= _LINE_BYTES_MIN}
+    texts = sorted((form.decode(errors="surrogateescape") for form in forms), key=lambda each: (-len(each), each))
+
+    def mask(text: str) -> str:
+        for each in texts:
+            text = text.replace(each, REDACTED)
+        return text
+
+    return mask
 
 
 def _compact(data: bytes) -> bytes:

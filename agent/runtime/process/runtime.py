@@ -39,6 +39,7 @@ from cloudless.agent.runtime_api import (
     RuntimeEvent,
     Sandbox,
     SandboxView,
+    StepDirectory,
 )
 from cloudless.clock import Clock
 from cloudless.core.downward import NodeFacts
@@ -415,6 +416,10 @@ class ProcessRuntime:
             uid=records.number(record, "uid") if "uid" in record else None,
             gid=records.number(record, "gid"),
         )
+
+    async def step_directory(self, sandbox: Sandbox) -> StepDirectory:
+        folder = self._folder(sandbox.replica_id)
+        return StepDirectory(folder.work, confine.home_of(folder, self._ready()))
 
     def events(self) -> AsyncIterator[RuntimeEvent]:
         return self._hub.listen()

@@ -29,7 +29,7 @@ from cloudless.agent.runtime.secret_source import ReadSecret, no_secrets
 from cloudless.agent.runtime.wasm.image_store import Shelf
 from cloudless.agent.runtime.wasm.modules import HOST, Module, Modules
 from cloudless.agent.runtime.wasm.pull import ModulePuller
-from cloudless.agent.runtime_api import ContainerView, ExecRequest, Image, Sandbox
+from cloudless.agent.runtime_api import ContainerView, ExecRequest, Image, Sandbox, StepDirectory
 from cloudless.clock import Clock
 from cloudless.config import RegistriesConfig
 from cloudless.core.downward import NodeFacts
@@ -206,6 +206,9 @@ class WasmRuntime(ProcessRuntime):
             _require_landlock(abilities)
             fields["uid"] = fields["gid"] = 0
         return fields
+
+    async def step_directory(self, sandbox: Sandbox) -> StepDirectory:
+        return StepDirectory(self._folder(sandbox.replica_id).work, "/data")
 
     async def exec(self, request: ExecRequest) -> Any:
         raise FailedPrecondition(

@@ -28,6 +28,7 @@ from cloudless.agent.runtime_api import (
     RuntimeEvent,
     Sandbox,
     SandboxView,
+    StepDirectory,
 )
 from cloudless.clock import Clock
 from cloudless.core.model import Feature, PortBinding, RuntimeInfo
@@ -443,6 +444,12 @@ class FakeRuntime:
         root = self.device.directory / replica_id / "files"
         root.mkdir(parents=True, exist_ok=True)
         return FileAccess(root=str(root))
+
+    async def step_directory(self, sandbox: Sandbox) -> StepDirectory:
+        self.device.enter("step_directory", sandbox.replica_id)
+        root = self.device.directory / sandbox.replica_id / "files"
+        root.mkdir(parents=True, exist_ok=True)
+        return StepDirectory(root, str(root))
 
     def events(self) -> AsyncIterator[RuntimeEvent]:
         self.device.enter("events")

@@ -55,7 +55,11 @@ def finishes(spec: WorkloadSpec | None, status: ReplicaStatus) -> bool:
     """Whether a replica of this spec is not to be replaced after this status. One that its device ended is."""
     if spec is None or not spec.restart_policy.keep_finished or status.phase not in ENDED:
         return False
-    return status.reason not in _OF_THE_DEVICE and status.reason != _REBOOTED
+    return not ended_by_device(status)
+
+
+def ended_by_device(status: ReplicaStatus) -> bool:
+    return status.reason in _OF_THE_DEVICE or status.reason == _REBOOTED
 
 
 def failures_of(replica: Replica) -> int:

@@ -13,7 +13,7 @@ from cloudless.coordinator.resources.run.engine import engine_of
 from cloudless.coordinator.resources.stepjob import jobs, logs, reports
 from cloudless.coordinator.resources.stepjob.results import StepResult, attempt_on
 from cloudless.coordinator.resources.stepjob.state import StepLog
-from cloudless.coordinator.rpc.access import AGENT, in_namespace, view
+from cloudless.coordinator.rpc.access import AGENT, in_namespace, operate
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Servicer
@@ -61,7 +61,7 @@ SERVICERS: Final = (
         (
             Method(
                 "GetStepLogs",
-                view(in_namespace),
+                operate(in_namespace),
                 READ,
                 "GET /v1/executions/{run}/logs",
                 http_content_type="text/plain; charset=utf-8",

@@ -50,6 +50,7 @@ class StepJobController:
         self._deferred: dict[RunKey, None] = {}  # runs with an action that had to wait for a slot or a quota
         self._busy: dict[WorkloadKey, plan.Action] = {}
         self._watch: Watch[State] | None = None  # open only while there is work, so that other fabrics pay nothing
+        self._in_doubt = False  # a failed proposal may still create a job, so the watch stays open
         engine.index.on_run.append(self._on_run)
 
     def _on_run(self, namespace: str, run_id: int, added: Collection[Entry]) -> None:
@@ -72,7 +73,7 @@ class StepJobController:
             self._close_watch()
 
     async def _wait(self) -> None:
-        if not (self._jobs or self._busy or self._deferred):
+        if not (self._jobs or self._busy or self._deferred or self._in_doubt):
             self._close_watch()
         if self._watch is None:
             await self._wake.wait()
@@ -170,6 +171,7 @@ class StepJobController:
         except CloudlessError as error:
             if error.reason not in (DECIDED_BEFORE, writes.REASON):
                 log.warning("workflows.job_delayed", job=action.name, reason=error.reason, cause=error.message)
+            self._in_doubt |= error.retryable
             await asyncio.sleep(RETRY_S)
         finally:
             del self._busy[key[0], action.name]
