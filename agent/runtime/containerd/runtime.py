@@ -25,6 +25,7 @@ from cloudless.agent.images.reference import PullSecrets
 from cloudless.agent.network.addresses import ServerFor
 from cloudless.agent.network.isolation import Isolation
 from cloudless.agent.network.subnets import Subnets
+from cloudless.agent.runtime import step_variables
 from cloudless.agent.runtime.containerd import apparmor, files, host, labels, spec, stats
 from cloudless.agent.runtime.containerd.api import (
     containers_pb2,
@@ -66,6 +67,7 @@ from cloudless.agent.runtime_api import (
     RuntimeEvent,
     Sandbox,
     SandboxView,
+    StepDirectory,
 )
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.clock import Clock
@@ -388,6 +390,13 @@ class ContainerdRuntime:
     async def files(self, replica_id: str, container: str) -> FileAccess:
         record, task = await self._containers.running(replica_id, container)
         return files.access(record, task.pid)
+
+    async def step_directory(self, sandbox: Sandbox) -> StepDirectory:
+        async with self._lock(sandbox.replica_id):
+            if (known := self._sandboxes.get(sandbox.replica_id)) is None:
+                raise NotFound(f"replica {sandbox.replica_id} has no sandbox on this node")
+            path = await self._rooms.step_volume(sandbox, owner=known.first_user)
+        return StepDirectory(path, step_variables.MOUNT_PATH)
 
     async def events(self) -> AsyncIterator[RuntimeEvent]:
         client = self._client
