@@ -51,7 +51,14 @@ VERSIONS: Final = DiskTable(
     key=("uid",),
     indexes=(("namespace", "name"),),
 )
-ALL: Final = (RUNS, STATES, HISTORY, VERSIONS)
+# The end of the log of each container of a job step's attempt. `stepjob` writes it; it is deleted with its run.
+STEP_LOGS: Final = DiskTable(
+    "workflow_step_logs",
+    {"run": int, "token": int, "attempt": int, "position": int}
+    | {"container": str, "tail": bytes, "omitted_bytes": int, "url": str, "node_id": str, "replica_id": str},
+    key=("run", "token", "attempt", "position"),
+)
+ALL: Final = (STEP_LOGS, RUNS, STATES, HISTORY, VERSIONS)
 
 run_row: Final = attrgetter(*(field.name for field in dataclasses.fields(StoredRun)))
 history_row: Final = attrgetter(*(field.name for field in dataclasses.fields(HistoryRecord)))
