@@ -161,7 +161,9 @@ class RouterRuntime:
     async def prepare_image(self, sandbox: Sandbox, container: Container, *, tell: Callable[[str, str], None]) -> str:
         runtime = self._holders.get(sandbox.replica_id) or self._for(sandbox.spec)
         source = self._source(runtime)
-        return await runtime.prepare_image(_narrowed(sandbox, source), _container(sandbox, container, source), tell=tell)
+        return await runtime.prepare_image(
+            _narrowed(sandbox, source), _container(sandbox, container, source), tell=tell
+        )
 
     async def start_container(self, sandbox: Sandbox, container: Container, *, attempt: int) -> ContainerView:
         runtime = self._holders.get(sandbox.replica_id) or self._for(sandbox.spec)

@@ -57,7 +57,7 @@ async def prepared(sandbox: Sandbox, directory: StepDirectory, read_input: ReadI
     step = sandbox.spec.step
     assert step is not None
     try:
-        if not os.path.lexists(directory.path / INPUT):
+        if not await asyncio.to_thread(os.path.lexists, directory.path / INPUT):
             text = await read_input(sandbox.replica_id) if step.has_input else "null"
             await asyncio.to_thread(_fill, directory.path, text, files=bool(step.bucket))
     except (CloudlessError, OSError) as error:
@@ -82,7 +82,7 @@ def _fill(directory: Path, text: str, *, files: bool) -> None:
             (directory / FILES).mkdir()
         made = os.open(directory / FILES, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
         try:
-            os.fchmod(made, 0o777)  # noqa: S103 (the step's user is not known here; others cannot reach the directory)
+            os.fchmod(made, 0o777)
         finally:
             os.close(made)
     partial = directory / f".{INPUT}.{os.urandom(8).hex()}"

@@ -36,7 +36,9 @@ def read_output(directory: Path, redact: Callable[[str], str]) -> str:
     except FileNotFoundError:
         return json_values.NULL
     except OSError as error:
-        raise InvalidArgument(f"cannot read CLOUDLESS_OUTPUT: {error.strerror}", reason=step_jobs.INVALID_OUTPUT) from None
+        raise InvalidArgument(
+            f"cannot read CLOUDLESS_OUTPUT: {error.strerror}", reason=step_jobs.INVALID_OUTPUT
+        ) from None
     return json_values.encode(_redacted(json_values.decode(text), redact))
 
 

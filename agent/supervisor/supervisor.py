@@ -99,7 +99,9 @@ class Supervisor:
         )
         self._effects = Effects(
             self._replicas,
-            operator=Operator(runtime, operations_at_once=operations_at_once, logbook=logbook, before_removal=before_removal),
+            operator=Operator(
+                runtime, operations_at_once=operations_at_once, logbook=logbook, before_removal=before_removal
+            ),
             prober=prober,
             looking=self._looking,
             serving=self._serving,

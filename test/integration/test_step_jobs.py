@@ -110,7 +110,8 @@ def test_values_pass_through_a_container_a_process_and_a_module_as_they_are(fabr
         {"name": "GIVEN", "value": "${{ input.text }}"},
     ]
     wrap = """echo "attempt $CLOUDLESS_ATTEMPT of run $CLOUDLESS_RUN_ID with $PASSWORD"
-        printf '{"in": %s, "env": "%s", "leak": "%s"}' "$(cat "$CLOUDLESS_INPUT")" "$GIVEN" "$PASSWORD" >"$CLOUDLESS_OUTPUT"
+        exec >"$CLOUDLESS_OUTPUT"
+        printf '{"in": %s, "env": "%s", "leak": "%s"}' "$(cat "$CLOUDLESS_INPUT")" "$GIVEN" "$PASSWORD"
     """
     module = {"containers": [{"name": "main", "module": "copy:1"}]}
     steps = [
@@ -137,7 +138,9 @@ def test_failures_are_retried_caught_or_explained(fabric, client):
         {"name": "absent", "job": container("", command=["nothing"]), **lenient},
     ]
     run = finished(client, start(fabric, client, "failures", steps))
-    errors = sorted((each.step, each.attempt, *each.detail.get("error", {}).values()) for each in attempts(client, run.id))
+    errors = sorted(
+        (each.step, each.attempt, *each.detail.get("error", {}).values()) for each in attempts(client, run.id)
+    )
     assert run.phase == "Succeeded"
     assert [each[:3] for each in errors] == [
         ("absent", 1, "CommandNotFound"),

@@ -67,7 +67,9 @@ class Rooms:
 
     async def step_volume(self, sandbox: Sandbox, *, owner: int) -> Path:
         """The directory that `make` mounts for the volume of a workflow's step."""
-        (volume,) = (each.ephemeral for each in sandbox.spec.volumes if each.name == step_jobs.VOLUME and each.ephemeral)
+        (volume,) = (
+            each.ephemeral for each in sandbox.spec.volumes if each.name == step_jobs.VOLUME and each.ephemeral
+        )
         return await asyncio.to_thread(
             self._storage.volume, sandbox.replica_id, step_jobs.VOLUME, size_bytes=volume.size_limit_bytes, owner=owner
         )

@@ -47,6 +47,7 @@ def delete_runs(t: Transition, command: DeleteRuns) -> ApplyResult:
             continue
         t.put(RECORDS, EngineRecord("", run.guard, "1"))
         t.rows.append(DeleteRange(tables.HISTORY, (run.id,), (run.id + 1,)))
+        t.rows.append(DeleteRange(tables.STEP_LOGS, (run.id,), (run.id + 1,)))
         t.rows += [DeleteRow(tables.STATES, (run.id,)), DeleteRow(tables.RUNS, (run.id,))]
     for version in command.versions:
         if find_version(t.state, version.namespace, version.name, version.uid) is None:

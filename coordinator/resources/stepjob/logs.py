@@ -82,7 +82,9 @@ def _find(view: View, request: Any) -> _Attempt:
         which = f"has no attempt {request.attempt}" if request.attempt else "has not started"
         raise NotFound(f"{what} of run {run.id} {which}", reason="AttemptNotFound")
     step, token, number = found[0]
-    return _Attempt(namespace, run.id, token, number, job_name(run.workflow, step, run=run.id, token=token, attempt=number))
+    return _Attempt(
+        namespace, run.id, token, number, job_name(run.workflow, step, run=run.id, token=token, attempt=number)
+    )
 
 
 async def _pieces(backend: Backend, attempt: _Attempt, request: Any) -> AsyncGenerator[bytes | str, None]:
@@ -91,7 +93,9 @@ async def _pieces(backend: Backend, attempt: _Attempt, request: Any) -> AsyncGen
     while True:
         # The state first: a node saves the log before its replica is removed.
         replica, running = _replica(backend, attempt), _is_running(backend, attempt)
-        if (stored := await backend.store.tables.read(lambda view: _stored(view, attempt, request.container))) is not None:
+        if (
+            stored := await backend.store.tables.read(lambda view: _stored(view, attempt, request.container))
+        ) is not None:
             async for piece in _finished(backend, attempt, stored, request):
                 yield piece
             return

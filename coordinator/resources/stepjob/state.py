@@ -35,8 +35,11 @@ class RecordStepLogs(Command):
 def record_step_logs(t: Transition, command: RecordStepLogs) -> ApplyResult:
     attempt, source = (command.run, command.token, command.attempt), (command.node_id, command.replica_id)
     for position, log in enumerate(command.logs):
-        t.rows.append(PutRow(STEP_LOGS, (*attempt, position, log.container, log.tail, log.omitted_bytes, log.url, *source)))
+        t.rows.append(
+            PutRow(STEP_LOGS, (*attempt, position, log.container, log.tail, log.omitted_bytes, log.url, *source))
+        )
     return t.accepted("created")
 
 
 COMMANDS: Final = (CommandType(RecordStepLogs, record_step_logs, since=SCHEMA),)
+TABLES: Final = ()
