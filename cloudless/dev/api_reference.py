@@ -19,6 +19,7 @@ from google.protobuf.descriptor_pb2 import FileDescriptorSet
 
 from cloudless import __version__
 from cloudless.coordinator.rpc.access import API, Rule, Scope
+from cloudless.coordinator.rpc.gateway.inline_json import is_inline, name_of
 from cloudless.coordinator.rpc.gateway.routes import ROUTES, Route
 from cloudless.coordinator.rpc.gateway.transcoding import found
 from cloudless.coordinator.rpc.registry import METHODS
@@ -119,6 +120,10 @@ def _operation(api: Api, route: Route, schemas: dict[str, Any]) -> dict[str, Any
     operation: dict[str, Any] = {"operationId": method.name, "tags": [method.containing_service.name]}
     if comment := api.comments.get(method.full_name):
         operation["description"] = comment
+    if route.alias:
+        operation["operationId"] += "_" + "_".join(re.findall(r"\w+", f"{route.verb.lower()} {route.path[3:]}"))
+        fixed = "".join(f", with {name} set to {text}" for name, text in route.fixed)
+        operation["description"] = f"As {method.name}{fixed}."
     parameters = [_parameter(api, request, name, "path") for name in route.variables]
     if route.verb in ("GET", "DELETE"):
         taken = {_path(request, name) for name in route.variables}
@@ -139,7 +144,7 @@ def _operation(api: Api, route: Route, schemas: dict[str, Any]) -> dict[str, Any
     words = "A stream of JSON objects, one per line." if stream and not route.plain else "Success."
     refused = {"application/json": {"schema": {"$ref": "#/components/schemas/Error"}}}
     operation["responses"] = {
-        "200": {"description": words, "content": {kind: {"schema": schema}}},
+        str(route.status): {"description": words, "content": {kind: {"schema": schema}}},
         "default": {"description": "Error.", "content": refused},
     }
     return operation
@@ -177,7 +182,7 @@ def _reference(api: Api, message: Descriptor, schemas: dict[str, Any]) -> dict[s
         if comment := api.comments.get(message.full_name):
             schema["description"] = comment
         if message.fields:
-            schema["properties"] = {field.camelcase_name: _schema(api, field, schemas) for field in message.fields}
+            schema["properties"] = {name_of(field): _schema(api, field, schemas) for field in message.fields}
     return {"$ref": f"#/components/schemas/{message.name}"}
 
 
@@ -196,6 +201,8 @@ def _schema(api: Api, field: FieldDescriptor, schemas: dict[str, Any]) -> dict[s
 
 
 def _single(api: Api, field: FieldDescriptor, schemas: dict[str, Any]) -> Mapping[str, Any]:
+    if is_inline(field):
+        return {}  # any JSON value
     if field.message_type is not None:
         return _reference(api, field.message_type, schemas)
     if field.enum_type is not None:
@@ -215,7 +222,6 @@ def _values(kind: EnumDescriptor) -> list[str]:
 
 def markdown(api: Api) -> Iterator[str]:
     """The tables of docs/api.md: each call that a person may make."""
-    routes = {route.method: route for route in ROUTES}
     service = ""
     for name, declared in METHODS.items():
         rule = declared.access
@@ -227,8 +233,8 @@ def markdown(api: Api) -> Iterator[str]:
             about = api.comments.get(method.containing_service.full_name, "")
             yield from ("", f"## {service}", "", *([about, ""] if about else []))
             yield from ("| Call | HTTP | Role | Description |", "|---|---|---|---|")
-        route = routes.get(name)
-        http = f"`{route.verb} {route.path}`" if route else "gRPC only"
+        routes = sorted((route for route in ROUTES if route.method == name), key=lambda route: route.alias)
+        http = ", ".join(f"`{route.verb} {route.path}`" for route in routes) or "gRPC only"
         comment = api.comments.get(method.full_name, "").replace("|", "\\|")
         yield f"| `{method.name}` | {http} | {_who(rule)} | {comment} |"
 

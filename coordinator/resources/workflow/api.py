@@ -33,6 +33,11 @@ from cloudless.errors import InvalidArgument, NotFound
 _WORKFLOWS: Final = Collection.of(TABLE)
 _VERSIONS_PER_PAGE: Final = 500
 _NEWEST: Final = 2**63 - 1
+_ALSO_PUT: Final = (
+    "POST /v1/workflows?expected_revision=0",
+    "POST /v1/workflows/validate?dry_run=true",
+    "POST /v1/workflows/{name}/validate?dry_run=true",
+)
 
 
 class Workflows:
@@ -167,7 +172,7 @@ SERVICERS: Final = (
         workflow_pb2.DESCRIPTOR.services_by_name["WorkflowService"],
         Workflows,
         (
-            Method("PutWorkflow", operate(in_metadata), WRITE, "PUT /v1/workflows/{name}"),
+            Method("PutWorkflow", operate(in_metadata), WRITE, "PUT /v1/workflows/{name}", http_also=_ALSO_PUT),
             Method("GetWorkflow", view(in_namespace), READ, "GET /v1/workflows/{name}"),
             Method("ListWorkflows", view_visible(in_options), READ, "GET /v1/workflows"),
             Method("WatchWorkflows", view_visible(in_options), READ, "GET /v1/workflows:watch"),

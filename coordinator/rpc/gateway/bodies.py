@@ -13,7 +13,7 @@ from google.protobuf.message import Message
 
 from cloudless.coordinator.rpc import request_timeout
 from cloudless.coordinator.rpc.gateway.context import TOO_LARGE
-from cloudless.coordinator.rpc.gateway.manifests import YAML, fill_workloads
+from cloudless.coordinator.rpc.gateway.manifests import YAML, fill_manifests
 from cloudless.coordinator.rpc.gateway.transcoding import fill
 from cloudless.errors import InvalidArgument, ResourceExhausted
 from cloudless.identity.channel import MAX_MESSAGE_BYTES
@@ -43,7 +43,7 @@ class Bodies:
         Adds those of a manifest to `warnings`.
         Raises ResourceExhausted (TooLarge), DeadlineExceeded (RequestTimeout), InvalidArgument."""
         yaml = request.content_type in YAML
-        body = await _received(request, _YAML_BYTES_MAX if yaml else _JSON_BYTES_MAX)
+        body = await received(request, _YAML_BYTES_MAX if yaml else _JSON_BYTES_MAX)
         if yaml or len(body) > LARGE_BYTES:  # a few aliases of YAML can mean a lot
             loop = asyncio.get_running_loop()
             await loop.run_in_executor(self._reader, _fill, message, parameters, body, yaml, warnings)
@@ -52,7 +52,7 @@ class Bodies:
         return message
 
 
-async def _received(request: web.BaseRequest, bytes_max: int) -> bytes:
+async def received(request: web.BaseRequest, bytes_max: int) -> bytes:
     body = bytearray()
     try:
         _check_length(request.content_length or 0, bytes_max)
@@ -90,6 +90,6 @@ def _fill(
     message: Message, parameters: Sequence[tuple[str, str]], body: bytes, yaml: bool, warnings: list[str]
 ) -> None:
     if yaml:
-        parameters, body = fill_workloads(message, body, parameters, warnings), b""
+        parameters, body = fill_manifests(message, body, parameters, warnings), b""
     fill(message, parameters, body)
     check_request_size(message)

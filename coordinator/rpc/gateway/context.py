@@ -30,6 +30,9 @@ HTTP_STATUS: Final[Mapping[grpc.StatusCode, int]] = {
     grpc.StatusCode.DATA_LOSS: 500,
 }
 
+HTTP_STATUS_OF: Final[Mapping[str, int]] = {code.name: status for code, status in HTTP_STATUS.items()}
+REFUSAL_HEADERS: Final = {401: {"WWW-Authenticate": 'Bearer realm="cloudless"'}, 429: {"Retry-After": "1"}}
+
 TOO_LARGE: Final = "TooLarge"  # the reason that HTTP has a status of its own for
 
 
@@ -56,6 +59,14 @@ class HttpContext:
         self._code = grpc.StatusCode.OK
         self._details = ""
         self._trailers: dict[str, str | bytes] = {}
+
+    def another(self, metadata: Mapping[str, str], write: Callable[[Any], Awaitable[None]]) -> HttpContext:
+        """A further call of the same caller, whose responses go to `write` and not to the client."""
+
+        async def begin() -> None:
+            pass
+
+        return HttpContext(certificate=self._certificate, metadata=metadata, peer=self._peer, begin=begin, write=write)
 
     def auth_context(self) -> Mapping[str, list[bytes]]:
         return {"x509_pem_cert": [self._certificate]} if self._certificate else {}

@@ -27,7 +27,8 @@ from cloudless.coordinator.rpc.access import LOGIN
 from cloudless.coordinator.rpc.authentication import Authentication
 from cloudless.coordinator.rpc.call import Unread
 from cloudless.coordinator.rpc.gateway.bodies import LARGE_BYTES, WITHOUT_BODY, Bodies
-from cloudless.coordinator.rpc.gateway.context import HTTP_STATUS, HttpContext
+from cloudless.coordinator.rpc.gateway.context import HTTP_STATUS_OF, REFUSAL_HEADERS, HttpContext
+from cloudless.coordinator.rpc.gateway.foreign import ForeignGateway, api_at
 from cloudless.coordinator.rpc.gateway.manifests import YAML, warning_headers
 from cloudless.coordinator.rpc.gateway.routes import find
 from cloudless.coordinator.rpc.gateway.transcoding import fill, to_json
@@ -37,7 +38,7 @@ from cloudless.coordinator.rpc.registry import METHODS
 from cloudless.coordinator.rpc.sources import peer_name
 from cloudless.errors import CloudlessError, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
 from cloudless.identity.bearer import AUTHORIZATION_METADATA
-from cloudless.identity.channel import REQUEST_ID_METADATA, ServerCertificate
+from cloudless.identity.channel import IDEMPOTENCY_KEY_METADATA, REQUEST_ID_METADATA, ServerCertificate
 from cloudless.identity.tls import accepting
 from cloudless.observe import tracing
 
@@ -46,10 +47,8 @@ log = structlog.get_logger(__name__)
 OPENAPI: Final = "/v1/openapi.json"
 _JSON: Final = "application/json"
 _LINES: Final = "application/x-ndjson"
-_IDEMPOTENCY_KEY: Final = "idempotency-key"  # the name that other APIs have for our request id
 _KEEPALIVE_S: Final = 60
 _HANDSHAKE_S: Final = 10  # a stranger holds a connection for no longer
-_REFUSAL_HEADERS: Final = {401: {"WWW-Authenticate": 'Bearer realm="cloudless"'}}
 
 
 class Gateway:
@@ -67,6 +66,7 @@ class Gateway:
         self._pipeline = pipeline
         self._authentication = authentication
         self._bodies = Bodies()
+        self._foreign = ForeignGateway(pipeline, authentication)
         self._protocol = web.Server(
             self._handle, handler_cancellation=True, keepalive_timeout=_KEEPALIVE_S, logger=_library()
         )
@@ -107,6 +107,8 @@ class Gateway:
         try:
             _refuse_pages(request)
             path = request.rel_url.raw_path
+            if (api := api_at(path)) is not None:
+                return await self._foreign.serve(api, request, context)
             found = find(path)
             allowed = _allowed(request.method, path, ("GET",) if path == OPENAPI else tuple(found))
             if request.method == "OPTIONS":
@@ -119,9 +121,9 @@ class Gateway:
             route, variables = found["GET" if answer.ends_with_head else request.method]
             if METHODS[route.method].access is LOGIN:
                 _refuse_expanding(request)
-            answer.plain = route.plain
+            answer.plain, answer.status = route.plain, route.status
             handler = self._pipeline.service(SimpleNamespace(method=route.method, invocation_metadata=()))
-            parameters = [*route.defaults.items(), *variables.items(), *request.rel_url.query.items()]
+            parameters = [*route.defaults.items(), *variables.items(), *request.rel_url.query.items(), *route.fixed]
             message = handler.request_deserializer(b"")
             if request.body_exists or request.method not in WITHOUT_BODY:
                 message = Unread(partial(self._bodies.fill, message, parameters, request, answer.warnings))
@@ -148,6 +150,7 @@ class _Answer:
 
     def __init__(self, request: web.BaseRequest) -> None:
         self.plain = ""
+        self.status = 200
         self.warnings: list[str] = []
         self.response = web.StreamResponse()
         self.ends_with_head = request.method == "HEAD"
@@ -174,7 +177,8 @@ class _Answer:
                 return _refused(context.status, refusal)
             if result is not None:
                 headers = warning_headers(self.warnings)
-                return web.Response(text=await _json(result) + "\n", content_type=_JSON, headers=headers)
+                text = await _json(result) + "\n"
+                return web.Response(text=text, status=self.status, content_type=_JSON, headers=headers)
             with suppress(asyncio.CancelledError):
                 await self.begin()  # a stream of nothing
         if self.ends_with_head:
@@ -208,9 +212,6 @@ def _library() -> logging.Logger:
     return logger
 
 
-HTTP_STATUS_OF: Final[Mapping[str, int]] = {code.name: status for code, status in HTTP_STATUS.items()}
-
-
 def _words(error: CloudlessError) -> dict[str, str]:
     words = {"code": error.code, "reason": error.reason, "message": error.message, "remedy": error.remedy}
     return {name: text for name, text in words.items() if text}
@@ -223,7 +224,7 @@ async def _json(message: Message) -> str:
 
 def _refused(status: int, words: Mapping[str, str]) -> web.Response:
     text = json.dumps({"error": words}) + "\n"
-    return web.Response(text=text, status=status, content_type=_JSON, headers=_REFUSAL_HEADERS.get(status))
+    return web.Response(text=text, status=status, content_type=_JSON, headers=REFUSAL_HEADERS.get(status))
 
 
 def _allowed(verb: str, path: str, found: tuple[str, ...]) -> str:
@@ -265,8 +266,8 @@ def _metadata(request: web.BaseRequest) -> dict[str, str]:
     metadata = {}
     for name, text in request.headers.items():
         key = name.lower()
-        if key == _IDEMPOTENCY_KEY:
-            metadata[REQUEST_ID_METADATA] = text
+        if key == IDEMPOTENCY_KEY_METADATA:
+            metadata[key] = metadata[REQUEST_ID_METADATA] = text
         elif key == AUTHORIZATION_METADATA:
             metadata[key] = "" if key in metadata else text  # a repeated header is malformed
         elif key.startswith("cloudless-") or key == tracing.TRACEPARENT:

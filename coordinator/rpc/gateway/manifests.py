@@ -12,7 +12,7 @@ from cloudless.api.v1 import convert
 from cloudless.core import defaults
 from cloudless.core.labels import COMPOSE_SERVICE
 from cloudless.errors import InvalidArgument
-from cloudless.manifest import Source, parse
+from cloudless.manifest import Parsed, Source, parse
 from cloudless.manifest.config_inlining import ConfigInliner
 from cloudless.manifest.documents import ServiceManifest
 from cloudless.resources.configmap.manifest import ConfigMapManifest
@@ -22,6 +22,34 @@ YAML: Final = frozenset({"application/yaml", "application/x-yaml", "text/yaml"})
 _PROBLEMS_SHOWN: Final = 10
 _WARNING_LENGTH_MAX: Final = 300
 _FIELD: Final = "workloads"
+
+
+def fill_manifests(
+    message: Message, body: bytes, parameters: Sequence[tuple[str, str]], warnings: list[str]
+) -> list[tuple[str, str]]:
+    """As `fill_workloads`, also for the request that takes one workflow."""
+    if message.DESCRIPTOR.name != "PutWorkflowRequest":
+        return fill_workloads(message, body, parameters, warnings)
+    parsed = _parsed(body, parameters)
+    if parsed.manifests or [each.kind.name for each in parsed.others] != ["Workflow"]:
+        raise InvalidArgument("the body must be one Workflow manifest", reason="BadManifest")
+    request: Any = message
+    workflow: Any = parsed.others[0]
+    convert.fill(workflow.metadata, request.metadata)
+    convert.fill(workflow.spec, request.spec)
+    warnings += map(str, parsed.warnings)
+    return list(parameters)
+
+
+def _parsed(body: bytes, parameters: Sequence[tuple[str, str]]) -> Parsed:
+    namespace = next((text for name, text in parameters if name == "namespace"), defaults.NAMESPACE)
+    parsed = parse([Source("body", body)], namespace=namespace)
+    problems = [str(problem) for problem in parsed.problems[:_PROBLEMS_SHOWN]]
+    if len(parsed.problems) > _PROBLEMS_SHOWN:
+        problems.append(f"... and {len(parsed.problems) - _PROBLEMS_SHOWN} more")
+    if problems:
+        raise InvalidArgument("\n".join(problems), reason="BadManifest")
+    return parsed
 
 
 def fill_workloads(
@@ -36,13 +64,7 @@ def fill_workloads(
             reason="BadManifest",
             remedy="send JSON, or post them to /v1/workloads:apply",
         )
-    namespace = next((text for name, text in parameters if name == "namespace"), defaults.NAMESPACE)
-    parsed = parse([Source("body", body)], namespace=namespace)
-    problems = [str(problem) for problem in parsed.problems[:_PROBLEMS_SHOWN]]
-    if len(parsed.problems) > _PROBLEMS_SHOWN:
-        problems.append(f"... and {len(parsed.problems) - _PROBLEMS_SHOWN} more")
-    if problems:
-        raise InvalidArgument("\n".join(problems), reason="BadManifest")
+    parsed = _parsed(body, parameters)
     inliner = ConfigInliner(parsed.of(ConfigMapManifest))
     specs = [inliner.inlined(manifest.metadata.namespace, manifest.spec) for manifest in parsed.manifests]
     names = [each for each in parsed.others if _only_names_a_workload(each)]

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from functools import cache
 from typing import Final
-from urllib.parse import unquote
+from urllib.parse import parse_qsl, unquote
 
 from cloudless.coordinator.rpc.registry import METHODS
 
@@ -23,6 +23,9 @@ class Route:
     method: str
     plain: str
     defaults: Mapping[str, str]
+    status: int = 200
+    fixed: tuple[tuple[str, str], ...] = ()  # parameters that the route itself sets
+    alias: bool = False  # the method has another route before it
 
     @property
     def variables(self) -> tuple[str, ...]:
@@ -31,9 +34,11 @@ class Route:
 
 def _routes() -> Iterator[Route]:
     for name, method in METHODS.items():
-        if method.http is not None:
-            verb, path = method.http.split()
-            yield Route(verb, path, name, method.http_content_type, method.http_defaults)
+        for position, route in enumerate(() if method.http is None else (method.http, *method.http_also)):
+            verb, address = route.split()
+            path, _, query = address.partition("?")
+            plain, fixed = method.http_content_type, tuple(parse_qsl(query))
+            yield Route(verb, path, name, plain, method.http_defaults, method.http_status, fixed, position > 0)
 
 
 ROUTES: Final = tuple(sorted(_routes(), key=lambda route: _VERBS.index(route.verb)))

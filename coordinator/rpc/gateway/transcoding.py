@@ -3,6 +3,7 @@
 JSON follows protobuf's mapping (https://protobuf.dev/programming-guides/json): lowerCamelCase, 64-bit integers as
 strings, bytes in base64, and unset fields with their defaults. Path and query parameters use the .proto field name or
 its lowerCamelCase form. Fields of `options` and `metadata` need no prefix: `?namespace=prod`.
+Fields that hold JSON text are inline: see `inline_json`.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from google.protobuf import json_format
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 
+from cloudless.coordinator.rpc.gateway import inline_json
 from cloudless.errors import InvalidArgument
 
 _SHORT_FORMS: Final = ("options", "metadata")
@@ -38,9 +40,9 @@ def fill(message: Message, parameters: Iterable[tuple[str, str]], body: bytes) -
 
 def to_json(message: Message) -> str:
     """In one line."""
-    return str(
-        json_format.MessageToJson(message, always_print_fields_with_no_presence=True, indent=None, ensure_ascii=False)
-    )
+    tree = json_format.MessageToDict(message, always_print_fields_with_no_presence=True)
+    inline_json.to_values(message.DESCRIPTOR, tree)
+    return json.dumps(tree, ensure_ascii=False)
 
 
 def _parse(message: Message, body: bytes) -> None:
@@ -52,6 +54,7 @@ def _parse(message: Message, body: bytes) -> None:
         raise InvalidArgument("the body is not a JSON object", reason="BadJson")
     _check_bytes(message, tree)
     try:
+        inline_json.to_text(message.DESCRIPTOR, tree)
         json_format.ParseDict(tree, message)
     except (json_format.ParseError, ValueError, TypeError, RecursionError) as error:
         words = str(error).replace("\n", " ")

@@ -186,7 +186,8 @@ def test_the_openapi_document_is_whole():
         for verb, operation in operations.items():
             (route,) = (route for route in ROUTES if (route.verb.lower(), route.path) == (verb, path))
             inside = [each["name"] for each in operation.get("parameters", ()) if each["in"] == "path"]
-            assert (operation["operationId"], inside) == (route.method.rpartition("/")[2], list(route.variables))
+            name = operation["operationId"].partition("_")[0]
+            assert (name, inside) == (route.method.rpartition("/")[2], list(route.variables))
             ids.append(operation["operationId"])
     assert len(set(ids)) == len(ids) == len(ROUTES)
 

@@ -1,0 +1,245 @@
+"""Serves the routes of other products' APIs, below a prefix and with their own bodies.
+
+A route only translates. It reaches the coordinator through `Exchange.call`, which makes an ordinary call of the
+pipeline with the request's credentials, so authentication, roles, limits, metrics and the audit log are those of gRPC.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import importlib
+import json
+import re
+from collections import Counter
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import cache
+from types import SimpleNamespace
+from typing import Any, Final
+from urllib.parse import unquote
+
+import structlog
+from aiohttp import web
+from google.protobuf.message import Message
+
+from cloudless.coordinator.rpc.access import API
+from cloudless.coordinator.rpc.authentication import Authentication
+from cloudless.coordinator.rpc.gateway import bodies
+from cloudless.coordinator.rpc.gateway.context import HTTP_STATUS_OF, REFUSAL_HEADERS, TOO_LARGE, HttpContext
+from cloudless.coordinator.rpc.pipeline import Pipeline
+from cloudless.coordinator.rpc.registry import METHODS
+from cloudless.errors import CloudlessError, Internal, InvalidArgument, NotFound, Unauthenticated, from_code
+from cloudless.identity.bearer import AUTHORIZATION_METADATA
+from cloudless.identity.channel import MAX_MESSAGE_BYTES, REQUEST_ID_METADATA
+from cloudless.request_size import check_request_size
+
+log = structlog.get_logger(__name__)
+
+# Each serves the paths below /NAME/, and has the module `coordinator.resources.NAME.routes` with an `API`.
+PACKAGES: Final[tuple[str, ...]] = ()
+JSON: Final = "application/json"
+_ANONYMOUS_BYTES_MAX: Final = 8192
+_NOT_ADMITTED: Final = (401, 403, 429, 503)
+
+
+@dataclass(frozen=True, slots=True)
+class Reply:
+    """`body` is sent as it is if it is bytes, and else as JSON. None: no body."""
+
+    body: Any = None
+    status: int = 200
+    content_type: str = JSON
+    headers: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class ForeignRoute:
+    """`path` is below the prefix, with variables in braces. `rpc` is a unary RPC, `Service/Method`: who may not
+    make it in the namespace gets its refusal before `handle` runs. None is for a login, whose body has the credential.
+    Query parameters outside `query` are refused."""
+
+    verb: str
+    path: str
+    rpc: str | None
+    handle: Callable[[Exchange], Awaitable[Reply]]
+    query: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class ForeignApi:
+    """`prefix` has the variable {namespace}. `refusal` gets an error, its usual HTTP status and the request's path."""
+
+    prefix: str
+    routes: tuple[ForeignRoute, ...]
+    refusal: Callable[[CloudlessError, int, str], Reply]
+
+
+def api_at(path: str) -> ForeignApi | None:
+    name = path[1:].partition("/")[0]
+    return load(name) if name in PACKAGES else None
+
+
+@cache
+def load(name: str) -> ForeignApi:
+    api: ForeignApi = importlib.import_module(f"cloudless.coordinator.resources.{name}.routes").API
+    return api
+
+
+@cache
+def _pattern(path: str) -> re.Pattern[str]:
+    return re.compile(re.sub(r"\\\{(\w+)\\\}", r"(?P<\1>[^/]+)", re.escape(path)))
+
+
+class Exchange:
+    """One HTTP request. `variables` are those of its path, decoded."""
+
+    def __init__(
+        self, request: web.BaseRequest, context: HttpContext, pipeline: Pipeline, variables: Mapping[str, str]
+    ) -> None:
+        self.variables = variables
+        self.namespace = variables["namespace"]
+        self.query = request.rel_url.query
+        self.headers = request.headers
+        self.bytes_max = MAX_MESSAGE_BYTES
+        self._request, self._context, self._pipeline = request, context, pipeline
+        self._calls: Counter[str] = Counter()
+
+    async def body(self) -> bytes:
+        """Can be read once."""
+        return await bodies.received(self._request, self.bytes_max)
+
+    async def json(self) -> dict[str, Any]:
+        """The body, which must be an object; an empty body or null counts as an empty one."""
+        body = await self.body()
+        return _object(body) if len(body) <= bodies.LARGE_BYTES else await asyncio.to_thread(_object, body)
+
+    async def call(self, rpc: str, request: Message, *, token: str | None = None) -> Any:
+        """The response of a unary RPC, `Service/Method`. Raises its error. `token` replaces the credentials."""
+        return await self._call(rpc, request, token, _no_stream)
+
+    async def stream(self, rpc: str, request: Message) -> AsyncGenerator[Any, None]:
+        """The responses of a streaming RPC. Use `contextlib.aclosing`, which ends the call."""
+        responses: asyncio.Queue[Any] = asyncio.Queue(1)
+        call = asyncio.create_task(self._call(rpc, request, None, responses.put))
+        getting: asyncio.Task[Any] | None = None
+        try:
+            while not call.done() or not responses.empty():
+                getting = asyncio.create_task(responses.get())
+                await asyncio.wait((call, getting), return_when=asyncio.FIRST_COMPLETED)
+                if getting.done() or not responses.empty():
+                    yield await getting
+            call.result()
+        finally:
+            if getting is not None:
+                getting.cancel()
+            call.cancel()
+            await asyncio.gather(call, return_exceptions=True)
+
+    async def _call(
+        self, rpc: str, request: Message, token: str | None, write: Callable[[Any], Awaitable[None]]
+    ) -> Any:
+        check_request_size(request)
+        metadata = dict(self._context.invocation_metadata())
+        if token is not None:
+            metadata[AUTHORIZATION_METADATA] = f"Bearer {token}"
+        if (request_id := metadata.get(REQUEST_ID_METADATA)) is not None:  # each write needs one of its own
+            self._calls[rpc] += 1
+            metadata[REQUEST_ID_METADATA] = hashlib.sha256(
+                ascii((request_id, rpc, self._calls[rpc])).encode()
+            ).hexdigest()
+        context = self._context.another(metadata, write)
+        handler = self._pipeline.service(SimpleNamespace(method=API + rpc, invocation_metadata=()))
+        # In a task of its own: the pipeline ends a call by cancelling its task.
+        response = await asyncio.create_task((handler.unary_unary or handler.unary_stream)(request, context))
+        if words := context.refusal():
+            code, message = words.get("code", Internal.code), words.get("message", "")
+            raise from_code(code, message, reason=words.get("reason", ""), remedy=words.get("remedy", ""))
+        return response
+
+
+async def _no_stream(_: Any) -> None:
+    raise AssertionError("use `Exchange.stream` for a streaming RPC")
+
+
+def _object(body: bytes) -> dict[str, Any]:
+    try:
+        tree = json.loads(body) if body.strip() else None
+        json.dumps(tree, ensure_ascii=False, allow_nan=False).encode()  # no message can hold NaN or half a surrogate
+    except (ValueError, RecursionError) as error:
+        raise InvalidArgument(f"the body is not JSON: {str(error)[:200]}", reason="BadJson") from None
+    if tree is not None and not isinstance(tree, dict):
+        raise InvalidArgument("the body is not a JSON object", reason="BadJson")
+    return tree or {}
+
+
+def status_of(error: CloudlessError) -> int:
+    return 413 if error.reason == TOO_LARGE else HTTP_STATUS_OF[error.grpc_status]
+
+
+class ForeignGateway:
+    def __init__(self, pipeline: Pipeline, authentication: Authentication) -> None:
+        self._pipeline, self._authentication = pipeline, authentication
+
+    async def serve(self, api: ForeignApi, request: web.BaseRequest, context: HttpContext) -> web.Response:
+        path = request.rel_url.raw_path
+        try:
+            found = [
+                (route, match) for route in api.routes if (match := _pattern(api.prefix + route.path).fullmatch(path))
+            ]
+            if not found:
+                raise NotFound(f"{request.method} {path[:200]} is not supported", reason="RouteUnknown")
+            route, match = next((each for each in found if each[0].verb == request.method), (None, None))
+            if route is None or match is None:
+                error = InvalidArgument(f"{request.method} {path[:200]} is not supported", reason="MethodNotAllowed")
+                response = _response(api.refusal(error, 405, path))
+                response.headers["Allow"] = ", ".join(sorted({each.verb for each, _ in found}))
+                return response
+            variables = {name: unquote(text) for name, text in match.groupdict().items()}
+            exchange = Exchange(request, context, self._pipeline, variables)
+            await self._admit(route, exchange, context)
+            if unknown := [name for name in exchange.query if name not in route.query]:
+                raise InvalidArgument(f"the parameter {unknown[0][:60]!r} is not supported", reason="NotSupported")
+            return _response(await route.handle(exchange))
+        except CloudlessError as error:
+            return _response(api.refusal(error, status_of(error), path))
+        except Exception as error:
+            log.error("http.unexpected_error", error=type(error).__name__, exc_info=True)
+            return _response(api.refusal(Internal("internal error; the coordinator's log has it"), 500, path))
+
+    async def _admit(self, route: ForeignRoute, exchange: Exchange, context: HttpContext) -> None:
+        """Only the pipeline refuses, so that it counts and records the refusal. Others pass without a call."""
+        if route.rpc is None:
+            if "Content-Encoding" in exchange.headers:
+                raise InvalidArgument("a login request must be uncompressed", reason="BadJson")
+            exchange.bytes_max = _ANONYMOUS_BYTES_MAX
+            return
+        rule = METHODS[API + route.rpc].access
+        with suppress(CloudlessError):
+            caller = self._authentication.caller(context)
+            if caller.kind in rule.kinds and (rule.role is None or caller.may(rule.role, exchange.namespace)):
+                return
+        handler = self._pipeline.service(SimpleNamespace(method=API + route.rpc, invocation_metadata=()))
+        try:
+            await exchange.call(route.rpc, _in_namespace(handler.request_deserializer(b""), exchange.namespace))
+        except CloudlessError as error:  # any other error: this coordinator had not heard of the caller's role yet
+            if isinstance(error, Unauthenticated) or status_of(error) in _NOT_ADMITTED:
+                raise
+            self._authentication.caller(context)
+
+
+def _in_namespace(request: Any, namespace: str) -> Any:
+    fields = request.DESCRIPTOR.fields_by_name
+    for part in (request, *(getattr(request, name) for name in ("metadata", "options") if name in fields)):
+        if "namespace" in part.DESCRIPTOR.fields_by_name:
+            part.namespace = namespace
+    return request
+
+
+def _response(reply: Reply) -> web.Response:
+    headers = {**REFUSAL_HEADERS.get(reply.status, {}), **reply.headers}
+    if reply.body is None:
+        return web.Response(status=reply.status, headers=headers)
+    body = reply.body if isinstance(reply.body, bytes) else json.dumps(reply.body, separators=(",", ":")).encode()
+    return web.Response(body=body, status=reply.status, headers={"Content-Type": reply.content_type, **headers})

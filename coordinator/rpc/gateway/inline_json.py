@@ -1,0 +1,77 @@
+"""A string field named `NAME_json` holds JSON text. Over HTTP it is the field NAME, with that JSON as its value."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from functools import cache
+from typing import Any, Final
+
+from google.protobuf.descriptor import Descriptor, FieldDescriptor
+
+from cloudless.errors import InvalidArgument
+
+_SUFFIX: Final = "_json"
+
+
+def is_inline(field: FieldDescriptor) -> bool:
+    return field.name.endswith(_SUFFIX) and field.type == FieldDescriptor.TYPE_STRING and not field.is_repeated
+
+
+def name_of(field: FieldDescriptor) -> str:
+    """The field's name over HTTP."""
+    return str(field.camelcase_name.removesuffix("Json") if is_inline(field) else field.camelcase_name)
+
+
+@cache
+def has_inline(message: Descriptor) -> bool:
+    """At any depth."""
+    seen, todo = {message}, [message]
+    while todo:
+        fields = todo.pop().fields
+        if any(map(is_inline, fields)):
+            return True
+        new = {field.message_type for field in fields if field.message_type is not None} - seen
+        seen |= new
+        todo += new
+    return False
+
+
+def _objects(message: Descriptor, tree: Any) -> Iterator[tuple[Descriptor, dict[str, Any]]]:
+    """The objects of a tree whose messages have such fields. It passes over what has the wrong shape."""
+    todo = [(message, tree)]
+    while todo:
+        message, tree = todo.pop()
+        if not isinstance(tree, dict) or not has_inline(message):
+            continue
+        for name, value in tree.items():
+            field = message.fields_by_camelcase_name.get(name) or message.fields_by_name.get(name)
+            if field is None or (inner := field.message_type) is None:
+                continue
+            if inner.GetOptions().map_entry:
+                inner = inner.fields_by_name["value"].message_type
+                value = list(value.values()) if isinstance(value, dict) and inner is not None else []
+            todo += [(inner, each) for each in (value if isinstance(value, list) else [value])]
+        yield message, tree
+
+
+def to_text(message: Descriptor, tree: dict[str, Any]) -> None:
+    """Changes a request's tree to protobuf's mapping. Raises InvalidArgument (BadValue)."""
+    for kind, each in _objects(message, tree):
+        for field in filter(is_inline, kind.fields):
+            if field.name in each or field.camelcase_name in each:
+                raise InvalidArgument(
+                    f"the body is invalid: send {name_of(field)} as JSON, not {field.camelcase_name}", reason="BadValue"
+                )
+            for name in dict.fromkeys((name_of(field), field.name.removesuffix(_SUFFIX))):
+                if name in each:
+                    text = json.dumps(each.pop(name), ensure_ascii=False, sort_keys=True, separators=(",", ":"))
+                    each[field.camelcase_name] = text
+
+
+def to_values(message: Descriptor, tree: dict[str, Any]) -> None:
+    """Changes a response's tree from protobuf's mapping. An empty field is left out: it differs from null."""
+    for kind, each in _objects(message, tree):
+        for field in filter(is_inline, kind.fields):
+            if text := each.pop(field.camelcase_name, ""):
+                each[name_of(field)] = json.loads(text)
