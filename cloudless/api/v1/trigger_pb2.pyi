@@ -113,14 +113,14 @@ class Backfill(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., id: _Optional[int] = ..., state: _Optional[str] = ..., from_ms: _Optional[int] = ..., to_ms: _Optional[int] = ..., next_ms: _Optional[int] = ..., reprocess: _Optional[str] = ..., max_active_runs: _Optional[int] = ..., total: _Optional[int] = ..., started: _Optional[int] = ..., skipped: _Optional[int] = ..., active: _Optional[int] = ..., failed: _Optional[int] = ..., actor: _Optional[str] = ..., created_ms: _Optional[int] = ..., message: _Optional[str] = ...) -> None: ...
 
 class CreateBackfillRequest(_message.Message):
-    __slots__ = ("namespace", "workflow", "start", "end", "reprocess", "max_active_runs", "input", "dry_run")
+    __slots__ = ("namespace", "workflow", "start", "end", "reprocess", "max_active_runs", "input_json", "dry_run")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_FIELD_NUMBER: _ClassVar[int]
     START_FIELD_NUMBER: _ClassVar[int]
     END_FIELD_NUMBER: _ClassVar[int]
     REPROCESS_FIELD_NUMBER: _ClassVar[int]
     MAX_ACTIVE_RUNS_FIELD_NUMBER: _ClassVar[int]
-    INPUT_FIELD_NUMBER: _ClassVar[int]
+    INPUT_JSON_FIELD_NUMBER: _ClassVar[int]
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     workflow: str
@@ -128,9 +128,9 @@ class CreateBackfillRequest(_message.Message):
     end: str
     reprocess: str
     max_active_runs: int
-    input: str
+    input_json: str
     dry_run: bool
-    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., start: _Optional[str] = ..., end: _Optional[str] = ..., reprocess: _Optional[str] = ..., max_active_runs: _Optional[int] = ..., input: _Optional[str] = ..., dry_run: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., start: _Optional[str] = ..., end: _Optional[str] = ..., reprocess: _Optional[str] = ..., max_active_runs: _Optional[int] = ..., input_json: _Optional[str] = ..., dry_run: bool = ...) -> None: ...
 
 class CreateBackfillResponse(_message.Message):
     __slots__ = ("backfill", "dates_ms")
@@ -181,20 +181,20 @@ class MessageReceiver(_message.Message):
     def __init__(self, workflow: _Optional[str] = ..., run: _Optional[int] = ..., started: bool = ...) -> None: ...
 
 class PublishMessageRequest(_message.Message):
-    __slots__ = ("namespace", "name", "correlation_key", "payload", "ttl_ms", "id")
+    __slots__ = ("namespace", "name", "correlation_key", "payload_json", "ttl_ms", "id")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     CORRELATION_KEY_FIELD_NUMBER: _ClassVar[int]
-    PAYLOAD_FIELD_NUMBER: _ClassVar[int]
+    PAYLOAD_JSON_FIELD_NUMBER: _ClassVar[int]
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     correlation_key: str
-    payload: str
+    payload_json: str
     ttl_ms: int
     id: str
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., correlation_key: _Optional[str] = ..., payload: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., id: _Optional[str] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., correlation_key: _Optional[str] = ..., payload_json: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., id: _Optional[str] = ...) -> None: ...
 
 class PublishMessageResponse(_message.Message):
     __slots__ = ("key", "receivers", "buffered", "duplicate", "retried")
@@ -211,16 +211,16 @@ class PublishMessageResponse(_message.Message):
     def __init__(self, key: _Optional[int] = ..., receivers: _Optional[_Iterable[_Union[MessageReceiver, _Mapping]]] = ..., buffered: bool = ..., duplicate: bool = ..., retried: bool = ...) -> None: ...
 
 class CorrelateMessageRequest(_message.Message):
-    __slots__ = ("namespace", "name", "correlation_key", "payload")
+    __slots__ = ("namespace", "name", "correlation_key", "payload_json")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     CORRELATION_KEY_FIELD_NUMBER: _ClassVar[int]
-    PAYLOAD_FIELD_NUMBER: _ClassVar[int]
+    PAYLOAD_JSON_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     correlation_key: str
-    payload: str
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., correlation_key: _Optional[str] = ..., payload: _Optional[str] = ...) -> None: ...
+    payload_json: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., correlation_key: _Optional[str] = ..., payload_json: _Optional[str] = ...) -> None: ...
 
 class CorrelateMessageResponse(_message.Message):
     __slots__ = ("key", "receivers")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
+from cloudless.coordinator.core.state import State
 from cloudless.coordinator.resources.run import previous
 from cloudless.coordinator.resources.run.decoding import graph_of
 from cloudless.coordinator.resources.run.records import WorkflowVersion, current_version
@@ -66,7 +67,11 @@ def start(transaction: Transaction, request: StartRequest) -> Run:
 
 
 def require_version(transaction: Transaction, namespace: str, workflow: str) -> WorkflowVersion:
-    version = current_version(transaction.state, namespace, workflow)
+    return version_in(transaction.state, namespace, workflow)
+
+
+def version_in(state: State, namespace: str, workflow: str) -> WorkflowVersion:
+    version = current_version(state, namespace, workflow)
     if version is None:
         raise NotFound(
             f"workflow {namespace}/{workflow[:100]} does not exist",

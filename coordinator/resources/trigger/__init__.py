@@ -1,0 +1,11 @@
+"""What starts and continues workflow runs, and what runs leave behind. All of its state is in engine records.
+
+records                       the stored formats
+agenda, catalog               derived on every coordinator: one sorted index of times, and lookups
+schedules, timers, backfills  start runs at times; `dates` finds the runs that a due time already has
+queueing, deadlines           `maxActiveRuns` and `due`
+messages, correlation         publish, buffer and deliver messages
+datasets, lineage             last writes and freshness; the graph of datasets
+cleanup                       removes the records that the current version of a workflow does not need
+loop                          connects these to an engine, and does what is due on the leader
+"""
