@@ -13,6 +13,9 @@ from cloudless.core.workflow.limits import VALUE_BYTES_MAX
 from cloudless.errors import InvalidArgument
 
 VOLUME: Final = "cloudless-step"  # holds a container's input, output and files
+VARIABLES: Final = frozenset(
+    f"CLOUDLESS_{name}" for name in ("INPUT", "OUTPUT", "FILES", "FILES_URL", "STEP_KEY", "RUN_ID", "ATTEMPT")
+)
 LOG_TAIL_BYTES: Final = 64 * 2**10  # of one container's log, which the coordinators keep
 LOG_TAILS_BYTES_MAX: Final = 256 * 2**10  # of all containers of an attempt
 OUTPUT_FILE_BYTES_MAX: Final = 8 * VALUE_BYTES_MAX  # leaves room for indentation and escapes

@@ -104,7 +104,7 @@ def wait_for_cleanup(fabric, run_id):
 def test_values_pass_through_a_container_a_process_and_a_module_as_they_are(fabric, client):
     (fabric.directory / "copy.wasm").write_bytes(wasmtime.wat2wasm(MODULE))
     fabric.ctl("image", "import", str(fabric.directory / "copy.wasm"), "--reference", "copy:1", "--node", "n1")
-    fabric.ctl("secret", "create", "generic", "db", "--from-literal", f"password={SECRET}")
+    fabric.ctl("secret", "create", "generic", "db", "--from-file", "password=-", stdin=SECRET)
     env = [
         {"name": "PASSWORD", "valueFrom": {"secretKeyRef": {"name": "db", "key": "password"}}},
         {"name": "GIVEN", "value": "${{ input.text }}"},

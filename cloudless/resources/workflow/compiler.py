@@ -10,8 +10,9 @@ from msgspec.structs import replace
 
 from cloudless.core import defaults, job_rules, quantity
 from cloudless.core import spec as workloads
+from cloudless.core.bucket_access import validate_bucket_name
 from cloudless.core.spec import Metadata
-from cloudless.core.validation import validate_metadata, validate_name
+from cloudless.core.validation import validate_metadata
 from cloudless.core.violations import Violation
 from cloudless.core.workflow import limits
 from cloudless.core.workflow.graph import ROOT, Definition, Hook, Node, Schedule, StartEvent, Wait
@@ -95,7 +96,7 @@ def _check_settings(c: Checker, spec: WorkflowSpec) -> None:
     for key, entries in (("startOn", spec.start_on), ("mask", spec.mask)):
         if len(entries) > _LIST_MAX:
             c.report(f"spec.{key}", f"{len(entries)} entries are too many", f"use at most {_LIST_MAX}")
-    c.violations += validate_name(spec.bucket, "spec.bucket") if spec.bucket else ()
+    c.violations += validate_bucket_name(spec.bucket, "spec.bucket") if spec.bucket else ()
 
 
 def _start_events(c: Checker, spec: WorkflowSpec) -> list[StartEvent]:

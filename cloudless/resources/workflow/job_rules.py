@@ -7,10 +7,9 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from cloudless.core import defaults, validation
+from cloudless.core import step_jobs, validation
 from cloudless.core.fields import KEY
-from cloudless.core.quick import replace
-from cloudless.core.spec import Container, RestartPolicy, WorkloadSpec, WorkloadType
+from cloudless.core.spec import Container, RestartPolicy, Substitution, WorkloadSpec, WorkloadType, containers_by_path
 from cloudless.core.workflow import templates
 from cloudless.core.workflow.graph import Executor, Work
 from cloudless.resources.workflow.checker import Checker
@@ -27,7 +26,7 @@ _VARIABLE: Final = re.compile(r"\$\((\w+)\)")
 
 def as_job(job: WorkloadSpec) -> WorkloadSpec:
     """The step's spec as that of a workload, with defaults."""
-    return defaults.spec_of(replace(job, type=WorkloadType.JOB))
+    return step_jobs.job_of(job)
 
 
 def job_work(c: Checker, path: str, job: WorkloadSpec, step_input: Any) -> Work:
@@ -44,6 +43,13 @@ def job_work(c: Checker, path: str, job: WorkloadSpec, step_input: Any) -> Work:
     for key, (stated, instead) in refused.items():
         if stated:
             c.report(f"{path}.{key}", f"a job step has no {key}", f"remove it; {instead}")
+    for index in (index for index, each in enumerate(job.volumes) if each.name == step_jobs.VOLUME):
+        c.report(f"{path}.volumes[{index}].name", "this name is reserved for the step's directory", "choose another")
+    for here, container in containers_by_path(job):
+        for index in (index for index, each in enumerate(container.env) if each.name in step_jobs.VARIABLES):
+            c.report(
+                f"{path}{here.removeprefix('spec')}.env[{index}].name", "the engine sets this variable", "remove it"
+            )
     for here, text in _texts(job, ""):
         if not templates.has_expression(text):
             continue
@@ -70,7 +76,9 @@ def _values(c: Checker, path: str, container: Container) -> dict[str, Any]:
         if templates.has_expression(words[index]):
             remedy = 'put the expression into an env value, and read that in the script, as in "$NAME"'
             c.report(here, "an expression in a script would let its value run as code", remedy)
-        elif not container.literal and (names := sorted(filled.intersection(_VARIABLE.findall(words[index])))):
+        elif container.substitution is Substitution.KUBERNETES and (
+            names := sorted(filled.intersection(_VARIABLE.findall(words[index])))
+        ):
             what = f"$({names[0]}) is replaced before the script runs, which would let its value run as code"
             c.report(here, what, f'write "${names[0]}"')
     env = {each.name: each.value for each in container.env if "${{" in each.value}
