@@ -52,8 +52,8 @@ def day(text: str) -> date | None:
 
 
 def time_of_day(text: str) -> time | None:
-    """With an offset, a zone as `@Europe/Berlin` or `[Europe/Berlin]`, both or neither."""
-    if (found := _TIME.fullmatch(text)) is None:
+    """With an offset, a zone as FEEL's `@Europe/Berlin`, or Java's `+01:00[Europe/Berlin]`, whose offset counts."""
+    if (found := _TIME.fullmatch(text)) is None or (found[5] and found[6]):
         return None
     try:
         name = found[6] or found[7]
