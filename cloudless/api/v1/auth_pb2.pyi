@@ -8,7 +8,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class ApiToken(_message.Message):
-    __slots__ = ("id", "owner", "description", "bindings", "secret_sha256", "created_at_ms", "expires_at_ms", "revision")
+    __slots__ = ("id", "owner", "description", "bindings", "secret_sha256", "created_at_ms", "expires_at_ms", "revision", "groups")
     ID_FIELD_NUMBER: _ClassVar[int]
     OWNER_FIELD_NUMBER: _ClassVar[int]
     DESCRIPTION_FIELD_NUMBER: _ClassVar[int]
@@ -17,6 +17,7 @@ class ApiToken(_message.Message):
     CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
+    GROUPS_FIELD_NUMBER: _ClassVar[int]
     id: str
     owner: str
     description: str
@@ -25,7 +26,8 @@ class ApiToken(_message.Message):
     created_at_ms: int
     expires_at_ms: int
     revision: int
-    def __init__(self, id: _Optional[str] = ..., owner: _Optional[str] = ..., description: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[_types_pb2.RoleBinding, _Mapping]]] = ..., secret_sha256: _Optional[str] = ..., created_at_ms: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., revision: _Optional[int] = ...) -> None: ...
+    groups: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, id: _Optional[str] = ..., owner: _Optional[str] = ..., description: _Optional[str] = ..., bindings: _Optional[_Iterable[_Union[_types_pb2.RoleBinding, _Mapping]]] = ..., secret_sha256: _Optional[str] = ..., created_at_ms: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., revision: _Optional[int] = ..., groups: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class CreateApiTokenRequest(_message.Message):
     __slots__ = ("bindings", "ttl_ms", "description")

@@ -8,9 +8,16 @@ import secrets
 from collections.abc import Sequence
 from typing import Final
 
-from cloudless.coordinator.core import rbac
+from cloudless.coordinator.core import rbac, versions
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.resources.apitoken.state import ApiToken, CreateApiToken, find, is_usable, owner_bindings
+from cloudless.coordinator.resources.apitoken.state import (
+    GROUPS_SCHEMA,
+    ApiToken,
+    CreateApiToken,
+    find,
+    is_usable,
+    owner_bindings,
+)
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.bearer import Verifier
 from cloudless.coordinator.rpc.call import Principal, note_for_audit
@@ -23,14 +30,22 @@ _NEW_ONE: Final = "create a new one with `cloudlessctl auth token create`, or lo
 
 
 async def issue(
-    backend: Backend, *, owner: str, bindings: Sequence[RoleBinding], ttl_ms: int, description: str = ""
+    backend: Backend,
+    *,
+    owner: str,
+    bindings: Sequence[RoleBinding],
+    ttl_ms: int,
+    description: str = "",
+    groups: Sequence[str] = (),
 ) -> tuple[ApiToken, str]:
     """Stores a new token for the current call, and returns its record and its text. The caller validates the arguments.
 
     The text cannot be reproduced, so a repeated request creates another token. Raises PermissionDenied (RoleNotHeld),
     ResourceExhausted (TooManyApiTokens)."""
     token_id, secret = secrets.token_hex(6), secrets.token_hex(32)
-    token = ApiToken(token_id, owner, description, tuple(bindings), _sha256(secret))
+    if versions.level(backend.state) < GROUPS_SCHEMA:  # logins must work during an upgrade
+        groups = ()
+    token = ApiToken(token_id, owner, description, tuple(bindings), _sha256(secret), groups=tuple(groups))
     note_for_audit(resource=f"apitoken/{token_id}")
     await backend.write(CreateApiToken(token, ttl_ms), suffix=f"/{token_id}")
     return find(backend.state, token_id) or token, f"{PREFIX}{token_id}_{secret}"
@@ -63,6 +78,7 @@ def verify(state: State, text: str, now_ms: int) -> Principal:
         bindings=rbac.limited(token.bindings, held),
         token_id=token.id,
         actor=token.owner,
+        groups=token.groups,
     )
 
 

@@ -19,6 +19,7 @@ from cloudless.errors import AlreadyExists, NotFound, PermissionDenied, Resource
 
 TOKENS_MAX: Final = 10_000
 TOKENS_PER_OWNER_MAX: Final = 100
+GROUPS_SCHEMA: Final = 16
 _USER: Final = "user/"
 
 
@@ -32,6 +33,7 @@ class ApiToken:
     created_at_ms: int = 0
     expires_at_ms: int = 0
     revision: int = 0
+    groups: tuple[str, ...] = ()
 
 
 @quick_frozen
@@ -46,7 +48,12 @@ class RevokeApiToken(Command):
 
 
 TABLE: Final = Table(
-    kind="apitoken", record=ApiToken, field="api_tokens", since=9, metadata=lambda token: Metadata(token.id, "")
+    kind="apitoken",
+    record=ApiToken,
+    field="api_tokens",
+    since=9,
+    needs=lambda token: 10 if token.groups else 9,
+    metadata=lambda token: Metadata(token.id, ""),
 )
 
 
@@ -122,6 +129,8 @@ def _too_many(who_has: str) -> ResourceExhausted:
 
 
 COMMANDS: Final = (
-    CommandType(CreateApiToken, create_api_token, since=15),
+    CommandType(
+        CreateApiToken, create_api_token, since=15, needs=lambda each: GROUPS_SCHEMA if each.token.groups else 15
+    ),
     CommandType(RevokeApiToken, revoke_api_token, since=15),
 )

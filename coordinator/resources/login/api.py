@@ -146,7 +146,12 @@ class Logins:
         note_for_audit(actor=actor, detail=description)
         bindings = identity.bindings_of(claims, config, actor=actor)
         token, text = await issuing.issue(
-            backend, owner=actor, bindings=bindings, ttl_ms=config.token_ttl_ms, description=description
+            backend,
+            owner=actor,
+            bindings=bindings,
+            ttl_ms=config.token_ttl_ms,
+            description=description,
+            groups=identity.groups_of(claims, config),
         )
         return login_pb2.LoginResult(
             token=to_proto(replace(token, secret_sha256=""), auth_pb2.ApiToken),

@@ -12,6 +12,7 @@ from cloudless.errors import PermissionDenied, Unauthenticated
 
 PREFIX: Final = "oidc/"  # certificate users are `user/NAME`
 NAME_LENGTH_MAX: Final = 200
+GROUPS_MAX: Final = 200  # that a token keeps
 
 
 def actor_of(claims: Mapping[str, Any], config: OidcConfig) -> str:
@@ -35,8 +36,7 @@ def actor_of(claims: Mapping[str, Any], config: OidcConfig) -> str:
 
 def bindings_of(claims: Mapping[str, Any], config: OidcConfig, *, actor: str) -> tuple[RoleBinding, ...]:
     """The roles of all the user's groups. Raises PermissionDenied (NoMappedGroup)."""
-    found = _claim(claims, config.groups_claim)
-    groups = [group for group in (found if isinstance(found, list) else [found]) if isinstance(group, str)]
+    groups = _groups(claims, config)
     granted = {pair for group in config.roles.keys() & groups for pair in parse_roles(config.roles[group])}
     if not granted:
         has = f"has the groups {quoted(groups)}" if groups else f"has no groups in the claim {config.groups_claim!r}"
@@ -46,6 +46,17 @@ def bindings_of(claims: Mapping[str, Any], config: OidcConfig, *, actor: str) ->
             remedy="ask an administrator to add you to a group that the setting oidc.roles lists",
         )
     return tuple(RoleBinding(Role(role), namespace) for role, namespace in sorted(granted))
+
+
+def groups_of(claims: Mapping[str, Any], config: OidcConfig) -> tuple[str, ...]:
+    """Those that a task can name. Of too many, the ones that have roles are kept first."""
+    groups = {group for group in _groups(claims, config) if len(group) <= NAME_LENGTH_MAX and group.isprintable()}
+    return tuple(sorted(groups, key=lambda group: (group not in config.roles, group))[:GROUPS_MAX])
+
+
+def _groups(claims: Mapping[str, Any], config: OidcConfig) -> list[str]:
+    found = _claim(claims, config.groups_claim)
+    return [group for group in (found if isinstance(found, list) else [found]) if isinstance(group, str)]
 
 
 def _claim(claims: Mapping[str, Any], name: str) -> Any:

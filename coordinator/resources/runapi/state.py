@@ -61,6 +61,5 @@ def _is_unchanged(state: State, run: DeletedRun, read_index: int) -> bool:
     return possible and live_run(state, run.namespace, run.id) is None and (not guard or guard.revision <= read_index)
 
 
-_COMMANDS: Final = (CommandType(DeleteRuns, delete_runs, since=SCHEMA),)
-COMMANDS: Final = ()
+COMMANDS: Final = (CommandType(DeleteRuns, delete_runs, since=SCHEMA),)
 TABLES: Final = ()
