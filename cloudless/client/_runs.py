@@ -75,7 +75,8 @@ def wait(namespace: str, id: int, timeout_s: float, *, check: bool) -> Steps[Wor
         where = f" at step {error.step}" if error and error.step else ""
         cause = f": {error.message or error.code}" if error else ""
         outcome = "failed" if run.phase == "Failed" else "was cancelled"
-        raise FailedPrecondition(f"run/{id} {outcome}{where}{cause}", reason=f"Run{run.phase}")
+        message = "".join(each if each.isprintable() else " " for each in f"run/{id} {outcome}{where}{cause}")
+        raise FailedPrecondition(message, reason=f"Run{run.phase}")
     return run
 
 

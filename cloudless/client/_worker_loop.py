@@ -140,7 +140,12 @@ class Consumer:
                 return None
             if self._polling:
                 report.next.CopyFrom(self._poll_request(1))
-            return next(iter((await self._until_answered("CompleteTask", report)).tasks), None)
+            response = await self._until_answered("CompleteTask", report)
+            if response.rejection:
+                log.warning(
+                    "the result of %s in run/%d failed: %s", self._subscription.type, id.run_id, response.rejection
+                )
+            return next(iter(response.tasks), None)
         except CloudlessError as error:
             log.warning("the result of %s in run/%d was refused: %s", self._subscription.type, id.run_id, error)
             if isinstance(error, InvalidArgument) and not _is_refusal(report):

@@ -30,7 +30,7 @@ AGENTS = tuple(
     )
 )
 _FENCE = re.compile(r"^```(?P<info>[^\n]*)\n(?P<body>.*?)^```$", re.MULTILINE | re.DOTALL)
-_STABLE = re.compile(r"^(?:[A-Z]+(?: {2,}[A-Z]+)+|(?:workload|node)/\S+ .*|error: .*)$")
+_STABLE = re.compile(r"^(?:[A-Z]+(?: {2,}[A-Z]+)+|(?:workload|node|workflow|run)/\S+ .*|error: .*)$")
 _MARK = "@@@"
 
 
@@ -88,7 +88,7 @@ def squeezed(line):
     return re.sub(r"\d+", "0", " ".join(line.split()))
 
 
-@pytest.mark.parametrize("document", ["README.md", "docs/tutorial.md"])
+@pytest.mark.parametrize("document", ["README.md", "docs/tutorial.md", "docs/workflows.md"])
 def test_every_command_works_and_shows_what_is_printed(checkout, document):
     found = fences(document)
     blocks = [(kind, body) for kind, body in found if kind.startswith("sh run")]

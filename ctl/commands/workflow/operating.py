@@ -89,9 +89,9 @@ def resolve(
     formats.check(format)
     timeout_ms = run_options.timeout_ms(timeout, wait=wait)
     response = calls.call(app, "ResolveIncident", calls.id_of(run), write=True, step=step, token=token, action=action)
-    said = f"{response.resolved} incident{'s' * (response.resolved != 1)} resolved"
+    said = f"had {response.resolved} incident{'s' * (response.resolved != 1)} resolved"
     if left := response.run.incidents:
-        said += f", {left} open now"
+        said += f", and has {left} open"
     _report(app, response, said, format, wait=wait, timeout_ms=timeout_ms)
 
 

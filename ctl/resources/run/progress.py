@@ -28,12 +28,13 @@ class Lines:
             self._app.note(f"run/{run.id} is queued behind other runs of {run.workflow}")
         self._queued = run.phase == "Queued"
         tokens, changed = status.tokens_by_step(run), []
+        scopes = {step.scope for step in run.steps}  # each ends after its steps, though in the same millisecond
         for step in run.steps:
             detail = status.cut(status.detail(step, tokens.get(step.id), None), _DETAIL_CHARS)
             took = f" in {status.took(step, 0)}" if step.ended_ms and step.state in ("succeeded", "failed") else ""
             line = f"{step.id}: {step.state}{took}" + (f" ({detail})" if detail else "")
             if step.state != "pending" and self._steps.get(step.id) != line:
-                changed.append((step.ended_ms or sys.maxsize, line))
+                changed.append(((step.ended_ms or sys.maxsize, bool(step.ended_ms) and step.id in scopes), line))
             self._steps[step.id] = line
         hints = status.hints(self._app, run)
         ordered = (line for _, line in sorted(changed, key=lambda each: each[0]))

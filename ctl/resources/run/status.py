@@ -28,7 +28,9 @@ def took(item: Any, now_ms: int) -> str:
     if not item.started_ms:
         return ""
     ms = max((item.ended_ms or now_ms) - item.started_ms, 0)
-    return f"{ms / 1000:.1f}s" if item.ended_ms and ms < 9_950 else span(ms)
+    if not item.ended_ms or ms >= 9_950:
+        return span(ms)
+    return f"{ms}ms" if ms < 1000 else f"{ms / 1000:.1f}s"
 
 
 def cut(text: str, length: int) -> str:

@@ -1,0 +1,217 @@
+"""The commands and the Python client for workflow runs, against a coordinator in the test's process."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+import shlex
+from collections.abc import AsyncIterator, Awaitable, Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from cloudless import contexts
+from cloudless.api.v1 import run_pb2
+from cloudless.client import AsyncClient, AsyncWorker, BusinessError, Task, TaskError
+from cloudless.core.workflow.graph import Graph
+from cloudless.ctl.app import App
+from cloudless.ctl.output import table
+from cloudless.ctl.resources.run import drawing, progress
+from cloudless.errors import FailedPrecondition, InvalidArgument
+from cloudless.testing.coordinator import RunningCoordinator, running_coordinator
+from cloudless.testing.ctl import Outcome, in_thread
+from cloudless.testing.workflows import dag, task
+
+HEAD = "apiVersion: cloudless.dev/v1\nkind: Workflow\nmetadata: {name: w}\nspec:\n"
+ORDER = """
+  inputSchema: {type: object, properties: {zip: {type: string}}}
+  steps:
+    - {name: load, worker: {type: echo}, input: "${{ input }}"}
+    - {name: each, needs: [load], forEach: {items: [1, 2, 3]}, worker: {type: echo}, input: "${{ item }}"}
+    - name: inner
+      needs: [load]
+      steps:
+        - {name: ask, form: {schema: {required: [ok], properties: {ok: {type: boolean}}}}, next: pick}
+        - {name: pick, switch: [{when: steps.ask.output.ok, next: done}, {next: ask}]}
+        - {name: done, set: {a: 1}}
+    - {name: review, needs: [each, inner], approval: {title: "Ship to ${{ input.zip }}?"}}
+    - {name: ship, needs: [review], when: steps.review.output.approved, worker: {type: echo}, input: "${{ input }}"}
+"""
+DRAWN = """\
+Steps:
+  STEP           TYPE       NOTES
+  ●   load       worker     type echo
+  ├─● each       worker     for each of [1,2,3]; type echo
+  ● │ inner      steps
+  │ │   ● ask    form
+  │ │   ● pick   switch     → done if steps.ask.output.ok; ↺ ask otherwise
+  │ │   ■ done   set
+  ●─╯ review     approval
+  ■   ship       worker     when steps.review.output.approved; type echo
+"""
+Ctl = Callable[..., Awaitable[Outcome]]
+
+
+@pytest.fixture
+async def coordinator(tmp_path: Path) -> AsyncIterator[RunningCoordinator]:
+    async with running_coordinator(tmp_path) as running:
+        yield running
+
+
+@pytest.fixture
+async def client(coordinator: RunningCoordinator) -> AsyncIterator[AsyncClient]:
+    """In the namespace `shop`, where a worker runs."""
+    async with AsyncClient(contexts.load(coordinator.admin_context).get(), namespace="shop", timeout_s=60) as client:
+        worker = AsyncWorker(client, lease_s=120)
+        worker.handler("echo")(lambda task: task.input)
+
+        @worker.handler("check")
+        async def check(task: Task) -> Any:
+            if task.input == "decline":
+                raise BusinessError("Declined", payload={"by": "bank"})
+            if task.input == "bad" or (task.input == "flaky" and task.attempt == 1):
+                raise TaskError("\x1b[2J[bold]no\ngood", code="Bad", delay_s=0)
+            return task.input
+
+        running = asyncio.create_task(worker.run())
+        yield client
+        worker.stop()
+        await running
+
+
+@pytest.fixture
+def ctl(coordinator: RunningCoordinator) -> Ctl:
+    async def run(line: str, *, code: int = 0, stdin: str = "") -> Outcome:
+        words = shlex.split(line)
+        words += [] if "-n" in words else ["-n", "shop"]
+        outcome = await in_thread(coordinator.admin_context, *words, "--request-timeout=60s", stdin=stdin)
+        assert outcome.code == code, outcome
+        assert "\x1b" not in outcome.out + outcome.err
+        return outcome
+
+    return run
+
+
+def hinted(outcome: Outcome) -> str:
+    """The last command that a hint names, without the program."""
+    return re.findall(r"^hint: .*: cloudlessctl (.* -n shop)", outcome.err, re.MULTILINE)[-1]
+
+
+async def test_a_run_is_started_followed_and_answered_by_its_hints(ctl: Ctl, client: AsyncClient) -> None:
+    await ctl("apply -f -", stdin=HEAD + ORDER)
+    assert DRAWN in (await ctl("describe workflow/w")).out
+    assert "run workflow/w" in (await ctl("run w", code=3)).err
+    assert "are for workflows" in (await ctl("run w --wait", code=2)).err
+    assert (await ctl("run workflow/w --set zip=100 --key k")).out == "run/1 started\n"
+    assert "run/1 has not finished" in (await ctl("run workflow/w --key k --wait --timeout 100ms", code=6)).err
+
+    complete = hinted(await ctl("wait run/1 --for task"))
+    assert complete == "task complete run/1 inner.ask -n shop"
+    assert re.search(r"ok +boolean +yes", (await ctl("task show 1")).out)
+    assert "it has: ok" in (await ctl(complete, code=2)).err
+    assert "$.ok" in (await ctl(f"{complete} --set ok=3", code=2)).err
+    assert "user/admin" in (await ctl("task claim 1")).out
+    await ctl("task release 1")
+    await ctl(f"{complete} --set ok=false")
+    await ctl("wait run/1 --for task")
+    assert re.search(r"● ask +form +Waiting .*visit 2", (await ctl("describe run/1")).out)
+    await ctl(f"{complete} -f -", stdin="ok: true")
+
+    approve = hinted(await ctl("wait run/1 --for task"))
+    assert [each["title"] for each in json.loads((await ctl("task list -o json")).out)["items"]] == ["Ship to 100?"]
+    await ctl(f"{approve} -m fine")
+    done = await ctl("run workflow/w --key k --wait")
+    assert re.fullmatch(r'run/1 succeeded in \S+\n\{\n  "zip": "100"\n\}\n', done.out)
+    assert re.search(r"^each: succeeded in \S+ \(3 of 3 done\)$", done.err, re.MULTILINE)
+    assert (await ctl("get run/1 -o jsonpath={.output.zip}")).out == "100\n"
+    assert '"comment": "fine"' in (await ctl("workflow history 1 review")).out
+    assert "ended without a task" in (await ctl("wait run/1 --for task", code=1)).err
+    assert "has no job step" in (await ctl("logs run/1", code=3)).err
+    await ctl("delete run/1")
+    assert (await ctl("get runs")).err == "no runs in namespace shop\n"
+
+
+async def test_an_operator_repairs_runs(ctl: Ctl, client: AsyncClient) -> None:
+    first = """
+  vars: {mode: bad}
+  steps:
+    - {name: a, worker: {type: check}, input: "${{ vars.mode }}", onError: Incident, next: b}
+    - {name: b, wait: {message: never}, next: c}
+    - {name: c, worker: {type: check}, input: "${{ vars.mode }}"}
+"""
+    await ctl("apply -f -", stdin=HEAD + first)
+    await ctl("run workflow/w")
+    resolve = hinted(await ctl("wait run/1 --for incident"))
+    assert re.search(r"^1 +w +Incident", (await ctl("get runs")).out, re.MULTILINE)
+    assert "Bad:  [2J[bold]no good" in (await ctl("workflow incidents")).out
+    await ctl("workflow set 1 mode=good")
+    assert json.loads((await ctl("workflow context 1 -o json")).out)["vars"] == {"mode": "good"}
+    await ctl(resolve)
+    async with client.runs.watch(1, timeout_s=60) as changes:
+        async for run in changes:
+            if run.steps[1].state == "waiting":
+                break
+    await ctl("workflow move 1 --from b --to c --set mode=bad")
+    failed = await ctl("wait run/1", code=1)
+    assert "error: run/1 failed at c: Bad" in failed.err
+    assert "workflow rerun run/1 -n shop" in failed.err
+    assert (await ctl("workflow runs w --status failed -o name")).out == "run/1\n"
+    await ctl("workflow rerun 1 --from b")
+    await ctl("workflow cancel 1 --reason enough")
+    assert "run/1 was cancelled: enough" in (await ctl("wait run/1", code=1)).err
+
+    await ctl("apply -f -", stdin=HEAD + ORDER)
+    assert len((await ctl("workflow versions w --no-headers")).out.splitlines()) == 2
+    await ctl("apply -f -", stdin=(await ctl("workflow versions w --generation 1")).out)
+    assert [step.name for step in (await client.workflows.get("w")).spec.steps] == ["a", "b", "c"]
+
+
+async def test_the_client_starts_answers_and_waits(client: AsyncClient) -> None:
+    steps = """
+  steps:
+    - {name: ask, form: {schema: {type: string}}}
+    - name: pay
+      needs: [ask]
+      worker: {type: check}
+      input: "${{ steps.ask.output }}"
+      retry: {maxRetries: 1, delay: 1h}
+      catch: [{codes: [Declined], output: declined}]
+"""
+    await client.apply(HEAD + steps)
+    for answer in ("flaky", "decline", "bad"):
+        run = await client.runs.start("w", key=answer)
+        assert (await client.runs.start("w", key=answer)).id == run.id
+        (form,) = await client.tasks.list(run_id=run.id)
+        with pytest.raises(InvalidArgument):
+            await client.tasks.complete(form, 3)
+        await client.tasks.complete(await client.tasks.claim(form), answer)
+    assert [(await client.runs.wait(id)).output for id in (1, 2)] == ["flaky", "declined"]
+    with pytest.raises(FailedPrecondition, match=r"run/3 failed at step pay:  \[2J"):
+        await client.runs.wait(3)
+    await client.runs.rerun(3)
+    assert (await client.runs.wait(3, check=False)).error.code == "Bad"
+    assert [each.type for each in await client.runs.history(3, step="pay")].count("attempt.failed") == 4
+    assert [run.id for run in await client.runs.list(phases=["Succeeded"], limit=1)] == [2]
+    assert (await client.runs.cancel((await client.runs.start("w")).id)).phase == "Cancelled"
+
+
+async def test_validate_needs_no_fabric(tmp_path: Path) -> None:
+    good = await in_thread(tmp_path / "none", "workflow", "validate", "-", stdin=HEAD + ORDER)
+    assert (good.code, good.out) == (0, "workflow/w is valid: 8 steps\n")
+    bad = await in_thread(tmp_path / "none", "workflow", "validate", "-", stdin=HEAD + ORDER.replace("[review]", "[x]"))
+    assert (bad.code, bad.err[:9]) == (2, "stdin:17:")
+
+
+def test_the_live_view_of_a_large_run_fits_the_screen() -> None:
+    names = [f"step-{number}" for number in range(300)]
+    drawn = drawing.lines(Graph(dag(*map(task, names))))
+    run = run_pb2.WorkflowRun(id=1, phase="Running", steps=[{"id": name, "state": "succeeded"} for name in names])
+    for step in run.steps[200:250]:
+        step.state, step.error.code = "failed", "\x1b[2J" + "界" * 100
+    lines, height = progress.frame(App(environment={}), drawn, run, columns=60, rows=20)
+    assert height == len(lines) < 20
+    assert all(line.isprintable() and table.width(line) < 60 for line in lines)
+    assert lines[0].startswith("step-200 ")
+    assert lines[-1].endswith("250 succeeded, 50 failed")
