@@ -33,8 +33,15 @@ def build(**given: Any) -> Any:
 def test_set_changes_fields_and_follows_the_schema() -> None:
     sets = ["zip=100", "size=1", "at.floor=3", "a=007", "b=x=y,z", "c=[1]", 'd="1"', "e=", "f=NaN"]
     assert build(text='{"at": {"door": 2}}', sets=sets) == {
-        **{"zip": "100", "size": "1", "at": {"door": 2, "floor": 3}},
-        **{"a": "007", "b": "x=y,z", "c": [1], "d": "1", "e": "", "f": "NaN"},
+        "zip": "100",
+        "size": "1",
+        "at": {"door": 2, "floor": 3},
+        "a": "007",
+        "b": "x=y,z",
+        "c": [1],
+        "d": "1",
+        "e": "",
+        "f": "NaN",
     }
 
 
