@@ -1,0 +1,122 @@
+"""`lineage`: where a dataset comes from, what depends on it, and how fresh it is."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Annotated, Any
+
+import typer
+
+from cloudless.api.v1 import lineage_pb2 as pb
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
+from cloudless.ctl.cli import options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.output import formats, table
+from cloudless.ctl.output.times import age, instant, span
+from cloudless.ctl.resources.describe import block, pair
+
+
+@command("lineage")
+def lineage(
+    app: App,
+    *,
+    dataset: Annotated[str, typer.Argument(metavar="[DATASET]")] = "",
+    depth: Annotated[
+        int, typer.Option("--depth", metavar="STEPS", min=0, max=1000, help="How far to follow; 0: to the end.")
+    ] = 0,
+    all_namespaces: options.AllNamespaces = False,
+    format: options.DataOutput = "table",
+) -> None:
+    """Show what a dataset is made from, what is made from it, and its last write.
+
+    Datasets are the names in the `reads` and `writes` of workflow steps. Without one, the command lists them all.
+
+    \b
+    cloudlessctl lineage
+    cloudlessctl lineage s3://lake/orders
+    cloudlessctl lineage s3://lake/orders -A -o json
+    """
+    formats.check_data(format)
+    if not dataset:
+        if depth:
+            raise usage("--depth needs a dataset")
+        _list(app, pb.ListDatasetsRequest(namespace=app.namespace, all_namespaces=all_namespaces), format)
+        return
+    request = pb.GetLineageRequest(namespace=app.namespace, all_namespaces=all_namespaces, dataset=dataset, depth=depth)
+    response = app.client.call("Lineage", "GetLineage", request)
+    if format != "table":
+        formats.print_data(app, format, formats.plain(response))
+        return
+    for line in _described(response, "" if all_namespaces else app.namespace):
+        app.print(line)
+    if response.truncated:
+        app.note("the lineage is too large to show in full; use --depth")
+
+
+def _list(app: App, request: Any, format: str) -> None:
+    datasets: list[Any] = []
+    while True:
+        response = app.client.call("Lineage", "ListDatasets", request)
+        datasets += response.datasets
+        if not response.next_page_token:
+            break
+        request.page_token = response.next_page_token
+    if format != "table":
+        formats.print_data(app, format, {"items": [formats.plain(each) for each in datasets]})
+    elif datasets:
+        rows = [(each.name, len(each.writers), len(each.readers), *_status(each, response.now_ms)) for each in datasets]
+        table.show(app, ("DATASET", "WRITERS", "READERS", "WRITTEN", "STATUS"), rows)
+    else:
+        app.note("no workflow step declares `reads` or `writes`")
+
+
+def _status(dataset: Any | None, now_ms: int) -> tuple[str, str]:
+    """The age of the last write, and a word."""
+    if dataset is None:
+        return "-", "-"
+    words = {
+        "Stale": dataset.stale,
+        "Failed": dataset.HasField("last_failure"),
+        "Warned": dataset.last_write.warned,
+        "Fresh" if dataset.freshness_ms else "Written": dataset.HasField("last_write"),
+    }
+    return age(dataset.last_write.time_ms, now_ms), next((word for word, holds in words.items() if holds), "-")
+
+
+def _described(response: Any, namespace: str) -> Iterator[str]:
+    dataset, now_ms = response.dataset, response.now_ms
+    yield pair("Dataset", dataset.name)
+    if dataset.freshness_ms:
+        yield pair("Freshness", f"{'Stale' if dataset.stale else 'Fresh'}; the limit is {span(dataset.freshness_ms)}")
+    written = dataset.HasField("last_write")
+    yield from _write("Last write", dataset.last_write, namespace, now_ms) if written else [pair("Last write", "none")]
+    if dataset.HasField("last_failure"):
+        yield from _write("Last failure", dataset.last_failure, namespace, now_ms)
+    known = {each.name: each for each in (dataset, *response.related)}
+    upstream = [(edge.depth, edge.source, edge.step, edge.target) for edge in response.upstream]
+    downstream = [(edge.depth, edge.target, edge.step, edge.source) for edge in response.downstream]
+    yield from block("Upstream", _edges("WRITES", upstream, known, namespace, now_ms))
+    yield from block("Downstream", _edges("READS", downstream, known, namespace, now_ms))
+
+
+def _write(label: str, write: Any, namespace: str, now_ms: int) -> Iterator[str]:
+    by = f"run/{write.run}, step {_step(write.step, namespace)}"
+    yield pair(label, f"{instant(write.time_ms)} ({age(write.time_ms, now_ms)} ago) by {by}")
+    results = {"failed": write.failed, "warned": write.warned, "passed": write.passed}
+    if checks := "; ".join(f"{result}: {', '.join(names)}" for result, names in results.items() if names):
+        yield pair("  Checks", checks)
+
+
+def _edges(
+    verb: str, edges: Sequence[tuple[int, str, Any, str]], known: Mapping[str, Any], namespace: str, now_ms: int
+) -> list[str]:
+    rows = [
+        [table.safe(cell) for cell in (depth, far or "-", *_status(known.get(far), now_ms), _step(step, namespace), near)]
+        for depth, far, step, near in edges
+    ]
+    return table.layout(("DEPTH", "DATASET", "WRITTEN", "STATUS", "STEP", verb), rows) if rows else []
+
+
+def _step(step: Any, namespace: str) -> str:
+    return ("" if step.namespace == namespace else f"{step.namespace}/") + f"{step.workflow}/{step.step}"

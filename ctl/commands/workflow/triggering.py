@@ -1,0 +1,104 @@
+"""`workflow pause`, `resume` and `send`."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any
+
+import typer
+
+from cloudless.api.v1 import trigger_pb2 as pb
+from cloudless.core.workflow import json_values
+from cloudless.ctl.app import App
+from cloudless.ctl.arguments import duration_ms, usage
+from cloudless.ctl.cli import options, run_options
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.output import formats
+from cloudless.ctl.output.times import instant
+from cloudless.ctl.resources.run import values
+
+Workflow = Annotated[str, typer.Argument(metavar="WORKFLOW", autocompletion=options.names_of("workflow"))]
+
+
+@command("pause")
+def pause(app: App, *, workflow: Workflow, format: options.DataOutput = "table") -> None:
+    """Stop a workflow's schedule and its timer start events.
+
+    Live runs and backfills go on, and users and messages still start runs. `apply` does not end the pause.
+
+    \b
+    cloudlessctl workflow pause orders
+    """
+    name, response = _call(app, "PauseWorkflow", workflow, format)
+    if format == "table":
+        by = response.triggers.paused_by
+        app.print(f"workflow/{name} paused" if response.changed else f"workflow/{name} is already paused by {by}")
+
+
+@command("resume")
+def resume(app: App, *, workflow: Workflow, format: options.DataOutput = "table") -> None:
+    """End a pause. The due times that passed during it get no run; `workflow backfill` starts them.
+
+    \b
+    cloudlessctl workflow resume orders
+    """
+    name, response = _call(app, "ResumeWorkflow", workflow, format)
+    if format == "table":
+        next_ms = response.triggers.next_due_ms
+        said = f"workflow/{name} {'resumed' if response.changed else 'is not paused'}"
+        app.print(said + (f"; next run at {instant(next_ms)}" if next_ms else ""))
+    if response.triggers.suspended:
+        app.note("its manifest sets schedule.suspend, so the schedule stays off until you apply it without that")
+
+
+def _call(app: App, method: str, workflow: str, format: str) -> tuple[str, Any]:
+    formats.check_data(format)
+    name = run_options.workflow_name(workflow)
+    request = getattr(pb, f"{method}Request")(namespace=app.namespace, workflow=name)
+    response = app.client.call("Trigger", method, request, write=True)
+    if format != "table":
+        formats.print_data(app, format, formats.plain(response))
+    return name, response
+
+
+@command("send")
+def send(
+    app: App,
+    *,
+    name: Annotated[str, typer.Argument(metavar="MESSAGE")],
+    key: Annotated[str, typer.Option("--key", metavar="TEXT", help="Correlation key, such as an order number.")] = "",
+    text: Annotated[str, typer.Option("--input", metavar="JSON", help="The payload.")] = "",
+    file: run_options.File = "",
+    sets: run_options.Sets = (),
+    ttl: Annotated[str, typer.Option("--ttl", metavar="DURATION", help="Keep it for runs that wait later.")] = "",
+    id: Annotated[str, typer.Option("--id", metavar="TEXT", help="A repeat with the same id has no effect.")] = "",
+    format: options.DataOutput = "table",
+) -> None:
+    """Send a message to the runs that wait for it, and start the workflows that start on it.
+
+    It reaches at most one run of each workflow. Without --ttl, the command fails if nothing receives it.
+
+    \b
+    cloudlessctl workflow send paid --key order-17 --set amount=120
+    cloudlessctl workflow send paid --key order-18 -f payment.json --ttl 1h --id payment-9041
+    """
+    formats.check_data(format)
+    value = values.build("the payload", text=text, file=file, sets=sets, schema=lambda: None)
+    ttl_ms = duration_ms(ttl, "--ttl") if ttl else 0
+    if id and not ttl_ms:
+        raise usage("--id needs --ttl", "the id is remembered while the message is kept")
+    payload = json_values.checked(value, "the payload")
+    fields: Any = {"namespace": app.namespace, "name": name, "correlation_key": key, "payload_json": payload}
+    if ttl_ms:
+        request = pb.PublishMessageRequest(**fields, ttl_ms=ttl_ms, id=id)
+        response = app.client.call("Trigger", "PublishMessage", request, write=True)
+    else:
+        response = app.client.call("Trigger", "CorrelateMessage", pb.CorrelateMessageRequest(**fields), write=True)
+    if format != "table":
+        formats.print_data(app, format, formats.plain(response))
+    elif ttl_ms and response.duplicate and not response.retried:
+        app.print(f"message {name} with this id was sent before; nothing changed")
+    else:
+        for each in response.receivers:
+            app.print(f"run/{each.run} of workflow/{each.workflow} {'started' if each.started else 'received it'}")
+        if ttl_ms:
+            app.print(f"message {name} is kept for {ttl}")
