@@ -9,6 +9,7 @@ from cloudless.coordinator.resources.run.engine import engine_of
 from cloudless.coordinator.resources.run.scheduler import RunScheduler
 from cloudless.coordinator.resources.runapi.retention import Retention
 from cloudless.coordinator.resources.stepjob.controller import StepJobController
+from cloudless.coordinator.resources.trigger.loop import TriggerLoop
 from cloudless.coordinator.rpc.backend import Backend
 
 
@@ -17,6 +18,7 @@ async def run(backend: Backend) -> None:
     loops = [
         engine.run(),
         RunScheduler(engine).run(),
+        TriggerLoop(engine).run(),
         StepJobController(engine).run(),
         WorkerController(engine).run(),
         Retention(engine).run(),

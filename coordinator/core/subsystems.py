@@ -6,7 +6,7 @@ import importlib
 from types import ModuleType
 from typing import Final
 
-SUBSYSTEMS: Final = ("storagenode", "object", "repair", "run", "stepjob", "builtin", "runapi")
+SUBSYSTEMS: Final = ("storagenode", "object", "repair", "run", "stepjob", "builtin", "runapi", "trigger")
 
 
 def load(module: str) -> tuple[ModuleType, ...]:

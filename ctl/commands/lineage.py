@@ -112,7 +112,10 @@ def _edges(
     verb: str, edges: Sequence[tuple[int, str, Any, str]], known: Mapping[str, Any], namespace: str, now_ms: int
 ) -> list[str]:
     rows = [
-        [table.safe(cell) for cell in (depth, far or "-", *_status(known.get(far), now_ms), _step(step, namespace), near)]
+        [
+            table.safe(cell)
+            for cell in (depth, far or "-", *_status(known.get(far), now_ms), _step(step, namespace), near)
+        ]
         for depth, far, step, near in edges
     ]
     return table.layout(("DEPTH", "DATASET", "WRITTEN", "STATUS", "STEP", verb), rows) if rows else []

@@ -21,6 +21,10 @@ _COMMANDS: Final[Mapping[str, tuple[str, str]]] = {
     "rerun": ("workflow.operating:rerun", "Run steps of a run again."),
     "set": ("workflow.operating:set_", "Set variables of a live run."),
     "move": ("workflow.operating:move", "Cancel steps of a live run and start others."),
+    "send": ("workflow.triggering:send", "Send a message to runs, or start runs with it."),
+    "pause": ("workflow.triggering:pause", "Stop a workflow's schedule."),
+    "resume": ("workflow.triggering:resume", "End the pause of a schedule."),
+    "backfill": ("workflow.backfill:backfill", "Start runs for past due times of a schedule."),
 }
 
 workflow = Group(

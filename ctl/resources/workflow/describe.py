@@ -16,7 +16,7 @@ _RUNS_SHOWN: Final = 5
 
 
 def describe(app: App, workflow: Any) -> Iterator[str]:
-    from cloudless.api.v1 import run_pb2
+    from cloudless.api.v1 import run_pb2, trigger_pb2
     from cloudless.ctl.resources.run import calls, drawing, status
     from cloudless.ctl.resources.run.resource import RUN
 
@@ -25,10 +25,17 @@ def describe(app: App, workflow: Any) -> Iterator[str]:
     yield pair("Namespace", metadata.namespace)
     yield pair("Labels", labels(metadata.labels))
     yield pair("Generation", f"{workflow.generation}, updated {instant(workflow.updated_at_ms)}")
+    wanted = trigger_pb2.GetTriggersRequest(namespace=metadata.namespace, workflow=metadata.name)
+    triggers = app.client.call("Trigger", "GetTriggers", wanted).triggers
     optional = {
         "Description": spec.description,
         "Process": spec.bpmn.process_id,
         "Schedule": spec.schedule.cron and f"{spec.schedule.cron} ({spec.schedule.time_zone or 'UTC'})",
+        "Paused": f"by {triggers.paused_by}" if triggers.paused else triggers.suspended and "by schedule.suspend",
+        "Next run": triggers.next_due_ms and instant(triggers.next_due_ms),
+        "Skipped": triggers.skipped and f"{triggers.skipped} due times; the last: {triggers.skip_reason}",
+        "Active runs": spec.max_active_runs
+        and f"{triggers.active_runs} of at most {spec.max_active_runs}; {triggers.queued_runs} queued",
         "Starts on": ", ".join(f"message {each.message}" for each in spec.start_on),
         "Input schema": status.cut(spec.input_schema_json, 400),
         "Timeout": spec.timeout_ms and format_duration(spec.timeout_ms),
