@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Any
 
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.fsm.machine import FabricMachine
 from cloudless.coordinator.resources.run import starts, tables
 from cloudless.coordinator.resources.run.commands import StoredRun
 from cloudless.coordinator.resources.run.engine import Engine
@@ -23,6 +22,7 @@ from cloudless.coordinator.resources.trigger.messages import Message
 from cloudless.coordinator.resources.trigger.records import Receipt
 from cloudless.coordinator.resources.workflow.state import DeleteWorkflow, PutWorkflow
 from cloudless.coordinator.store.store import Store
+from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.spec import Metadata
 from cloudless.core.workflow import events, graph
 from cloudless.core.workflow.graph import Definition
