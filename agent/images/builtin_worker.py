@@ -33,9 +33,10 @@ from cloudless.errors import FailedPrecondition
 
 _DISTRIBUTIONS: Final = ("grpcio", "protobuf", "httpx", "jsonschema", "google-re2", "msgspec")
 _OWN_PACKAGES: Final = ("api", "builtin_worker", "core", "identity")
-_UNUSED: Final = re.compile(
-    r"(site|dist)-packages|config-.*|tests?|_test.*|idlelib|ensurepip|lib2to3|distutils|pydoc_data|turtledemo"
-    r"|_?(tkinter|sqlite3|curses|curses_panel|g?dbm|readline|nis|sitecustomize)(\..*)?|.*\.(opt-\d\.pyc|pyi|a)"
+_NEVER_LOADED: Final = re.compile(r"tests?|.*\.(opt-\d\.pyc|pyi|a)")
+_UNUSED_STDLIB: Final = re.compile(
+    r"(site|dist)-packages|config-.*|_test.*|idlelib|ensurepip|lib2to3|distutils|pydoc_data|turtledemo"
+    r"|_?(tkinter|sqlite3|curses|curses_panel|g?dbm|readline|nis|sitecustomize)(\..*)?"
 )
 _LINKED: Final = re.compile(r"^\s+(\S+)(?: => (/.+))? \(0x[0-9a-f]+\)$", re.MULTILINE)
 # Before 2.34, glibc loads these when it looks up a name or ends a thread.
@@ -127,15 +128,16 @@ def contents() -> dict[str, Path]:
     library = f"python/{sys.platlibdir}/{Path(sysconfig.get_path('stdlib')).name}"
     own = Path(cloudless.__file__).parent
     files = {"python/bin/python3": Path(sys.executable).resolve()}
-    files |= _tree(Path(sysconfig.get_path("stdlib")), library)
+    files |= _tree(Path(sysconfig.get_path("stdlib")), library, stdlib=True)
     for extensions in (Path(each) for each in sys.path if each.endswith("lib-dynload")):
-        files |= _tree(extensions, f"{library}/lib-dynload")
+        files |= _tree(extensions, f"{library}/lib-dynload", stdlib=True)
     files |= {f"python/packages/cloudless/{each.name}": each for each in own.glob("*.py")}
     for package in _OWN_PACKAGES:
         files |= _tree(own / package, f"python/packages/cloudless/{package}")
     for distribution in _with_requirements(_DISTRIBUTIONS):
         for each in distribution.files or ():
-            if ".." not in each.parts and not _UNUSED.fullmatch(each.name) and (found := Path(each.locate())).is_file():
+            unused = ".." in each.parts or any(map(_NEVER_LOADED.fullmatch, each.parts))
+            if not unused and (found := Path(each.locate())).is_file():
                 files[f"python/packages/{each}"] = found
     objects = [found for name, found in files.items() if name.endswith((".so", "bin/python3"))]
     files |= _shared_libraries(objects)
@@ -149,12 +151,12 @@ def _system_bundle() -> str:
     return next(filter(os.path.isfile, known), "")
 
 
-def _tree(root: Path, target: str) -> Iterator[tuple[str, Path]]:
+def _tree(root: Path, target: str, *, stdlib: bool = False) -> Iterator[tuple[str, Path]]:
     for each in root.iterdir() if root.is_dir() else ():
-        if _UNUSED.fullmatch(each.name):
+        if _NEVER_LOADED.fullmatch(each.name) or (stdlib and _UNUSED_STDLIB.fullmatch(each.name)):
             continue
         if each.is_dir():
-            yield from _tree(each, f"{target}/{each.name}")
+            yield from _tree(each, f"{target}/{each.name}", stdlib=stdlib)
         elif each.is_file():
             yield f"{target}/{each.name}", each
 

@@ -93,13 +93,15 @@ class Worker:
             else:
                 lease.result()
         except CloudlessError as error:  # mostly, the step was cancelled or timed out, or another attempt ended it
-            log.info("run %d: the %s task was dropped: %s", leased.id.run_id, leased.type, error.message)
+            log.info("run %d: the %s task was dropped: %s", leased.task.run_id, leased.type, error.message)
         except asyncio.CancelledError:
             if not work.done():
                 work.cancel()
                 with contextlib.suppress(CloudlessError, TimeoutError):  # else its lease ends
                     async with asyncio.timeout(_LAST_WORD_S):
-                        await self._call("SettleBuiltinTask", pb.SettleBuiltinTaskRequest(id=leased.id, abandoned=True))
+                        await self._call(
+                            "SettleBuiltinTask", pb.SettleBuiltinTaskRequest(task=leased.task, abandoned=True)
+                        )
             raise
         finally:
             work.cancel()
@@ -109,10 +111,10 @@ class Worker:
     async def _renew(self, leased: Any) -> None:
         while True:
             await asyncio.sleep(leased.lease_ms / 3000)
-            await self._call("RenewBuiltinTask", pb.RenewBuiltinTaskRequest(id=leased.id))
+            await self._call("RenewBuiltinTask", pb.RenewBuiltinTaskRequest(task=leased.task))
 
     async def _attempt(self, leased: Any) -> Any:
-        task = Task(json_values.decode(leased.input_json), leased.id.key, leased.id.attempt)
+        task = Task(json_values.decode(leased.input_json), leased.task.key, leased.task.attempt)
         try:
             if leased.has_secrets:
                 task.secrets = await self._secrets(leased)
@@ -122,7 +124,7 @@ class Worker:
 
     async def _secrets(self, leased: Any) -> dict[str, str]:
         try:
-            answer = await self._call("GetBuiltinTaskSecrets", pb.GetBuiltinTaskSecretsRequest(id=leased.id))
+            answer = await self._call("GetBuiltinTaskSecrets", pb.GetBuiltinTaskSecretsRequest(task=leased.task))
             # A value that came from a file mostly ends with a line break.
             return {purpose: value.decode().rstrip("\r\n") for purpose, value in answer.values.items()}
         except UnicodeDecodeError:
@@ -159,7 +161,7 @@ async def outcome(task_type: str, task: Task, outside: Outside, timeout_s: float
 
 def _report(leased: Any, task: Task, result: str | Failed) -> Any:
     info = json_values.encode(task.info) if task.info else ""
-    request = pb.SettleBuiltinTaskRequest(id=leased.id, info_json=info if len(info) <= INFO_BYTES_MAX else "")
+    request = pb.SettleBuiltinTaskRequest(task=leased.task, info_json=info if len(info) <= INFO_BYTES_MAX else "")
     if isinstance(result, str):
         request.output_json = result
     else:
@@ -173,5 +175,5 @@ def _report(leased: Any, task: Task, result: str | Failed) -> Any:
             )
         )
     ending = "succeeded" if isinstance(result, str) else f"failed: {result.code}"
-    log.info("run %d: attempt %d of a %s task %s", leased.id.run_id, task.attempt, leased.type, ending)
+    log.info("run %d: attempt %d of a %s task %s", leased.task.run_id, task.attempt, leased.type, ending)
     return request

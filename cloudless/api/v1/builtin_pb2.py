@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from cloudless.api.v1 import task_pb2 as cloudless_dot_api_dot_v1_dot_task__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/api/v1/builtin.proto\x12\x10\x63loudless.api.v1\x1a\x1b\x63loudless/api/v1/task.proto\"\xc7\x01\n\x0cInferRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x10\n\x08workflow\x18\x02 \x01(\t\x12\x10\n\x08provider\x18\x03 \x01(\t\x12\x0e\n\x06prompt\x18\x04 \x01(\t\x12\x0e\n\x06system\x18\x05 \x01(\t\x12\x13\n\x0bschema_json\x18\x06 \x01(\t\x12\r\n\x05model\x18\x07 \x01(\t\x12\x18\n\x0btemperature\x18\x08 \x01(\x01H\x00\x88\x01\x01\x12\x12\n\nmax_tokens\x18\t \x01(\x03\x42\x0e\n\x0c_temperature\"u\n\rInferResponse\x12\x13\n\x0boutput_json\x18\x01 \x01(\t\x12\x0e\n\x06run_id\x18\x02 \x01(\x03\x12\r\n\x05model\x18\x03 \x01(\t\x12\x15\n\rprompt_tokens\x18\x04 \x01(\x03\x12\x19\n\x11\x63ompletion_tokens\x18\x05 \x01(\x03\"\x95\x01\n\x0b\x42uiltinTask\x12)\n\x02id\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.TaskAttempt\x12\x0c\n\x04type\x18\x02 \x01(\t\x12\x12\n\ninput_json\x18\x03 \x01(\t\x12\x13\n\x0bhas_secrets\x18\x04 \x01(\x08\x12\x10\n\x08lease_ms\x18\x05 \x01(\x03\x12\x12\n\ntimeout_ms\x18\x06 \x01(\x03\"9\n\x17PollBuiltinTasksRequest\x12\r\n\x05limit\x18\x01 \x01(\x05\x12\x0f\n\x07wait_ms\x18\x02 \x01(\x03\"H\n\x18PollBuiltinTasksResponse\x12,\n\x05tasks\x18\x01 \x03(\x0b\x32\x1d.cloudless.api.v1.BuiltinTask\"I\n\x1cGetBuiltinTaskSecretsRequest\x12)\n\x02id\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.TaskAttempt\"\x9b\x01\n\x1dGetBuiltinTaskSecretsResponse\x12K\n\x06values\x18\x01 \x03(\x0b\x32;.cloudless.api.v1.GetBuiltinTaskSecretsResponse.ValuesEntry\x1a-\n\x0bValuesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\"D\n\x17RenewBuiltinTaskRequest\x12)\n\x02id\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.TaskAttempt\"\x1a\n\x18RenewBuiltinTaskResponse\"j\n\x12\x42uiltinTaskFailure\x12\x0c\n\x04\x63ode\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x11\n\tpermanent\x18\x03 \x01(\x08\x12\x10\n\x08incident\x18\x04 \x01(\x08\x12\x10\n\x08\x64\x65lay_ms\x18\x05 \x01(\x03\"\xc8\x01\n\x18SettleBuiltinTaskRequest\x12)\n\x02id\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.TaskAttempt\x12\x15\n\x0boutput_json\x18\x02 \x01(\tH\x00\x12\x37\n\x07\x66\x61ilure\x18\x03 \x01(\x0b\x32$.cloudless.api.v1.BuiltinTaskFailureH\x00\x12\x13\n\tabandoned\x18\x04 \x01(\x08H\x00\x12\x11\n\tinfo_json\x18\x05 \x01(\tB\t\n\x07outcome\"\x1b\n\x19SettleBuiltinTaskResponse2\\\n\x10InferenceService\x12H\n\x05Infer\x12\x1e.cloudless.api.v1.InferRequest\x1a\x1f.cloudless.api.v1.InferResponse2\xd4\x03\n\x14\x42uiltinWorkerService\x12i\n\x10PollBuiltinTasks\x12).cloudless.api.v1.PollBuiltinTasksRequest\x1a*.cloudless.api.v1.PollBuiltinTasksResponse\x12x\n\x15GetBuiltinTaskSecrets\x12..cloudless.api.v1.GetBuiltinTaskSecretsRequest\x1a/.cloudless.api.v1.GetBuiltinTaskSecretsResponse\x12i\n\x10RenewBuiltinTask\x12).cloudless.api.v1.RenewBuiltinTaskRequest\x1a*.cloudless.api.v1.RenewBuiltinTaskResponse\x12l\n\x11SettleBuiltinTask\x12*.cloudless.api.v1.SettleBuiltinTaskRequest\x1a+.cloudless.api.v1.SettleBuiltinTaskResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/api/v1/builtin.proto\x12\x10\x63loudless.api.v1\x1a\x1b\x63loudless/api/v1/task.proto\"\xc7\x01\n\x0cInferRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x10\n\x08workflow\x18\x02 \x01(\t\x12\x10\n\x08provider\x18\x03 \x01(\t\x12\x0e\n\x06prompt\x18\x04 \x01(\t\x12\x0e\n\x06system\x18\x05 \x01(\t\x12\x13\n\x0bschema_json\x18\x06 \x01(\t\x12\r\n\x05model\x18\x07 \x01(\t\x12\x18\n\x0btemperature\x18\x08 \x01(\x01H\x00\x88\x01\x01\x12\x12\n\nmax_tokens\x18\t \x01(\x03\x42\x0e\n\x0c_temperature\"u\n\rInferResponse\x12\x13\n\x0boutput_json\x18\x01 \x01(\t\x12\x0e\n\x06run_id\x18\x02 \x01(\x03\x12\r\n\x05model\x18\x03 \x01(\t\x12\x15\n\rprompt_tokens\x18\x04 \x01(\x03\x12\x19\n\x11\x63ompletion_tokens\x18\x05 \x01(\x03\"\x97\x01\n\x0b\x42uiltinTask\x12+\n\x04task\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.TaskAttempt\x12\x0c\n\x04type\x18\x02 \x01(\t\x12\x12\n\ninput_json\x18\x03 \x01(\t\x12\x13\n\x0bhas_secrets\x18\x04 \x01(\x08\x12\x10\n\x08lease_ms\x18\x05 \x01(\x03\x12\x12\n\ntimeout_ms\x18\x06 \x01(\x03\"9\n\x17PollBuiltinTasksRequest\x12\r\n\x05limit\x18\x01 \x01(\x05\x12\x0f\n\x07wait_ms\x18\x02 \x01(\x03\"H\n\x18PollBuiltinTasksResponse\x12,\n\x05tasks\x18\x01 \x03(\x0b\x32\x1d.cloudless.api.v1.BuiltinTask\"K\n\x1cGetBuiltinTaskSecretsRequest\x12+\n\x04task\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.TaskAttempt\"\x9b\x01\n\x1dGetBuiltinTaskSecretsResponse\x12K\n\x06values\x18\x01 \x03(\x0b\x32;.cloudless.api.v1.GetBuiltinTaskSecretsResponse.ValuesEntry\x1a-\n\x0bValuesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\"F\n\x17RenewBuiltinTaskRequest\x12+\n\x04task\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.TaskAttempt\"\x1a\n\x18RenewBuiltinTaskResponse\"j\n\x12\x42uiltinTaskFailure\x12\x0c\n\x04\x63ode\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x11\n\tpermanent\x18\x03 \x01(\x08\x12\x10\n\x08incident\x18\x04 \x01(\x08\x12\x10\n\x08\x64\x65lay_ms\x18\x05 \x01(\x03\"\xca\x01\n\x18SettleBuiltinTaskRequest\x12+\n\x04task\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.TaskAttempt\x12\x15\n\x0boutput_json\x18\x02 \x01(\tH\x00\x12\x37\n\x07\x66\x61ilure\x18\x03 \x01(\x0b\x32$.cloudless.api.v1.BuiltinTaskFailureH\x00\x12\x13\n\tabandoned\x18\x04 \x01(\x08H\x00\x12\x11\n\tinfo_json\x18\x05 \x01(\tB\t\n\x07outcome\"\x1b\n\x19SettleBuiltinTaskResponse2\\\n\x10InferenceService\x12H\n\x05Infer\x12\x1e.cloudless.api.v1.InferRequest\x1a\x1f.cloudless.api.v1.InferResponse2\xd4\x03\n\x14\x42uiltinWorkerService\x12i\n\x10PollBuiltinTasks\x12).cloudless.api.v1.PollBuiltinTasksRequest\x1a*.cloudless.api.v1.PollBuiltinTasksResponse\x12x\n\x15GetBuiltinTaskSecrets\x12..cloudless.api.v1.GetBuiltinTaskSecretsRequest\x1a/.cloudless.api.v1.GetBuiltinTaskSecretsResponse\x12i\n\x10RenewBuiltinTask\x12).cloudless.api.v1.RenewBuiltinTaskRequest\x1a*.cloudless.api.v1.RenewBuiltinTaskResponse\x12l\n\x11SettleBuiltinTask\x12*.cloudless.api.v1.SettleBuiltinTaskRequest\x1a+.cloudless.api.v1.SettleBuiltinTaskResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -39,29 +39,29 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_INFERRESPONSE']._serialized_start=283
   _globals['_INFERRESPONSE']._serialized_end=400
   _globals['_BUILTINTASK']._serialized_start=403
-  _globals['_BUILTINTASK']._serialized_end=552
-  _globals['_POLLBUILTINTASKSREQUEST']._serialized_start=554
-  _globals['_POLLBUILTINTASKSREQUEST']._serialized_end=611
-  _globals['_POLLBUILTINTASKSRESPONSE']._serialized_start=613
-  _globals['_POLLBUILTINTASKSRESPONSE']._serialized_end=685
-  _globals['_GETBUILTINTASKSECRETSREQUEST']._serialized_start=687
-  _globals['_GETBUILTINTASKSECRETSREQUEST']._serialized_end=760
-  _globals['_GETBUILTINTASKSECRETSRESPONSE']._serialized_start=763
-  _globals['_GETBUILTINTASKSECRETSRESPONSE']._serialized_end=918
-  _globals['_GETBUILTINTASKSECRETSRESPONSE_VALUESENTRY']._serialized_start=873
-  _globals['_GETBUILTINTASKSECRETSRESPONSE_VALUESENTRY']._serialized_end=918
-  _globals['_RENEWBUILTINTASKREQUEST']._serialized_start=920
-  _globals['_RENEWBUILTINTASKREQUEST']._serialized_end=988
-  _globals['_RENEWBUILTINTASKRESPONSE']._serialized_start=990
-  _globals['_RENEWBUILTINTASKRESPONSE']._serialized_end=1016
-  _globals['_BUILTINTASKFAILURE']._serialized_start=1018
-  _globals['_BUILTINTASKFAILURE']._serialized_end=1124
-  _globals['_SETTLEBUILTINTASKREQUEST']._serialized_start=1127
-  _globals['_SETTLEBUILTINTASKREQUEST']._serialized_end=1327
-  _globals['_SETTLEBUILTINTASKRESPONSE']._serialized_start=1329
-  _globals['_SETTLEBUILTINTASKRESPONSE']._serialized_end=1356
-  _globals['_INFERENCESERVICE']._serialized_start=1358
-  _globals['_INFERENCESERVICE']._serialized_end=1450
-  _globals['_BUILTINWORKERSERVICE']._serialized_start=1453
-  _globals['_BUILTINWORKERSERVICE']._serialized_end=1921
+  _globals['_BUILTINTASK']._serialized_end=554
+  _globals['_POLLBUILTINTASKSREQUEST']._serialized_start=556
+  _globals['_POLLBUILTINTASKSREQUEST']._serialized_end=613
+  _globals['_POLLBUILTINTASKSRESPONSE']._serialized_start=615
+  _globals['_POLLBUILTINTASKSRESPONSE']._serialized_end=687
+  _globals['_GETBUILTINTASKSECRETSREQUEST']._serialized_start=689
+  _globals['_GETBUILTINTASKSECRETSREQUEST']._serialized_end=764
+  _globals['_GETBUILTINTASKSECRETSRESPONSE']._serialized_start=767
+  _globals['_GETBUILTINTASKSECRETSRESPONSE']._serialized_end=922
+  _globals['_GETBUILTINTASKSECRETSRESPONSE_VALUESENTRY']._serialized_start=877
+  _globals['_GETBUILTINTASKSECRETSRESPONSE_VALUESENTRY']._serialized_end=922
+  _globals['_RENEWBUILTINTASKREQUEST']._serialized_start=924
+  _globals['_RENEWBUILTINTASKREQUEST']._serialized_end=994
+  _globals['_RENEWBUILTINTASKRESPONSE']._serialized_start=996
+  _globals['_RENEWBUILTINTASKRESPONSE']._serialized_end=1022
+  _globals['_BUILTINTASKFAILURE']._serialized_start=1024
+  _globals['_BUILTINTASKFAILURE']._serialized_end=1130
+  _globals['_SETTLEBUILTINTASKREQUEST']._serialized_start=1133
+  _globals['_SETTLEBUILTINTASKREQUEST']._serialized_end=1335
+  _globals['_SETTLEBUILTINTASKRESPONSE']._serialized_start=1337
+  _globals['_SETTLEBUILTINTASKRESPONSE']._serialized_end=1364
+  _globals['_INFERENCESERVICE']._serialized_start=1366
+  _globals['_INFERENCESERVICE']._serialized_end=1458
+  _globals['_BUILTINWORKERSERVICE']._serialized_start=1461
+  _globals['_BUILTINWORKERSERVICE']._serialized_end=1929
 # @@protoc_insertion_point(module_scope)

@@ -44,20 +44,20 @@ class InferResponse(_message.Message):
     def __init__(self, output_json: _Optional[str] = ..., run_id: _Optional[int] = ..., model: _Optional[str] = ..., prompt_tokens: _Optional[int] = ..., completion_tokens: _Optional[int] = ...) -> None: ...
 
 class BuiltinTask(_message.Message):
-    __slots__ = ("id", "type", "input_json", "has_secrets", "lease_ms", "timeout_ms")
-    ID_FIELD_NUMBER: _ClassVar[int]
+    __slots__ = ("task", "type", "input_json", "has_secrets", "lease_ms", "timeout_ms")
+    TASK_FIELD_NUMBER: _ClassVar[int]
     TYPE_FIELD_NUMBER: _ClassVar[int]
     INPUT_JSON_FIELD_NUMBER: _ClassVar[int]
     HAS_SECRETS_FIELD_NUMBER: _ClassVar[int]
     LEASE_MS_FIELD_NUMBER: _ClassVar[int]
     TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
-    id: _task_pb2.TaskAttempt
+    task: _task_pb2.TaskAttempt
     type: str
     input_json: str
     has_secrets: bool
     lease_ms: int
     timeout_ms: int
-    def __init__(self, id: _Optional[_Union[_task_pb2.TaskAttempt, _Mapping]] = ..., type: _Optional[str] = ..., input_json: _Optional[str] = ..., has_secrets: bool = ..., lease_ms: _Optional[int] = ..., timeout_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, task: _Optional[_Union[_task_pb2.TaskAttempt, _Mapping]] = ..., type: _Optional[str] = ..., input_json: _Optional[str] = ..., has_secrets: bool = ..., lease_ms: _Optional[int] = ..., timeout_ms: _Optional[int] = ...) -> None: ...
 
 class PollBuiltinTasksRequest(_message.Message):
     __slots__ = ("limit", "wait_ms")
@@ -74,10 +74,10 @@ class PollBuiltinTasksResponse(_message.Message):
     def __init__(self, tasks: _Optional[_Iterable[_Union[BuiltinTask, _Mapping]]] = ...) -> None: ...
 
 class GetBuiltinTaskSecretsRequest(_message.Message):
-    __slots__ = ("id",)
-    ID_FIELD_NUMBER: _ClassVar[int]
-    id: _task_pb2.TaskAttempt
-    def __init__(self, id: _Optional[_Union[_task_pb2.TaskAttempt, _Mapping]] = ...) -> None: ...
+    __slots__ = ("task",)
+    TASK_FIELD_NUMBER: _ClassVar[int]
+    task: _task_pb2.TaskAttempt
+    def __init__(self, task: _Optional[_Union[_task_pb2.TaskAttempt, _Mapping]] = ...) -> None: ...
 
 class GetBuiltinTaskSecretsResponse(_message.Message):
     __slots__ = ("values",)
@@ -93,10 +93,10 @@ class GetBuiltinTaskSecretsResponse(_message.Message):
     def __init__(self, values: _Optional[_Mapping[str, bytes]] = ...) -> None: ...
 
 class RenewBuiltinTaskRequest(_message.Message):
-    __slots__ = ("id",)
-    ID_FIELD_NUMBER: _ClassVar[int]
-    id: _task_pb2.TaskAttempt
-    def __init__(self, id: _Optional[_Union[_task_pb2.TaskAttempt, _Mapping]] = ...) -> None: ...
+    __slots__ = ("task",)
+    TASK_FIELD_NUMBER: _ClassVar[int]
+    task: _task_pb2.TaskAttempt
+    def __init__(self, task: _Optional[_Union[_task_pb2.TaskAttempt, _Mapping]] = ...) -> None: ...
 
 class RenewBuiltinTaskResponse(_message.Message):
     __slots__ = ()
@@ -117,18 +117,18 @@ class BuiltinTaskFailure(_message.Message):
     def __init__(self, code: _Optional[str] = ..., message: _Optional[str] = ..., permanent: bool = ..., incident: bool = ..., delay_ms: _Optional[int] = ...) -> None: ...
 
 class SettleBuiltinTaskRequest(_message.Message):
-    __slots__ = ("id", "output_json", "failure", "abandoned", "info_json")
-    ID_FIELD_NUMBER: _ClassVar[int]
+    __slots__ = ("task", "output_json", "failure", "abandoned", "info_json")
+    TASK_FIELD_NUMBER: _ClassVar[int]
     OUTPUT_JSON_FIELD_NUMBER: _ClassVar[int]
     FAILURE_FIELD_NUMBER: _ClassVar[int]
     ABANDONED_FIELD_NUMBER: _ClassVar[int]
     INFO_JSON_FIELD_NUMBER: _ClassVar[int]
-    id: _task_pb2.TaskAttempt
+    task: _task_pb2.TaskAttempt
     output_json: str
     failure: BuiltinTaskFailure
     abandoned: bool
     info_json: str
-    def __init__(self, id: _Optional[_Union[_task_pb2.TaskAttempt, _Mapping]] = ..., output_json: _Optional[str] = ..., failure: _Optional[_Union[BuiltinTaskFailure, _Mapping]] = ..., abandoned: bool = ..., info_json: _Optional[str] = ...) -> None: ...
+    def __init__(self, task: _Optional[_Union[_task_pb2.TaskAttempt, _Mapping]] = ..., output_json: _Optional[str] = ..., failure: _Optional[_Union[BuiltinTaskFailure, _Mapping]] = ..., abandoned: bool = ..., info_json: _Optional[str] = ...) -> None: ...
 
 class SettleBuiltinTaskResponse(_message.Message):
     __slots__ = ()

@@ -59,17 +59,17 @@ class BuiltinTasks:
     async def GetBuiltinTaskSecrets(self, request: Any, context: Any) -> Any:
         """The names come from the run's version of the graph, where no template can reach them."""
         caller = current().caller
-        found = self._engine.live(caller.claims, request.id.run_id)
+        found = self._engine.live(caller.claims, request.task.run_id)
         if found is None:
             raise _no_task()
-        token, work = _task(graph_of(found[0]), found[1], request.id)
-        if (token.status, token.holder, token.attempt) != (Status.RUNNING, caller.name, request.id.attempt):
+        token, work = _task(graph_of(found[0]), found[1], request.task)
+        if (token.status, token.holder, token.attempt) != (Status.RUNNING, caller.name, request.task.attempt):
             raise FailedPrecondition("this worker has no lease on the task", reason="AttemptEnded")
         named = secrets_of(work)
         note_for_audit(
             namespace=caller.claims,
             resource=f"workflow/{found[0].name}",
-            detail=f"run {request.id.run_id}: secrets {', '.join(sorted(set(named.values())))}",
+            detail=f"run {request.task.run_id}: secrets {', '.join(sorted(set(named.values())))}",
         )
         values = {purpose: self._value(caller.claims, reference) for purpose, reference in named.items()}
         return pb.GetBuiltinTaskSecretsResponse(values=values)
@@ -93,7 +93,7 @@ class BuiltinTasks:
         return values[key]
 
     async def RenewBuiltinTask(self, request: Any, context: Any) -> Any:
-        await self._send(request.id, events.Renew(request.id.token, request.id.attempt, LEASE_MS))
+        await self._send(request.task, events.Renew(request.task.token, request.task.attempt, LEASE_MS))
         return pb.RenewBuiltinTaskResponse()
 
     async def SettleBuiltinTask(self, request: Any, context: Any) -> Any:
@@ -101,7 +101,7 @@ class BuiltinTasks:
         if len(info) > INFO_BYTES_MAX or not isinstance(counts := json_values.decode(info) or {}, dict):
             raise InvalidArgument(f"info must be an object of at most {INFO_BYTES_MAX} bytes", reason="InvalidInfo")
         event, result = _event(request, info)
-        task_type = await self._send(request.id, event)
+        task_type = await self._send(request.task, event)
         SETTLED.labels(task_type, result).inc()
         for kind in ("prompt", "completion"):
             if isinstance(count := counts.get(f"{kind}Tokens"), int):
@@ -145,7 +145,7 @@ def _no_task() -> NotFound:
 
 
 def _event(request: Any, info: str) -> tuple[events.Event, str]:
-    token, attempt, outcome = request.id.token, request.id.attempt, request.WhichOneof("outcome")
+    token, attempt, outcome = request.task.token, request.task.attempt, request.WhichOneof("outcome")
     if outcome == "output_json":
         output = json_values.canonical(request.output_json, "the output")
         return events.Complete(token, attempt, output, info), "succeeded"
@@ -171,7 +171,7 @@ def _to_proto(leased: Leased, now_ms: int) -> Any:
     work = graph_of(leased.version).nodes[token.node].work
     assert work is not None
     return pb.BuiltinTask(
-        id=task_pb2.TaskAttempt(run_id=run.id, token=token.id, attempt=token.attempt, key=run.step_key(token)),
+        task=task_pb2.TaskAttempt(run_id=run.id, token=token.id, attempt=token.attempt, key=run.step_key(token)),
         type=token.task_type,
         input_json=task_input(run, token),
         has_secrets=bool(secrets_of(work)),
