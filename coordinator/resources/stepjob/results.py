@@ -62,7 +62,9 @@ def event_of(replica: Replica, step: StepAttempt, result: StepResult) -> events.
         return events.Fail(*attempt, raised, payload=output, info=info)
     code = _JOB_FAILED if status.reason in ("", "Error") else status.reason
     exited = f"container {failed.name} exited with status {failed.exit_code}" if failed else "the job failed"
-    return events.Fail(*attempt, Failure(code, exited + detail), info=info)
+    return events.Fail(
+        *attempt, Failure(code, exited if failed and code == _JOB_FAILED else exited + detail), info=info
+    )
 
 
 def _output(result: StepResult) -> tuple[str, Failure | None]:

@@ -1,0 +1,119 @@
+"""The steps of the `orders` workflow: `python -m pipeline STEP`.
+
+Each step gets {"file": NAME} as its input, and replaces the rows of that file. A step that runs twice therefore has
+the effect of one.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import sys
+from pathlib import Path
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.compute as pc
+from pyarrow import csv, fs
+from pyiceberg.catalog.sql import SqlCatalog
+from pyiceberg.expressions import EqualTo
+from sqlalchemy import URL
+
+BUCKET = os.environ["CLOUDLESS_BUCKET"]
+DATABASE = URL.create("postgresql", "postgres", os.environ["PGPASSWORD"], "postgres", database="postgres")
+COLUMNS = {
+    "order_id": pa.int64(),
+    "day": pa.date32(),
+    "product": pa.string(),
+    "quantity": pa.int64(),
+    "price_cents": pa.int64(),
+}
+
+
+def ingest(file: str) -> dict[str, Any]:
+    store = fs.S3FileSystem(
+        endpoint_override=os.environ["AWS_ENDPOINT_URL"],
+        region=os.environ["AWS_REGION"],
+        access_key=os.environ["AWS_ACCESS_KEY_ID"],
+        secret_key=os.environ["AWS_SECRET_ACCESS_KEY"],
+    )
+    options = csv.ConvertOptions(column_types=COLUMNS, include_columns=list(COLUMNS), strings_can_be_null=True)
+    with store.open_input_stream(f"{BUCKET}/incoming/{file}") as source:
+        orders = csv.read_csv(source, convert_options=options)
+    return write("raw.orders", file, orders.append_column("file", pa.repeat(file, len(orders))))
+
+
+def transform(file: str) -> dict[str, Any]:
+    orders = read("raw.orders", file)
+    products = pc.utf8_lower(pc.utf8_trim_whitespace(orders["product"]))
+    orders = orders.drop_columns("product").append_column("product", products)
+    orders = orders.group_by(orders.column_names).aggregate([])  # without duplicates
+    amounts = pc.multiply(orders["quantity"], orders["price_cents"])
+    return write("clean.orders", file, orders.append_column("amount_cents", amounts))
+
+
+def check(file: str) -> dict[str, Any]:
+    """Reports what it finds, and leaves the decision to the step's `checks`."""
+    import great_expectations as gx  # takes seconds, and only this step needs it
+
+    suite = gx.ExpectationSuite(
+        name="orders",
+        expectations=[
+            gx.expectations.ExpectColumnValuesToBeUnique(column="order_id"),
+            gx.expectations.ExpectColumnValuesToNotBeNull(column="product"),
+            gx.expectations.ExpectColumnValuesToBeBetween(column="quantity", min_value=1, max_value=1000),
+        ],
+    )
+    asset = gx.get_context(mode="ephemeral").data_sources.add_pandas("lake").add_dataframe_asset("orders")
+    frame = read("clean.orders", file).to_pandas()
+    result = asset.add_batch_definition_whole_dataframe("file").get_batch({"dataframe": frame}).validate(suite)
+    Path(os.environ["CLOUDLESS_FILES"], "validation.json").write_text(json.dumps(result.to_json_dict(), indent=2))
+    failed = [each.expectation_config for each in result.results if not each.success]
+    return {
+        "failed": sorted(f"{each.kwargs['column']}: {each.type}" for each in failed),
+        "report": os.environ["CLOUDLESS_FILES_URL"] + "validation.json",
+    }
+
+
+def load(file: str) -> dict[str, Any]:
+    import psycopg
+
+    totals = read("clean.orders", file).group_by(["day", "product"]).aggregate([("amount_cents", "sum")])
+    rows = [(file, each["day"], each["product"], each["amount_cents_sum"]) for each in totals.to_pylist()]
+    with psycopg.connect(DATABASE.render_as_string(hide_password=False)) as connection:  # one transaction
+        connection.execute("CREATE TABLE IF NOT EXISTS revenue (file text, day date, product text, cents bigint)")
+        connection.execute("DELETE FROM revenue WHERE file = %s", (file,))
+        connection.cursor().executemany("INSERT INTO revenue VALUES (%s, %s, %s, %s)", rows)
+    return {"rows": len(rows), "cents": sum(row[3] for row in rows)}
+
+
+def catalog() -> SqlCatalog:
+    """The catalog is in PostgreSQL and the tables are in the bucket, so each step can run on any node."""
+    settings = {
+        "uri": DATABASE.set(drivername="postgresql+psycopg").render_as_string(hide_password=False),
+        "warehouse": f"s3://{BUCKET}/warehouse",
+        "s3.endpoint": os.environ["AWS_ENDPOINT_URL"],
+        "s3.region": os.environ["AWS_REGION"],
+        "s3.resolve-region": "false",
+        "s3.access-key-id": os.environ["AWS_ACCESS_KEY_ID"],
+        "s3.secret-access-key": os.environ["AWS_SECRET_ACCESS_KEY"],
+    }
+    return SqlCatalog("lake", **settings)
+
+
+def read(name: str, file: str) -> pa.Table:
+    return catalog().load_table(name).scan(row_filter=EqualTo("file", file)).to_arrow()
+
+
+def write(name: str, file: str, rows: pa.Table) -> dict[str, Any]:
+    lake = catalog()
+    lake.create_namespace_if_not_exists(name.partition(".")[0])
+    lake.create_table_if_not_exists(name, rows.schema).overwrite(rows, overwrite_filter=EqualTo("file", file))
+    return {"rows": len(rows)}
+
+
+if __name__ == "__main__":
+    step = {each.__name__: each for each in (ingest, transform, check, load)}[sys.argv[1]]
+    output = step(json.loads(Path(os.environ["CLOUDLESS_INPUT"]).read_text())["file"])
+    Path(os.environ["CLOUDLESS_OUTPUT"]).write_text(json.dumps(output))
+    sys.stdout.write(f"{sys.argv[1]}: {output}\n")

@@ -1,0 +1,128 @@
+"""Runs examples/pipeline on a real fabric: `make test-pipeline`. It installs some 600 MB of packages into an image, so
+it is not part of the gate."""
+
+from __future__ import annotations
+
+import json
+import sysconfig
+from pathlib import Path
+
+import pytest
+
+from cloudless import contexts
+from cloudless.client import Client
+from cloudless.core.bucket_access import GATEWAY_LABEL
+from cloudless.dev.fabric import AgentPlan
+from cloudless.testing.fabric import require_containerd, running_fabric
+from cloudless.testing.layered_image import Member, directory, symlink, write_image
+from cloudless.testing.openlineage import check_run_event
+from cloudless.testing.postgres_image import build_postgres_image
+from cloudless.testing.python_image import interpreter, libraries
+from cloudless.testing.web_server import web_server
+
+pytestmark = [pytest.mark.containerd, pytest.mark.timeout(1800)]
+
+EXAMPLE = Path(__file__).parents[2] / "examples/pipeline"
+SUBNET = "10.162"
+PATIENT = ("--request-timeout", "300s")
+LINEAGE = "/api/v1/lineage"
+# What every manylinux wheel may expect of the system.
+SYSTEM = ("libstdc++.so.6", "libgcc_s.so.1", "libz.so.1", "libpthread.so.0", "libdl.so.2", "librt.so.1")
+SYSTEM += ("libutil.so.1", "libresolv.so.2")
+
+
+def python_base(archive):
+    """Stands in for python:3-slim, on a machine that reaches no registry."""
+    found = [
+        path
+        for path in Path(sysconfig.get_path("stdlib")).rglob("*")
+        if path.is_file() and not {"test", "site-packages", "dist-packages"} & set(path.parts) and path.suffix != ".a"
+    ]
+    system = [f"/usr/lib/{sysconfig.get_config_var('MULTIARCH')}/{name}" for name in SYSTEM]
+    programs = [interpreter(), *system, *(str(path) for path in found if path.suffix == ".so")]
+    files = sorted({*found, *map(Path, (*programs, *libraries(programs)))})
+    parents = sorted({str(each)[1:] for path in files for each in path.parents[:-1]})
+    members = [*map(directory, parents), *(Member(str(path)[1:], path.read_bytes(), mode=0o755) for path in files)]
+    members += [symlink("bin/python3", interpreter()), Member("etc/passwd", "app:x:10001:10001::/tmp:/bin/sh\n")]
+    return write_image(archive, "python:3", members, config={"Env": ["PATH=/bin"], "User": "10001"})
+
+
+@pytest.fixture(scope="module")
+def fabric(tmp_path_factory):
+    require_containerd()
+    work = tmp_path_factory.mktemp("pipeline")
+    settings = {"network-services": "10.193.162.0/24"}
+    with running_fabric(
+        work, tag="tpipe", agents=[AgentPlan("n1", 1)], subnet_prefix=SUBNET, coordinator_settings=settings
+    ) as local:
+        local.ctl("label", "node", "n1", f"{GATEWAY_LABEL}=true")
+        local.ctl("image", "import", str(build_postgres_image(work / "postgres.tar", "postgres:17")))
+        base = str(python_base(work / "python.tar"))
+        print(local.ctl("workflow", "build", str(EXAMPLE), "--base", base, "--tag", "pipeline:1").stdout)
+        local.ctl("secret", "create", "generic", "postgres", "--from-file", "password=-", stdin="heron-1234-plum")
+        local.ctl("apply", "-f", str(EXAMPLE / "services.yaml"))
+        local.ctl("rollout", "status", "workload/postgres", "--timeout", "5m")
+        local.ctl("bucket", "cp", "--recursive", str(EXAMPLE / "data"), "s3://lake/incoming/", *PATIENT)
+        yield local
+
+
+@pytest.fixture(scope="module")
+def receiver(fabric):
+    with web_server(f"{SUBNET}.1.1") as web:
+        manifest = (EXAMPLE / "workflow.yaml").read_text().replace("http://marquez:5000", web.url)
+        fabric.ctl("apply", "-f", "-", stdin=manifest)
+        yield web
+
+
+def run(fabric, file):
+    done = fabric.ctl("run", "workflow/orders", "--set", f"file={file}", "--wait", check=False)
+    print(done.stdout, done.stderr)
+    with Client(contexts.load(fabric.context_file).get(), timeout_s=120) as client:
+        found = client.runs.get(max(each.id for each in client.runs.list()))
+    print(fabric.ctl("logs", f"run/{found.id}", check=False).stdout)
+    return done.returncode, found
+
+
+def revenue(fabric):
+    query = "SELECT file, day, product, cents FROM revenue ORDER BY 1, 2, 3"
+    return fabric.ctl("exec", "workload/postgres", "--", "psql", "-U", "postgres", "-Atc", query).stdout.split()
+
+
+def events_of(fabric, receiver, count):
+    """Takes the events of one run. Returns the job and the type of each."""
+    fabric.wait_for(lambda: len(receiver.to(LINEAGE)) >= count, what=f"{count} lineage events", timeout_s=180)
+    events = [each.json for each in receiver.to(LINEAGE)]
+    receiver.requests.clear()
+    for event in events:
+        check_run_event(event)
+    return {(event["job"]["name"], event["eventType"]): event for event in events}
+
+
+GOOD = [
+    "good.csv|2026-03-01|coffee|900",
+    "good.csv|2026-03-01|tea|1350",
+    "good.csv|2026-03-02|cocoa|1800",
+    "good.csv|2026-03-02|coffee|1800",
+]
+
+
+def test_good_data_reaches_postgres_and_bad_data_stops_at_the_gate(fabric, receiver):
+    status, good = run(fabric, "good.csv")
+    assert (status, good.output, revenue(fabric)) == (0, {"rows": 4, "cents": 5850}, GOOD)
+    events = events_of(fabric, receiver, 10)
+    jobs = ("orders", "orders.ingest", "orders.transform", "orders.gate", "orders.load")
+    assert set(events) == {(job, kind) for job in jobs for kind in ("START", "COMPLETE")}
+    (written,) = events["orders.load", "COMPLETE"]["outputs"]
+    assert (written["namespace"], written["name"]) == ("postgres://postgres:5432", "postgres.public.revenue")
+    assert ".parquet" in fabric.ctl("bucket", "ls", "--recursive", "s3://lake/warehouse/clean/orders/").stdout
+
+    status, bad = run(fabric, "bad.csv")
+    states = {step.id: step.state for step in bad.steps}
+    assert states == {"ingest": "succeeded", "transform": "succeeded", "gate": "failed", "load": "upstreamFailed"}
+    assert (status, bad.error.code, revenue(fabric)) == (1, "CheckFailed", GOOD)
+    report = fabric.ctl("bucket", "cp", f"s3://lake/orders/{bad.id}/gate/1/files/validation.json", "-").stdout
+    failed = [
+        each["expectation_config"]["kwargs"]["column"] for each in json.loads(report)["results"] if not each["success"]
+    ]
+    assert sorted(failed) == ["product", "quantity"]
+    assert {("orders.gate", "FAIL"), ("orders", "FAIL")} <= set(events_of(fabric, receiver, 8))
