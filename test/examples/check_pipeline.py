@@ -51,7 +51,7 @@ def python_base(archive):
 def fabric(tmp_path_factory):
     require_containerd()
     work = tmp_path_factory.mktemp("pipeline")
-    settings = {"network-services": "10.193.162.0/24"}
+    settings = {"network-services": "10.193.92.0/24"}
     with running_fabric(
         work, tag="tpipe", agents=[AgentPlan("n1", 1)], subnet_prefix=SUBNET, coordinator_settings=settings
     ) as local:
