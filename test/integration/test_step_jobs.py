@@ -149,7 +149,7 @@ def test_failures_are_retried_caught_or_explained(fabric, client):
         ("link", 1, "InvalidOutput"),
         ("raises", 1, "NoStock"),
     ]
-    assert "container main exited with status 3" in errors[1]
+    assert errors[1][3] == "container main exited with status 3"
     assert log_of(client, run.id, "flaky", attempt=1) == log_of(client, run.id, "flaky", attempt=2) != ""
 
 
