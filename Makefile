@@ -22,7 +22,7 @@ COORDINATORS ?= 1
 CONTAINERD ?= $(CONTAINERD_SERIES)
 export CONTAINERD_SERIES := $(CONTAINERD)
 
-.PHONY: help demo demo-down test test-hosts lint sim fuzz soak chaos bench docs proto clean setup-dev
+.PHONY: help demo demo-down test test-hosts test-pipeline lint sim fuzz soak chaos bench docs proto clean setup-dev
 
 help: ## Show this list
 	@grep -hE '^[a-z-]+:.*## ' Makefile | sort | awk -F':.*## ' '{printf "  \033[1m%-10s\033[0m %s\n", $$1, $$2}'
@@ -44,6 +44,9 @@ test: setup-dev ## Lint, then the tests, the containerd ones included (root) [AL
 test-hosts: setup-dev ## A node on Debian's kernel under QEMU, and the unit tests on the newest Python (root) [ONLY="kernel no-memory python"]
 	@scripts/test-hosts $(ONLY)
 
+test-pipeline: setup-dev ## examples/pipeline on a real fabric; installs its packages, some 600 MB, into an image (root)
+	@$(PY) -m pytest -q test/examples/check_pipeline.py
+
 lint: setup-dev ## ruff, mypy, import contracts, buf, generated code, documentation
 	@scripts/lint
 
@@ -60,6 +63,7 @@ fuzz: setup-dev ## Parsers on arbitrary and damaged input, each for some seconds
 
 soak: setup-dev ## The long runs, for hours: all examples and seeds of the tests; timed fuzzing, also under sanitizers; simulation seeds; chaos rounds (root)
 	@SOAK=1 ALL=1 scripts/test
+	@$(MAKE) --no-print-directory test-pipeline
 	@$(MAKE) --no-print-directory fuzz FUZZ_SECONDS=$(SOAK_FUZZ_SECONDS)
 	@SOAK=1 FUZZ_SECONDS=$(FUZZ_SECONDS) $(PY) -m pytest -q $$(find test/unit -name 'test*_memory.py') -k test_no_access_goes_astray
 	@$(PY) -m cloudless.testing.sim_raft --jobs 2 --seeds $(SOAK_RAFT_SEEDS)

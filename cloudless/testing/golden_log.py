@@ -76,6 +76,7 @@ from cloudless.testing import (
     golden_objects,
     golden_repair,
     golden_secret_versions,
+    golden_step_jobs,
     golden_storage_nodes,
 )
 from cloudless.testing.fakes import fabric_model
@@ -182,6 +183,7 @@ LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "authority": lambda: _encoded(golden_authority.commands()),
     "audit": golden_audit.entries,
     "storage_nodes": lambda: _encoded(golden_storage_nodes.commands()),
+    "step_jobs": lambda: _encoded(golden_step_jobs.commands()),
     "repair": lambda: _encoded(golden_repair.commands()),
     "objects": lambda: _encoded(golden_objects.commands()),
     **{kind.plural: partial(kind_entries, kind) for kind in KINDS},

@@ -48,7 +48,7 @@ EXPECTED = {
         PutSecret GetSecret ListSecrets DeleteSecret CreateSecret UpdateSecret RollbackSecret ListSecretVersions
         PutVolumeSnapshot DeleteVolumeSnapshot TransferVolume CancelVolumeTransfer
         GenerateAccessToken ListAccessTokens RevokeAccessToken
-        PutBucket DeleteBucket IssueBucketKey RevokeBucketKey
+        PutBucket DeleteBucket IssueBucketKey RevokeBucketKey GetStepLogs
         Infer
         StartWorkflowRun CancelWorkflowRun RerunWorkflowRun DeleteWorkflowRun ResolveIncident SetWorkflowRunVariables
         MoveWorkflowRun PollTasks RenewTask CompleteTask FailTask PutWorkflow DeleteWorkflow
@@ -71,7 +71,7 @@ EXPECTED = {
     "node": """
         ConnectStorage PollRepair FinishRepair GetChunkDigests CompareChunks ReportChunks
         Connect Channel RenewCertificate FetchBlob ReachReplica GetPullCredentials GetSecretData IssueReplicaToken
-        OpenVolumeTask ReportVolumeTask
+        OpenVolumeTask ReportVolumeTask GetStepInput ReportStepResult SaveStepLogs
         ResolveAccessKey OpenBucket ListS3Buckets CreateS3Bucket ConfigureS3Bucket DeleteS3Bucket GetCorsRules
         GetObject ListExtents PutObject TagObject DeleteObjects ListObjects CreateUpload PutPart ListParts ListUploads
         CompleteUpload AbortUpload
