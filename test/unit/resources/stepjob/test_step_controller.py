@@ -69,13 +69,13 @@ async def test_a_job_never_restarts_keeps_values_plain_and_goes_with_its_attempt
     await world.jobs()
 
 
-async def test_a_deleted_job_and_a_taken_name_cost_no_retry(world):
+async def test_a_job_that_is_deleted_before_it_ran_returns_and_a_taken_name_costs_no_retry(world):
     run = await world.start()
     (job,) = await world.jobs(f"w-a-{run}-2-1")
     await world.propose(PutWorkload(Metadata(f"w-a-{run + 1}-2-1", "default"), replace(job.spec, step=None)))
     await world.propose(DeleteWorkload("default", job.metadata.name))
     await world.runs.start("w", "x")
-    foreign, *_ = await world.jobs(f"w-a-{run + 1}-2-1", f"w-a-{run + 1}-2-2", f"w-a-{run}-2-2")
+    foreign, *_ = await world.jobs(f"w-a-{run + 1}-2-1", f"w-a-{run + 1}-2-2", f"w-a-{run}-2-1")
     assert foreign.spec.step is None
 
 
