@@ -39,6 +39,7 @@ EXPECTED = {
         GetWorkflowRun ListWorkflowRuns WatchWorkflowRun ListWorkflowRunHistory GetWorkflowRunContext ListIncidents
         ListHumanTasks GetHumanTask ClaimHumanTask ReleaseHumanTask CompleteHumanTask DecideHumanTask
         GetWorkflow ListWorkflows WatchWorkflows ListWorkflowVersions GetWorkflowVersion
+        GetTriggers ListBackfills ListDatasets GetLineage
     """,
     "operator": """
         CreateWorkload UpdateWorkload ApplyWorkloads DeleteWorkload ScaleWorkload RestartWorkload ControlRollout
@@ -52,6 +53,7 @@ EXPECTED = {
         Infer
         StartWorkflowRun CancelWorkflowRun RerunWorkflowRun DeleteWorkflowRun ResolveIncident SetWorkflowRunVariables
         MoveWorkflowRun PollTasks RenewTask CompleteTask FailTask PutWorkflow DeleteWorkflow
+        PauseWorkflow ResumeWorkflow CreateBackfill CancelBackfill PublishMessage CorrelateMessage
     """,
     "admin": "PutPolicy DeletePolicy ListAuditRecords GetSecretAuditLog",
     "viewer*": "GetNode ListNodes WatchNodes GetPath Ping DiagnoseNetwork Simulate ListImages GetStorageStatus",
