@@ -1,0 +1,112 @@
+"""Start, end, intermediate and boundary events."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from cloudless.core.expressions.context import ExpressionError
+from cloudless.core.workflow import json_values, limits, timers
+from cloudless.core.workflow.graph import ANY_CODE, Kind, Language, StartEvent, Timer, Wait
+from cloudless.resources.workflow.bpmn import tasks
+from cloudless.resources.workflow.bpmn.document import Element
+from cloudless.resources.workflow.bpmn.source import Source, constant
+
+NONE: Final = "none"
+SUPPORTED: Final = {
+    "startEvent": (NONE, "timer", "message"),
+    "endEvent": (NONE, "error", "terminate", "message"),
+    "intermediateCatchEvent": ("timer", "message", "link"),
+    "intermediateThrowEvent": (NONE, "message", "link"),
+    "boundaryEvent": ("timer", "error", "message"),
+}
+_SUFFIX: Final = "EventDefinition"
+_TIMERS: Final = {"timeDuration": Timer.AFTER, "timeDate": Timer.UNTIL, "timeCycle": Timer.CYCLE}
+
+
+def trigger_of(source: Source, event: Element) -> tuple[str, Element]:
+    """The event's trigger, such as timer, and its definition; without one, the event itself."""
+    referenced = (source.root_element(each.text.rpartition(":")[2]) for each in event.all("eventDefinitionRef"))
+    found = [each for each in (*event.children, *referenced) if each is not None and each.tag.endswith(_SUFFIX)]
+    if len(found) > 1:
+        return "multiple", event
+    return (found[0].tag.removesuffix(_SUFFIX), found[0]) if found else (NONE, event)
+
+
+def fields_of(source: Source, event: Element) -> dict[str, Any]:
+    trigger, definition = trigger_of(source, event)
+    supported = SUPPORTED[event.tag]
+    if trigger not in supported:
+        what = "it has no trigger" if trigger == NONE else f"a {trigger[:40]} trigger is not supported here"
+        source.refuse(event, what, f"use one of: {', '.join(supported)}")
+        return {"kind": Kind.SET}
+    if event.tag == "startEvent" or trigger == "link":
+        return {"kind": Kind.SET}
+    if trigger == "timer":
+        return {"kind": Kind.WAIT, "wait": _timer(source, event, definition)}
+    if trigger == "message":
+        throws = event.tag in ("endEvent", "intermediateThrowEvent")
+        return (tasks.send if throws else tasks.receive)(source, event, definition)
+    if event.tag != "endEvent":
+        return {"kind": Kind.SET}
+    if trigger == "error":
+        code = error_code(source, event, definition)
+        return {"kind": Kind.END, "error": event.id if code == ANY_CODE else code, "error_message": _label(event)}
+    return {"kind": Kind.END, "terminate": trigger == "terminate"}
+
+
+def _label(event: Element) -> Any:
+    return constant(f"the process reached the error end event {event.get('name')[:200] or event.id}")
+
+
+def error_code(source: Source, event: Element, definition: Element) -> str:
+    """A boundary event without a code catches every error."""
+    if definition.get("camunda:errorCodeVariable") or definition.get("camunda:errorMessageVariable"):
+        source.warn(event, "the variables for the error's code and message are not set", "send them with the error")
+    error = source.root_element(definition.reference("errorRef"))
+    if definition.get("errorRef") and (error is None or error.tag != "error"):
+        source.refuse(event, "it refers to an error that the file does not define", "choose an error")
+    if error is None or not error.get("errorCode"):
+        return ANY_CODE
+    code = source.fixed(event, "an error code", source.name(event, "the error code", error.get("errorCode"), error))
+    return str(code)[: limits.NAME_CHARS_MAX] or ANY_CODE
+
+
+def start_event(source: Source, event: Element) -> StartEvent | None:
+    """For a start event of the process. None if it has no trigger."""
+    trigger, definition = trigger_of(source, event)
+    if trigger == "message":
+        name = source.fixed(event, "the name of a start message", tasks.message_of(source, event, definition)[0])
+        return StartEvent(Wait(message=constant(str(name))), event.id)
+    if trigger != "timer":
+        return None
+    wait = _timer(source, event, definition)
+    if wait.timer is None or wait.time is None:
+        return None
+    if wait.timer is Timer.AFTER:
+        source.refuse(event, "a start timer with a duration is not supported", "use a date or a cycle")
+    time = source.fixed(event, "a start timer", wait.time)
+    if time is not None and wait.time.language is not Language.JSON:
+        _check(source, event, wait.timer, time)
+    return StartEvent(Wait(wait.timer, constant(time)), event.id)
+
+
+def _timer(source: Source, event: Element, definition: Element) -> Wait:
+    times = [each for each in definition.children if each.tag in _TIMERS and each.text]
+    if len(times) != 1:
+        source.refuse(event, f"the timer has {'several times' if times else 'no time'}", "set one date, duration or cycle")
+        return Wait()
+    timer, text = _TIMERS[times[0].tag], times[0].text
+    read = source.expression if text.startswith(("${", "#{")) else source.text
+    value = read(event, "the timer", text, times[0])
+    if value.language is Language.JSON:
+        _check(source, event, timer, json_values.decode(value.text))
+    if timer is Timer.CYCLE and event.tag == "intermediateCatchEvent":
+        source.refuse(event, "an intermediate timer occurs once, so it cannot have a cycle", "use a date or a duration")
+    return Wait(timer, value)
+
+
+def _check(source: Source, event: Element, timer: Timer, time: Any) -> None:
+    try:
+        timers.check(timer, time)
+    except ExpressionError as error:
+        source.refuse(event, f"the timer is not valid: {error}")

@@ -1,0 +1,116 @@
+"""Variable mappings, and the markers that repeat an activity."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Any, Final
+
+from cloudless.core.workflow import json_values, limits
+from cloudless.core.workflow.graph import Assignment, Each, Language, Loop, Value
+from cloudless.resources.workflow.bpmn.document import Element
+from cloudless.resources.workflow.bpmn.source import Source, constant
+
+_COUNTER: Final = "loopCounter"
+_PATH: Final = re.compile(r"\s*([^\W\d]\w*)(\.\w+)*\s*")
+_TARGET_DEPTH_MAX: Final = 16
+
+
+def mappings(source: Source, owner: Element, direction: str) -> tuple[Assignment, ...]:
+    """`direction` is input or output."""
+    found = []
+    for holder in owner.extensions():
+        for each in holder.all(f"zeebe:{direction}") if holder.tag == "zeebe:ioMapping" else ():
+            text = each.attributes.get("source", "")
+            value = source.text(owner, f"the {direction} mapping", text, each) if text else constant(None)
+            found.append(assignment(source, owner, value, each.get("target").split(".")))
+            if "{{secrets." in text:
+                source.warn(owner, "{{secrets.NAME}} is not replaced", "give the secret to the worker", at=each)
+        for each in holder.all(f"camunda:{direction}Parameter") if holder.tag == "camunda:inputOutput" else ():
+            if each.children:
+                what = f"a parameter with a {each.children[0].tag[:40].partition(':')[2]} is not supported"
+                source.refuse(owner, what, "use text or a simple ${...} expression", at=each)
+            value = source.text(owner, f"the {direction} parameter", each.text, each) if each.text else constant(None)
+            found.append(assignment(source, owner, value, [each.get("name")]))
+    return tuple(found)
+
+
+def assignment(source: Source, owner: Element, value: Value, target: Sequence[str]) -> Assignment:
+    if len(target) > _TARGET_DEPTH_MAX:
+        source.refuse(owner, f"the target of a mapping has more than {_TARGET_DEPTH_MAX} parts", "shorten it")
+    return Assignment(value, tuple(variable(source, owner, name.strip("`")) for name in target[:_TARGET_DEPTH_MAX]))
+
+
+def variable(source: Source, owner: Element, name: str) -> str:
+    if not 0 < len(name) <= limits.NAME_CHARS_MAX or not name.isprintable():
+        source.refuse(owner, "the name of a variable is missing or not valid", "use 1 to 256 characters")
+    return name
+
+
+def object_of(assignments: Sequence[Assignment]) -> Value:
+    """An object of the variables that the assignments have set."""
+    names = (json_values.encode(name) for name in dict.fromkeys(each.target[0] for each in assignments))
+    return Value(Language.CEL, "{" + ", ".join(f"{name}: vars[{name}]" for name in names) + "}")
+
+
+def repetition(source: Source, owner: Element) -> dict[str, Any]:
+    """The fields of the node that its multi-instance or loop marker gives."""
+    if (marker := owner.child("multiInstanceLoopCharacteristics")) is not None:
+        return {"each": _each(source, owner, marker)}
+    if (marker := owner.child("standardLoopCharacteristics")) is None:
+        return {}
+    condition, maximum = source.formal(owner, "the loop condition", marker.child("loopCondition")), marker.get("loopMaximum")
+    if not re.fullmatch(r"([1-9][0-9]{0,8})?", maximum):
+        source.refuse(owner, "loopMaximum is not a positive number", "correct or remove it", at=marker)
+        return {}
+    if condition is None and not maximum:
+        source.refuse(owner, "the loop has neither a condition nor a maximum", "add one", at=marker)
+    return {"loop": Loop(condition, marker.flag("testBefore"), int(maximum or 0), _COUNTER)}
+
+
+def counter_from_zero(source: Source, owner: Element) -> tuple[Assignment, ...]:
+    """Camunda 7 counts instances from 0; the specification and Camunda 8 count from 1."""
+    wanted = source.camunda7 and owner.child("multiInstanceLoopCharacteristics") is not None
+    return (Assignment(Value(Language.CEL, "index"), (_COUNTER,)),) if wanted else ()
+
+
+def _each(source: Source, owner: Element, marker: Element) -> Each:
+    zeebe = marker.extension("zeebe:loopCharacteristics") or marker
+    collection = zeebe.get("inputCollection") or marker.get("camunda:collection")
+    items = source.formal(owner, "the loop cardinality", marker.child("loopCardinality"))
+    if collection:
+        items = source.expression(owner, "the input collection", collection, zeebe)
+    elif reference := _named(marker, "loopDataInputRef"):
+        items = _read(reference)
+    if items is None:
+        source.refuse(owner, "the multi-instance marker has no collection and no cardinality", "add one", at=marker)
+    if marker.get("behavior") not in ("", "All"):
+        source.refuse(owner, "a multi-instance behavior other than All is not supported", "remove it", at=marker)
+    item = zeebe.get("inputElement") or marker.get("camunda:elementVariable") or _named(marker, "inputDataItem")
+    into = zeebe.get("outputCollection") or _named(marker, "loopDataOutputRef")
+    collect, local = None, _named(marker, "outputDataItem")
+    if text := zeebe.get("outputElement"):
+        collect = source.expression(owner, "the output element", text, zeebe)
+        # As in Camunda 8, its variable is local, so that the instances do not overwrite each other's.
+        local = found[1] if (found := _PATH.fullmatch(text.removeprefix("="))) else ""
+    elif local:
+        collect = _read(local)
+    return Each(
+        items or constant(0),
+        parallelism=int(marker.flag("isSequential")),
+        variable=item and variable(source, owner, item),
+        counter=_COUNTER,
+        locals=(variable(source, owner, local),) if local else (),
+        collect=collect if into else None,
+        into=into and variable(source, owner, into),
+        until=source.formal(owner, "the completion condition", marker.child("completionCondition")),
+    )
+
+
+def _named(marker: Element, tag: str) -> str:
+    element = marker.child(tag)
+    return "" if element is None else element.text or element.get("name") or element.id
+
+
+def _read(name: str) -> Value:
+    return Value(Language.CEL, f"vars[{json_values.encode(name[: limits.NAME_CHARS_MAX])}]")

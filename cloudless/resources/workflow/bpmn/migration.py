@@ -1,0 +1,34 @@
+"""What a process needs in order to run here, for users who come from Camunda."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from cloudless.core.workflow import json_values
+from cloudless.core.workflow.graph import Definition, Executor, Language, Value
+from cloudless.resources.workflow.bpmn.names import workflow_name
+
+
+def requirements(definition: Definition) -> Iterator[str]:
+    """One line for each kind of requirement. The compiler's refusals and warnings say what must change."""
+    work = [node.work for node in definition.nodes if node.work is not None and not node.hidden]
+    waits = [each.wait for each in (*definition.nodes, *definition.start_events) if each.wait is not None]
+    called = (each.type for each in work if each.executor is Executor.CALL and each.type)
+    needed = {
+        "run workers for the task types": [_shown(each.type) for each in work if each.executor is Executor.WORKER],
+        "apply the called workflows": [
+            workflow_name(_shown(each)) if each.language is Language.JSON else _shown(each) for each in called
+        ],
+        "publish the messages": [_shown(each.message) for each in waits],
+        "create the users": [_shown(user) for each in work for user in (each.assignee, *each.candidates)],
+        "put users into the groups": [_shown(group) for each in work for group in each.candidate_groups],
+    }
+    for what, names in needed.items():
+        if any(names):
+            yield f"{what}: {', '.join(sorted(set(filter(None, names))))}"
+
+
+def _shown(value: Value | None) -> str:
+    if value is None:
+        return ""
+    return str(json_values.decode(value.text)) if value.language is Language.JSON else f"({value.text.strip()[:60]})"

@@ -1,0 +1,131 @@
+"""A parsed file while one of its processes is compiled: its index, its expressions and the findings about it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any, Final
+
+from cloudless.core.expressions.context import ExpressionError
+from cloudless.core.workflow import evaluation, json_values, limits
+from cloudless.core.workflow.graph import Language, Value
+from cloudless.resources.workflow.bpmn.document import Element, Finding
+
+_SIMPLE: Final = re.compile(r"[$#]\{")
+_LISTENERS: Final = "model it as a service task"
+_MAPPINGS: Final = "use input and output mappings"
+# Extensions that change what a process does. Others are for modelling tools, or for engines that are not read here.
+_REFUSED: Final = {
+    "zeebe:executionListeners": ("execution listeners", _LISTENERS),
+    "zeebe:taskListeners": ("task listeners", _LISTENERS),
+    "camunda:executionListener": ("execution listeners", _LISTENERS),
+    "camunda:taskListener": ("task listeners", _LISTENERS),
+    "camunda:connector": ("connectors of Camunda 7", "use an external task"),
+    "camunda:errorEventDefinition": ("error definitions of external tasks", "let the worker raise the error"),
+    "other:preScript": ("scripts of another engine", _MAPPINGS),
+    "other:postScript": ("scripts of another engine", _MAPPINGS),
+}
+_NOT_APPLIED: Final = {
+    "zeebe:taskSchedule": ("the due and follow-up dates are not applied", "use a timer boundary event"),
+    "zeebe:priorityDefinition": ("the priority is not applied", ""),
+    "zeebe:linkedResources": ("linked resources are not passed to the worker", "name them in a header"),
+    "camunda:formData": ("generated form fields are not shown or checked", "link a Camunda form"),
+    "camunda:failedJobRetryTimeCycle": ("the retry cycle is not applied", "let the worker set retries and backoff"),
+}
+
+
+def constant(value: Any) -> Value:
+    return Value(Language.JSON, json_values.encode(value))
+
+
+class Source:
+    """`owner` is the flow element that a finding is about. After a refusal, a method returns a placeholder."""
+
+    def __init__(self, definitions: Element, forms: Mapping[str, str]) -> None:
+        self.refusals: list[Finding] = []
+        self.warnings: list[Finding] = []
+        self.forms = forms
+        self._language = definitions.get("expressionLanguage")
+        self._roots = {each.id: each for each in definitions.children if each.id}
+        tags = {name.partition(":")[0] for each in definitions.walk() for name in (each.tag, *each.attributes)}
+        self.camunda7 = "camunda" in tags and "zeebe" not in tags
+        self._checked: dict[Value, str] = {}  # many events may share one message
+
+    def refuse(self, owner: Element, message: str, remedy: str = "", *, at: Element | None = None) -> None:
+        self.refusals.append(_finding(owner, message, remedy, at))
+
+    def warn(self, owner: Element, message: str, remedy: str = "", *, at: Element | None = None) -> None:
+        self.warnings.append(_finding(owner, message, remedy, at))
+
+    def root_element(self, element_id: str) -> Element | None:
+        """A message, an error or another child of `definitions`."""
+        return self._roots.get(element_id)
+
+    def check_extensions(self, owner: Element) -> None:
+        for each in owner.extensions():
+            if each.tag in _REFUSED and (each.children or each.attributes or each.text):
+                what, remedy = _REFUSED[each.tag]
+                self.refuse(owner, f"{what} are not supported", remedy, at=each)
+            elif each.tag in _NOT_APPLIED and (each.children or each.attributes or each.text):
+                self.warn(owner, *_NOT_APPLIED[each.tag], at=each)
+
+    def checked(self, owner: Element, what: str, value: Value, at: Element | None = None) -> Value:
+        if value not in self._checked:
+            try:
+                evaluation.check(value)
+                self._checked[value] = ""
+            except ExpressionError as error:
+                self._checked[value] = str(error)
+        if problem := self._checked[value]:
+            language = "FEEL" if value.language is Language.FEEL else "a simple ${...} expression"
+            self.refuse(owner, f"{what} cannot be read as {language}: {problem}", at=at)
+        return value
+
+    def text(self, owner: Element, what: str, text: str, at: Element | None = None) -> Value:
+        """Fixed text, or FEEL after `=`, or in a file of Camunda 7 `${...}`."""
+        if text.lstrip().startswith("="):
+            return self.checked(owner, what, Value(Language.FEEL, text.lstrip()[1:]), at)
+        if self.camunda7 and _SIMPLE.search(text):
+            return self.checked(owner, what, Value(Language.SIMPLE, text), at)
+        return constant(text)
+
+    def name(self, owner: Element, what: str, text: str, at: Element | None = None) -> Value:
+        """As `text`, for a required name."""
+        value = self.text(owner, what, text, at)
+        if value.language is not Language.JSON:
+            return value
+        if not 0 < len(text := " ".join(text.split())) <= limits.NAME_CHARS_MAX or not text.isprintable():
+            self.refuse(owner, f"{what} is {'not valid' if text else 'missing'}", "use 1 to 256 characters", at=at)
+        return constant(text)
+
+    def expression(self, owner: Element, what: str, text: str, at: Element | None = None) -> Value:
+        """FEEL, with or without `=`, or `${...}`."""
+        if _SIMPLE.match(text):
+            return self.checked(owner, what, Value(Language.SIMPLE, text), at)
+        return self.checked(owner, what, Value(Language.FEEL, text.removeprefix("=")), at)
+
+    def formal(self, owner: Element, what: str, element: Element | None) -> Value | None:
+        """The expression in a standard element such as `conditionExpression`. None if there is none."""
+        if element is None or not (element.text or element.get("camunda:resource")):
+            return None
+        marked = element.text.startswith("=") or _SIMPLE.match(element.text) is not None
+        language = element.get("language") or element.get("scriptFormat")
+        if not element.text or (language and not marked and "feel" not in language.lower()):
+            what = f"{what} is written in {language[:80] or 'another file'}"
+            self.refuse(owner, what, "write FEEL after =, or a simple ${...} expression", at=element)
+            return constant(None)
+        if not marked and "feel" not in (language or self._language).lower():
+            self.warn(owner, f"{what} is read as FEEL", "begin it with = if that is meant", at=element)
+        return self.expression(owner, what, element.text, element)
+
+    def fixed(self, owner: Element, what: str, value: Value) -> Any:
+        """The value of something that is needed before a run exists. None after a refusal."""
+        text = value.text.strip()
+        if value.language is Language.JSON or re.fullmatch(r'"[^"\\\x00-\x1f]*"|0|[1-9][0-9]{0,8}', text):
+            return json_values.decode(text)
+        self.refuse(owner, f"an expression for {what} is not supported", "write a fixed value")
+        return None
+
+
+def _finding(owner: Element, message: str, remedy: str, at: Element | None) -> Finding:
+    return Finding((at or owner).line, f"{owner.tag[:60]} {owner.id[:100]}".strip(), message, remedy)

@@ -1,0 +1,226 @@
+"""Tasks and call activities. Each function returns fields of the element's node."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping
+from typing import Any, Final
+
+from cloudless.core.expressions.context import ExpressionError
+from cloudless.core.workflow import json_values, limits, timers
+from cloudless.core.workflow.graph import Assignment, Executor, Kind, Language, Publish, Retry, Value, Wait, Work
+from cloudless.resources.workflow.bpmn import mappings
+from cloudless.resources.workflow.bpmn.document import Element
+from cloudless.resources.workflow.bpmn.source import Source, constant
+
+FORM_ID: Final = "io.camunda.zeebe:formId"  # headers of user tasks
+FORM_KEY: Final = "io.camunda.zeebe:formKey"
+_ATTEMPTS: Final = "3"  # Camunda's `retries` counts the first attempt too
+_MESSAGE_TTL: Final = "PT1H"
+_JAVA: Final = ("camunda:class", "camunda:delegateExpression", "camunda:expression")
+_PERFORMER: Final = re.compile(r"(user|group)\((.+)\)")
+
+
+def worker(source: Source, owner: Element, holder: Element | None = None) -> dict[str, Any] | None:
+    """None if the element names no implementation. In Camunda 7, an event names it in its definition, `holder`."""
+    holder, definition = holder or owner, owner.extension("zeebe:taskDefinition")
+    if definition is not None:
+        return _job(source, owner, definition.get("type"), definition.get("retries"))
+    if holder.get("camunda:type") == "external":
+        return _job(source, owner, holder.get("camunda:topic"))
+    if name := next((each for each in (*_JAVA, "camunda:type") if holder.get(each)), ""):
+        source.refuse(owner, f"{name} runs Java code in the engine", "make it an external task, and write a worker")
+        return {"kind": Kind.SET}
+    return None
+
+
+def _job(source: Source, owner: Element, task_type: str, attempts: str = "", **more: str) -> dict[str, Any]:
+    count = source.fixed(owner, "retries", source.text(owner, "retries", attempts or _ATTEMPTS))
+    valid = re.fullmatch(r"[1-9][0-9]{0,8}|0", str(count))
+    if count is not None and not valid:
+        source.refuse(owner, "retries is not a number", "write one such as 3")
+    listed = owner.extension("zeebe:taskHeaders") or owner
+    headers = {each.get("key"): each.attributes.get("value", "") for each in listed.all("zeebe:header")}
+    if task_type.startswith("io.camunda"):
+        source.warn(owner, f"the connector {task_type[:100]} is not built in", "run a worker for this task type")
+    work = Work(Executor.WORKER, source.name(owner, "the task type", task_type), headers=headers | more)
+    return {"kind": Kind.WORK, "work": work, "retry": Retry(max(int(valid[0]) - 1, 0) if valid else 0)}
+
+
+def service(source: Source, owner: Element) -> dict[str, Any]:
+    if (found := worker(source, owner)) is not None:
+        return found
+    source.warn(owner, "it names no task type, so its id is the task type", "set a task definition")
+    return _job(source, owner, owner.id)
+
+
+def business_rule(source: Source, owner: Element) -> dict[str, Any]:
+    called = owner.extension("zeebe:calledDecision") or owner
+    decision = called.get("decisionId") or owner.get("camunda:decisionRef")
+    if not decision:
+        return service(source, owner)
+    result = called.get("resultVariable") or owner.get("camunda:resultVariable")
+    remedy = f"run a worker for the task type {decision[:100]} that returns the variable {result[:100] or 'of the result'}"
+    source.warn(owner, "DMN decisions are not evaluated", remedy)
+    return _job(source, owner, decision, resultVariable=result)
+
+
+def script(source: Source, owner: Element) -> dict[str, Any]:
+    if (found := worker(source, owner)) is not None:
+        return found
+    zeebe, body, language = owner.extension("zeebe:script"), owner.child("script"), owner.get("scriptFormat")
+    name = zeebe.get("resultVariable") if zeebe else owner.get("camunda:resultVariable")
+    text = zeebe.get("expression") if zeebe else body.text if body else ""
+    remedy = "write a FEEL expression with a result variable, or make it a service task"
+    if not text and not owner.get("camunda:resource"):
+        source.refuse(owner, "the script task has no script", remedy)
+    elif not text or (zeebe is None and "feel" not in language.lower() and language.lower() != "juel"):
+        source.refuse(owner, f"the script is code in {language[:80] or 'an unnamed language'}", remedy)
+    elif not name:
+        source.refuse(owner, "the script has no result variable", remedy)
+    else:
+        value, name = source.expression(owner, "the script", text, zeebe or body), mappings.variable(source, owner, name)
+        if value.language is Language.FEEL:  # as an object, so that output mappings apply as to a worker's result
+            value = Value(Language.FEEL, f"{{{json_values.encode(name)}: ({value.text}\n)}}")
+            return {"kind": Kind.SET, "result": value}
+        outputs = (Assignment(Value(Language.CEL, "output"), (name,)), *mappings.mappings(source, owner, "output"))
+        return {"kind": Kind.SET, "result": value, "outputs": outputs, "merge": False}
+    return {"kind": Kind.SET}
+
+
+def message_of(source: Source, owner: Element, holder: Element) -> tuple[Value, Value | None]:
+    """The name and the correlation key of the message that `holder` refers to."""
+    message = source.root_element(holder.reference("messageRef"))
+    if message is None or message.tag != "message":
+        source.refuse(owner, "it refers to no message", "choose a message with a name")
+        return constant(""), None
+    subscription = message.extension("zeebe:subscription")
+    key = subscription.get("correlationKey") if subscription else ""
+    name = source.name(owner, "the message name", message.get("name") or message.id, message)
+    return name, source.expression(owner, "the correlation key", key, subscription) if key else None
+
+
+def receive(source: Source, owner: Element, holder: Element | None = None) -> dict[str, Any]:
+    if owner.flag("instantiate"):
+        source.refuse(owner, "a receive task that starts the process is not supported", "use a message start event")
+    name, key = message_of(source, owner, holder or owner)
+    if key is None:
+        source.warn(owner, "its message has no correlation key, so only a message without one reaches it", "add one")
+    return {"kind": Kind.WAIT, "wait": Wait(message=name, key=key)}
+
+
+def send(source: Source, owner: Element, holder: Element | None = None) -> dict[str, Any]:
+    """A worker sends it if there is a task type. Otherwise the engine publishes it, with the input mappings."""
+    if (found := worker(source, owner, holder)) is not None:
+        return found
+    holder = holder or owner
+    if not holder.get("messageRef"):
+        return service(source, owner)
+    name, key = message_of(source, owner, holder)
+    settings = holder.extension("zeebe:publishMessage") or owner.extension("zeebe:publishMessage") or holder
+    if settings.get("correlationKey"):
+        key = source.text(owner, "the correlation key", settings.get("correlationKey"), settings)
+    try:
+        ttl_ms = timers.duration_ms(settings.get("timeToLive") or _MESSAGE_TTL)
+    except ExpressionError as error:
+        source.refuse(owner, f"timeToLive: {error}", at=settings)
+        ttl_ms = 0
+    payload = mappings.object_of(mappings.mappings(source, owner, "input"))
+    return {"kind": Kind.SET, "publish": Publish(name, key, payload, ttl_ms)}
+
+
+def user(source: Source, owner: Element) -> dict[str, Any]:
+    zeebe = owner.extension("zeebe:assignmentDefinition") or owner
+    assignee, users, groups = (
+        zeebe.get(name) or owner.get(f"camunda:{name}") for name in ("assignee", "candidateUsers", "candidateGroups")
+    )
+    people = {"user": _people(source, owner, users), "group": _people(source, owner, groups)}
+    for role in (each for each in owner.children if each.tag in ("humanPerformer", "potentialOwner", "performer")):
+        text = next((each.text for each in role.walk() if each.tag == "formalExpression"), "")
+        if not text:
+            source.warn(owner, f"its {role.tag} names no user or group, and is not applied", "set an assignee", at=role)
+        elif role.tag != "potentialOwner":
+            assignee = assignee or text
+        else:
+            for entry in filter(None, map(str.strip, text.split(","))):
+                kind, name = found.groups() if (found := _PERFORMER.fullmatch(entry)) else ("group", entry)
+                people[kind].append(source.name(owner, "a candidate", name))
+    if len(people["user"]) + len(people["group"]) > limits.CANDIDATES_MAX:
+        source.refuse(owner, f"it has more than {limits.CANDIDATES_MAX} candidates", "name a group")
+    form = owner.extension("zeebe:formDefinition") or owner
+    headers = {
+        FORM_ID: form.get("formId") or owner.get("camunda:formRef"),
+        FORM_KEY: form.get("formKey") or form.get("externalReference") or owner.get("camunda:formKey"),
+    }
+    if headers[FORM_ID] and headers[FORM_ID] not in source.forms:
+        source.warn(owner, f"the form {headers[FORM_ID][:100]} is missing", "apply its .form file with the process")
+    listed = (owner.extension("zeebe:taskHeaders") or owner).all("zeebe:header")
+    work = Work(
+        Executor.HUMAN,
+        constant("user"),
+        headers={each.get("key"): each.attributes.get("value", "") for each in listed}
+        | {name: value for name, value in headers.items() if value},
+        assignee=source.name(owner, "the assignee", assignee) if assignee else None,
+        candidates=tuple(people["user"]),
+        candidate_groups=tuple(people["group"]),
+    )
+    return {"kind": Kind.WORK, "work": work}
+
+
+def _people(source: Source, owner: Element, text: str) -> list[Value]:
+    names = [text] if text.startswith(("=", "${", "#{")) else filter(None, map(str.strip, text.split(",")))
+    return [source.name(owner, "a candidate", name) for name in names]
+
+
+def call(source: Source, owner: Element) -> dict[str, Any]:
+    """Its task type is a process id, which `names.workflow_name` maps when the call starts."""
+    zeebe = owner.extension("zeebe:calledElement") or owner
+    called = zeebe.get("processId") or owner.get("calledElement")
+    if not called.startswith(("=", "${", "#{")):
+        called = called.rpartition(":")[2]
+    if (target := source.root_element(called)) is not None and target.tag.startswith("global"):
+        source.refuse(owner, "a call of a global task is not supported", "use a task, or call a process")
+    if (zeebe.get("bindingType") or owner.get("camunda:calledElementBinding")) not in ("", "latest"):
+        source.refuse(owner, "a binding other than latest is not supported", "bind to the latest version")
+    inputs, outputs = mappings.mappings(source, owner, "input"), mappings.mappings(source, owner, "output")
+    all_in = zeebe.flag("propagateAllParentVariables", default=True)
+    all_out = zeebe.flag("propagateAllChildVariables", default=True)
+    passed = inputs
+    if source.camunda7:
+        (all_in, passed), (all_out, returned) = _passed(source, owner, "in"), _passed(source, owner, "out")
+        inputs, outputs = (*inputs, *passed), (*returned, *outputs)
+        if all_out and outputs:
+            source.refuse(owner, "output mappings beside variables=all are not supported", "keep one of the two")
+    work = Work(
+        Executor.CALL, source.name(owner, "the called process", called), None if all_in else mappings.object_of(passed)
+    )
+    inputs = (*mappings.counter_from_zero(source, owner), *inputs)
+    return {"kind": Kind.WORK, "work": work, "inputs": inputs, "outputs": outputs, "merge": all_out or bool(outputs)}
+
+
+def _passed(source: Source, owner: Element, direction: str) -> tuple[bool, tuple[Assignment, ...]]:
+    """Whether a call of Camunda 7 passes all variables in this direction, and those that it names."""
+    everything, found = False, []
+    for each in (each for each in owner.extensions() if each.tag == f"camunda:{direction}"):
+        if each.get("variables") == "all":
+            everything = True
+        elif each.get("businessKey"):
+            source.warn(owner, "the business key is not passed", "pass it as a variable", at=each)
+        else:
+            text = each.get("sourceExpression") or f"${{{each.get('source')}}}"
+            value = source.text(owner, "the mapping", text, each)
+            found.append(mappings.assignment(source, owner, value, [each.get("target")]))
+    return everything, tuple(found)
+
+
+TASKS: Final[Mapping[str, Callable[[Source, Element], dict[str, Any]]]] = {
+    "task": lambda _source, _owner: {"kind": Kind.SET},
+    "manualTask": lambda _source, _owner: {"kind": Kind.SET},
+    "serviceTask": service,
+    "businessRuleTask": business_rule,
+    "scriptTask": script,
+    "sendTask": send,
+    "receiveTask": receive,
+    "userTask": user,
+    "callActivity": call,
+}
