@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from typing import Any, Final
@@ -24,6 +25,7 @@ _UNITS: Final[tuple[tuple[str, Callable[[Any], str]], ...]] = (  # how attribute
     ("_bytes", quantity.format_bytes),
     ("_bps", quantity.format_bitrate),
 )
+_XML: Final = re.compile(rb"(\xef\xbb\xbf|\xff\xfe|\xfe\xff)?\s*<[?!A-Za-z]")
 _PROBLEMS_MAX: Final = 1000  # of one file. Aliases can repeat a mistake so often that explaining each takes minutes.
 
 
@@ -63,6 +65,17 @@ def parse(
     Never raises. Apply nothing if there are problems; they are sorted by file, then by position.
     """
     sources = list(sources)
+    if processes := [(source.name, source.data) for source in sources if _is_bpmn(source)]:
+        from cloudless.manifest.bpmn_files import read_bpmn  # imported on demand, as `foreign` is
+
+        parsed = parse([each for each in sources if not _is_bpmn(each)], namespace=namespace, workstation=workstation)
+        workflows, problems = read_bpmn(processes, namespace)
+        written = {(each.kind, each.key): each for each in parsed.rest}
+        for each in workflows:
+            if (first := written.get((each.kind, each.key))) is not None:
+                what = f"workflow/{each.metadata.name} is already defined in {first.file}:{first.line}"
+                problems.append(Problem(each.file, 0, 0, "", what, "rename one of the two"))
+        return replace(parsed, rest=(*parsed.rest, *workflows), problems=(*parsed.problems, *problems))
     files = [(source.name, *_load(source)) for source in sources]
     if not any(_is_foreign(document) for _, documents, _ in files for document in documents):
         return _decoded(files, namespace)
@@ -73,6 +86,12 @@ def parse(
     files = foreign.translated(files, namespace, warnings, workstation=workstation, projects=projects, work=work)
     parsed = _decoded(files, namespace, foreign.file_of, foreign.as_written)
     return replace(parsed, warnings=tuple(warnings), builds=tuple(work.builds), uploads=tuple(work.uploads))
+
+
+def _is_bpmn(source: Source) -> bool:
+    """Whether it is XML, or by its name a BPMN file or a form."""
+    start = source.data[:64] if isinstance(source.data, bytes) else source.data[:64].encode(errors="replace")
+    return source.name.endswith((".bpmn", ".form")) or _XML.match(start.replace(b"\0", b"")) is not None
 
 
 def _load(source: Source) -> tuple[list[Node], list[Problem]]:

@@ -11,6 +11,8 @@ from cloudless.core.workflow import evaluation, json_values, limits, schemas, te
 from cloudless.core.workflow.graph import Language, Timer, Value
 from cloudless.errors import InvalidArgument
 
+DEPTH_MAX: Final = 16  # of nested steps or subprocesses
+GRAPH_BYTES_MAX: Final = 4 * limits.DEFINITION_BYTES_MAX  # a prompt or a message may be copied into many nodes
 NULL: Final = Value(Language.JSON, json_values.NULL)
 
 

@@ -15,10 +15,10 @@ from cloudless.core.spec import Metadata
 from cloudless.core.validation import validate_metadata
 from cloudless.core.violations import Violation
 from cloudless.core.workflow import limits
-from cloudless.core.workflow.graph import ROOT, Definition, Hook, Node, Schedule, StartEvent, Wait
+from cloudless.core.workflow.graph import ROOT, Definition, Hook, Node, OnError, Schedule, StartEvent, Wait
 from cloudless.resources.workflow import builtin_steps
 from cloudless.resources.workflow.checker import Checker, TooLarge
-from cloudless.resources.workflow.model import WorkflowOnError, WorkflowSchedule, WorkflowSpec
+from cloudless.resources.workflow.model import WorkflowBpmn, WorkflowOnError, WorkflowSchedule, WorkflowSpec
 from cloudless.resources.workflow.steps import StepCompiler, assignments
 
 DATASETS_MAX: Final = 1000
@@ -65,8 +65,10 @@ def _definition(c: Checker, spec: WorkflowSpec, namespace: str) -> Definition | 
     if spec.bpmn is None:
         root = Node(ROOT, element="workflow", **steps.scope("spec", ROOT, spec, ()))
         flow = Definition((root, *steps.nodes))
+    elif (process := _process(c, spec, spec.bpmn)) is not None:
+        flow = process
+        steps.check_references("spec", (), None)
     else:
-        c.report("spec.bpmn", "BPMN is not supported by this version", "write steps")
         return None
     root = replace(
         flow.nodes[0],
@@ -86,6 +88,31 @@ def _definition(c: Checker, spec: WorkflowSpec, namespace: str) -> Definition | 
         freshness=_freshness(c, spec, flow.nodes),
         mask=tuple(c.literal(f"spec.mask[{index}]", name, "the name") for index, name in enumerate(spec.mask)),
     )
+
+
+def _process(c: Checker, spec: WorkflowSpec, bpmn: WorkflowBpmn) -> Definition | None:
+    from cloudless.resources.workflow.bpmn import document, files, process  # only BPMN needs an XML parser
+
+    on_error = OnError.FAIL if spec.on_error is WorkflowOnError.FAIL else OnError.INCIDENT
+    compiled = process.compile_process(bpmn.xml, bpmn.process_id, bpmn.forms, on_error)
+    c.warnings += map(str, compiled.warnings)
+    for each in compiled.refusals:
+        c.report("spec.bpmn.xml", each.located, each.remedy)
+    for form_id, text in sorted(bpmn.forms.items()):
+        try:
+            files.read_form(text)
+        except document.Unreadable as error:
+            c.report(f"spec.bpmn.forms.{form_id}", error.finding.located, error.finding.remedy)
+    if spec.start_on:
+        c.report("spec.startOn", "a process names its own start messages", "use a message start event")
+    if (flow := compiled.definition) is None:
+        return None
+    if spec.schedule and not flow.nodes[0].starts:
+        c.report(
+            "spec.schedule", "only a message or a timer starts this process", "add a start event without a trigger"
+        )
+    root = replace(flow.nodes[0], result=c.json("spec.output", spec.output_json) if spec.output_json else None)
+    return replace(flow, nodes=(root, *flow.nodes[1:]))
 
 
 def _check_settings(c: Checker, spec: WorkflowSpec) -> None:

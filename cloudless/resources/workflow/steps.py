@@ -33,13 +33,11 @@ from cloudless.core.workflow.graph import (
     Value,
 )
 from cloudless.resources.workflow import actions, builtin_steps
-from cloudless.resources.workflow.checker import Checker, TooLarge
+from cloudless.resources.workflow.checker import DEPTH_MAX, GRAPH_BYTES_MAX, Checker, TooLarge
 from cloudless.resources.workflow.model import StepLoop, StepOnLost, StepRetry, WorkflowSpec, WorkflowStep
 from cloudless.resources.workflow.ordering import Ordering, suggestion
 
-DEPTH_MAX: Final = 16
 RETRIES_MAX: Final = 10_000
-_GRAPH_BYTES_MAX: Final = 4 * limits.DEFINITION_BYTES_MAX  # a prompt or a schema may be copied into many nodes
 
 _TASKS: Final = ("job", "worker", "http", "form", "approval", "ai", "call")
 _WITH_OUTPUT: Final = (*_TASKS, "wait", "set", "steps")
@@ -153,8 +151,8 @@ class StepCompiler:
         self._bytes += len(msgspec.json.encode(node))
         if len(self.nodes) > limits.NODES_MAX:
             raise TooLarge("spec.steps", f"the workflow has more than {limits.NODES_MAX} steps, interrupts and hooks")
-        if self._bytes > _GRAPH_BYTES_MAX:
-            raise TooLarge("spec.steps", f"the compiled workflow is larger than {_GRAPH_BYTES_MAX // 2**20} MiB")
+        if self._bytes > GRAPH_BYTES_MAX:
+            raise TooLarge("spec.steps", f"the compiled workflow is larger than {GRAPH_BYTES_MAX // 2**20} MiB")
 
     def _notifications(self, path: str, node_id: str, element: str, step: WorkflowStep) -> tuple[Hook, ...]:
         hooks, task = [], step.form or step.approval

@@ -26,6 +26,7 @@ from cloudless.core.workflow.run import (
     task_input,
 )
 from cloudless.errors import CloudlessError, InvalidArgument, ResourceExhausted
+from cloudless.resources.workflow.bpmn.names import workflow_name
 
 # Publishes a message of a run. It raises ResourceExhausted if the message must stay in the outbox for now.
 Publisher: TypeAlias = Callable[[Transaction, Run, PublishMessage], None]
@@ -68,7 +69,7 @@ def _start_child(transaction: Transaction, run: Run, effect: StartChild) -> int:
             raise ResourceExhausted("the fabric has too many live runs to start a called one", reason="TooManyRuns")
         request = starts.StartRequest(
             origin.namespace,
-            token.task_type,
+            workflow_name(token.task_type) if graph.nodes[token.node].element == "callActivity" else token.task_type,
             json_values.canonical(task_input(run, token), "the input of the called workflow"),
             actor=origin.actor,
             cause="call",

@@ -93,7 +93,9 @@ def start_event(source: Source, event: Element) -> StartEvent | None:
 def _timer(source: Source, event: Element, definition: Element) -> Wait:
     times = [each for each in definition.children if each.tag in _TIMERS and each.text]
     if len(times) != 1:
-        source.refuse(event, f"the timer has {'several times' if times else 'no time'}", "set one date, duration or cycle")
+        source.refuse(
+            event, f"the timer has {'several times' if times else 'no time'}", "set one date, duration or cycle"
+        )
         return Wait()
     timer, text = _TIMERS[times[0].tag], times[0].text
     read = source.expression if text.startswith(("${", "#{")) else source.text

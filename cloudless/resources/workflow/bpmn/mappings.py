@@ -59,7 +59,10 @@ def repetition(source: Source, owner: Element) -> dict[str, Any]:
         return {"each": _each(source, owner, marker)}
     if (marker := owner.child("standardLoopCharacteristics")) is None:
         return {}
-    condition, maximum = source.formal(owner, "the loop condition", marker.child("loopCondition")), marker.get("loopMaximum")
+    condition, maximum = (
+        source.formal(owner, "the loop condition", marker.child("loopCondition")),
+        marker.get("loopMaximum"),
+    )
     if not re.fullmatch(r"([1-9][0-9]{0,8})?", maximum):
         source.refuse(owner, "loopMaximum is not a positive number", "correct or remove it", at=marker)
         return {}

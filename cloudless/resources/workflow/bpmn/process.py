@@ -218,9 +218,8 @@ class _Compiler:
         hosts = {each.reference("attachedToRef") for each in members.values()}
         for target in (members[edge.to] for edge in edges):
             node = self._nodes[target.id]
-            if node.wait is None and target.tag == "intermediateCatchEvent":
-                if events.trigger_of(self._source, target)[0] != "link":
-                    continue  # it is refused for its trigger
+            if events.trigger_of(self._source, target)[0] not in (*events.SUPPORTED["intermediateCatchEvent"], "none"):
+                continue  # it is refused for its trigger
             if node.wait is None or node.each or node.loop or node.inputs or target.id in hosts:
                 remedy = "use a timer event, a message event, or a receive task without markers, inputs and boundaries"
                 self._source.refuse(target, "it cannot follow an event-based gateway", remedy)
@@ -255,7 +254,9 @@ def _unsupported(element: Element) -> str:
         return "an event subprocess"
     if element.flag("isForCompensation"):
         return "compensation"
-    if element.tag == "eventBasedGateway" and (element.flag("instantiate") or element.get("eventGatewayType") == "Parallel"):
+    if element.tag == "eventBasedGateway" and (
+        element.flag("instantiate") or element.get("eventGatewayType") == "Parallel"
+    ):
         return "an event-based gateway that starts the process"
     if {element.get("startQuantity"), element.get("completionQuantity")} - {"", "1"}:
         return "a start or completion quantity other than 1"

@@ -60,7 +60,9 @@ def business_rule(source: Source, owner: Element) -> dict[str, Any]:
     if not decision:
         return service(source, owner)
     result = called.get("resultVariable") or owner.get("camunda:resultVariable")
-    remedy = f"run a worker for the task type {decision[:100]} that returns the variable {result[:100] or 'of the result'}"
+    remedy = (
+        f"run a worker for the task type {decision[:100]} that returns the variable {result[:100] or 'of the result'}"
+    )
     source.warn(owner, "DMN decisions are not evaluated", remedy)
     return _job(source, owner, decision, resultVariable=result)
 
@@ -79,7 +81,10 @@ def script(source: Source, owner: Element) -> dict[str, Any]:
     elif not name:
         source.refuse(owner, "the script has no result variable", remedy)
     else:
-        value, name = source.expression(owner, "the script", text, zeebe or body), mappings.variable(source, owner, name)
+        value, name = (
+            source.expression(owner, "the script", text, zeebe or body),
+            mappings.variable(source, owner, name),
+        )
         if value.language is Language.FEEL:  # as an object, so that output mappings apply as to a worker's result
             value = Value(Language.FEEL, f"{{{json_values.encode(name)}: ({value.text}\n)}}")
             return {"kind": Kind.SET, "result": value}
