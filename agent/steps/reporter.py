@@ -86,16 +86,19 @@ class StepReporter:
         replica_id = assignment.replica_id
         sandbox = Sandbox(replica_id, assignment.namespace, assignment.workload, assignment.generation, assignment.spec)
         result = pb.ReportStepResultRequest(replica_id=replica_id, status=to_proto(status, types_pb2.ReplicaStatus))
-        succeeded = status.phase is ReplicaPhase.SUCCEEDED
+        succeeded, mask = status.phase is ReplicaPhase.SUCCEEDED, redaction.masker(replica_id)
         try:
             directory = (await _retried(lambda: self._runtime.step_directory(sandbox))).path
-            result.output = await asyncio.to_thread(outputs.read_output, directory, redaction.masker(replica_id))
+            result.output = await asyncio.to_thread(outputs.read_output, directory, mask)
             if succeeded and step.bucket:
                 result.files = await self._store_files(replica_id, step, directory)
         except InvalidArgument as error:
-            result.problem, result.problem_message = error.reason, error.message
+            result.problem, result.problem_message = error.reason, mask(error.message)
         except (CloudlessError, OSError) as error:
-            result.problem, result.problem_message = "OutputNotStored", str(error)
+            result.problem, result.problem_message = "OutputNotStored", mask(str(error))
+        except Exception:  # what one step has written must not end the agent, again at each start
+            log.exception("step.output_unreadable", replica=replica_id)
+            result.problem, result.problem_message = "OutputNotStored", "the agent failed to read it; see its log"
         try:
             await _retried(lambda: self._call("ReportStepResult", result), final=(NotFound,))
         except NotFound:

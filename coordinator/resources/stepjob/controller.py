@@ -79,7 +79,7 @@ class StepJobController:
             await self._wake.wait()
             return
         changed = asyncio.ensure_future(self._watch.wait())
-        changed.add_done_callback(lambda _: self._wake.set())
+        changed.add_done_callback(lambda done: None if done.cancelled() else self._wake.set())
         try:
             await self._wake.wait()
         finally:

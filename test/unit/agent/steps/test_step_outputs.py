@@ -55,7 +55,7 @@ def test_the_limits_of_an_output(tmp_path):
     assert outputs.read_output(tmp_path, str) == read(b"\n") == "null"
     assert len(read(b' "' + b"x" * (2**18 - 2) + b'"\n')) == 2**18
     assert reason_of(lambda: read(b'"' + b"x" * 2**18 + b'"')) == "OutputTooLarge"
-    for data in (b"{", b'"\xff"', b"[" * 100_000, b"1" * 10_000):
+    for data in (b"{", b'"\xff"', rb'"\ud800"', b"[" * 100_000, b"1" * 10_000):
         assert reason_of(lambda data=data: read(data)) == "InvalidOutput"
     os.truncate(tmp_path / OUTPUT, 2**40)
     assert reason_of(lambda: outputs.read_output(tmp_path, str)) == "OutputTooLarge"

@@ -79,6 +79,18 @@ async def test_a_job_that_is_deleted_before_it_ran_returns_and_a_taken_name_cost
     assert foreign.spec.step is None
 
 
+async def test_the_controller_rests_while_nothing_changes(world, monkeypatch):
+    run = await world.start()
+    await world.jobs(f"w-a-{run}-2-1")
+    rounds, start = [], controller.StepJobController._start
+    monkeypatch.setattr(controller.StepJobController, "_start", lambda *given: rounds.append(start(*given)))
+    await world.runs.start("w", "x")
+    await world.jobs(f"w-a-{run}-2-1", f"w-a-{run + 1}-2-1")
+    for _ in range(1000):
+        await asyncio.sleep(0)
+    assert 0 < len(rounds) < 100
+
+
 async def test_a_refusal_fails_the_attempt_with_its_cause(world):
     error = await world.error_of(await world.start("a\0b"))
     assert (error.code, error.message.partition(":")[0]) == ("InvalidJob", "job.containers[0].args[0]")
