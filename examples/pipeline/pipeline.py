@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import os
 import sys
+import warnings
 from pathlib import Path
 from typing import Any
 
@@ -64,7 +65,9 @@ def check(file: str) -> dict[str, Any]:
             gx.expectations.ExpectColumnValuesToBeBetween(column="quantity", min_value=1, max_value=1000),
         ],
     )
-    asset = gx.get_context(mode="ephemeral").data_sources.add_pandas("lake").add_dataframe_asset("orders")
+    context = gx.get_context(mode="ephemeral")
+    context.variables.progress_bars = {"globally": False}
+    asset = context.data_sources.add_pandas("lake").add_dataframe_asset("orders")
     frame = read("clean.orders", file).to_pandas()
     result = asset.add_batch_definition_whole_dataframe("file").get_batch({"dataframe": frame}).validate(suite)
     Path(os.environ["CLOUDLESS_FILES"], "validation.json").write_text(json.dumps(result.to_json_dict(), indent=2))
@@ -113,6 +116,7 @@ def write(name: str, file: str, rows: pa.Table) -> dict[str, Any]:
 
 
 if __name__ == "__main__":
+    warnings.filterwarnings("ignore", "Delete operation did not match")  # a new file has no rows to replace
     step = {each.__name__: each for each in (ingest, transform, check, load)}[sys.argv[1]]
     output = step(json.loads(Path(os.environ["CLOUDLESS_INPUT"]).read_text())["file"])
     Path(os.environ["CLOUDLESS_OUTPUT"]).write_text(json.dumps(output))

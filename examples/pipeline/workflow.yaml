@@ -24,7 +24,6 @@ spec:
             env:
               - {name: PGPASSWORD, valueFrom: {secretKeyRef: {name: postgres, key: password}}}
               - {name: GX_ANALYTICS_ENABLED, value: "false"}
-              - {name: TQDM_DISABLE, value: "1"}
               - {name: AWS_EC2_METADATA_DISABLED, value: "true"}
             resources: {requests: {memory: 256Mi}, limits: {memory: 1Gi}}
       input: ${{ input }}
