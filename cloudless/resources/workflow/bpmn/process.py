@@ -124,6 +124,8 @@ class _Compiler:
             source.refuse(element, f"{refused} is not supported", "docs/bpmn.md lists the elements that are")
             return Node(element.id, Kind.SET, **common)
         source.check_extensions(element)
+        if {element.get("startQuantity"), element.get("completionQuantity")} - {"", "0", "1"}:
+            source.warn(element, "as in Camunda, its start and completion quantities are not applied", "use gateways")
         fields: dict[str, Any] = {
             "name": " ".join(element.get("name").split())[: limits.NAME_CHARS_MAX],
             "inputs": (*mappings.counter_from_zero(source, element), *mappings.mappings(source, element, "input")),
@@ -258,6 +260,4 @@ def _unsupported(element: Element) -> str:
         element.flag("instantiate") or element.get("eventGatewayType") == "Parallel"
     ):
         return "an event-based gateway that starts the process"
-    if {element.get("startQuantity"), element.get("completionQuantity")} - {"", "1"}:
-        return "a start or completion quantity other than 1"
     return ""

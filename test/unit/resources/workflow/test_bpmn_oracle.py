@@ -1,0 +1,65 @@
+"""Generated processes complete the same elements, and end with the same variables, as in SpiffWorkflow."""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+
+import pytest
+from SpiffWorkflow.bpmn import BpmnWorkflow
+from SpiffWorkflow.bpmn.parser import BpmnParser
+from SpiffWorkflow.util.task import TaskState
+
+from cloudless.core.workflow.graph import Kind
+from cloudless.core.workflow.history import Type
+from cloudless.core.workflow.run import Phase
+from cloudless.testing import bpmn
+from cloudless.testing.soak import repetitions
+from cloudless.testing.workflows import drive
+
+
+def result_of(task: str) -> dict[str, int]:
+    return {f"of_{task}": len(task)}
+
+
+def ours(seed: int) -> tuple[Counter[str], dict[str, int]]:
+    generated, rng = bpmn.generate(seed), random.Random(seed)
+    run = drive(bpmn.compiled(generated.xml), generated.input)
+    while run.phase is Phase.RUNNING:
+        node = rng.choice(run.active)
+        if run.graph.nodes[node].kind is Kind.WAIT:
+            run.sleep(1)
+        else:
+            run.complete(node, result_of(node))
+    assert run.phase is Phase.SUCCEEDED
+    done = run.records(Type.STEP_SUCCEEDED)
+    bodies = {(each.node, each.parent) for each in done}  # of repeated activities: only their instances count
+    done = [each for each in done if (each.node, each.token) not in bodies]
+    raised = [each for each in run.records(Type.STEP_FAILED) if run.graph.nodes[each.node].error]
+    return Counter(each.node for each in (*done, *raised)), run.variables
+
+
+def theirs(seed: int) -> tuple[Counter[str], dict[str, int]]:
+    generated, parser = bpmn.generate(seed, python=True), BpmnParser()
+    parser.add_bpmn_str(generated.xml)
+    workflow = BpmnWorkflow(parser.get_spec(bpmn.PROCESS), parser.get_subprocess_specs(bpmn.PROCESS))
+    workflow.get_next_task(state=TaskState.READY).data.update(generated.input)
+    for _ in range(10_000):
+        if workflow.is_completed():
+            break
+        workflow.refresh_timers()
+        for task in workflow.get_tasks(state=TaskState.READY | TaskState.STARTED)[:1]:
+            name = task.task_spec.bpmn_id or ""
+            if name.startswith(("serviceTask", "userTask")) and not hasattr(task.task_spec, "task_spec"):
+                task.data.update(result_of(name))
+                task.complete()
+            elif task.state == TaskState.READY:
+                task.run()
+    assert workflow.is_completed()
+    done = [each.task_spec for each in workflow.get_tasks(state=TaskState.COMPLETED)]
+    return Counter(each.bpmn_id for each in done if each.bpmn_id and not hasattr(each, "task_spec")), workflow.data
+
+
+@pytest.mark.parametrize("seed", range(repetitions(200)))
+def test_agrees_with_spiffworkflow(seed: int) -> None:
+    assert ours(seed) == theirs(seed)
