@@ -77,7 +77,7 @@ class Generated:
     input: dict[str, int]
 
 
-def generate(seed: int, *, python: bool = False, races: bool = False) -> Generated:
+def generate(seed: int, *, depth: int = 2, python: bool = False, races: bool = False) -> Generated:
     """A block-structured process. With `python`, the same process has SpiffWorkflow's expressions instead of FEEL.
 
     Without `races`, the elements that complete and the final variables do not depend on the order of events. With it,
@@ -85,7 +85,7 @@ def generate(seed: int, *, python: bool = False, races: bool = False) -> Generat
     rng = random.Random(seed)
     start = {name: rng.randrange(10) for name in ("a", "b", "c")}
     generator = _Generator(rng, python, races)
-    body = generator.scope(list(start), 3)
+    body = generator.scope(list(start), depth)
     return Generated(definitions(body, roots=[element("error", "error", errorCode="E", name="E")]), start)
 
 
@@ -176,7 +176,15 @@ class _Generator:
 
     def _link(self, _known: list[str], _depth: int) -> _Block:
         link = element("linkEventDefinition", name=self._id("link"))
-        return self._add("intermediateThrowEvent", link), self._add("intermediateCatchEvent", link)
+        throw, catch = self._id("link"), self._id("link")
+        if self._python:  # SpiffWorkflow has no links; the specification defines one as a sequence flow
+            self._parts += [element("task", throw), element("task", catch), flow(throw, catch)]
+        else:
+            self._parts += [
+                element("intermediateThrowEvent", throw, link),
+                element("intermediateCatchEvent", catch, link),
+            ]
+        return throw, catch
 
     def _repeated(self, _known: list[str], _depth: int) -> _Block:
         count, kind = self._rng.randint(1, 3), self._rng.choice(("true", "false", "loop"))

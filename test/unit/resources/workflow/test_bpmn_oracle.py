@@ -44,18 +44,16 @@ def theirs(seed: int) -> tuple[Counter[str], dict[str, int]]:
     parser.add_bpmn_str(generated.xml)
     workflow = BpmnWorkflow(parser.get_spec(bpmn.PROCESS), parser.get_subprocess_specs(bpmn.PROCESS))
     workflow.get_next_task(state=TaskState.READY).data.update(generated.input)
-    for _ in range(10_000):
-        if workflow.is_completed():
-            break
+    while not workflow.is_completed():
         workflow.refresh_timers()
-        for task in workflow.get_tasks(state=TaskState.READY | TaskState.STARTED)[:1]:
-            name = task.task_spec.bpmn_id or ""
-            if name.startswith(("serviceTask", "userTask")) and not hasattr(task.task_spec, "task_spec"):
-                task.data.update(result_of(name))
-                task.complete()
-            elif task.state == TaskState.READY:
-                task.run()
-    assert workflow.is_completed()
+        task = workflow.get_next_task(state=TaskState.READY)
+        assert task is not None, "it is stuck"
+        name = task.task_spec.bpmn_id or ""
+        if name.startswith(("serviceTask", "userTask")) and not hasattr(task.task_spec, "task_spec"):
+            task.data.update(result_of(name))
+            task.complete()
+        else:
+            task.run()
     done = [each.task_spec for each in workflow.get_tasks(state=TaskState.COMPLETED)]
     return Counter(each.bpmn_id for each in done if each.bpmn_id and not hasattr(each, "task_spec")), workflow.data
 
