@@ -35,7 +35,9 @@ def ours(seed: int) -> tuple[Counter[str], dict[str, int]]:
     done = run.records(Type.STEP_SUCCEEDED)
     bodies = {(each.node, each.parent) for each in done}  # of repeated activities: only their instances count
     done = [each for each in done if (each.node, each.token) not in bodies]
-    raised = [each for each in run.records(Type.STEP_FAILED) if run.graph.nodes[each.node].error]
+    # SpiffWorkflow counts an error end event and its subprocess as completed. In the activity lifecycle of the
+    # specification, an activity that an error interrupts has failed.
+    raised = run.records(Type.STEP_FAILED)
     return Counter(each.node for each in (*done, *raised)), run.variables
 
 
@@ -58,6 +60,6 @@ def theirs(seed: int) -> tuple[Counter[str], dict[str, int]]:
     return Counter(each.bpmn_id for each in done if each.bpmn_id and not hasattr(each, "task_spec")), workflow.data
 
 
-@pytest.mark.parametrize("seed", range(repetitions(200)))
+@pytest.mark.parametrize("seed", range(repetitions(250)))
 def test_agrees_with_spiffworkflow(seed: int) -> None:
     assert ours(seed) == theirs(seed)
