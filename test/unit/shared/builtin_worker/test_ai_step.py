@@ -1,0 +1,119 @@
+"""The `ai` step against a scripted server, and the mock provider."""
+
+from __future__ import annotations
+
+import json
+import ssl
+from typing import Any
+
+import pytest
+
+from cloudless.builtin_worker.exchange import Outside
+from cloudless.builtin_worker.task import Failed, Task
+from cloudless.builtin_worker.worker import outcome
+from cloudless.core.workflow import inference, mock_ai
+from cloudless.testing.web_server import Reply, completion, web_server
+
+SCHEMA = {"type": "object", "required": ["n"], "properties": {"n": {"type": "integer"}}}
+MOCK = {"name": "mock", "type": "mock"}
+
+
+async def ask(*replies: Reply, **fields: Any) -> tuple[Any, dict[str, Any], list[Any]]:
+    """The result, what the history gets, and the requests."""
+    left = list(replies)
+    with web_server() as web:
+        web.routes["/v1/chat/completions"] = lambda _: left.pop(0)
+        provider = {"name": "llm", "type": "openai", "url": f"{web.url}/v1/", "model": "small"}
+        task = Task({"provider": provider, "prompt": "count", **fields}, "key", secrets={"apiKey": "sk-123456"})
+        async with Outside(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)) as outside:
+            result = await outcome("ai", task, outside)
+    assert not left
+    assert {each.headers["authorization"] for each in web.requests} == {"Bearer sk-123456"}
+    return result if isinstance(result, Failed) else json.loads(result), task.info, [each.json for each in web.requests]
+
+
+async def test_without_a_schema_the_output_is_text() -> None:
+    output, info, sent = await ask(
+        completion("one", finish_reason="length"), system="Be brief.", temperature=0.0, maxTokens=5
+    )
+    messages = [{"role": "system", "content": "Be brief."}, {"role": "user", "content": "count"}]
+    assert sent == [{"model": "small", "messages": messages, "temperature": 0.0, "max_tokens": 5}]
+    assert (output, info["truncated"]) == ({"text": "one"}, True)
+
+
+async def test_a_rejected_answer_is_asked_for_again_and_all_tokens_count() -> None:
+    replies = map(completion, ("", '{"n": "x"}', '```json\n{"n": 3}\n```'))
+    output, info, sent = await ask(*replies, schema=SCHEMA, promptName="count", promptVersion=2)
+    assert output == {"n": 3}
+    names = {"provider": "llm", "model": "small", "promptName": "count", "promptVersion": 2}
+    assert info == names | {"tries": 3, "promptTokens": 21, "completionTokens": 9}
+    assert sent[0]["response_format"]["json_schema"]["schema"] == SCHEMA
+    assert [each["role"] for each in sent[2]["messages"]] == ["system", "user", *["assistant", "user"] * 2]
+
+
+async def test_three_rejected_answers_fail_the_attempt() -> None:
+    failure, info, _ = await ask(*[completion("{}")] * 3, schema=SCHEMA)
+    assert (failure.code, failure.permanent, info["promptTokens"]) == ("AnswerOffSchema", False, 21)
+
+
+async def test_fields_that_a_server_refuses_by_name_are_replaced() -> None:
+    refusals = (
+        Reply(400, {"error": {"message": text}}) for text in ("use max_completion_tokens", "no response_format")
+    )
+    output, _, sent = await ask(*refusals, completion('{"n": 1}'), schema=SCHEMA, maxTokens=9)
+    assert (output, set(sent[2])) == ({"n": 1}, {"model", "messages", "max_completion_tokens"})
+
+
+@pytest.mark.parametrize(
+    ("reply", "code", "permanent", "ending"),
+    [
+        (Reply(429, {"error": {"message": "slow down"}}), "ProviderUnavailable", False, "slow down"),
+        (Reply(400, {"error": "bad sk-123456"}), "ProviderRefused", True, "bad [redacted]"),
+        (Reply(401, {"error": {"message": "wrong key sk-1***56"}}), "ProviderRefused", True, "Unauthorized"),
+        (Reply(body=b"<html>"), "InvalidResponse", False, "/v1"),
+        (Reply(body={"choices": [{"message": 1}]}), "InvalidResponse", False, "/v1"),
+    ],
+)
+async def test_errors_of_the_provider(reply: Reply, code: str, permanent: bool, ending: str) -> None:
+    failure, _, _ = await ask(reply)
+    assert (failure.code, failure.permanent, failure.message[-len(ending) :]) == (code, permanent, ending)
+
+
+async def test_a_caller_of_direct_inference_cannot_choose_the_server() -> None:
+    output, _, sent = await ask(completion("ok"), request={"prompt": "hi", "model": "big", "provider": MOCK})
+    assert (output, sent[0]["model"], sent[0]["messages"][0]["content"]) == ({"text": "ok"}, "big", "hi")
+
+
+@pytest.mark.parametrize(
+    "schema",
+    [
+        SCHEMA,
+        {"type": "array", "minItems": 2, "items": {"enum": ["a", "b"]}},
+        {"type": "number", "exclusiveMinimum": 0, "exclusiveMaximum": 1},
+        {"type": "integer", "exclusiveMaximum": -3, "multipleOf": 3},
+        {"type": ["null", "string"], "minLength": 30},
+        {"type": "string", "maxLength": 2},
+        {"type": "string", "pattern": "^a$", "examples": ["a"]},
+        {"allOf": [{"required": ["a"]}, SCHEMA]},
+        {"$defs": {"n": SCHEMA}, "properties": {"inner": {"$ref": "#/$defs/n"}}, "required": ["inner"]},
+    ],
+)
+def test_the_mock_meets_the_schema_at_once(schema: Any) -> None:
+    result = inference.mocked({"provider": MOCK, "prompt": "p", "schema": schema}, attempt=1)
+    assert (result.code, result.info["tries"]) == ("", 1)
+
+
+def test_the_modes_of_the_mock() -> None:
+    def mocked(mode: str, attempt: int = 1, prompt: str = "p") -> inference.MockOutcome:
+        return inference.mocked({"provider": MOCK, "prompt": prompt, "schema": {}}, attempt=attempt, mode=mode)
+
+    good = mocked("good")
+    assert good == mocked("good") == mocked("failOnce", 2)
+    assert good.output != mocked("good", prompt="q").output
+    assert (mocked("failOnce").code, mocked("offSchema").code) == ("ProviderUnavailable", "AnswerOffSchema")
+    assert (mocked("slow").output, mocked("slow").delay_ms) == (good.output, mock_ai.SLOW_MS)
+
+
+def test_a_schema_cannot_make_the_mock_build_without_end() -> None:
+    huge = {"type": "array", "minItems": 10**9, "items": {"type": "array", "minItems": 10**9}}
+    assert len(mock_ai.reply("good", "p", huge, attempt=1).text) < 200_000
