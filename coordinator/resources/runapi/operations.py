@@ -61,7 +61,8 @@ async def start(
                 f"version {version} of {request.workflow} is not the current one", reason="VersionNotCurrent"
             )
         nodes = graph_of(current).nodes
-        if internal := [each for each in request.at if each in nodes and (nodes[each].hidden or not each)]:
+        internal = [each for each in request.at if each in nodes and (nodes[each].hidden or not each)]
+        if internal and request.cause != "inference":
             raise InvalidArgument(f"the workflow has no top-level step {internal[0]!r}", reason="StepNotFound")
 
     def begin(transaction: Transaction) -> str:
