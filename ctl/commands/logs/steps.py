@@ -18,6 +18,7 @@ from cloudless.ctl.terminal import terminal
 from cloudless.errors import CloudlessError, NotFound
 
 _AT_ONCE: Final = 32  # logs that are followed
+_NOTE_DELAY_S: Final = 3.0
 _LINE_BYTES_MAX: Final = 64 * 1024  # a longer line is written in pieces
 
 
@@ -27,6 +28,32 @@ class Source:
     token: int = 0
     attempt: int = 0
     label: str = ""
+
+
+class _Notes:
+    """Every job waits a moment before it starts, which is worth a note only if it lasts, or is the last word."""
+
+    def __init__(self, app: App, *, delay_s: float) -> None:
+        self._app, self._delay_s = app, delay_s
+        self._timer: threading.Timer | None = None
+        self._note = ""
+
+    def show(self, note: str) -> None:
+        """Replaces a note that is not printed yet."""
+        if self._timer is not None:
+            self._timer.cancel()
+        self._note = note
+        if note and self._delay_s:
+            self._timer = threading.Timer(self._delay_s, self.close)
+            self._timer.daemon = True
+            self._timer.start()
+        else:
+            self.close()
+
+    def close(self) -> None:
+        note, self._note = self._note, ""
+        if note:
+            self._app.note(note)
 
 
 class StepLogs:
@@ -68,7 +95,7 @@ class StepLogs:
         return list(found.values())
 
     def _source(self, step: Any, token: int, attempt: int, index: int) -> Source:
-        label = step.id + (f" {index}" if step.items or index else "")
+        label = step.id + (f" {index}" if step.items or index else "") + (f", attempt {attempt}" if attempt > 1 else "")
         return Source(step.id, token, attempt, "" if self._prefix is False else label)
 
     def _follow_all(self, jobs: dict[str, Any], started: list[Source]) -> None:
@@ -139,13 +166,12 @@ class StepLogs:
         )
         had = failures = 0
         while True:
-            position = 0
+            position, notes = 0, _Notes(self._app, delay_s=_NOTE_DELAY_S if self._follow else 0)
             messages, cancel = self._app.client.stream("StepJob", "GetStepLogs", request)
             try:
                 for message in messages:
                     request.token, request.attempt, failures = message.token, message.attempt, 0
-                    if message.note:
-                        self._app.note(safe(f"note: {source.step}: {message.note}"))
+                    notes.show(message.note and safe(f"note: {source.step}: {message.note}"))
                     yield message.data[max(had - position, 0) :]
                     position += len(message.data)
                     had = max(had, position)
@@ -155,6 +181,7 @@ class StepLogs:
                 if not (self._follow and log_may_return(error)) or failures > RECONNECT_ATTEMPTS_MAX:
                     raise
             finally:
+                notes.close()
                 cancel()
             if had and request.tail_lines:
                 had = 0
