@@ -22,7 +22,7 @@ pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("step-jobs"), pyte
 PATIENCE_S = 180
 IMAGE = "cloudless.local/step:1"
 N1 = AgentPlan("n1", 1, runtimes=("containerd", "process", "wasm"), labels={"place": "first"})
-N2 = AgentPlan("n2", 2, runtimes=("process",), labels={"place": "second"})
+N2 = AgentPlan("n2", 2, runtimes=("process",), settings={"owner-allow-objects": "false"}, labels={"place": "second"})
 ON_N1 = {"nodeSelector": {"place": "first"}}
 SECRET = "kestrel-4711"
 # Copies its input to its output.

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from cloudless.coordinator.core.quotas.usage import namespace_use
 from cloudless.coordinator.core.state import State
-from cloudless.resources.quota.model import COUNTED, RESOURCES, STORAGE, Quota, format_amount, parse_amount
+from cloudless.resources.quota.model import COUNTED, RESOURCES, STORAGE, WORKLOADS, Quota, format_amount, parse_amount
 
 KIND: Final = "quota"  # of changes and of placement rejections
 
@@ -62,3 +62,9 @@ def storage_left(state: State, namespace: str) -> int | None:
     """Bytes by which the namespace's volumes may grow; None: no quota limits them."""
     limit = limits_of(state, namespace).get(STORAGE)
     return None if limit is None else max(0, limit.amount - namespace_use(state, namespace, (STORAGE,))[STORAGE])
+
+
+def workloads_left(state: State, namespace: str) -> int | None:
+    """How many more workloads the namespace may have; None: no quota limits them."""
+    limit = limits_of(state, namespace).get(WORKLOADS)
+    return None if limit is None else limit.amount - sum(key[0] == namespace for key in state.workloads)

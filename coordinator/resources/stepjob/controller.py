@@ -8,14 +8,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections import Counter
-from collections.abc import Collection, Iterable
+import functools
+from collections import Counter, OrderedDict
+from collections.abc import Collection
 from typing import Final
 
 import structlog
 
 from cloudless.coordinator.core.commands import DeleteWorkload
-from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.preconditions import DECIDED_BEFORE
 from cloudless.coordinator.core.quotas import limits, writes
 from cloudless.coordinator.core.state import State, WorkloadKey
@@ -46,8 +46,8 @@ class StepJobController:
         self._term: int | None = None  # in which the following were read from the state
         self._jobs: dict[RunKey, dict[str, None]] = {}  # names
         self._runs: dict[WorkloadKey, RunKey] = {}
-        self._dirty: dict[RunKey, None] = {}
-        self._deferred: dict[RunKey, None] = {}  # runs with an action that had to wait for a slot or a quota
+        self._dirty: OrderedDict[RunKey, None] = OrderedDict()
+        self._over_quota: dict[str, OrderedDict[RunKey, None]] = {}  # by namespace: runs that wait to create a job
         self._busy: dict[WorkloadKey, plan.Action] = {}
         self._watch: Watch[State] | None = None  # open only while there is work, so that other fabrics pay nothing
         self._in_doubt = False  # a failed proposal may still create a job, so the watch stays open
@@ -73,7 +73,7 @@ class StepJobController:
             self._close_watch()
 
     async def _wait(self) -> None:
-        if not (self._jobs or self._busy or self._deferred or self._in_doubt):
+        if not (self._jobs or self._busy or self._over_quota or self._in_doubt):
             self._close_watch()
         if self._watch is None:
             await self._wake.wait()
@@ -98,10 +98,11 @@ class StepJobController:
             self._watch = self._watch or self._store.watch()
             with contextlib.suppress(Compacted, WatchLagged):
                 while (batch := self._watch.ready()) is not None:
-                    self._note(state, batch.changes)
+                    for change in (each for each in batch.changes if each.kind == "workload"):
+                        self._note_workload(state, (change.namespace, change.key))
                 return
         self._close_watch()
-        for each in (self._jobs, self._runs, self._dirty, self._deferred):
+        for each in (self._jobs, self._runs, self._dirty, self._over_quota):
             each.clear()
         self._term = self._store.term if self._store.leading else None
         if self._term is not None:
@@ -109,13 +110,6 @@ class StepJobController:
             for key in sorted(key for key, record in state.workloads.items() if record.spec.step is not None):
                 self._note_workload(state, key)
             self._dirty.update((member[:2], None) for member in self._engine.index.members((JOB,)))
-
-    def _note(self, state: State, changes: Iterable[Change]) -> None:
-        for change in changes:
-            if change.kind == "workload":
-                self._note_workload(state, (change.namespace, change.key))
-            if change.kind == limits.KIND or (change.kind == "workload" and change.deleted):
-                self._resume()
 
     def _note_workload(self, state: State, key: WorkloadKey) -> None:
         if (run := self._runs.pop(key, None)) is not None:
@@ -127,36 +121,38 @@ class StepJobController:
             run = self._runs[key] = (key[0], record.spec.step.run)
             self._dirty[run] = self._jobs.setdefault(run, {})[key[1]] = None
 
-    def _resume(self) -> None:
-        self._dirty = self._deferred | self._dirty
-        self._deferred = {}
-
     def _start(self, tasks: asyncio.TaskGroup) -> None:
-        state, dirty, self._dirty = self._store.snapshot.state, self._dirty, {}
+        """Begins actions until all slots are taken. Runs that have waited for a quota come first."""
+        state = self._store.snapshot.state
         creating = Counter(key[0] for key, action in self._busy.items() if isinstance(action, plan.Create))
-        allowed: dict[str, int | None] = {}
-        for key in dirty:
-            namespace = key[0]
-            if len(self._busy) >= IN_FLIGHT_MAX:
-                self._deferred[key] = None
-                continue
-            found = self._engine.live(*key)
+        left = functools.cache(lambda namespace: limits.workloads_left(state, namespace))
+
+        def has_room(namespace: str) -> bool:
+            return (allowed := left(namespace)) is None or creating[namespace] < allowed
+
+        def begin(key: RunKey) -> None:
+            namespace, found = key[0], self._engine.live(*key)
             live = None if found is None else (graph_of(found[0]), found[1])
             for action in plan.plan(state, namespace, live, self._jobs.get(key, ())):
+                if len(self._busy) >= IN_FLIGHT_MAX:
+                    self._dirty[key] = None
+                    return
                 if (namespace, action.name) in self._busy:
                     continue
-                if len(self._busy) >= IN_FLIGHT_MAX:
-                    self._deferred[key] = None
-                    break
-                if isinstance(action, plan.Create):
-                    if namespace not in allowed:
-                        allowed[namespace] = plan.workloads_left(state, namespace)
-                    if (left := allowed[namespace]) is not None and creating[namespace] >= left:
-                        self._deferred[key] = None
-                        continue
-                    creating[namespace] += 1
+                if isinstance(action, plan.Create) and not has_room(namespace):
+                    self._over_quota.setdefault(namespace, OrderedDict())[key] = None
+                    continue
+                creating[namespace] += isinstance(action, plan.Create)
                 self._busy[namespace, action.name] = action
                 tasks.create_task(self._work(key, action, self._store.term))
+
+        for namespace, waiting in list(self._over_quota.items()):
+            while waiting and has_room(namespace) and len(self._busy) < IN_FLIGHT_MAX:
+                begin(waiting.popitem(last=False)[0])
+            if not waiting:
+                del self._over_quota[namespace]
+        while self._dirty and len(self._busy) < IN_FLIGHT_MAX:
+            begin(self._dirty.popitem(last=False)[0])
 
     async def _work(self, key: RunKey, action: plan.Action, term: int) -> None:
         try:
@@ -176,7 +172,6 @@ class StepJobController:
         finally:
             del self._busy[key[0], action.name]
             self._dirty[key] = None
-            self._resume()
             self._wake.set()
 
     async def _create(self, key: RunKey, action: plan.Create, term: int) -> None:

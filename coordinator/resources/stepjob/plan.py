@@ -6,7 +6,6 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import TypeAlias
 
-from cloudless.coordinator.core.quotas.limits import limits_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.resources.run.index import JOB, bucket_of
 from cloudless.coordinator.resources.stepjob.jobs import name_of
@@ -14,7 +13,6 @@ from cloudless.core.model import RunPhase, WorkloadRecord
 from cloudless.core.workflow import events, json_values
 from cloudless.core.workflow.graph import Graph
 from cloudless.core.workflow.run import Run, Token
-from cloudless.resources.quota.model import WORKLOADS
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,9 +76,3 @@ def _loss(state: State, job: WorkloadRecord) -> str:
     node = next((f"node {each.node_id}" for each in replicas if each.node_id), "its node")
     reason = job.runs[0].reason
     return f"{node} was lost" if reason == "NodeLost" else f"it was stopped on {node}: {reason}"
-
-
-def workloads_left(state: State, namespace: str) -> int | None:
-    """How many more the namespace's quotas allow; None: any number. Quotas of CPU and memory keep a replica pending."""
-    limit = limits_of(state, namespace).get(WORKLOADS)
-    return None if limit is None else limit.amount - sum(key[0] == namespace for key in state.workloads)
