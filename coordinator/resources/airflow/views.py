@@ -1,0 +1,209 @@
+"""The response bodies. A field for something that workflows do not have is null, or has Airflow's default."""
+
+from __future__ import annotations
+
+import uuid
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final
+
+from cloudless.core.workflow import json_values, limits
+from cloudless.core.workflow.graph import Graph, Node, Trigger
+
+Body = dict[str, Any]
+
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+_TRIGGER_RULES: Final = {
+    Trigger.ALL_SUCCEEDED: "all_success",
+    Trigger.ALL_DONE: "all_done",
+    Trigger.ALL_FAILED: "all_failed",
+    Trigger.ONE_SUCCEEDED: "one_success",
+    Trigger.ONE_FAILED: "one_failed",
+}
+_TRIGGERED_BY: Final = {
+    "scheduled": "timetable",
+    "backfill": "backfill",
+    "operator_triggered": "operator",
+    "asset_triggered": "asset",
+    "manual": "rest_api",
+}
+NO_CURSORS: Final = dict.fromkeys(("total_entries_limit", "next_cursor", "previous_cursor"))
+
+
+def time(time_ms: int | None) -> str | None:
+    return None if time_ms is None else (_EPOCH + timedelta(milliseconds=time_ms)).isoformat().replace("+00:00", "Z")
+
+
+def duration_ms(each: Any) -> int | None:
+    return each.ended_ms - each.started_ms if each.ended_ms and each.started_ms else None
+
+
+def _times(each: Any) -> Body:
+    took_ms = duration_ms(each)
+    start, end = time(each.started_ms or None), time(each.ended_ms or None)
+    return {"start_date": start, "end_date": end, "duration": None if took_ms is None else took_ms / 1000}
+
+
+def _names(dag_id: str) -> Body:
+    return {"dag_id": dag_id, "dag_display_name": dag_id}
+
+
+def tags(dag: Any) -> list[str]:
+    return [f"{name}={value}" if value else name for name, value in sorted(dag.labels.items())]
+
+
+def dag(namespace: str, found: Any) -> Body:
+    path, due = f"workflow/{namespace}/{found.name}", time(found.next_due_ms or None)
+    return {
+        **_names(found.name),
+        "is_paused": found.paused,
+        "is_stale": False,
+        "last_parsed_time": time(found.updated_at_ms),
+        "bundle_name": namespace,
+        "fileloc": path,
+        "relative_fileloc": found.name,
+        "file_token": path,
+        "description": found.description or None,
+        "timetable_summary": found.cron or None,
+        "timetable_description": f"{found.cron} ({found.time_zone or 'UTC'})"
+        if found.cron
+        else "Never, external triggers only",
+        "timetable_partitioned": False,
+        "timetable_periodic": bool(found.cron),
+        "is_backfillable": bool(found.cron),
+        "tags": [{"name": name, **_names(found.name)} for name in tags(found)],
+        "max_active_tasks": limits.TOKENS_MAX,
+        "max_active_runs": found.max_active_runs or None,
+        "max_consecutive_failed_dag_runs": 0,
+        "has_task_concurrency_limits": False,
+        "has_import_errors": False,
+        "owners": [found.author],
+        **{
+            f"next_dagrun_{name}": due
+            for name in ("logical_date", "data_interval_start", "data_interval_end", "run_after")
+        },
+        **dict.fromkeys(("last_parse_duration", "last_expired", "bundle_version", "allowed_run_types")),
+    }
+
+
+def _delta(duration_ms: int) -> Body:
+    delta = timedelta(milliseconds=duration_ms)
+    return {"__type": "TimeDelta", "days": delta.days, "seconds": delta.seconds, "microseconds": delta.microseconds}
+
+
+def downstream(graph: Graph, node: Node) -> list[str]:
+    targets = (*(edge.to for edge in node.edges), *(catch.to for catch in node.catches if catch.to))
+    return sorted({*targets, *(each.id for each in graph.dependents.get(node.id, ()))})
+
+
+def task(graph: Graph, node: Node, owner: str) -> Body:
+    retry = node.retry
+    return {
+        "task_id": node.id,
+        "task_display_name": node.name or node.id,
+        "owner": owner,
+        "operator_name": node.element or node.kind.value,
+        "trigger_rule": _TRIGGER_RULES[node.trigger],
+        "depends_on_past": False,
+        "wait_for_downstream": False,
+        "retries": float(retry.max_retries),
+        "retry_delay": _delta(retry.delay_ms),
+        "retry_exponential_backoff": retry.factor_percent / 100 if retry.max_retries else 0.0,
+        "execution_timeout": _delta(node.timeout_ms) if node.timeout_ms else None,
+        "downstream_task_ids": downstream(graph, node),
+        "is_mapped": node.each is not None,
+        "queue": "default",
+        "pool": "default_pool",
+        "pool_slots": 1.0,
+        "priority_weight": 1.0,
+        "weight_rule": "absolute",
+        "template_fields": [],
+        "params": {},
+        "extra_links": [],
+        **dict.fromkeys(("start_date", "end_date", "ui_color", "ui_fgcolor", "doc_md", "class_ref")),
+    }
+
+
+def logical_date_ms(found: Any) -> int | None:
+    return found.logical_date_ms if found.HasField("logical_date_ms") else None
+
+
+def _dates(found: Any) -> Body:
+    return {"logical_date": time(logical_date_ms(found)), "run_after": time(found.run.created_ms)}
+
+
+def _version(found: Any) -> Body:
+    run = found.run
+    return {
+        **_names(run.workflow),
+        "id": str(uuid.UUID(int=run.version, version=4)),
+        "version_number": run.generation,
+        "created_at": time(found.version_created_ms),
+        "bundle_name": run.namespace,
+        "bundle_version": None,
+        "bundle_url": None,
+    }
+
+
+def dag_run(found: Any) -> Body:
+    run, dates = found.run, _dates(found)
+    given = json_values.decode(run.input_json or json_values.NULL)
+    return {
+        **_names(run.workflow),
+        **dates,
+        **_times(run),
+        "dag_run_id": found.run_id,
+        "queued_at": time(run.created_ms),
+        "data_interval_start": dates["logical_date"],
+        "data_interval_end": dates["logical_date"],
+        "run_type": found.run_type,
+        "state": found.state,
+        "triggered_by": _TRIGGERED_BY[found.run_type],
+        "triggering_user_name": None if found.run_type == "scheduled" else run.actor,
+        "conf": given if isinstance(given, dict) else {} if given is None else {"input": given},
+        "dag_versions": [_version(found)],
+        **dict.fromkeys(("last_scheduling_decision", "note", "bundle_version", "partition_key", "partition_date")),
+    }
+
+
+def instance(found: Any, each: Any) -> Body:
+    began = time(each.started_ms or None)
+    return {
+        **_names(found.run.workflow),
+        **_dates(found),
+        **_times(each),
+        "id": str(uuid.uuid5(uuid.UUID(found.run.uid), f"{each.step}/{each.map_index}")),
+        "task_id": each.step,
+        "task_display_name": each.name or each.step,
+        "dag_run_id": found.run_id,
+        "map_index": each.map_index,
+        "rendered_map_index": None if each.map_index < 0 else str(each.map_index),
+        "state": each.state or None,
+        "try_number": each.try_number,
+        "max_tries": each.max_tries,
+        "hostname": each.holder,
+        "operator": each.type,
+        "operator_name": each.type,
+        "queued_when": began,
+        "scheduled_when": began,
+        "queue": "default",
+        "pool": "default_pool",
+        "pool_slots": 1,
+        "priority_weight": 1,
+        "executor_config": "{}",
+        "rendered_fields": {},
+        "dag_version": _version(found),
+        **dict.fromkeys(("unixname", "pid", "executor", "note", "trigger", "triggerer_job")),
+    }
+
+
+def xcom(found: Any, each: Any, key: str) -> Body:
+    return {
+        **_names(found.run.workflow),
+        **_dates(found),
+        "key": key,
+        "timestamp": time(each.ended_ms),
+        "map_index": each.map_index,
+        "task_id": each.step,
+        "task_display_name": each.name or each.step,
+        "run_id": found.run_id,
+    }
