@@ -6,7 +6,7 @@ import importlib
 from types import ModuleType
 from typing import Final
 
-SUBSYSTEMS: Final = ("storagenode", "object", "repair", "run", "stepjob", "builtin", "runapi", "trigger")
+SUBSYSTEMS: Final = ("storagenode", "object", "repair", "run", "stepjob", "builtin", "runapi", "trigger", "airflow")
 
 
 def load(module: str) -> tuple[ModuleType, ...]:

@@ -22,9 +22,7 @@ ALL: Final = "~"
 
 Parser: TypeAlias = Callable[[str, str], Sequence[Any]]  # from a parameter's name and one of its values
 
-_BOOLEANS: Final = {text: True for text in ("true", "1", "yes", "on")} | dict.fromkeys(
-    ("false", "0", "no", "off"), False
-)
+_BOOLEANS: Final = dict.fromkeys(("true", "1", "yes", "on"), True) | dict.fromkeys(("false", "0", "no", "off"), False)
 _is_integer = re.compile(r"[+-]?\d{1,9}", re.ASCII).fullmatch
 
 
@@ -144,7 +142,7 @@ class Query:
             found.reverse()
         for name in reversed(self.order):
             field = name.removeprefix("-")
-            found.sort(key=lambda row: (row[field] is not None, row[field]), reverse=name != field)  # noqa: B023
+            found.sort(key=lambda row: (row[field] is not None, row[field]), reverse=name != field)
         return found[self.offset : self.offset + self.limit], len(found)
 
 

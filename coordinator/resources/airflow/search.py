@@ -24,7 +24,7 @@ FIELDS: Final = {
     "dag_id": "workflow",
     "run_id": f"CASE WHEN start_key != '' THEN start_key ELSE {_TYPE} || '__' || {_CREATED} || '_' || id END",
     "run_type": _TYPE,
-    "state": "CASE WHEN phase = 'Succeeded' THEN 'success' WHEN phase = 'Cancelled' THEN 'failed' ELSE lower(phase) END",
+    "state": "CASE phase WHEN 'Succeeded' THEN 'success' WHEN 'Cancelled' THEN 'failed' ELSE lower(phase) END",
     "logical_date": "CASE WHEN date_ms != created_ms OR cause IN ('schedule', 'timer', 'backfill') THEN date_ms END",
     "run_after": "created_ms",
     "start_date": "nullif(started_ms, 0)",

@@ -38,7 +38,7 @@ from cloudless.request_size import check_request_size
 log = structlog.get_logger(__name__)
 
 # Each serves the paths below /NAME/, and has the module `coordinator.resources.NAME.routes` with an `API`.
-PACKAGES: Final[tuple[str, ...]] = ()
+PACKAGES: Final[tuple[str, ...]] = ("airflow",)
 JSON: Final = "application/json"
 _ANONYMOUS_BYTES_MAX: Final = 8192
 _NOT_ADMITTED: Final = (401, 403, 429, 503)
@@ -56,9 +56,9 @@ class Reply:
 
 @dataclass(frozen=True, slots=True)
 class ForeignRoute:
-    """`path` is below the prefix, with variables in braces. `rpc` is a unary RPC, `Service/Method`: who may not
-    make it in the namespace gets its refusal before `handle` runs. None is for a login, whose body has the credential.
-    Query parameters outside `query` are refused."""
+    """`path` is below the prefix, with variables in braces. `rpc` is an RPC, `Service/Method`, that streams nothing for
+    an empty request: who may not make it in the namespace gets its refusal before `handle` runs. None is for a login,
+    whose body has the credential. Query parameters outside `query` are refused."""
 
     verb: str
     path: str
