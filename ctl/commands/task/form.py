@@ -92,7 +92,7 @@ def _answer(app: App, field: Field) -> list[Any]:
         value = _YES.get(text.lower(), text) if type == "boolean" else values.typed(text, field.schema)
         if (why := _violation(field, value)) is None:
             return [value]
-        app.note(safe(f"  {why}"))
+        app.note(safe(f"  {field.name}{why[1:]}" if why.startswith("$") else f"  {why}"))
 
 
 def _violation(field: Field, value: Any) -> str | None:

@@ -82,6 +82,8 @@ def _read(file: str) -> Any:
 
 def _parse(text: str, name: str) -> Any:
     """What looks like JSON must be JSON: as YAML, its mistakes would be read as other values."""
+    if not text.strip():
+        raise usage(f"{name} is empty", "write a JSON or YAML value, such as {}")
     try:
         return _json(text)
     except RecursionError:
@@ -90,9 +92,21 @@ def _parse(text: str, name: str) -> Any:
         if name.lower().endswith(".json") or (text.lstrip()[:1] in ("{", "[") and not name.endswith((".yaml", ".yml"))):
             where = f"{name}:{error.lineno}" if isinstance(error, json.JSONDecodeError) else name
             cause = f"{error.msg} at column {error.colno}" if isinstance(error, json.JSONDecodeError) else error
-            remedy = 'write one value, with names and text in double quotes, as in {"id": 7}'
-            raise usage(f"{where}: this is not valid JSON: {cause}", remedy) from None
+            raise usage(f"{where}: this is not valid JSON: {cause}", _json_remedy(text, error)) from None
     return _yaml(text, name)
+
+
+def _json_remedy(text: str, error: ValueError) -> str:
+    if not isinstance(error, json.JSONDecodeError):
+        return "correct it, or leave it out"
+    rest = text[error.pos :]
+    if rest.startswith("```"):
+        return "remove the lines of the Markdown code fence"
+    if rest.startswith(("//", "/*", "#")):
+        return "remove the comment: JSON has none"
+    if rest.startswith(("}", "]")) and text[: error.pos].rstrip().endswith(","):
+        return "remove the comma after the last item"
+    return 'write one value, with names and text in double quotes, as in {"id": 7}'
 
 
 def _json(text: str) -> Any:

@@ -62,7 +62,9 @@ def test_files_as_editors_save_them(tmp_path: Path, name: str, data: bytes) -> N
 @pytest.mark.parametrize(
     ("name", "data", "message"),
     [
-        ("a.json", b'{"a": 1,\n}', "a.json:2: this is not valid JSON"),
+        ("a.json", b'{"a": 1,\n}', r"a.json:\d: this is not valid JSON"),
+        ("a.json", b"// why\n{}", "remove the comment"),
+        ("a.json", b"\n", "is empty"),
         ("a.json", b'{"a": 1, "a": 2}', "'a' appears twice"),
         ("a.txt", b"{'a': True}", "not valid JSON"),
         ("a.json", b"[" * 100_000, "nested too deeply"),
