@@ -6,6 +6,7 @@ import asyncio
 import json
 import re
 import shlex
+import threading
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from typing import Any
@@ -20,7 +21,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.output import table
 from cloudless.ctl.resources.run import drawing, progress
 from cloudless.errors import FailedPrecondition, InvalidArgument
-from cloudless.testing.coordinator import RunningCoordinator, running_coordinator
+from cloudless.testing.coordinator import RunningCoordinator, eventually, running_coordinator
 from cloudless.testing.ctl import Outcome, in_thread
 from cloudless.testing.workflows import dag, task
 
@@ -197,6 +198,28 @@ async def test_the_client_starts_answers_and_waits(client: AsyncClient) -> None:
     assert (await client.runs.cancel((await client.runs.start("w")).id)).phase == "Cancelled"
 
 
+async def test_a_job_that_cannot_start_is_explained(
+    ctl: Ctl, coordinator: RunningCoordinator, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await ctl("apply -f -", stdin=HEAD + "  steps: [{name: a, job: {containers: [{name: main, image: etl}]}}]")
+    await ctl("run workflow/w")
+    await eventually(
+        lambda: any(each.placement.summary for each in coordinator.state.replicas.values()), what="a replica"
+    )
+    assert "the job of a is not placed: " in (await ctl("describe run/1")).out
+    assert "has not started" in (await ctl("logs run/1 a")).err
+
+    asked = threading.Event()  # once the view has the obstacles, the run may end
+    monkeypatch.setattr(progress, "_JOBS_PERIOD_S", 1)
+    note = App.note
+    monkeypatch.setattr(App, "note", lambda app, text: (note(app, text), "not placed" in text and asked.set()))
+    waiting = asyncio.create_task(ctl("wait run/1", code=1))
+    await eventually(asked.is_set, what="the hint")
+    async with AsyncClient(contexts.load(coordinator.admin_context).get(), namespace="shop", timeout_s=60) as client:
+        await client.runs.cancel(1)
+    assert "hint: the job of a is not placed: " in (await waiting).err
+
+
 async def test_validate_needs_no_fabric(tmp_path: Path) -> None:
     good = await in_thread(tmp_path / "none", "workflow", "validate", "-", stdin=HEAD + ORDER)
     assert (good.code, good.out) == (0, "workflow/w is valid: 8 steps\n")
@@ -210,7 +233,7 @@ def test_the_live_view_of_a_large_run_fits_the_screen() -> None:
     run = run_pb2.WorkflowRun(id=1, phase="Running", steps=[{"id": name, "state": "succeeded"} for name in names])
     for step in run.steps[200:250]:
         step.state, step.error.code = "failed", "\x1b[2J" + "界" * 100
-    lines, height = progress.frame(App(environment={}), drawn, run, columns=60, rows=20)
+    lines, height = progress.frame(App(environment={}), drawn, run, [], columns=60, rows=20)
     assert height == len(lines) < 20
     assert all(line.isprintable() and table.width(line) < 60 for line in lines)
     assert lines[0].startswith("step-200 ")

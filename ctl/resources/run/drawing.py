@@ -69,7 +69,8 @@ def _scope(graph: Graph, scope: Node, indent: str) -> Iterator[Line]:
         node = members[row.node]
         notes = [f"after {_some(sources[node.id])}"] if node.id in sources else []
         notes += [*_entering(graph, node), *_doing(node), *_leaving(graph, node, forward[node.id])]
-        yield Line(node, f"{indent}{row.cells} {_label(node)}", status.cut("; ".join(notes), _DETAIL_CHARS))
+        cells = row.cells.replace("■", "↺") if successors[node.id] else row.cells  # it only leads back
+        yield Line(node, f"{indent}{cells} {_label(node)}", status.cut("; ".join(notes), _DETAIL_CHARS))
         if node.id in graph.members:
             yield from _scope(graph, node, f"{indent}{row.below}   ")
 

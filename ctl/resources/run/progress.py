@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import itertools
 import os
 import sys
 import threading
@@ -10,84 +12,104 @@ from typing import Any, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.output import table
-from cloudless.ctl.resources.run import calls, status
+from cloudless.ctl.resources.run import calls, jobs, status
 
 _DETAIL_CHARS: Final = 300
+_JOBS_PERIOD_S: Final = 5
 _STATE_COLUMN: Final = 2
 
 
-class Lines:
-    def __init__(self, app: App) -> None:
-        self._app = app
-        self._steps: dict[str, str] = {}
-        self._hints: list[str] = []
-        self._queued = False
-
-    def show(self, run: Any) -> None:
-        if run.phase == "Queued" and not self._queued:
-            self._app.note(f"run/{run.id} is queued behind other runs of {run.workflow}")
-        self._queued = run.phase == "Queued"
-        tokens, changed = status.tokens_by_step(run), []
-        scopes = {step.scope for step in run.steps}  # each ends after its steps, though in the same millisecond
-        for step in run.steps:
-            detail = status.cut(status.detail(step, tokens.get(step.id), None), _DETAIL_CHARS)
-            took = f" in {status.took(step, 0)}" if step.ended_ms and step.state in ("succeeded", "failed") else ""
-            line = f"{step.id}: {step.state}{took}" + (f" ({detail})" if detail else "")
-            if step.state != "pending" and self._steps.get(step.id) != line:
-                changed.append(((step.ended_ms or sys.maxsize, bool(step.ended_ms) and step.id in scopes), line))
-            self._steps[step.id] = line
-        hints = status.hints(self._app, run)
-        ordered = (line for _, line in sorted(changed, key=lambda each: each[0]))
-        for line in (*ordered, *(f"hint: {each}" for each in hints if each not in self._hints)):
-            self._app.note(table.safe(line))
-        self._hints = hints
-
-    def close(self) -> None:
-        pass
-
-
-class Live:
-    """A thread redraws it every second, so that times advance while nothing happens."""
+class View:
+    """A thread draws it again every second: times advance, and jobs get stuck, without a change of the run."""
 
     def __init__(self, app: App) -> None:
         self._app = app
         self._run: Any = None
-        self._drawn: Sequence[Any] = ()
-        self._shown: list[str] = []
-        self._height = 0
+        self._obstacles: list[str] = []
         self._lock = threading.Lock()
         self._closed = threading.Event()
         threading.Thread(target=self._tick, daemon=True).start()
 
     def show(self, run: Any) -> None:
-        from cloudless.ctl.resources.run import drawing
-
-        self._drawn = self._drawn or drawing.lines(calls.graph_of(self._app, run.namespace, run.workflow, run.version))
-        self._run = run
-        self._draw()
+        with self._lock:
+            if not any(token.executor == "job" for token in run.tokens):
+                self._obstacles = []
+            self._run = run
+            self._draw([*status.hints(self._app, run), *self._obstacles])
 
     def close(self) -> None:
         with self._lock:
             self._closed.set()
 
     def _tick(self) -> None:
-        while not self._closed.wait(1):
-            if self._run is not None:
-                self._draw()
+        for second in itertools.count(1):
+            if self._closed.wait(1):
+                return
+            if (run := self._run) is None:
+                continue
+            with contextlib.suppress(ValueError, OSError):  # the channel or the stream has closed meanwhile
+                obstacles = self._obstacles if second % _JOBS_PERIOD_S else jobs.obstacles(self._app, run)
+                with self._lock:
+                    if self._run is run and not self._closed.is_set():
+                        self._obstacles = obstacles
+                        self._draw([*status.hints(self._app, run), *obstacles])
 
-    def _draw(self) -> None:
-        with self._lock:
-            size = os.get_terminal_size(sys.stderr.fileno())
-            columns, rows = size.columns or 80, size.lines or 24
-            lines, height = frame(self._app, self._drawn, self._run, columns=columns, rows=rows)
-            if lines != self._shown and not self._closed.is_set():
-                up = f"\x1b[{self._height}A" if self._height else ""
-                sys.stderr.write(f"{up}\r\x1b[J" + "".join(f"{line}\n" for line in lines))
-                sys.stderr.flush()
-                self._shown, self._height = lines, height
+    def _draw(self, hints: list[str]) -> None:
+        raise NotImplementedError
 
 
-def frame(app: App, drawn: Sequence[Any], run: Any, *, columns: int, rows: int) -> tuple[list[str], int]:
+class Lines(View):
+    def __init__(self, app: App) -> None:
+        self._steps: dict[str, str] = {}
+        self._hints: list[str] = []
+        self._queued = False
+        super().__init__(app)
+
+    def _draw(self, hints: list[str]) -> None:
+        run = self._run
+        if run.phase == "Queued" and not self._queued:
+            self._app.note(f"run/{run.id} is queued: {run.workflow} limits its active runs")
+        self._queued = run.phase == "Queued"
+        tokens, changed = status.tokens_by_step(run), []
+        scopes = {step.scope for step in run.steps}  # each ends after its steps, though in the same millisecond
+        for step in run.steps:
+            detail = status.cut(status.detail(step, tokens.get(step.id), None), _DETAIL_CHARS)
+            timed = step.started_ms and step.ended_ms and step.state in ("succeeded", "failed")
+            line = f"{step.id}: {step.state}" + (f" in {status.took(step, 0)}" if timed else "")
+            line += f" ({detail})" if detail else ""
+            if step.state != "pending" and self._steps.get(step.id) != line:
+                changed.append(((step.ended_ms or sys.maxsize, bool(step.ended_ms) and step.id in scopes), line))
+            self._steps[step.id] = line
+        ordered = (line for _, line in sorted(changed, key=lambda each: each[0]))
+        for line in (*ordered, *(f"hint: {each}" for each in hints if each not in self._hints)):
+            self._app.note(table.safe(line))
+        self._hints = hints
+
+
+class Live(View):
+    def __init__(self, app: App) -> None:
+        self._drawn: Sequence[Any] = ()
+        self._shown: list[str] = []
+        self._height = 0
+        super().__init__(app)
+
+    def _draw(self, hints: list[str]) -> None:
+        from cloudless.ctl.resources.run import drawing
+
+        app, run = self._app, self._run
+        self._drawn = self._drawn or drawing.lines(calls.graph_of(app, run.namespace, run.workflow, run.version))
+        size = os.get_terminal_size(sys.stderr.fileno())
+        lines, height = frame(app, self._drawn, run, hints, columns=size.columns or 80, rows=size.lines or 24)
+        if lines != self._shown:
+            up = f"\x1b[{self._height}A" if self._height else ""
+            sys.stderr.write(f"{up}\r\x1b[J" + "".join(f"{line}\n" for line in lines))
+            sys.stderr.flush()
+            self._shown, self._height = lines, height
+
+
+def frame(
+    app: App, drawn: Sequence[Any], run: Any, hints: list[str], *, columns: int, rows: int
+) -> tuple[list[str], int]:
     """The lines, and the rows that they take. They fit the screen, or the cursor could not go back to the first."""
     from cloudless.ctl.resources.run import drawing
 
@@ -95,7 +117,7 @@ def frame(app: App, drawn: Sequence[Any], run: Any, *, columns: int, rows: int) 
         return sum(max(table.width(line) - 1, 0) // columns + 1 for line in lines)
 
     now_ms = app.clock.now_ms()
-    hints = [table.safe(f"hint: {each}") for each in status.hints(app, run)]  # never cut: they are copied
+    hints = [table.safe(f"hint: {each}") for each in hints]  # never cut: they are copied
     while hints and height(hints) > rows // 2:
         hints.pop()
     cells, room = drawing.of_run(drawn, run, now_ms), max(rows - height(hints) - 2, 0)
@@ -117,5 +139,5 @@ def _fitted(line: str, columns: int) -> str:
     return line
 
 
-def on_stderr(app: App) -> Lines | Live:
+def on_stderr(app: App) -> View:
     return Live(app) if sys.stderr.isatty() and app.environment.get("TERM") != "dumb" else Lines(app)

@@ -34,7 +34,7 @@ def _delete(app: App, namespace: str, name: str, _force: bool) -> None:
 
 
 def _describe(app: App, run: Any) -> Iterator[str]:
-    from cloudless.ctl.resources.run import drawing
+    from cloudless.ctl.resources.run import drawing, jobs
 
     run = run if run.uid else calls.get(app, str(run.id))  # an item of a list has no steps
     now_ms = app.clock.now_ms()
@@ -67,6 +67,8 @@ def _describe(app: App, run: Any) -> Iterator[str]:
     if incidents := [token for token in run.tokens if token.status == "incident"]:
         texts = dict.fromkeys(f"{token.step or 'the run'}: {status.error(token.error)}" for token in incidents)
         yield from block("Incidents", map(table.safe, list(texts)[:10]))
+    if obstacles := jobs.obstacles(app, run):
+        yield from block("Jobs", map(table.safe, obstacles))
     if hints := status.hints(app, run):
         yield from block("Next", map(table.safe, hints))
 
