@@ -166,6 +166,17 @@ def test_a_running_job_cannot_be_forged_and_a_cancelled_one_leaves_its_log(fabri
     assert log_of(client, run_id, "a") == "begun\n"
 
 
+def test_the_log_of_a_step_that_cannot_start_says_why(fabric, client):
+    env = [{"name": "PASSWORD", "valueFrom": {"secretKeyRef": {"name": "absent", "key": "password"}}}]
+    run_id = start(fabric, client, "waiting", [{"name": "a", "job": process("true", env=env)}])
+
+    def explained():
+        return "absent" in fabric.ctl("logs", f"run/{run_id}", "a", check=False).stderr
+
+    fabric.wait_for(explained, what="the name of the missing secret", timeout_s=PATIENCE_S)
+    client.runs.cancel(run_id)
+
+
 def test_a_result_survives_a_restart_of_the_agent(fabric, client):
     script = 'echo begun; until [ -e go ]; do sleep 0.1; done; echo 42 >"$CLOUDLESS_OUTPUT"'
     job = process(script, placement={"nodeSelector": {"place": "second"}}) | {"disruption": {"offlineGrace": "1h"}}

@@ -19,14 +19,13 @@ from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.services.logs_exec import ALL_LINES, raise_failure, received
 from cloudless.coordinator.tables.view import View
-from cloudless.core.model import NodeState, Replica, ReplicaPhase
+from cloudless.core.model import NodeState, Replica
 from cloudless.core.workflow.graph import Executor
 from cloudless.core.workflow.history import Type
 from cloudless.core.workflow.run import Status
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, Unavailable
 
 _POLL_S: Final = 0.25
-_WITHOUT_LOG: Final = (None, ReplicaPhase.PENDING, ReplicaPhase.ASSIGNED, ReplicaPhase.PREPARING, ReplicaPhase.LOST)
 _LATEST: Final = (
     f"SELECT node, token, attempt FROM {tables.HISTORY.name} WHERE run = ? AND type = ? "  # noqa: S608 (a constant)
     "AND ? IN ('', node) AND ? IN (0, token) AND ? IN (0, attempt) ORDER BY sequence DESC LIMIT 1"
@@ -99,7 +98,7 @@ async def _pieces(backend: Backend, attempt: _Attempt, request: Any) -> AsyncGen
             async for piece in _finished(backend, attempt, stored, request):
                 yield piece
             return
-        if replica is not None and replica.status.phase not in _WITHOUT_LOG and _is_ready(backend, replica.node_id):
+        if replica is not None and _has_started(replica) and _is_ready(backend, replica.node_id):
             try:
                 async for data in _from_node(backend, replica.node_id, replica.id, attempt.namespace, request):
                     yield data
@@ -121,6 +120,10 @@ def _replica(backend: Backend, attempt: _Attempt) -> Replica | None:
     if job is None or job.spec.step is None:
         return None
     return next(iter(backend.state.replicas_of(attempt.namespace, attempt.job)), None)
+
+
+def _has_started(replica: Replica) -> bool:
+    return any(each.started_at_ms for each in replica.status.containers)
 
 
 def _is_running(backend: Backend, attempt: _Attempt) -> bool:
