@@ -248,9 +248,6 @@ def _watch(app: App, resource: Resource, query: Query, items: list[Any], revisio
 
         watch_events(app, query, revision, shown=items, format=format)
         return
-    if resource.watch is None:
-        raise usage(f"{resource.plural} cannot be watched", "leave out -w")
-    spec = resource.watch
 
     def table_of(found: list[Any]) -> tuple[list[str], list[list[str]]]:
         # A replica that just changed was just heard of: its node is in reach.
@@ -258,15 +255,25 @@ def _watch(app: App, resource: Resource, query: Query, items: list[Any], revisio
         return resource.table(found, moment, wide=format == "wide", with_namespace=query.all_namespaces)
 
     widths = table.columns(*table_of(items))
+
+    def show(item: Any) -> None:
+        if format in _TABLES:
+            app.print(table.row(table_of([item])[1][0], widths))
+        else:
+            _show_change(app, resource, item, format)
+
+    if resource.kind is kinds.RUN:
+        from cloudless.ctl.resources.run.resource import changed
+
+        for run in changed(app, query, items):
+            show(run)
+    if (spec := resource.watch) is None:
+        raise usage(f"{resource.plural} cannot be watched", "leave out -w")
     for message in watching.follow(
         app.client, spec.service, spec.method, lambda from_: spec.request(query, from_), from_revision=revision
     ):
         if message.HasField(spec.item):
-            item = getattr(message, spec.item)
-            if format in _TABLES:
-                app.print(table.row(table_of([item])[1][0], widths))
-            else:
-                _show_change(app, resource, item, format)
+            show(getattr(message, spec.item))
         elif spec.deleted(message) and format in _TABLES:
             app.print(f"{resource.singular}/{spec.deleted(message)} is gone", end="\n")
 

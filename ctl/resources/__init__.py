@@ -44,7 +44,10 @@ def find(word: str) -> Resource:
     names = [name for kind in kinds.TYPES for name in (kind.singular, kind.plural)]
     close = [_SUGGESTED[lower]] if lower in _SUGGESTED else difflib.get_close_matches(lower, names, n=1, cutoff=0.6)
     known = ", ".join(kind.plural for kind in kinds.TYPES)
-    raise usage(f"unknown resource type {word!r}", f"did you mean {close[0]!r}?" if close else f"the types are {known}")
+    remedy = f"did you mean {close[0]!r}?" if close else f"the types are {known}"
+    if lower in ("task", "tasks"):
+        remedy += " For the forms and approvals of workflows, use `cloudlessctl task list`"
+    raise usage(f"unknown resource type {word!r}", remedy)
 
 
 def find_many(word: str) -> Resource:

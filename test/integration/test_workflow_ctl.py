@@ -19,7 +19,8 @@ from cloudless.client import AsyncClient, AsyncWorker, BusinessError, Task, Task
 from cloudless.core.workflow.graph import Graph
 from cloudless.ctl.app import App
 from cloudless.ctl.output import table
-from cloudless.ctl.resources.run import drawing, progress
+from cloudless.ctl.resources import Query
+from cloudless.ctl.resources.run import drawing, progress, resource
 from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.testing.coordinator import RunningCoordinator, eventually, running_coordinator
 from cloudless.testing.ctl import Outcome, in_thread
@@ -210,7 +211,7 @@ async def test_a_job_that_cannot_start_is_explained(
     assert "has not started" in (await ctl("logs run/1 a")).err
 
     asked = threading.Event()  # once the view has the obstacles, the run may end
-    monkeypatch.setattr(progress, "_JOBS_PERIOD_S", 1)
+    monkeypatch.setattr(progress, "_OBSTACLES_PERIOD_S", 1)
     note = App.note
     monkeypatch.setattr(App, "note", lambda app, text: (note(app, text), "not placed" in text and asked.set()))
     waiting = asyncio.create_task(ctl("wait run/1", code=1))
@@ -218,6 +219,29 @@ async def test_a_job_that_cannot_start_is_explained(
     async with AsyncClient(contexts.load(coordinator.admin_context).get(), namespace="shop", timeout_s=60) as client:
         await client.runs.cancel(1)
     assert "hint: the job of a is not placed: " in (await waiting).err
+
+
+async def test_a_task_of_a_called_run_is_named_and_a_list_is_followed(ctl: Ctl, client: AsyncClient) -> None:
+    inner = HEAD.replace("{name: w}", "{name: inner}") + "  steps: [{name: ok, approval: {title: Go}}]"
+    await client.apply(inner, HEAD + "  steps: [{name: a, call: {workflow: inner}, loop: {until: output.approved}}]")
+    await client.runs.start("w")
+    async with client.runs.watch(1, timeout_s=60) as changes:
+        async for run in changes:
+            if run.steps[0].child:
+                break
+    described = (await ctl("describe run/1")).out
+    assert "↺ repeats until output.approved" in described
+    assert "in run/2, ok waits for a decision: cloudlessctl task approve run/2 ok -n shop" in described
+
+    app = App(environment={})
+    app.context = client._context
+    shown, _ = await asyncio.to_thread(resource.RUN.items, app, Query("shop"))
+    await client.tasks.approve(await client.tasks.get(2))
+    await client.runs.wait(1)
+    changes = resource.changed(app, Query("shop"), shown)
+    seen = [await asyncio.to_thread(next, changes) for _ in range(2)]
+    app.close()
+    assert [(run.id, run.phase) for run in seen] == [(1, "Succeeded"), (2, "Succeeded")]
 
 
 async def test_validate_needs_no_fabric(tmp_path: Path) -> None:

@@ -115,7 +115,14 @@ def _entering(graph: Graph, node: Node) -> Iterator[str]:
         yield f"for each of {_text(each.items)}" + (f", {each.parallelism} at a time" if each.parallelism else "")
     if (loop := node.loop) is not None:
         limit = f", at most {loop.rounds_max} times" if loop.rounds_max else ""
-        yield "↺ repeats" + (f" while {_text(loop.condition)}" if loop.condition else "") + limit
+        yield "↺ repeats" + (f" {_repeated(loop.condition)}" if loop.condition else "") + limit
+
+
+def _repeated(condition: Value) -> str:
+    """The compiler writes `until: X` as the negation of X, with a line break in case X ends with a comment."""
+    if condition.text.startswith("!(") and condition.text.endswith("\n)"):
+        return f"until {status.cut(condition.text[2:-2], _VALUE_CHARS)}"
+    return f"while {_text(condition)}"
 
 
 def _doing(node: Node) -> Iterator[str]:

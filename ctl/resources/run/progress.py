@@ -12,10 +12,10 @@ from typing import Any, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.output import table
-from cloudless.ctl.resources.run import calls, jobs, status
+from cloudless.ctl.resources.run import calls, obstacles, status
 
 _DETAIL_CHARS: Final = 300
-_JOBS_PERIOD_S: Final = 5
+_OBSTACLES_PERIOD_S: Final = 5
 _STATE_COLUMN: Final = 2
 
 
@@ -32,7 +32,7 @@ class View:
 
     def show(self, run: Any) -> None:
         with self._lock:
-            if not any(token.executor == "job" for token in run.tokens):
+            if not any(token.executor in ("job", "call") for token in run.tokens):
                 self._obstacles = []
             self._run = run
             self._draw([*status.hints(self._app, run), *self._obstacles])
@@ -48,11 +48,11 @@ class View:
             if (run := self._run) is None:
                 continue
             with contextlib.suppress(ValueError, OSError):  # the channel or the stream has closed meanwhile
-                obstacles = self._obstacles if second % _JOBS_PERIOD_S else jobs.obstacles(self._app, run)
+                found = self._obstacles if second % _OBSTACLES_PERIOD_S else obstacles.of(self._app, run)
                 with self._lock:
                     if self._run is run and not self._closed.is_set():
-                        self._obstacles = obstacles
-                        self._draw([*status.hints(self._app, run), *obstacles])
+                        self._obstacles = found
+                        self._draw([*status.hints(self._app, run), *found])
 
     def _draw(self, hints: list[str]) -> None:
         raise NotImplementedError

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import contextlib
+import time
+from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from cloudless.api.v1 import run_pb2
@@ -13,8 +15,10 @@ from cloudless.ctl.resources import kinds
 from cloudless.ctl.resources.describe import block, pair
 from cloudless.ctl.resources.resource import Column, Query, Resource
 from cloudless.ctl.resources.run import calls, status
+from cloudless.errors import Unavailable
 
 LISTED: Final = 100
+_POLL_S: Final = 1.0
 _VALUE_CHARS: Final = 400
 
 
@@ -28,13 +32,25 @@ def _items(app: App, query: Query) -> tuple[list[Any], int]:
     return runs, 0
 
 
+def changed(app: App, query: Query, shown: Sequence[Any]) -> Iterator[Any]:
+    """Each of the newest runs that is new or has changed, without end. It polls: the API watches only single runs."""
+    known = {run.id: run for run in shown}
+    while True:
+        time.sleep(_POLL_S)
+        request = run_pb2.ListWorkflowRunsRequest(namespace=query.namespace, all_namespaces=query.all_namespaces)
+        with contextlib.suppress(Unavailable):  # an election
+            runs, _ = calls.newest(app, request, LISTED)
+            yield from (run for run in reversed(runs) if known.get(run.id) != run)
+            known = {run.id: run for run in runs}
+
+
 def _delete(app: App, namespace: str, name: str, _force: bool) -> None:
     request = run_pb2.DeleteWorkflowRunRequest(namespace=namespace, id=calls.id_of(name))
     app.client.call(calls.SERVICE, "DeleteWorkflowRun", request, write=True)
 
 
 def _describe(app: App, run: Any) -> Iterator[str]:
-    from cloudless.ctl.resources.run import drawing, jobs
+    from cloudless.ctl.resources.run import drawing, obstacles
 
     run = run if run.uid else calls.get(app, str(run.id))  # an item of a list has no steps
     now_ms = app.clock.now_ms()
@@ -67,8 +83,8 @@ def _describe(app: App, run: Any) -> Iterator[str]:
     if incidents := [token for token in run.tokens if token.status == "incident"]:
         texts = dict.fromkeys(f"{token.step or 'the run'}: {status.error(token.error)}" for token in incidents)
         yield from block("Incidents", map(table.safe, list(texts)[:10]))
-    if obstacles := jobs.obstacles(app, run):
-        yield from block("Jobs", map(table.safe, obstacles))
+    if found := obstacles.of(app, run):
+        yield from block("Held up", map(table.safe, found))
     if hints := status.hints(app, run):
         yield from block("Next", map(table.safe, hints))
 

@@ -121,6 +121,9 @@ def _hints(app: App, run: Any) -> Iterator[str]:
 
 def after_failure(app: App, run: Any) -> str:
     name = f"run/{run.id}"
+    if run.error.code == "ExpressionFailed":  # a rerun has the same input and version
+        context = calls.command(app, run.namespace, "workflow", "context", name)
+        return f"`{context}` shows the values; correct the workflow or the input, and start a new run"
     is_job = any(step.id == run.error.step and step.type == "job" for step in run.steps)
     look = ("logs", name, run.error.step) if is_job else ("describe", name)
     rerun = calls.command(app, run.namespace, "workflow", "rerun", name)

@@ -35,7 +35,7 @@ WORKFLOW: Final = dataclasses.replace(
         _STUB,
         (
             Column("NAME", lambda each, _: each.metadata.name),
-            Column("VERSION", lambda each, _: str(each.generation)),
+            Column("GENERATION", lambda each, _: str(each.generation)),
             Column("STEPS", lambda each, _: "BPMN" if each.spec.HasField("bpmn") else str(len(each.spec.steps))),
             Column("SCHEDULE", lambda each, _: each.spec.schedule.cron or "-"),
             Column("AGE", lambda each, at: age(each.created_at_ms, at.now_ms)),

@@ -1,21 +1,40 @@
-"""Finds out why the job of a running step does not run. To the run itself, such a step is simply running."""
+"""Finds what holds up the jobs and the called runs of a run. To the run itself, their steps are simply running."""
 
 from __future__ import annotations
 
+import contextlib
+import itertools
 from typing import Any, Final
 
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.resources.replica.status import away, replica_status
-from cloudless.ctl.resources.run import status
+from cloudless.ctl.resources.run import calls, status
 from cloudless.errors import CloudlessError
 
-_SHOWN: Final = 3
+_SHOWN: Final = 5
+_CALLED_RUNS_MAX: Final = 10  # that are read
 _CAUSE_CHARS: Final = 300
 
 
-def obstacles(app: App, run: Any) -> list[str]:
-    """Empty too if the replicas cannot be listed: they only add to what the run says."""
+def of(app: App, run: Any) -> list[str]:
+    """Without what cannot be read: it only adds to what the run says."""
+    found: list[str] = []
+    with contextlib.suppress(CloudlessError):
+        found += _of_jobs(app, run)
+        called = _called(run)
+        for id in itertools.islice(called, _CALLED_RUNS_MAX):
+            child = calls.call(app, "GetWorkflowRun", id).run
+            found += (f"in run/{id}, {each}" for each in (*status.hints(app, child), *_of_jobs(app, child)))
+            called += _called(child)
+    return found[:_SHOWN]
+
+
+def _called(run: Any) -> list[int]:
+    return [token.child for token in run.tokens if token.child]
+
+
+def _of_jobs(app: App, run: Any) -> list[str]:
     steps = {
         f"{run.id}-{token.id}-{token.attempt}": token.step
         for token in run.tokens
@@ -24,18 +43,14 @@ def obstacles(app: App, run: Any) -> list[str]:
     if not steps:
         return []
     options = control_pb2.ListOptions(namespace=run.namespace, label_selector=f"cloudless.dev/run={run.id}")
-    try:
-        replicas, _ = app.client.pages(
-            "Workload", "ListReplicas", control_pb2.ListReplicasRequest(options=options), "replicas"
-        )
-    except CloudlessError:
-        return []
+    request = control_pb2.ListReplicasRequest(options=options)
+    replicas, _ = app.client.pages("Workload", "ListReplicas", request, "replicas")
     found, unreachable = {}, away(app, replicas)
     for replica in replicas:
         step = steps.get("-".join(replica.workload.split("-")[-3:]))  # a job's name ends with these numbers
         if step is not None and (cause := _cause(replica, replica_status(replica, unreachable))):
             found[step] = f"the job of {step} is {status.cut(cause, _CAUSE_CHARS)}"
-    return list(found.values())[:_SHOWN]
+    return list(found.values())
 
 
 def _cause(replica: Any, state: str) -> str:
