@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import gzip
+import io
 import json
 import os
+import random
 import shutil
 import tarfile
 import zipfile
@@ -14,8 +16,12 @@ import pytest
 
 from cloudless.agent.runtime.containerd.archive import read_archive
 from cloudless.agent.runtime.containerd.images import this_platform
+from cloudless.ctl.commands.workflow.build.archive import write_archive
+from cloudless.ctl.commands.workflow.build.base import python_of, read_base
 from cloudless.dev.image import build_image
+from cloudless.errors import InvalidArgument
 from cloudless.testing.layered_image import Member, write_image
+from cloudless.testing.soak import repetitions
 
 PYTHON = "usr/lib/python3.12/os.py"
 
@@ -97,3 +103,18 @@ def test_refusals_name_their_cause_and_write_nothing(ctl):
     assert "has no Python" in refusal("-r", "code/etl.py", base="plain.tar")
     Path("code/link").symlink_to("../base.tar")
     assert "a link that leaves" in refusal()
+
+
+def test_a_damaged_base_is_read_or_refused():
+    whole, rng, refused = Path("base.tar").read_bytes(), random.Random(1), 0
+    offsets = [at for at, byte in enumerate(whole) if byte]
+    for _ in range(repetitions(1000)):
+        damaged = bytearray(whole[: rng.choice((len(whole), len(whole), rng.choice(offsets) + 1))])
+        damaged[rng.choice(offsets) % len(damaged)] = rng.choice(b'"[{0 \xff')
+        try:
+            image = read_base(io.BytesIO(damaged), "base", "")
+            python_of(image)
+            write_archive(Path("out.tar"), image, Path("code/etl.py"), "etl:1")
+        except InvalidArgument:
+            refused += 1
+    assert 0 < refused < repetitions(1000)
