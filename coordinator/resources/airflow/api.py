@@ -124,7 +124,7 @@ def _instance(instance: Instance) -> pb.TaskInstance:
         state=instance.state,
         try_number=len(instance.tries) or step.visits,
         max_tries=instance.max_tries,
-        started_ms=step.started_ms,
+        started_ms=step.started_ms or step.ended_ms,  # as in Airflow, a skipped task starts when it ends
         ended_ms=step.ended_ms,
         holder=step.holder,
         job=node.work is not None and node.work.executor is Executor.JOB,

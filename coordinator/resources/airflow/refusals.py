@@ -32,6 +32,8 @@ def refusal(error: CloudlessError, status: int, _path: str) -> Reply:
     if error.reason in _LOCATIONS:
         type_, where = _LOCATIONS[error.reason]
         return Reply({"detail": [{"type": type_, "loc": [where], "msg": text}]}, 422)
+    if error.reason == "CertificateMissing":
+        return Reply({"detail": "Not authenticated"}, status)
     if error.reason == "RouteUnknown":
         return Reply({"error": "API route not found", "detail": text}, status)
     return Reply({"detail": text}, 409 if isinstance(error, FailedPrecondition) else status)

@@ -82,7 +82,7 @@ def _row(found: Any, each: Any, position: int) -> dict[str, Any]:
         "dag_id": found.run.workflow,
         "run_id": found.run_id,
         "dag_version": found.run.generation,
-        "run_after": found.run.created_ms,
+        "run_after": views.run_after_ms(found),
         "logical_date": views.logical_date_ms(found),
         "task_id": each.step,
         "task_display_name": each.name or each.step,

@@ -127,8 +127,12 @@ def logical_date_ms(found: Any) -> int | None:
     return found.logical_date_ms if found.HasField("logical_date_ms") else None
 
 
+def run_after_ms(found: Any) -> int:
+    return int(found.run.date_ms if found.run_type in ("scheduled", "backfill") else found.run.created_ms)
+
+
 def _dates(found: Any) -> Body:
-    return {"logical_date": time(logical_date_ms(found)), "run_after": time(found.run.created_ms)}
+    return {"logical_date": time(logical_date_ms(found)), "run_after": time(run_after_ms(found))}
 
 
 def _version(found: Any) -> Body:
@@ -166,7 +170,7 @@ def dag_run(found: Any) -> Body:
 
 
 def instance(found: Any, each: Any) -> Body:
-    began = time(each.started_ms or None)
+    began = time(each.started_ms) if each.started_ms and each.try_number else None
     return {
         **_names(found.run.workflow),
         **_dates(found),
