@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Sequence
 from typing import Any, Final
 
+from cloudless.core.expressions.context import ExpressionError
 from cloudless.core.validation import validate_name
-from cloudless.core.workflow import json_values, limits, templates
+from cloudless.core.workflow import json_values, limits, templates, timers
 from cloudless.core.workflow.graph import Assignment, Executor, Kind, Language, Publish, Timer, Value, Wait, Work
 from cloudless.resources.workflow import builtin_steps
 from cloudless.resources.workflow.checker import Checker
@@ -67,7 +69,13 @@ def wait_of(c: Checker, path: str, wait: WaitStep | StepInterrupt) -> Wait:
         )
     if key and wait.key:
         c.report(f"{path}.key", "only a message has a correlation key", "remove it")
-    return Wait(_TIMERS[key], c.timer(f"{path}.{key}", _TIMERS[key], getattr(wait, key))) if key else Wait()
+    if not key:
+        return Wait()
+    text = getattr(wait, key)
+    if key == "every":
+        with contextlib.suppress(ExpressionError):  # otherwise it is a cycle as BPMN has them
+            text = f"R/PT{timers.duration_ms(text) / 1000:.3f}S"
+    return Wait(_TIMERS[key], c.timer(f"{path}.{key}", _TIMERS[key], text))
 
 
 def _work(c: Checker, path: str, step: WorkflowStep, spec: WorkflowSpec, namespace: str) -> Work | None:

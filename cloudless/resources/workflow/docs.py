@@ -201,7 +201,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "timeout_ms": "Time after which a run fails.",
         "due_ms": "Time after its creation by which a run should have finished; a later one raises an alert.",
         "freshness": "Age at which a dataset of reads or writes raises an alert, by dataset.",
-        "on_error": "For an error that is not caught: Fail (default) or Incident.",
+        "on_error": "For an error that is not caught: Fail or Incident. The default is Fail, and Incident for BPMN.",
         "retention_ms": "Time for which finished runs are kept; 30d by default.",
         "providers": "Servers for ai steps.",
         "prompts": "Versioned prompts for ai steps.",

@@ -24,11 +24,6 @@ _TEMPLATED: Final = re.compile(r"\.(initC|c)ontainers\[\d+\]\.((command|args)\[\
 _VARIABLE: Final = re.compile(r"\$\((\w+)\)")
 
 
-def as_job(job: WorkloadSpec) -> WorkloadSpec:
-    """The step's spec as that of a workload, with defaults."""
-    return step_jobs.job_of(job)
-
-
 def job_work(c: Checker, path: str, job: WorkloadSpec, step_input: Any) -> Work:
     """`step_input` is a template that has been checked."""
     before = len(c.violations)
@@ -58,7 +53,7 @@ def job_work(c: Checker, path: str, job: WorkloadSpec, step_input: Any) -> Work:
         else:
             c.report(path + here, "this field cannot contain an expression", "use one in command, args or env")
     if len(c.violations) == before:
-        for violation in validation.validate_spec(as_job(job)):
+        for violation in validation.validate_spec(step_jobs.job_of(job)):
             c.report(path + violation.path.removeprefix("spec"), violation.message, violation.remedy)
     values: dict[str, Any] = {"input": step_input}
     for key, containers in (("containers", job.containers), ("initContainers", job.init_containers)):

@@ -10,15 +10,18 @@ from cloudless.api.v1 import convert, workflow_pb2
 from cloudless.coordinator.core.commands import PutWorkload
 from cloudless.coordinator.core.policy.admission import Denied
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.resources.workflow.state import PutWorkflow
+from cloudless.coordinator.resources.stepjob.jobs import WORKFLOW_LABEL
+from cloudless.coordinator.resources.workflow.state import PutWorkflow, StoredWorkflow
 from cloudless.coordinator.rpc.backend import Backend, refuse_violations
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.services.admission import Admissions, role_in
-from cloudless.core import defaults
+from cloudless.core import defaults, step_jobs
 from cloudless.core.quick import replace
+from cloudless.core.service import Service
 from cloudless.core.spec import Metadata
 from cloudless.core.workflow import graph, limits
-from cloudless.errors import InvalidArgument, PermissionDenied
+from cloudless.errors import AlreadyExists, InvalidArgument, PermissionDenied
+from cloudless.resources.workflow.bpmn.names import workflow_name
 from cloudless.resources.workflow.job_steps import walk
 from cloudless.resources.workflow.model import WorkflowSpec
 
@@ -41,17 +44,17 @@ class Preparation:
             )
         async with self._compiling:
             put, spec, warnings = await asyncio.to_thread(_compiled, request)
+        _refuse_other_process(self._backend.state, put.metadata, spec)
         await self._admit(put.metadata, spec)
         put = replace(put, author_role=role_in(current().caller, put.metadata.namespace))
         return put, [*warnings, *_missing(self._backend.state, put.metadata.namespace, spec)]
 
     async def _admit(self, metadata: Metadata, spec: WorkflowSpec) -> None:
         """An early answer for the author. Each attempt is admitted again, with its values and the policies of then."""
-        from cloudless.resources.workflow.job_rules import as_job
-
         for path, node, step in walk(spec.steps):
             if step.job is not None:
-                put = PutWorkload(replace(metadata, annotations={}), as_job(step.job))
+                job = Metadata(f"{metadata.name[:50]}-step", metadata.namespace, {WORKFLOW_LABEL: metadata.name})
+                put = PutWorkload(job, step_jobs.job_of(step.job, step.timeout_ms))
                 try:
                     self._admissions.decided(self._backend.state, put, metadata.namespace)
                 except Denied as denial:
@@ -75,9 +78,21 @@ def _compiled(request: Any) -> tuple[PutWorkflow, WorkflowSpec, tuple[str, ...]]
     return put, spec, compiled.warnings
 
 
-def _missing(state: State, namespace: str, spec: WorkflowSpec) -> Iterator[str]:
-    from cloudless.core.service import Service
+def _refuse_other_process(state: State, metadata: Metadata, spec: WorkflowSpec) -> None:
+    """Two process ids may give the same name. One must not replace the other unnoticed."""
+    stored = state.table(StoredWorkflow).get((metadata.namespace, metadata.name))
+    if stored is None or spec.bpmn is None:
+        return
+    old, new = workflow_pb2.WorkflowSpec.FromString(stored.spec).bpmn.process_id, spec.bpmn.process_id
+    if old != new and workflow_name(old) == workflow_name(new) == metadata.name:
+        raise AlreadyExists(
+            f"workflow {metadata.namespace}/{metadata.name} is the process {old}, not {new}",
+            reason="ProcessIdConflict",
+            remedy="change the id of the new process, or delete the workflow first",
+        )
 
+
+def _missing(state: State, namespace: str, spec: WorkflowSpec) -> Iterator[str]:
     declared = {"mock", *(provider.name for provider in spec.providers)}
     for name in sorted({step.ai.provider for _, _, step in walk(spec.steps) if step.ai} - declared):
         if (namespace, name) not in state.table(Service):

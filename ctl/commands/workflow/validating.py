@@ -33,12 +33,16 @@ def validate(
     Each problem is reported on stderr with its file and line, and the exit status is then 2. `apply --dry-run=server`
     also checks what depends on the fabric, such as policies.
 
+    For a BPMN process, it also reports what a migration from Camunda needs: workers, called workflows, messages and
+    users, and as warnings the settings that have no effect here.
+
     \b
     cloudlessctl workflow validate orders.yaml --graph
     cloudlessctl workflow validate -f workflows/ -o json
     """
     from cloudless.core.workflow.graph import Graph
     from cloudless.ctl.resources.run import drawing
+    from cloudless.resources.workflow.bpmn.migration import requirements
     from cloudless.resources.workflow.compiler import compile_workflow
     from cloudless.resources.workflow.manifest import WorkflowManifest
 
@@ -55,10 +59,13 @@ def validate(
         assert compiled.definition is not None  # `read_all` has refused the others
         steps = sum(not node.hidden for node in compiled.definition.nodes[1:])
         items.append({"name": name, "file": each.file, "steps": steps, "warnings": list(map(str, compiled.warnings))})
+        items[-1]["requirements"] = list(requirements(compiled.definition)) if each.spec.bpmn else []
         if format == "table":
             app.print(f"workflow/{name} is valid: {steps} step{'s' * (steps != 1)}")
             for line in drawing.of_workflow(Graph(compiled.definition)) if graph else ():
                 app.print(f"  {line}")
+            for requirement in items[-1]["requirements"]:
+                app.print(safe(f"  to use it, {requirement}"))
             for warning in compiled.warnings:
                 app.note(safe(f"warning: workflow/{name}: {warning}"))
     if format != "table":

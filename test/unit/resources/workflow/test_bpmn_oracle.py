@@ -60,6 +60,8 @@ def theirs(seed: int) -> tuple[Counter[str], dict[str, int]]:
     return Counter(each.bpmn_id for each in done if each.bpmn_id and not hasattr(each, "task_spec")), workflow.data
 
 
-@pytest.mark.parametrize("seed", range(repetitions(250)))
+# Among later seeds, SpiffWorkflow raises an exception in some multi-instance tasks and inclusive joins. With seed 344
+# it completes an inclusive join in a loop more often than tokens reach it.
+@pytest.mark.parametrize("seed", range(repetitions(150)))
 def test_agrees_with_spiffworkflow(seed: int) -> None:
     assert ours(seed) == theirs(seed)
