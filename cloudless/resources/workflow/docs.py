@@ -142,7 +142,7 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
     model.StepInterrupt: {
         "after": "Duration from the start of the step; a template.",
         "until": "RFC 3339 time; a template.",
-        "every": "Interval at which it repeats; needs keepRunning.",
+        "every": "Interval, such as 1h, or a cron expression; needs keepRunning.",
         "message": "Name of a message; a template.",
         "key": "Correlation key of the message; a template.",
         "next": "Step to continue with. Without it, the step fails with code.",
