@@ -63,7 +63,8 @@ def put_workflow(t: Transition, command: PutWorkflow) -> ApplyResult:
     if before is None and len(workflows) >= WORKFLOWS_MAX:
         raise ResourceExhausted(f"the limit of {WORKFLOWS_MAX} workflows is reached", reason="TooManyWorkflows")
     kept = (each for at, each in t.state.table(WorkflowVersion).items() if at != key or each.live_runs)
-    if sum(len(each.spec) + len(each.graph) for each in (command, *kept)) > VERSIONS_BYTES_MAX:
+    kept_bytes = sum(len(each.spec) + len(each.graph) for each in kept)
+    if kept_bytes + len(command.spec) + len(command.graph) > VERSIONS_BYTES_MAX:
         raise ResourceExhausted(
             f"the workflows of the fabric would take more than {VERSIONS_BYTES_MAX // 2**20} MiB",
             reason="TooManyWorkflows",

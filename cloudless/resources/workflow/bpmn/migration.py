@@ -12,7 +12,7 @@ from cloudless.resources.workflow.bpmn.names import workflow_name
 def requirements(definition: Definition) -> Iterator[str]:
     """One line for each kind of requirement. The compiler's refusals and warnings say what must change."""
     work = [node.work for node in definition.nodes if node.work is not None and not node.hidden]
-    waits = [each.wait for each in (*definition.nodes, *definition.start_events) if each.wait is not None]
+    waits = [node.wait for node in definition.nodes if node.wait] + [each.wait for each in definition.start_events]
     called = (each.type for each in work if each.executor is Executor.CALL and each.type)
     needed = {
         "run workers for the task types": [_shown(each.type) for each in work if each.executor is Executor.WORKER],
