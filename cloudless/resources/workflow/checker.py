@@ -28,6 +28,7 @@ class Checker:
 
     def __init__(self) -> None:
         self.violations: list[Violation] = []
+        self._checked_chars = 0
         self.warnings: list[str] = []
         self.references: list[tuple[str, References]] = []  # by path; `steps` takes and checks them
 
@@ -35,6 +36,9 @@ class Checker:
         self.violations.append(Violation(path, message, remedy))
 
     def checked(self, path: str, value: Value) -> Value:
+        self._checked_chars += len(value.text)
+        if self._checked_chars > GRAPH_BYTES_MAX:
+            raise TooLarge(path, f"the compiled workflow is larger than {GRAPH_BYTES_MAX // 2**20} MiB")
         try:
             self.references.append((path, evaluation.check(value)))
         except ExpressionError as error:

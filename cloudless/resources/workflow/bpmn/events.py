@@ -25,6 +25,12 @@ _TIMERS: Final = {"timeDuration": Timer.AFTER, "timeDate": Timer.UNTIL, "timeCyc
 
 def trigger_of(source: Source, event: Element) -> tuple[str, Element]:
     """The event's trigger, such as timer, and its definition; without one, the event itself."""
+    if event not in source.triggers:
+        source.triggers[event] = _trigger(source, event)
+    return source.triggers[event]
+
+
+def _trigger(source: Source, event: Element) -> tuple[str, Element]:
     referenced = (source.root_element(each.text.rpartition(":")[2]) for each in event.all("eventDefinitionRef"))
     found = [each for each in (*event.children, *referenced) if each is not None and each.tag.endswith(_SUFFIX)]
     if len(found) > 1:

@@ -45,6 +45,7 @@ class Source:
         self.refusals: list[Finding] = []
         self.warnings: list[Finding] = []
         self.forms = forms
+        self.triggers: dict[Element, tuple[str, Element]] = {}  # a cache for `events`: each flow asks about its target
         self._language = definitions.get("expressionLanguage")
         self._roots = {each.id: each for each in definitions.children if each.id}
         tags = {name.partition(":")[0] for each in definitions.walk() for name in (each.tag, *each.attributes)}
