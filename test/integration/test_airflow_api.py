@@ -111,7 +111,7 @@ def login(http, password):
     return http.send(request)
 
 
-def test_the_official_client_completes_a_scenario(fabric, http, ca, token, request):
+def test_the_official_client_completes_a_scenario(fabric, http, ca, token):
     try:
         import airflow_client.client as airflow
     except ImportError:
@@ -120,7 +120,7 @@ def test_the_official_client_completes_a_scenario(fabric, http, ca, token, reque
     settings = airflow.Configuration(str(http.base_url).rstrip("/"), access_token=access_token, ca_cert_data=ca)
     settings.proxy = None  # else it is the shell's
     api = airflow.ApiClient(settings)
-    request.addfinalizer(api.rest_client.pool_manager.clear)
+    api.set_default_header("Connection", "close")  # an idle connection would delay the end of the coordinator
     dags, runs, instances = airflow.DAGApi(api), airflow.DagRunApi(api), airflow.TaskInstanceApi(api)
     xcom, tasks = airflow.XComApi(api), airflow.TaskApi(api)
 
