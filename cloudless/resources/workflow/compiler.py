@@ -14,7 +14,7 @@ from cloudless.core.bucket_access import validate_bucket_name
 from cloudless.core.spec import Metadata
 from cloudless.core.validation import validate_metadata
 from cloudless.core.violations import Violation
-from cloudless.core.workflow import limits
+from cloudless.core.workflow import limits, schemas
 from cloudless.core.workflow.graph import ROOT, Definition, Hook, Node, OnError, Schedule, StartEvent, Wait
 from cloudless.resources.workflow import builtin_steps
 from cloudless.resources.workflow.checker import Checker, TooLarge
@@ -78,6 +78,9 @@ def _definition(c: Checker, spec: WorkflowSpec, namespace: str) -> Definition | 
         hooks=hooks,
     )
     _check_settings(c, spec)
+    starts_itself = spec.schedule is not None and not spec.schedule.suspend
+    if starts_itself and root.schema and all(schemas.violation(root.schema, text) for text in ("null", "{}")):
+        c.report("spec.inputSchema", "it requires an input, and scheduled runs have none", "make its fields optional")
     return Definition(
         (root, *flow.nodes[1:], *hidden, *([lineage] if lineage else [])),
         start_events=(*flow.start_events, *_start_events(c, spec)),

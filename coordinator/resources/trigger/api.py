@@ -18,6 +18,7 @@ from cloudless.coordinator.resources.run.engine import engine_of
 from cloudless.coordinator.resources.run.records import WorkflowVersion
 from cloudless.coordinator.resources.run.transaction import Transaction
 from cloudless.coordinator.resources.trigger import backfills, dates, lineage, loop, metrics, records, schedules, timers
+from cloudless.coordinator.resources.trigger.declarations import no_input
 from cloudless.coordinator.resources.trigger.messages import Message
 from cloudless.coordinator.resources.trigger.records import Backfill, Receipt, Reprocess
 from cloudless.coordinator.rpc import listing
@@ -73,6 +74,8 @@ class Triggers:
 
     async def CreateBackfill(self, request: Any, context: Any) -> Any:
         version, options = await self._version_for_write(request), _backfill_options(request)
+        if options["input"] == json_values.NULL:
+            options["input"] = no_input(version)
         schema = graph_of(version).root.schema
         if schema and (why := schemas.violation(schema, options["input"])) is not None:
             raise InvalidArgument(f"the input does not match the workflow's schema: {why}", reason="InvalidInput")

@@ -9,7 +9,7 @@ from typing import Any
 
 from cloudless.coordinator.resources.run.decoding import graph_of
 from cloudless.coordinator.resources.run.records import WorkflowVersion
-from cloudless.core.workflow import evaluation
+from cloudless.core.workflow import evaluation, json_values, schemas
 from cloudless.core.workflow.context import ExpressionError
 from cloudless.core.workflow.graph import Graph, Node, StartEvent, Value
 
@@ -45,6 +45,12 @@ class _Constants:
 def constant(value: Value | None, now_ms: int = 0) -> Any:
     """Raises ExpressionError."""
     return None if value is None else evaluation.evaluate(value, _Constants(now_ms))
+
+
+def no_input(version: WorkflowVersion) -> str:
+    """The input of a run that nobody gave one: null, or an empty object if the workflow's schema refuses null."""
+    schema = graph_of(version).root.schema
+    return "{}" if schema and schemas.violation(schema, json_values.NULL) is not None else json_values.NULL
 
 
 def entry_of(event: StartEvent) -> tuple[str, ...]:

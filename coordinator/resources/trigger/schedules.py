@@ -21,6 +21,7 @@ from cloudless.coordinator.resources.run.transaction import Transaction
 from cloudless.coordinator.resources.trigger import dates
 from cloudless.coordinator.resources.trigger.agenda import Subject
 from cloudless.coordinator.resources.trigger.catalog import Catalog
+from cloudless.coordinator.resources.trigger.declarations import no_input
 from cloudless.coordinator.resources.trigger.records import SCHEDULE, Records, ScheduleState
 from cloudless.core import cron
 from cloudless.core.spec import ConcurrencyPolicy, MissedRuns, Schedule
@@ -169,7 +170,7 @@ def _start(transaction: Transaction, catalog: Catalog, current: WorkflowVersion,
             continue
         key = dates.start_key("scheduled", date_ms)
         request = starts.StartRequest(
-            current.namespace, current.name, actor=ACTOR, cause="schedule", key=key, date_ms=date_ms
+            current.namespace, current.name, no_input(current), ACTOR, "schedule", key, date_ms
         )
         try:
             starts.start(transaction, request)

@@ -61,9 +61,29 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
             "coordinator/resources/repair/{api,controller,fleet,metrics,survey}.py"
             " coordinator/resources/storagenode/{api,rules}.py ctl/commands/{doctor/storage,storage}.py"
         ),
+        "job steps keep their logs and files in one": (
+            "cloudless/resources/workflow/docs.py ctl/resources/workflow/describe.py"
+        ),
+        "the index of runs has buckets of its own": "coordinator/resources/run/{index,polling}.py",
         "volume snapshots are kept in buckets": "coordinator/resources/volumesnapshot/{results,task_api}.py",
         HOMONYM: (  # a bucket of any S3 server
             "agent/snapshots/tasks.py cloudless/{s3_endpoint,resources/volume/manifest}.py coordinator/backup/upload.py"
+        ),
+    },
+    "Workflow": {
+        "runs, their triggers and their steps belong to a workflow": (
+            "coordinator/resources/run/{effects,tables}.py coordinator/resources/runapi/{run_api,telemetry,views}.py "
+            "coordinator/resources/trigger/{api,catalog,metrics}.py coordinator/resources/stepjob/jobs.py "
+            "coordinator/resources/builtin/{controller,inference}.py cloudless/core/workflow/variables.py "
+            "cloudless/builtin_worker/{lineage,notifications}.py"
+        ),
+        "a DAG of Airflow's API is a workflow": "coordinator/resources/airflow/{api,dags,search}.py",
+        "a BPMN file is a manifest of workflows": "cloudless/manifest/bpmn_files.py",
+        "audit records name the target of a request": "coordinator/rpc/audit_subject.py",
+        "the Python client starts runs": "cloudless/client/{_async_client,_client}.py",
+        "the commands for runs and tasks": (
+            "ctl/cli/{run_options,tree}.py ctl/commands/{logs/steps,run,task/__init__}.py "
+            "ctl/resources/run/{calls,resource,status,wait}.py"
         ),
     },
     "ConfigMap": {
@@ -115,6 +135,7 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         ),
         "audit records name the target of a request": "coordinator/rpc/audit_subject.py",
         "every coordinator runs the controller of the master key": "coordinator/assembly.py",
+        "the built-in worker of workflows receives secrets": "coordinator/resources/builtin/tasks.py",
         "processes and modules receive secrets": "agent/runtime/process/replica_secrets.py",
         "a section of Compose files": "cloudless/manifest/compose_files.py",
         PUBLIC: "cloudless/core/{secret,secret_rules}.py cloudless/manifest/{documents,secrets}.py",
@@ -126,6 +147,9 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         "hints for the commands of other tools": "ctl/cli/suggestions.py",
     },
     "Service": {
+        "an AI provider of a workflow can be a service": (
+            "cloudless/resources/workflow/builtin_steps.py coordinator/resources/workflow/preparation.py"
+        ),
         "quotas limit their node ports": "coordinator/core/quotas/usage.py",
         PUBLIC: "cloudless/core/{service,service_rules}.py cloudless/manifest/{documents,encode,service_docs}.py",
         "the coordinator computes endpoints and sends them to the nodes": (

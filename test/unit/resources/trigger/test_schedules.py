@@ -11,9 +11,12 @@ from msgspec.structs import replace
 from cloudless.coordinator.resources.run.starts import StartRequest
 from cloudless.coordinator.resources.trigger import backfills, loop, schedules
 from cloudless.coordinator.resources.trigger.records import Backfill, Reprocess
+from cloudless.core.spec import Metadata
 from cloudless.core.workflow.graph import Definition, Kind, Schedule, StartEvent, Timer, Wait
 from cloudless.core.workflow.variables import timestamp
 from cloudless.errors import InvalidArgument
+from cloudless.resources.workflow.compiler import compile_workflow
+from cloudless.resources.workflow.model import WorkflowSchedule, WorkflowSpec, WorkflowStep
 from cloudless.testing.triggers import Triggered, triggered
 from cloudless.testing.workflows import NAMESPACE, const, dag, flow, step, task
 
@@ -107,9 +110,12 @@ async def test_a_clock_that_was_far_ahead_stops_the_schedule_only_for_ten_minute
 
 @triggered
 async def test_a_refused_start_is_reported_and_the_schedule_goes_on(fabric: Triggered) -> None:
-    await fabric.put("w", scheduled(dag(task("a"), schema='{"type":"object"}')))
+    await fabric.put("w", scheduled(dag(task("a"), schema='{"required":["a"],"type":"object"}')))
     await asyncio.sleep(250)
     assert fabric.events("run_skipped") == [f"no run for 2027-01-15 08:0{m} UTC: InvalidInput" for m in (2, 4)]
+    await fabric.put("w", scheduled(dag(task("a"), schema='{"type":"object"}')))
+    await asyncio.sleep(120)
+    assert await times(fabric) == ["08:06"]
 
 
 @triggered
@@ -213,3 +219,13 @@ async def test_the_range_of_a_backfill(fabric: Triggered) -> None:
     ]:
         with pytest.raises(InvalidArgument, match=cause):
             backfills.plan(version, start, end, now_ms=now_ms)
+
+
+@pytest.mark.parametrize(("suspend", "refused"), [(False, ["spec.inputSchema"]), (True, [])])
+def test_a_schedule_whose_runs_could_never_start_is_refused(suspend: bool, refused: list[str]) -> None:
+    spec = WorkflowSpec(
+        schedule=WorkflowSchedule("@daily", suspend=suspend),
+        input_schema_json='{"required":["a"],"type":"object"}',
+        steps=(WorkflowStep(name="a", set_json='{"a":1}'),),
+    )
+    assert [each.path for each in compile_workflow(Metadata("w", NAMESPACE), spec).violations] == refused
