@@ -106,6 +106,8 @@ def _loaded(text: str) -> tuple[Any, frozenset[str]]:
     if json_values.size(text) > BYTES_MAX:
         raise ExpressionError(f"the schema is larger than {BYTES_MAX // 1024} KiB")
     schema = json_values.decode(text)
+    if not isinstance(schema, dict | bool):
+        raise ExpressionError("a schema is an object, such as {type: string}")
     parts = dict(_subschemas(schema))
     if len(parts) > SUBSCHEMAS_MAX:
         raise ExpressionError(f"the schema has {len(parts):,} subschemas; the limit is {SUBSCHEMAS_MAX:,}")

@@ -12,6 +12,7 @@ from cloudless import config
 from cloudless.core.spec import WorkloadSpec
 from cloudless.ctl.cli.tree import Group, root
 from cloudless.manifest import schema
+from cloudless.resources.workflow.model import WorkflowSpec
 
 ROOT = Path(__file__).parents[3]
 # What is made from the code itself needs no comparison with it.
@@ -107,9 +108,8 @@ def fields_of(cls):
     return {field.key: field for field in schema.fields(cls)}
 
 
-def exists(path):
+def exists(path, cls=WorkloadSpec):
     """Whether a field of the manifest's spec has this path, such as disruption.offlineGrace."""
-    cls = WorkloadSpec
     for key in path:
         if cls is None or key not in (fields := fields_of(cls)):
             return False
@@ -129,6 +129,6 @@ def test_every_field_of_the_manifest_exists():
         for document, name in claims
         if name != "spec.nodeName"  # a path of the downward API
         and not _is_file(name)
-        and not exists(name.removeprefix("spec.").split("."))
+        and not any(exists(name.removeprefix("spec.").split("."), cls) for cls in (WorkloadSpec, WorkflowSpec))
     ]
     assert not wrong

@@ -224,6 +224,7 @@ def job(container: str, more: str = "") -> str:
         (f"name: b, {W}, input: {10**30}", ".input", "out of range"),
         (f"name: b, {W}, checks: [{{name: c, cel: steps.b.output}}]", ".checks[0].cel", "write output"),
         (f"name: b, {W}, outputSchema: {{type: thing}}", ".outputSchema", "JSON Schema"),
+        (f"name: b, {W}, outputSchema: string", ".outputSchema", "is an object"),
         (f"name: b, {W}, forEach: {{items: input.files}}", ".forEach.items", "a template"),
         (f"name: b, {W}, retry: {{delay: 1s}}", ".retry.maxRetries", "would not be retried"),
         ("name: b, set: {x: 1}, timeout: 1s", ".timeout", "has no timeout"),
