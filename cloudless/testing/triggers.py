@@ -56,8 +56,13 @@ class Triggered:
             random_bits=self._rng.getrandbits,
         )
         self.engines = [Engine(self.store, member=name, rng=self._rng) for name in ("old", "new")]
-        loops = [each for e in self.engines for each in (e.run(), RunScheduler(e).run(), loop.TriggerLoop(e).run())]
-        self._tasks = [asyncio.create_task(each) for each in loops]
+        self._triggers = [asyncio.create_task(loop.TriggerLoop(engine).run()) for engine in self.engines]
+        loops = [each for engine in self.engines for each in (engine.run(), RunScheduler(engine).run())]
+        self._tasks = [*self._triggers, *map(asyncio.create_task, loops)]
+
+    def stop_triggers(self) -> None:
+        for task in self._triggers:
+            task.cancel()
 
     async def close(self) -> None:
         for task in self._tasks:

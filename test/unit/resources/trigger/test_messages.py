@@ -155,3 +155,20 @@ async def test_a_large_message_reaches_more_workflows_than_one_entry_holds(fabri
 def test_invalid_messages_are_refused(fields: dict[str, Any]) -> None:
     with pytest.raises(InvalidArgument):
         messages.validate(Message(NAMESPACE, **{"name": "m", **fields}))
+
+
+@triggered
+async def test_a_new_message_does_not_overtake_a_buffered_one(fabric: Triggered) -> None:
+    await fabric.put("a", WAITER)
+    await fabric.publish("paid", "k", "old", ttl_ms=HOUR_MS)
+    fabric.stop_triggers()  # no leader gets to the subscription first
+    run = await fabric.start("a", "k")
+    await fabric.publish("paid", "k", "new", ttl_ms=HOUR_MS)
+    assert received(fabric, run) == '"old"'
+
+
+@triggered
+async def test_a_message_finds_a_subscription_that_the_same_entry_opens(fabric: Triggered) -> None:
+    await fabric.put("s", replace(WAITER, start_events=STARTED.start_events))
+    sent = [loop.publish(fabric.engines[0], Message(NAMESPACE, "paid", "k", '"k"')) for _ in range(2)]
+    assert [each.started for receipt, _ in await asyncio.gather(*sent) for each in receipt.receivers] == [True, False]
