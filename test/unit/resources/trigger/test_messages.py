@@ -170,5 +170,5 @@ async def test_a_new_message_does_not_overtake_a_buffered_one(fabric: Triggered)
 @triggered
 async def test_a_message_finds_a_subscription_that_the_same_entry_opens(fabric: Triggered) -> None:
     await fabric.put("s", replace(WAITER, start_events=STARTED.start_events))
-    sent = [loop.publish(fabric.engines[0], Message(NAMESPACE, "paid", "k", '"k"')) for _ in range(2)]
+    sent = [loop.publish(fabric.engines[0], Message(NAMESPACE, "paid", "k", '"k"', id=each)) for each in "12"]
     assert [each.started for receipt, _ in await asyncio.gather(*sent) for each in receipt.receivers] == [True, False]
