@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import ssl
 from datetime import UTC, datetime
 
@@ -10,6 +11,7 @@ import httpx
 import pytest
 
 from cloudless import contexts
+from cloudless.coordinator.resources.airflow.routes import API
 from cloudless.dev.fabric import AgentPlan
 from cloudless.testing.addresses import free_port
 from cloudless.testing.fabric import running_fabric
@@ -255,6 +257,17 @@ def test_refusals_have_the_form_of_airflow(http, verb, path, body, status, said)
     response = http.request(verb, f"/api/v2/dags{path}", json=body)
     assert response.status_code == status
     assert said in str(response.json()["detail"])
+
+
+@pytest.mark.parametrize("role", ["viewer@default", "operator@default", "admin@other"])
+def test_reads_need_the_viewer_role_and_changes_and_logs_the_operator_role(fabric, http, role):
+    headers = {"Authorization": f"Bearer {new_token(fabric, role)}"}
+    routes = [route for route in API.routes if route.path.startswith("/api/v2")]
+    assert len(routes) == 19
+    for route in routes:
+        status = http.request(route.verb, re.sub(r"\{\w+\}", "1", route.path), headers=headers).status_code
+        reads = route.verb == "GET" and "/logs/" not in route.path
+        assert (status == 403) == (role == "admin@other" or (role == "viewer@default" and not reads)), route.path
 
 
 def test_xcoms_are_masked(http):
