@@ -37,7 +37,7 @@ class Coordinator:
         """One attempt. Raises CloudlessError."""
         channel = self._channel = self._channel or self._open()
         metadata = ((AUTHORIZATION_METADATA, f"Bearer {self._read('CLOUDLESS_TOKEN_FILE').decode().strip()}"),)
-        invoke = getattr(builtin_pb2_grpc.BuiltinWorkerServiceStub(channel), method)
+        invoke = getattr(builtin_pb2_grpc.BuiltinWorkerServiceStub(channel), method)  # type: ignore[no-untyped-call]
         try:
             return await invoke(request, timeout=TIMEOUT_S + wait_s, metadata=metadata)
         except grpc.RpcError as error:

@@ -26,9 +26,8 @@ def _build(kind: Any, value: Any, path: str) -> Any:
     origin, arguments = typing.get_origin(kind), typing.get_args(kind)
     if origin in (types.UnionType, typing.Union):
         return _build(arguments[0], value, path)  # the other is None, which means absent
-    assert type(value) is (dict if attrs.has(kind) else str if isinstance(kind, enum.EnumType) else origin or kind), (
-        path
-    )
+    written_as = dict if attrs.has(kind) else str if isinstance(kind, enum.EnumType) else origin or kind
+    assert value.__class__.__name__ == written_as.__name__, path
     if origin is list:
         return [_build(arguments[0], each, f"{path}[]") for each in value]
     if origin is dict:

@@ -266,12 +266,14 @@ async def test_direct_inference(fabric: Fabric) -> None:
     await fabric.client.runs.start("first")
     async with fabric.worker(), fabric.c.http() as http:
 
-        async def infer(**fields: Any) -> Any:
+        async def infer(key: str = "", **fields: Any) -> Any:
             body = {"workflow": "flow", "provider": "mock", "prompt": "${{ two words", **fields}
-            async with http.post("/v1/ai/infer", json=body, timeout=60) as response:
+            headers = {"Idempotency-Key": key} if key else {}
+            async with http.post("/v1/ai/infer", json=body, headers=headers, timeout=60) as response:
                 return await response.json()
 
-        answer = await infer(schema={"properties": {"ok": {"type": "boolean"}}})
+        answer, again = [await infer("once", schema={"properties": {"ok": {"type": "boolean"}}}) for _ in range(2)]
+        assert answer == again
         assert (answer.get("output"), answer.get("completionTokens")) == ({"ok": True}, "1"), answer
         for fields, reason in (
             ({"model": "offSchema", "schema": {}}, "AnswerOffSchema"),
@@ -285,3 +287,21 @@ async def test_direct_inference(fabric: Fabric) -> None:
     assert [(each.cause, each.phase) for each in runs] == [
         ("inference", each) for each in ("Failed", "Failed", "Succeeded")
     ]
+
+
+async def test_lineage_events_of_a_masked_workflow_have_no_error_message(fabric: Fabric, web: WebServer) -> None:
+    await fabric.add_node(builtin.FEATURE)
+    steps = [{"name": "stop", "fail": {"code": "Unknown", "message": "no customer ${{ input.email }}"}}]
+    await fabric.apply("Workflow", "flow", mask=["email"], lineage={"url": web.url}, steps=steps)
+    await fabric.client.runs.start("flow", {"email": "ann@example.com"})
+    async with fabric.worker():
+        await eventually(lambda: any(each.json["eventType"] == "FAIL" for each in web.requests), what="an event")
+    facets = [each.json["run"]["facets"] for each in web.requests]
+    assert {each["errorMessage"]["message"] for each in facets if "errorMessage" in each} == {"Unknown"}
+
+
+async def test_a_quota_that_refuses_the_worker_is_an_incident(fabric: Fabric) -> None:
+    await fabric.add_node(builtin.FEATURE)
+    await fabric.apply("Quota", "small", hard={"memory": "1Mi"})
+    error = (await fabric.step(await fabric.start(MOCK_STEP), "incident")).error
+    assert (error.code, "quota" in error.message) == ("WorkerUnavailable", True)

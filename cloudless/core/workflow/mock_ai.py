@@ -114,8 +114,8 @@ def _type_of(schema: Mapping[str, Any]) -> str:
 
 
 def _number(schema: Mapping[str, Any], *, whole: bool) -> float:
-    low = schema.get("exclusiveMinimum", schema.get("minimum"))
-    high = schema.get("exclusiveMaximum", schema.get("maximum"))
+    low: float | None = schema.get("exclusiveMinimum", schema.get("minimum"))
+    high: float | None = schema.get("exclusiveMaximum", schema.get("maximum"))
     if not whole and low is not None and high is not None and "multipleOf" not in schema:
         return float(low / 2 + high / 2)
     step: float = schema.get("multipleOf", 1)

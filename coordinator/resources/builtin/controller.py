@@ -149,7 +149,7 @@ class WorkerController:
             await self._store.propose(put, actor=ACTOR, term=self._store.term)
         except CloudlessError as error:
             known.refusal = error.message
-            if not isinstance(error, PermissionDenied) and error.reason != "QuotaExceeded":
+            if not isinstance(error, PermissionDenied) and not error.reason.startswith("Quota"):
                 raise
             await self._give_up(namespace, error.message)
 

@@ -168,16 +168,27 @@ def _event(request: Any, info: str) -> tuple[events.Event, str]:
 
 def _to_proto(leased: Leased, now_ms: int) -> Any:
     run, token = leased.run, leased.token
-    work = graph_of(leased.version).nodes[token.node].work
+    graph, text = graph_of(leased.version), task_input(run, token)
+    work = graph.nodes[token.node].work
     assert work is not None
+    if token.task_type == "lineage" and graph.definition.mask:
+        text = _without_message(text)
     return pb.BuiltinTask(
         task=task_pb2.TaskAttempt(run_id=run.id, token=token.id, attempt=token.attempt, key=run.step_key(token)),
         type=token.task_type,
-        input_json=task_input(run, token),
+        input_json=text,
         has_secrets=bool(secrets_of(work)),
         lease_ms=LEASE_MS,
         timeout_ms=max(1, token.deadline_ms - now_ms) if token.deadline_ms else 0,
     )
+
+
+def _without_message(text: str) -> str:
+    """An error's message may quote a masked value that the run no longer holds, so the event gets only its code."""
+    given = json_values.decode(text)
+    if not (error := given["event"]["error"]):
+        return text
+    return json_values.encode(given | {"event": given["event"] | {"error": error | {"message": ""}}})
 
 
 def _within(value: int, low: int, high: int) -> int:
