@@ -162,6 +162,7 @@ class Router:
         self._following = threading.Lock()
         self._outdated = False  # the credentials may be of an earlier CA
         self._follow_at_ms: int | None = None  # monotonic
+        self._stubs: dict[tuple[str, str], tuple[Any, Any]] = {}  # by address and service
         self._replaced: list[Any] = []  # channels with earlier credentials, on which calls may still run
 
     @property
@@ -278,7 +279,11 @@ class Router:
             return channel
 
     def _stub(self, address: str, service: str) -> Any:
-        return _stub_class(service)(self._channel(address))
+        """Kept with its channel: making one prepares every method of the service."""
+        channel, known = self._channel(address), self._stubs.get((address, service))
+        if known is None or known[0] is not channel:
+            known = self._stubs[address, service] = channel, _stub_class(service)(channel)
+        return known[1]
 
     def _metadata(self, attempts: Attempts) -> Metadata:
         metadata = attempts.metadata()
@@ -297,7 +302,7 @@ class Router:
     def _take_channels(self) -> list[Any]:
         with self._lock:
             channels = [*self._replaced, *self._channels.values()]
-            self._replaced, self._channels = [], {}
+            self._replaced, self._channels, self._stubs = [], {}, {}
         return channels
 
     def _stream_metadata(self) -> Metadata:

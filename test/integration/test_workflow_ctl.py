@@ -8,6 +8,7 @@ import re
 import shlex
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -22,7 +23,7 @@ from cloudless.ctl.output import table
 from cloudless.ctl.resources import Query
 from cloudless.ctl.resources.run import drawing, progress, resource
 from cloudless.errors import FailedPrecondition, InvalidArgument
-from cloudless.testing.coordinator import RunningCoordinator, eventually, running_coordinator
+from cloudless.testing.coordinator import RunningCoordinator, eventually, running_coordinator, running_coordinators
 from cloudless.testing.ctl import Outcome, in_thread
 from cloudless.testing.workflows import dag, task
 
@@ -242,6 +243,31 @@ async def test_a_task_of_a_called_run_is_named_and_a_list_is_followed(ctl: Ctl, 
     seen = [await asyncio.to_thread(next, changes) for _ in range(2)]
     app.close()
     assert [(run.id, run.phase) for run in seen] == [(1, "Succeeded"), (2, "Succeeded")]
+
+
+async def test_a_worker_and_a_wait_go_on_through_another_coordinator(tmp_path: Path) -> None:
+    async with running_coordinators(tmp_path) as cluster:
+        leader = await cluster.leader()
+        addresses = dict.fromkeys(each.api_address for each in (leader, *cluster.members.values()))
+        context = replace(contexts.load(leader.admin_context).get(), coordinators=tuple(addresses))
+        async with AsyncClient(context, timeout_s=120) as client:
+            worker, began, killed = AsyncWorker(client, lease_s=5), asyncio.Event(), asyncio.Event()
+
+            @worker.handler("t")
+            async def handle(task: Task) -> str:
+                began.set()
+                await killed.wait()
+                return task.step
+
+            await client.apply(HEAD + "  steps: [{name: a, worker: {type: t}}, {name: b, needs: a, worker: {type: t}}]")
+            running = asyncio.create_task(worker.run())
+            waiting = asyncio.create_task(client.runs.wait((await client.runs.start("w")).id, timeout_s=120))
+            await eventually(began.is_set, what="the first task")
+            await cluster.kill(leader.config.id)
+            killed.set()
+            assert (await waiting).output == "b"
+            worker.stop()
+            await running
 
 
 async def test_validate_needs_no_fabric(tmp_path: Path) -> None:
