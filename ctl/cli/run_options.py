@@ -15,8 +15,10 @@ def complete_steps(ctx: typer.Context, incomplete: str) -> list[str]:
     """The steps of the run that the command line names."""
     from cloudless.ctl.resources.run import calls
 
+    # While an option lacks its value, the arguments are not assigned yet.
+    named = ctx.params.get("run") or ctx.params.get("what") or next(iter(ctx.args), "")
     try:
-        run = calls.get(options.app_of(ctx), ctx.params.get("run") or ctx.params.get("what") or "")
+        run = calls.get(options.app_of(ctx), named)
     except (CloudlessError, OSError):
         return []
     return [step.id for step in run.steps]

@@ -36,6 +36,9 @@ def wait(
         ),
     ] = None,
     timeout: options.Timeout = "5m",
+    format: Annotated[
+        str, typer.Option("-o", "--output", metavar="FORMAT", help="For a run: json, yaml, name or jsonpath=TEMPLATE.")
+    ] = "table",
 ) -> None:
     """Wait until workloads, nodes or runs meet a condition.
 
@@ -56,8 +59,10 @@ def wait(
     for kind, name in targets(what):
         resource = resources.find(kind)
         if resource.kind is kinds.RUN and condition in (None, "complete", "task", "incident"):
-            _wait_for_run(app, name, condition or "complete", timeout_ms)
+            _wait_for_run(app, name, condition or "complete", timeout_ms, format)
             continue
+        if format != "table":
+            raise usage("-o is for runs", f"use `cloudlessctl get {kind}/{name} -o {format}` afterwards")
         if condition is None:
             raise usage("--for is missing", "name the condition, as in --for available")
         if resource is WORKLOAD and condition in ("available", "ready"):
@@ -80,11 +85,13 @@ def wait(
         app.print(f"{resource.singular}/{name} is {condition}")
 
 
-def _wait_for_run(app: App, name: str, condition: str, timeout_ms: int) -> None:
+def _wait_for_run(app: App, name: str, condition: str, timeout_ms: int, format: str) -> None:
+    from cloudless.ctl.output import formats
     from cloudless.ctl.resources.run import calls
     from cloudless.ctl.resources.run import wait as runs
 
+    formats.check(format)
     if condition == "complete":
-        runs.outcome(app, calls.id_of(name), timeout_ms)
+        runs.outcome(app, calls.id_of(name), timeout_ms, format)
     else:
-        runs.condition(app, calls.id_of(name), condition, timeout_ms)
+        runs.condition(app, calls.id_of(name), condition, timeout_ms, format)

@@ -45,8 +45,7 @@ def checkout(tmp_path_factory):
     require_containerd()
     folder = tmp_path_factory.mktemp("docs")
     (folder / "config").symlink_to(ROOT / "config")
-    (folder / ".venv").mkdir()
-    (folder / ".venv" / "bin").symlink_to(Path(sys.executable).parent)
+    (folder / ".venv").symlink_to(Path(sys.executable).parents[1])
     with running_fabric(folder / ".demo", tag="cldocs", agents=AGENTS, subnet_prefix="10.206") as fabric:
         archive = folder / "web.tar"
         build_web_image(archive, "cloudless.local/web:demo", www={"index.html": b"It runs.\n"})

@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 
@@ -18,7 +19,9 @@ from cloudless import contexts
 from cloudless.api.v1 import run_pb2
 from cloudless.client import AsyncClient, AsyncWorker, BusinessError, Task, TaskError
 from cloudless.core.workflow.graph import Graph
-from cloudless.ctl.app import App
+from cloudless.ctl import main
+from cloudless.ctl.app import COMPLETION_VARIABLE, App
+from cloudless.ctl.cli import options
 from cloudless.ctl.output import table
 from cloudless.ctl.resources import Query
 from cloudless.ctl.resources.run import drawing, progress, resource
@@ -102,6 +105,20 @@ def hinted(outcome: Outcome) -> str:
     return re.findall(r"^hint: .*: cloudlessctl (.* -n shop)", outcome.err, re.MULTILINE)[-1]
 
 
+async def completed(coordinator: RunningCoordinator, line: str) -> list[str]:
+    request = {"COMP_WORDS": f"cloudlessctl {line}", "COMP_CWORD": str(len(line.split(" ")))}
+    app = App(
+        environment={
+            "CLOUDLESS_CONFIG": str(coordinator.admin_context),
+            COMPLETION_VARIABLE: "bash_complete",
+            **request,
+        }
+    )
+    with mock.patch.object(options, "COMPLETION_TIMEOUT_MS", 60_000), mock.patch.object(app, "print") as printed:
+        await asyncio.to_thread(main.run, [], app)
+    return [each.removeprefix("plain,") for each in printed.call_args.args[0].split()]
+
+
 async def test_a_run_is_started_followed_and_answered_by_its_hints(ctl: Ctl, client: AsyncClient) -> None:
     await ctl("apply -f -", stdin=HEAD + ORDER)
     assert DRAWN in (await ctl("describe workflow/w")).out
@@ -129,6 +146,7 @@ async def test_a_run_is_started_followed_and_answered_by_its_hints(ctl: Ctl, cli
     assert re.fullmatch(r'run/1 succeeded in \S+\n\{\n  "zip": "100"\n\}\n', done.out)
     assert re.search(r"^each: succeeded in \S+ \(3 of 3 done\)$", done.err, re.MULTILINE)
     assert (await ctl("get run/1 -o jsonpath={.output.zip}")).out == "100\n"
+    assert json.loads((await ctl("wait run/1 -o json")).out)["items"][0]["phase"] == "Succeeded"
     assert '"comment": "fine"' in (await ctl("workflow history 1 review")).out
     assert "ended without a task" in (await ctl("wait run/1 --for task", code=1)).err
     assert "has no job step" in (await ctl("logs run/1", code=3)).err
@@ -136,7 +154,7 @@ async def test_a_run_is_started_followed_and_answered_by_its_hints(ctl: Ctl, cli
     assert (await ctl("get runs")).err == "no runs in namespace shop\n"
 
 
-async def test_an_operator_repairs_runs(ctl: Ctl, client: AsyncClient) -> None:
+async def test_an_operator_repairs_runs(ctl: Ctl, client: AsyncClient, coordinator: RunningCoordinator) -> None:
     first = """
   vars: {mode: bad}
   steps:
@@ -161,6 +179,8 @@ async def test_an_operator_repairs_runs(ctl: Ctl, client: AsyncClient) -> None:
     assert "error: run/1 failed at c: Bad" in failed.err
     assert "workflow rerun run/1 -n shop" in failed.err
     assert (await ctl("workflow runs w --status failed -o name")).out == "run/1\n"
+    assert await completed(coordinator, "workflow rerun 1 -n shop --from ") == ["a", "b", "c"]
+    assert await completed(coordinator, "run -n shop workflow/") == ["workflow/w"]
     await ctl("workflow rerun 1 --from b")
     await ctl("workflow cancel 1 --reason enough")
     assert "run/1 was cancelled: enough" in (await ctl("wait run/1", code=1)).err

@@ -59,12 +59,15 @@ def outcome(app: App, id: int, timeout_ms: int | None, format: str = "table") ->
         raise _unsuccessful(app, run)
 
 
-def condition(app: App, id: int, name: str, timeout_ms: int) -> None:
+def condition(app: App, id: int, name: str, timeout_ms: int, format: str) -> None:
     what, holds = CONDITIONS[name]
     run = follow(app, id, timeout_ms, holds)
     if not holds(run):
         raise FailedPrecondition(f"run/{id} ended without {what}: {run.phase}", reason="RunFinished")
-    app.print(f"run/{id} has {what}")
+    if format in ("table", "wide"):
+        app.print(f"run/{id} has {what}")
+    else:
+        show(app, run, format)
 
 
 def show(app: App, run: Any, format: str) -> None:
