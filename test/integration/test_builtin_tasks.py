@@ -144,9 +144,9 @@ async def test_a_worker_that_cannot_start_is_an_incident(fabric: Fabric, monkeyp
     assert "builtin.cloudless.invalid" in await cause()
     await fabric.apply("Policy", "own", rules=[{"name": "ours", "effect": "allow", "registries": {"hosts": ["*"]}}])
     await fabric.add_node()  # as an older agent
-    monkeypatch.setattr(controller, "NO_NODE_MS", 100)
+    monkeypatch.setattr(controller, "OBSTACLE_MS", 100)
     assert "it needs a node that runs containers" in await cause()
-    monkeypatch.setattr(controller, "NO_NODE_MS", 10**9)
+    monkeypatch.setattr(controller, "OBSTACLE_MS", 10**9)
     monkeypatch.setattr(controller, "PATIENCE_MS", 0)
     pending = lambda: any(each.placement.summary for each in fabric.c.state.replicas.values())  # noqa: E731
     await eventually(pending, what="a replica that fits nowhere")
@@ -300,7 +300,8 @@ async def test_lineage_events_of_a_masked_workflow_have_no_error_message(fabric:
     assert {each["errorMessage"]["message"] for each in facets if "errorMessage" in each} == {"Unknown"}
 
 
-async def test_a_quota_that_refuses_the_worker_is_an_incident(fabric: Fabric) -> None:
+async def test_a_quota_that_refuses_the_worker_is_an_incident(fabric: Fabric, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(controller, "OBSTACLE_MS", 100)
     await fabric.add_node(builtin.FEATURE)
     await fabric.apply("Quota", "small", hard={"memory": "1Mi"})
     error = (await fabric.step(await fabric.start(MOCK_STEP), "incident")).error

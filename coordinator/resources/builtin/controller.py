@@ -35,7 +35,7 @@ MANAGED: Final = "cloudless.dev/managed-by"  # a label
 UNAVAILABLE: Final = "WorkerUnavailable"
 IDLE_MS: Final = 300_000
 PATIENCE_MS: Final = 600_000  # for a worker that may still come: its node may be asleep or full
-NO_NODE_MS: Final = 30_000
+OBSTACLE_MS: Final = 30_000  # for one that has no suitable node, or is refused
 PERIOD_S: Final = 1.0
 _NOBODY: Final = 65534
 
@@ -71,7 +71,6 @@ SPEC: Final = defaults.spec_of(
 class _Namespace:
     busy_ms: int  # when it last had a task
     served_ms: int  # when it last had a leased task, or no queued one
-    refusal: str = ""  # of the last attempt to create the worker
 
 
 class WorkerController:
@@ -131,10 +130,10 @@ class WorkerController:
             known.served_ms = now_ms
         if queued:
             waited_ms = now_ms - known.served_ms
-            if waited_ms >= NO_NODE_MS and not _has_capable_node(state):
+            if waited_ms >= OBSTACLE_MS and not _has_capable_node(state):
                 await self._give_up(namespace, f"it needs a node that runs containers and has {builtin.FEATURE}")
-            elif waited_ms >= PATIENCE_MS:
-                await self._give_up(namespace, known.refusal if record is None else _status(state, record))
+            elif waited_ms >= PATIENCE_MS and record is not None:
+                await self._give_up(namespace, _status(state, record))
             if record is None:
                 await self._create(state, namespace, known)
         elif record is None or not _is_managed(record):
@@ -148,8 +147,7 @@ class WorkerController:
             put = admitted(state, PutWorkload(metadata, SPEC, 0), ACTOR, lambda: Role.OPERATOR, self._store.now_ms)
             await self._store.propose(put, actor=ACTOR, term=self._store.term)
         except CloudlessError as error:
-            known.refusal = error.message
-            if not isinstance(error, PermissionDenied) and not error.reason.startswith("Quota"):
+            if not isinstance(error, PermissionDenied) and self._store.now_ms() - known.served_ms < OBSTACLE_MS:
                 raise
             await self._give_up(namespace, error.message)
 
