@@ -67,7 +67,8 @@ def why_unavailable() -> str:
         return "ldd is not installed"
     for name in _DISTRIBUTIONS:
         try:
-            metadata.distribution(name)
+            if metadata.distribution(name).read_text("RECORD") is None:  # as in Debian's packages
+                return f"the Python package {name} does not list its files; install the agent in a virtual environment"
         except metadata.PackageNotFoundError:
             return f"the Python package {name} is not installed"
     return ""
