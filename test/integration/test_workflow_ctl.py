@@ -57,6 +57,20 @@ Steps:
   ●─╯ review     approval
   ■   ship       worker     when steps.review.output.approved; type echo
 """
+PROCESS = """\
+<definitions xmlns="http://www.omg.org/spec/BPMN/20100524/MODEL" xmlns:zeebe="http://camunda.org/schema/zeebe/1.0">
+  <process id="p" isExecutable="true">
+    <startEvent id="start"/>
+    <userTask id="ask"><extensionElements><zeebe:formDefinition formId="details"/></extensionElements></userTask>
+    <endEvent id="other"/>
+    <sequenceFlow id="f1" sourceRef="start" targetRef="ask"/>
+    <sequenceFlow id="f2" sourceRef="late" targetRef="other"/>
+    <boundaryEvent id="late" attachedToRef="ask">
+      <timerEventDefinition><timeDuration>P1D</timeDuration></timerEventDefinition>
+    </boundaryEvent>
+  </process>
+</definitions>
+"""
 Ctl = Callable[..., Awaitable[Outcome]]
 
 
@@ -288,6 +302,25 @@ async def test_a_worker_and_a_wait_go_on_through_another_coordinator(tmp_path: P
             assert (await waiting).output == "b"
             worker.stop()
             await running
+
+
+async def test_a_user_task_has_the_fields_of_its_camunda_form(ctl: Ctl, tmp_path: Path) -> None:
+    (tmp_path / "p.bpmn").write_text(PROCESS)
+    zip_code = {"type": "textfield", "key": "zip", "label": "Postal code", "validate": {"required": True}}
+    components = [
+        {"type": "text", "text": "Hello"},
+        {"type": "group", "path": "address", "components": [zip_code]},
+        {"type": "radio", "key": "size", "values": [{"value": "1"}, {"value": "2"}]},
+        {"type": "number", "key": "total", "readonly": True},
+    ]
+    (tmp_path / "p.form").write_text(json.dumps({"id": "details", "components": components}))
+    await ctl(f"apply -f {tmp_path}/p.bpmn -f {tmp_path}/p.form")
+    await ctl("run workflow/p")
+    assert re.search(r"address.zip +string +yes +Postal code", (await ctl("task show 1")).out)
+    assert "it has: address.zip, size\n" in (await ctl("task complete 1", code=2)).err
+    await ctl("task complete 1 --set address.zip=100 --set size=2")
+    assert json.loads((await ctl("wait run/1 -o jsonpath={.output}")).out) == {"address": {"zip": "100"}, "size": "2"}
+    assert re.search(r"■ other +endEvent +NotReached", (await ctl("describe run/1")).out)
 
 
 async def test_validate_needs_no_fabric(tmp_path: Path) -> None:

@@ -47,7 +47,7 @@ def of_run(drawn: Sequence[Line], run: Any, now_ms: int) -> list[list[str]]:
             continue
         detail = status.cut(status.detail(step, tokens.get(step.id), now_ms), _DETAIL_CHARS)
         notes = "; ".join(part for part in (detail, line.notes) if part)
-        rows.append([line.label, line.node.element, status.state(step), status.took(step, now_ms), notes])
+        rows.append([line.label, line.node.element, status.state(run, step), status.took(step, now_ms), notes])
     return rows
 
 

@@ -19,8 +19,12 @@ def phase(run: Any) -> str:
     return "Incident" if run.incidents and run.phase == "Running" else str(run.phase)
 
 
-def state(step: Any) -> str:
-    return str(step.state[:1].upper() + step.state[1:])
+def state(run: Any, step: Any) -> str:
+    return "NotReached" if _is_not_reached(run, step) else str(step.state[:1].upper() + step.state[1:])
+
+
+def _is_not_reached(run: Any, step: Any) -> bool:
+    return bool(step.state == "pending" and run.phase in calls.FINISHED)
 
 
 def took(item: Any, now_ms: int) -> str:
@@ -43,7 +47,8 @@ def error(failure: Any) -> str:
 
 
 def tally(run: Any) -> str:
-    return ", ".join(f"{count} {name}" for name, count in Counter(step.state for step in run.steps).most_common())
+    states = Counter("not reached" if _is_not_reached(run, step) else step.state for step in run.steps)
+    return ", ".join(f"{count} {name}" for name, count in states.most_common())
 
 
 def tokens_by_step(run: Any) -> dict[str, Any]:
