@@ -275,7 +275,8 @@ class Decoder:
             return
         if key in schema.READ_ONLY.get(cls, ()):
             return
-        names = [field.key for field in schema.fields(cls)] + list(later)
+        unlisted = schema.SET_BY_FABRIC.get(cls, ())
+        names = [field.key for field in schema.fields(cls) if field.key not in unlisted] + list(later)
         elsewhere = schema.ELSEWHERE.get(key)
         if elsewhere is not None and (elsewhere in names or "." in elsewhere):
             remedy = f"did you mean {elsewhere!r}?"

@@ -21,6 +21,7 @@ from cloudless.core.fields import KEY, KIND
 from cloudless.core.node_spec import NodeSpec
 from cloudless.core.spec import (
     Metadata,
+    WorkloadSpec,
 )
 
 API_VERSION: Final = "cloudless.dev/v1"
@@ -70,6 +71,9 @@ UNSUPPORTED: Final[Mapping[type, Mapping[str, str]]] = {
 READ_ONLY: Final[Mapping[type, frozenset[str]]] = {
     Metadata: frozenset({"generation", "revision", "createdAt", "updatedAt", "deleting"}),
 }
+
+# Shown, but refused in a manifest, and so never suggested.
+SET_BY_FABRIC: Final[Mapping[type, frozenset[str]]] = {WorkloadSpec: frozenset({"step"})}
 
 # Where users of Kubernetes look for it.
 ELSEWHERE: Final[Mapping[str, str]] = {

@@ -16,8 +16,8 @@ import pytest
 
 from cloudless.agent.runtime.containerd.archive import read_archive
 from cloudless.agent.runtime.containerd.images import this_platform
-from cloudless.ctl.commands.workflow.build.archive import write_archive
-from cloudless.ctl.commands.workflow.build.base import python_of, read_base
+from cloudless.ctl.commands.workflow.building.archive import write_archive
+from cloudless.ctl.commands.workflow.building.base import python_of, read_base
 from cloudless.dev.image import build_image
 from cloudless.errors import InvalidArgument
 from cloudless.testing.layered_image import Member, write_image
