@@ -1,4 +1,4 @@
-"""Random workflows under random events, sensible or not: the engine refuses or obeys its rules, and every run can end."""
+"""Random workflows under random events: the engine refuses or obeys its rules, and every run can end."""
 
 import random
 from contextlib import suppress
@@ -80,6 +80,6 @@ def play(rng, world, main):
         if not world.turn():
             run, event = next(((each, event) for each in live if (event := helpful_event(each))), (None, None))
             assert run.send(event) if run else world.turn(2**60), "a run is stuck"
-        assert world.now_ms < main.run.header.created_ms + 3_600_000, "a run does not end"
+        assert world.now_ms < main.run.header.created_ms + 600_000, "a run does not end"
     for run in world.by_id.values():
         check_history(run.graph.definition, run.history, technical=[TECHNICAL_ERROR], done=True)

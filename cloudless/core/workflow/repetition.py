@@ -51,9 +51,9 @@ def _fan_out(draft: Draft, body: Token, each: Each) -> None:
     items, live = _items(draft, body, each), len(draft.steps_in(body.id))
     draft.cost += live // 8 + len(items) // 128
     body = draft.update(body, total=len(items))
-    room = _room(draft, body) if body.count < len(items) else 0
+    started, room = body.count, _room(draft, body) if body.count < len(items) else 0
     while body.count < len(items) and (not live or (live != each.parallelism and room > 0)):
-        if draft.spent and live:
+        if draft.spent and body.count > started:
             return  # the body stays ready, and goes on after the pause
         room -= 1
         named = {each.variable: items[body.count], each.counter: body.count + 1}
