@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Coroutine
+from typing import Any
 
 from cloudless.coordinator.resources.builtin.controller import WorkerController
-from cloudless.coordinator.resources.run.engine import engine_of
+from cloudless.coordinator.resources.run.engine import Engine, engine_of
 from cloudless.coordinator.resources.run.scheduler import RunScheduler
 from cloudless.coordinator.resources.runapi.retention import Retention
 from cloudless.coordinator.resources.stepjob.controller import StepJobController
@@ -13,9 +15,8 @@ from cloudless.coordinator.resources.trigger.loop import TriggerLoop
 from cloudless.coordinator.rpc.backend import Backend
 
 
-async def run(backend: Backend) -> None:
-    engine = engine_of(backend)
-    loops = [
+def loops_of(engine: Engine) -> list[Coroutine[Any, Any, None]]:
+    return [
         engine.run(),
         RunScheduler(engine).run(),
         TriggerLoop(engine).run(),
@@ -23,7 +24,10 @@ async def run(backend: Backend) -> None:
         WorkerController(engine).run(),
         Retention(engine).run(),
     ]
-    tasks = [asyncio.create_task(loop) for loop in loops]
+
+
+async def run(backend: Backend) -> None:
+    tasks = [asyncio.create_task(loop) for loop in loops_of(engine_of(backend))]
     try:
         await asyncio.gather(*tasks)
     finally:

@@ -85,7 +85,7 @@ class _Checker:
 
     def _start(self, record: HistoryRecord, node: Node, detail: dict[str, Any]) -> None:
         assert self.running, "a step starts outside its run"
-        assert not (record.token in self.open or record.token in self.ended), "a step starts twice"
+        assert record.token not in self.open.keys() | self.ended, "a step starts twice"
         assert detail["key"] not in self.keys, "two visits share a step key"
         self.keys.add(detail["key"])
         item = detail.get("role") == "item"

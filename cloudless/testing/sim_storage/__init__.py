@@ -12,5 +12,6 @@ clients       puts, copies, reads and deletes, with their history
 faults        crashes, partitions, sleep, lost disks and drains
 oracle        the checks
 scenario      the phases of one run
+seeds         the command line
 mutants       known bugs that the checks must catch
 """

@@ -32,34 +32,56 @@ _DATA: Final = Path("/data")
 _SEGMENT_BYTES: Final = 1 << 16
 
 
-class SimCoordinator(Host):
+class StoreHost(Host):
+    """A member of the Raft group."""
+
+    def __init__(self, world: World, name: str, members: Sequence[str]) -> None:
+        super().__init__(world, name)
+        self.disk = SimDisk(self.rng.getrandbits(32), base=self.clock.seconds)
+        voters = encode_configuration(Configuration("sim", tuple(Member(each, each) for each in members)))
+        log = Log.open(self.disk, _DATA / "wal", segment_bytes=_SEGMENT_BYTES, salt=lambda: 1, seconds=lambda: 0.0)
+        log.append([LogEntry(1, 1, voters)], hard_state=HardState(1))
+        log.close()
+
+    async def open_store(self, machine: FabricMachine, *, snapshot_entries: int) -> Store[State]:
+        profile = self.world.profile
+        raft = RaftConfig(heartbeat_ms=profile.heartbeat_ms, election_ms=5 * profile.heartbeat_ms)
+        return await Store.open(
+            _DATA,
+            machine=machine,
+            clock=self.clock,
+            config=StoreConfig(
+                engine="raft", segment_bytes=_SEGMENT_BYTES, snapshot_entries=snapshot_entries, raft=raft
+            ),
+            member=self.name,
+            filesystem=self.disk,
+            run_blocking=self.disk.run_blocking,
+            seconds=self.disk.seconds,
+            random_bits=random.Random(self.rng.getrandbits(64)).getrandbits,
+            engine=self._open_engine,
+        )
+
+    def end(self, *, power_cut: bool = False) -> None:
+        if self.process is not None:
+            super().end(power_cut=power_cut)
+            self.world.stores.pop(self, None)
+            self.world.members.crash(self.name)
+            (self.disk.power_cut if power_cut else self.disk.restart)()
+
+    async def _open_engine(self, parts: EngineParts, host: StateHost) -> Engine:
+        assert self.process is not None
+        transport = ProcessTransport(self.world.loop, self.process, self.world.members.transport(self.name))
+        return await open_raft(parts, host, transport=transport, options=RaftOptions(address=self.name))
+
+
+class SimCoordinator(StoreHost):
     sessions: StorageSessions
     _objects: ObjectStore
     _holder_calls: HolderCalls
 
-    def __init__(self, world: World, name: str, members: Sequence[str]) -> None:
-        super().__init__(world, name)
-        self._disk = SimDisk(self.rng.getrandbits(32), base=self.clock.seconds)
-        voters = encode_configuration(Configuration("sim", tuple(Member(each, each) for each in members)))
-        log = Log.open(self._disk, _DATA / "wal", segment_bytes=_SEGMENT_BYTES, salt=lambda: 1, seconds=lambda: 0.0)
-        log.append([LogEntry(1, 1, voters)], hard_state=HardState(1))
-        log.close()
-
     async def run(self) -> None:
         profile = self.world.profile
-        raft = RaftConfig(heartbeat_ms=profile.heartbeat_ms, election_ms=5 * profile.heartbeat_ms)
-        store = await Store.open(
-            _DATA,
-            machine=FabricMachine("sim.local"),
-            clock=self.clock,
-            config=StoreConfig(engine="raft", segment_bytes=_SEGMENT_BYTES, snapshot_entries=60, raft=raft),
-            member=self.name,
-            filesystem=self._disk,
-            run_blocking=self._disk.run_blocking,
-            seconds=self._disk.seconds,
-            random_bits=random.Random(self.rng.getrandbits(64)).getrandbits,
-            engine=self._open_engine,
-        )
+        store = await self.open_store(FabricMachine("sim.local"), snapshot_entries=60)
         self.sessions = StorageSessions(store, self.name)
         self._objects, self._holder_calls = ObjectStore(store), HolderCalls(store, profile.repair)
         self.world.stores[self], self.serving = store, True
@@ -70,24 +92,12 @@ class SimCoordinator(Host):
             group.create_task(Cleanup(store, trash_s=profile.deleted_readable_s, period_s=1.0).run())
             raise await store.wait_failed()
 
-    def end(self, *, power_cut: bool = False) -> None:
-        if self.process is not None:
-            super().end(power_cut=power_cut)
-            self.world.stores.pop(self, None)
-            self.world.members.crash(self.name)
-            (self._disk.power_cut if power_cut else self._disk.restart)()
-
     async def handle(self, method: str, node_id: str, request_id: str, request: Any) -> Any:
         service, _, name = method.partition("/")
         if service == "ObjectService":
             return await getattr(self._objects, name)(Caller(node_id, request_id), request)
         handler = getattr(self._holder_calls, re.sub("(?<=.)([A-Z])", r"_\1", name).lower())
         return await handler(node_id, request)
-
-    async def _open_engine(self, parts: EngineParts, host: StateHost) -> Engine:
-        assert self.process is not None
-        transport = ProcessTransport(self.world.loop, self.process, self.world.members.transport(self.name))
-        return await open_raft(parts, host, transport=transport, options=RaftOptions(address=self.name))
 
 
 class _StallingStore:

@@ -55,7 +55,7 @@ def run_seed(
         except Exception as error:
             world.failures.append(error)
         counts.extend(sorted(world.counts.items()))
-        return _describe(world.failures[0]) if world.failures else ""
+        return describe(world.failures[0]) if world.failures else ""
 
     with listening(cast(Any, world), logging.WARNING) as bugs:
         violation = loop.run_to_end(main(), at_end=world.close)
@@ -116,7 +116,7 @@ async def _is_readable(fabric: Fabric, clients: Clients, oracle: Oracle, key: st
     return not error
 
 
-def _describe(error: BaseException) -> str:
+def describe(error: BaseException) -> str:
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
     return str(error) if isinstance(error, AssertionError) else f"a task failed: {error!r}"
