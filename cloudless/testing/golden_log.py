@@ -78,6 +78,7 @@ from cloudless.testing import (
     golden_secret_versions,
     golden_step_jobs,
     golden_storage_nodes,
+    golden_workflow_runs,
 )
 from cloudless.testing.fakes import fabric_model
 from cloudless.testing.fakes.fabric_model import service
@@ -184,6 +185,7 @@ LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "audit": golden_audit.entries,
     "storage_nodes": lambda: _encoded(golden_storage_nodes.commands()),
     "step_jobs": lambda: _encoded(golden_step_jobs.commands()),
+    "workflow_runs": lambda: _encoded(golden_workflow_runs.commands()),
     "repair": lambda: _encoded(golden_repair.commands()),
     "objects": lambda: _encoded(golden_objects.commands()),
     **{kind.plural: partial(kind_entries, kind) for kind in KINDS},

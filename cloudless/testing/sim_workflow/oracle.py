@@ -45,6 +45,7 @@ def check_runs(fabric: Fabric, users: Users, executors: Executors) -> None:
         except AssertionError as error:
             raise AssertionError(f"run {run.id}: {error}") from None
         counts.update((f"runs {run.phase.lower()}", f"runs by {run.cause}"))
+        counts["runs of BPMN processes"] += definition.nodes[0].element != "workflow"
         counts["steps"] += sum(each.type == Type.STEP_STARTED for each in ledger.history[run.id])
     counts["runs deleted"] += len(ledger.deleted)
     _check_starts(fabric, users)

@@ -34,6 +34,7 @@ class Profile:
     unreliable: float = 0.25  # the share of attempts that fail, stall or are abandoned
     operators: bool = True  # cancel, move and rerun
     triggers: bool = True  # a schedule, a start by message, and a limit of active runs
+    bpmn: bool = False  # two of the four workflows are generated BPMN processes
     short_turns: bool = False  # runs pause after a few moves, so that events arrive in between
     snapshot_entries: int = 100
 
@@ -50,4 +51,6 @@ def draw(rng: random.Random) -> Profile:
         triggers=rng.random() < 0.6,
         short_turns=rng.random() < 0.3,
         snapshot_entries=rng.choice((40, 200)),
+        bpmn=rng.random() < 0.35,
+        fault_phase_s=rng.choice((40.0, 70.0)),  # a schedule is first due after a minute
     )

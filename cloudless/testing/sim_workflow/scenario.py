@@ -108,5 +108,5 @@ async def _drain(fabric: Fabric, users: Users) -> None:
         await asyncio.sleep(_LOOK_S)
         if records != (records := sum(map(len, ledger.history.values()))):
             changed_s = loop.time()
-        left = [(run.id, token) for run, token, _ in fabric.tokens()][-3:] or list(ledger.state.workloads)
+        left = [(run.id, token) for run, token, _ in fabric.tokens()][-3:], sorted(ledger.state.workloads)
         assert loop.time() < changed_s + _STUCK_S, f"a run or its job is stuck: {left}"

@@ -20,7 +20,8 @@ from cloudless.core.workflow import events
 from cloudless.core.workflow.json_values import encode
 from cloudless.core.workflow.run import Role, Status
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
-from cloudless.resources.workflow.model import WorkflowSchedule, WorkflowSpec, WorkflowStart
+from cloudless.resources.workflow.model import WorkflowBpmn, WorkflowSchedule, WorkflowSpec, WorkflowStart
+from cloudless.testing import bpmn
 from cloudless.testing.random_workflows import MESSAGES, random_spec
 from cloudless.testing.sim_workflow.fabric import NAMESPACE, Fabric
 
@@ -45,7 +46,11 @@ class Users:
         rng = self._rng
         if name == "child":
             return random_spec(rng, steps_max=3)
-        spec = replace(random_spec(rng, callees=["child"]), retention_ms=2000 if name == BRIEF else 0)
+        if self._profile.bpmn and name != "second":
+            spec = WorkflowSpec(bpmn=WorkflowBpmn(bpmn.generate(rng.getrandbits(32), races=True).xml))
+        else:
+            spec = random_spec(rng, callees=["child"])
+        spec = replace(spec, retention_ms=2000 if name == BRIEF else 0)
         if name != "second" or not self._profile.triggers or self._fabric.calm:
             return spec
         schedule = WorkflowSchedule("* * * * *", concurrency=rng.choice(list(ConcurrencyPolicy)))
@@ -85,7 +90,8 @@ class Users:
     async def _start(self) -> None:
         number, name = next(self._fabric.numbers), self._rng.choice(_WORKFLOWS[1:])
         key = f"key-{number}" if name != BRIEF and self._rng.random() < self._profile.keys else ""
-        request = StartRequest(NAMESPACE, name, encode({"n": number}), actor=f"start/{number}", key=key)
+        variables = {"n": number} | {each: self._rng.randrange(10) for each in "abc"}  # the latter for BPMN
+        request = StartRequest(NAMESPACE, name, encode(variables), actor=f"start/{number}", key=key)
         repeat = repeats.Request(repeats.digest(request.actor.encode()))
 
         async def send() -> None:
@@ -118,7 +124,7 @@ class Users:
 
     async def _resolve(self, run_id: int, token: int, action: Literal["retry", "skip", "fail"]) -> None:
         self._resolved.add((run_id, token))
-        await self._operate("incidents resolved", run_id, lambda *on: operations.resolve(*on, action, token=token))
+        await self._operate("incidents resolved", run_id, lambda e, on: operations.resolve(e, on, action, token=token))
 
     async def _resolve_any(self) -> None:
         if found := [(run.id, token.id) for run, token, _ in self._fabric.tokens() if token.status is Status.INCIDENT]:
@@ -128,15 +134,19 @@ class Users:
         return self._rng.choice(list(self._fabric.ledger.runs)[-8:] or [1])
 
     async def _cancel(self) -> None:
-        await self._operate("cancellations", self._recent_run(), lambda *on: operations.cancel(*on, events.Cancel()))
+        await self._operate(
+            "cancellations", self._recent_run(), lambda e, on: operations.cancel(e, on, events.Cancel())
+        )
 
     async def _rerun(self) -> None:
         """Two operators at once."""
         run_id, event = self._recent_run(), events.Rerun(self._rng.choice(((), ("s00",), ("s01",))))
-        await asyncio.gather(*(self._operate("reruns", run_id, lambda *on: operations.rerun(*on, event)) for _ in "ab"))
+        await asyncio.gather(
+            *(self._operate("reruns", run_id, lambda e, on: operations.rerun(e, on, event)) for _ in "ab")
+        )
 
     async def _move(self) -> None:
         if found := [each for each in self._fabric.tokens() if each[1].role is Role.STEP and each[1].parent]:
             run, token, _ = self._rng.choice(found)
             event = events.Move((token.id,), (self._rng.choice(found)[2].id,)[: self._rng.randint(0, 1)])
-            await self._operate("moves", run.id, lambda *on: operations.move(*on, event))
+            await self._operate("moves", run.id, lambda e, on: operations.move(e, on, event))

@@ -1,0 +1,146 @@
+"""Known bugs in the rules of joins, retries, timers and commits, which the checks must catch.
+
+`python -m cloudless.testing.sim_workflow.mutants` prints the first seed that catches each. A mutant replaces text in
+the source of a function, as in `cloudless.testing.sim_raft.mutants`.
+"""
+
+from __future__ import annotations
+
+import sys
+from dataclasses import dataclass, replace
+from typing import Final
+
+from cloudless.testing.sim_raft import mutants as texts
+from cloudless.testing.sim_storage.scenario import Outcome
+from cloudless.testing.sim_workflow.profile import Profile
+from cloudless.testing.sim_workflow.scenario import run_seed
+
+_CALM: Final = Profile(
+    coordinators=1,
+    faults=(),
+    fault_phase_s=12.0,
+    stalls=0.0,
+    stall_s=0.0,
+    start_pause_s=0.7,
+    unreliable=0.6,
+    operators=False,
+    triggers=False,
+)
+_BPMN: Final = replace(_CALM, bpmn=True, unreliable=0.1, fault_phase_s=6.0)
+_RACES: Final = replace(_CALM, coordinators=3, keys=1.0, unreliable=0.1, fault_phase_s=6.0)
+
+
+@dataclass(frozen=True, slots=True)
+class Mutant:
+    """`edit`: a function, a text in it, and the replacement. `found`: part of the violation. `first`: a seed that
+    catches it."""
+
+    name: str
+    edit: tuple[str, str, str]
+    found: str
+    profile: Profile = _CALM
+    first: int = 0
+
+
+def hunt(mutant: Mutant, *, seeds_max: int) -> Outcome:
+    """The first run that has the expected violation, or else the last."""
+    function, old, new = mutant.edit
+    with texts.applied(texts.Mutant(mutant.name, function, ((old, new),))):
+        for seed in range(mutant.first, mutant.first + seeds_max):
+            outcome = run_seed(seed, profile=mutant.profile)
+            if mutant.found in outcome.violation:
+                break
+    return outcome
+
+
+_CORE: Final = "core.workflow."
+_RUN: Final = "coordinator.resources.run."
+
+MUTANTS: Final = (
+    Mutant(
+        "one success meets allSucceeded",
+        (_CORE + "joins:triggered", "succeeded == len(states)", "succeeded"),
+        "starts against its trigger rule",
+        first=3,
+    ),
+    Mutant(
+        "a trigger rule does not wait for running steps",
+        (_CORE + "joins:triggered", "(None, StepState.RUNNING)", "(None,)"),
+        "skipped too soon",
+    ),
+    Mutant(
+        "a parallel join does not wait",
+        (_CORE + "joins:joined", "return []\n    # BPMN", "missing = []\n    # BPMN"),
+        "a join passes without",
+        _BPMN,
+        first=2,
+    ),
+    Mutant(
+        "an inclusive join does not wait",
+        (_CORE + "joins:joined", "siblings if missing else ()", "()"),
+        "a join passes without",
+        first=1,
+    ),
+    Mutant(
+        "a retry is not counted",
+        (_CORE + "outcomes:fail_attempt", "token.retries - 1", "token.retries"),
+        "retried too often",
+    ),
+    Mutant(
+        "the last retry is left out",
+        (_CORE + "outcomes:may_retry", "token.retries > 0", "token.retries > 1"),
+        "gives up with retries left",
+    ),
+    Mutant(
+        "the backoff does not grow",
+        (_CORE + "outcomes:backoff_ms", "min(failures - 1, 64)", "0"),
+        "before its backoff",
+        first=4,
+    ),
+    Mutant(
+        "a tick fires timers that are not due",
+        (_CORE + "handlers:tick", "is_due(time_ms, draft.now_ms)", "is_due(time_ms, draft.now_ms + 5000)"),
+        "a timer fires early",
+        first=2,
+    ),
+    Mutant(
+        "a timeout does not wake its run",
+        (_CORE + "draft:Draft.finish", "(token.due_ms, token.deadline_ms)", "(token.due_ms,)"),
+        "a timer would be",
+    ),
+    Mutant(
+        "the index keeps a timer that has moved",
+        (_RUN + "index:RunIndex._set_timer", "wake_ms != before_ms", "not before_ms"),
+        "a timer is dropped",
+    ),
+    Mutant(
+        "apply ignores the revision of a run",
+        (_RUN + "apply:_expects", "change.expected_revision in (ANY_REVISION, run.revision)", "True"),
+        "is overwritten",
+        _RACES,
+        first=4,
+    ),
+    Mutant(
+        "a guard ignores changes since the lookup",
+        (_RUN + "transaction:Transaction.guard", "raise Outdated", "pass"),
+        "a start key gives two runs",
+        _RACES,
+    ),
+)
+
+
+def main() -> int:
+    missed = 0
+    for mutant in MUTANTS:
+        if sys.argv[1:] and not any(word in mutant.name for word in sys.argv[1:]):
+            continue
+        outcome = hunt(replace(mutant, first=0), seeds_max=30)
+        caught = mutant.found in outcome.violation
+        missed += not caught
+        verdict = f"seed {outcome.seed}" if caught else "NOT CAUGHT"
+        print(f"{mutant.name}: {verdict}: {outcome.violation[:200]}", flush=True)
+    return 1 if missed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

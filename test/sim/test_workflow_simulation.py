@@ -1,0 +1,93 @@
+"""Workflows in the simulator: a few seeds, the mutants, and loops without end."""
+
+import asyncio
+
+import pytest
+
+from cloudless.coordinator.resources.run import committer, scheduler
+from cloudless.coordinator.resources.run.starts import StartRequest
+from cloudless.core.workflow import events
+from cloudless.errors import InvalidArgument
+from cloudless.resources.workflow import model as m
+from cloudless.testing.sim_workflow.fabric import NAMESPACE
+from cloudless.testing.sim_workflow.mutants import MUTANTS, hunt
+from cloudless.testing.sim_workflow.profile import Profile
+from cloudless.testing.sim_workflow.scenario import run_seed
+
+CALM = Profile(faults=(), stalls=0.0, short_turns=True)
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_no_run_is_lost_or_stuck_and_no_step_completes_twice(seed):
+    outcome = run_seed(seed)
+    assert outcome.violation == ""
+    assert dict(outcome.counts)["steps"] > 0
+
+
+def test_bpmn_processes_run_under_faults_and_a_seed_gives_the_same_run():
+    profile = Profile(bpmn=True, fault_phase_s=15.0, fault_pause_s=2.0)
+    outcome = run_seed(1, profile=profile)
+    assert outcome.violation == ""
+    assert dict(outcome.counts)["runs of BPMN processes"] > 0
+    assert run_seed(1, profile=profile) == outcome
+
+
+@pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name.replace(" ", "-"))
+def test_a_known_bug_is_caught(mutant):
+    assert mutant.found in hunt(mutant, seeds_max=30).violation
+
+
+def workflow(*steps, **fields):
+    return m.WorkflowSpec(steps=steps, **fields)
+
+
+ENDLESS = {
+    "cycle": workflow(m.WorkflowStep("a", set_json='{"x":1}', next=("a",))),
+    "timer": workflow(m.WorkflowStep("a", wait=m.WaitStep(until="2000-01-01T00:00:00Z"), next=("a",))),
+    "recursion": workflow(m.WorkflowStep("a", call=m.CallStep("endless"), for_each=m.StepForEach("2"))),
+    "messages": workflow(m.WorkflowStep("a", publish=m.PublishStep("ping")), start_on=(m.WorkflowStart("ping"),)),
+}
+
+
+async def start(fabric, name):
+    return (await fabric.call(lambda engine: engine.start(StartRequest(NAMESPACE, name))))[0]
+
+
+@pytest.mark.parametrize("name", ENDLESS)
+def test_loops_without_end_delay_neither_another_run_nor_their_cancellation(name, monkeypatch):
+    # A few loops then fill the scheduler's slots and each entry.
+    monkeypatch.setattr(scheduler, "IN_FLIGHT_MAX", 4)
+    monkeypatch.setattr(committer, "TRANSACTIONS_MAX", 1)
+
+    async def script(fabric):
+        await fabric.deploy("endless", ENDLESS[name])
+        await fabric.deploy("child", workflow(m.WorkflowStep("a", wait=m.WaitStep(after="10ms"))))
+        await fabric.deploy("other", workflow(m.WorkflowStep("a", call=m.CallStep("child"))))
+        loops = await asyncio.gather(*(start(fabric, "endless") for _ in range(12)))
+        async with asyncio.timeout(10):
+            other = await start(fabric, "other")
+            while fabric.ledger.runs[other].phase != "Succeeded":
+                await asyncio.sleep(0.05)
+            for host, run_id in zip(fabric.coordinators, () if name == "messages" else loops, strict=False):
+                cancel = lambda: host.engine.send(NAMESPACE, run_id, events.Cancel())  # noqa: B023, E731
+                await fabric.world.loop.ask(host.process, cancel, timeout_s=10)
+        assert any(run.phase == "Running" or not run.expires_ms for run in fabric.ledger.runs.values())
+
+    assert run_seed(0, profile=CALM, script=script).violation == ""
+
+
+def test_an_entry_that_is_refused_for_its_size_fails_no_other_request(monkeypatch):
+    monkeypatch.setattr("cloudless.coordinator.raft.proposals.ENTRY_BYTES_MAX", 2**19)
+
+    async def both(engine):
+        def write(size):
+            return engine.transact(lambda transaction: transaction.put_record("", f"test/{size}", "x" * size))
+
+        return await asyncio.gather(write(2**20), write(1), return_exceptions=True)
+
+    async def script(fabric):
+        await fabric.deploy("endless", ENDLESS["cycle"])
+        large, small = await fabric.call(both)
+        assert (type(large), small) == (InvalidArgument, None)
+
+    assert run_seed(0, profile=Profile(coordinators=1, stalls=0.0), script=script).violation == ""
