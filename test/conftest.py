@@ -88,6 +88,7 @@ IN_MEMORY = {
     "integration/test_audit_log.py",
     "integration/test_authz.py",
     "integration/test_ca_rotation_steps.py",
+    "integration/test_camunda.py",
     "integration/test_cluster_rpc.py",
     "integration/test_delete_replica.py",
     "integration/test_enrollment.py",
@@ -112,6 +113,7 @@ IN_MEMORY = {
     "integration/test_three_coordinators.py",
     "unit/coordinator/backup/*.py",
     "unit/resources/bucket/test_bucket_api.py",
+    "integration/test_workflow_api.py",
 }
 _TMPFS = "/dev/shm"
 _WARNING = re.compile(r'"level": "(warning|error|critical)"')

@@ -14,6 +14,7 @@ from typing import Final
 from cloudless.dev.panels import Dashboard, Panel, build
 from cloudless.dev.promql import RATE, quantiles, rates
 from cloudless.dev.storage_dashboard import STORAGE
+from cloudless.dev.workflows_dashboard import WORKFLOWS
 
 FABRIC: Final = Dashboard(
     name="fabric",
@@ -383,7 +384,7 @@ RUNTIME: Final = Dashboard(
     },
 )
 
-DASHBOARDS: Final = (FABRIC, NODES, SCHEDULING, WORKLOADS, RAFT, NETWORK, RUNTIME, STORAGE)
+DASHBOARDS: Final = (FABRIC, NODES, SCHEDULING, WORKLOADS, RAFT, NETWORK, RUNTIME, STORAGE, WORKFLOWS)
 
 
 def main(folder: Path) -> None:

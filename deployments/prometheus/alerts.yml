@@ -314,6 +314,68 @@ groups:
           summary: "Volume {{ $labels.namespace }}/{{ $labels.volume }} has no recent snapshot"
           description: "A scheduled snapshot has been due for {{ $value | humanizeDuration }}."
           runbook_url: docs/alerts.md#cloudlessvolumesnapshotsoverdue
+  - name: cloudless-workflows
+    rules:
+      - alert: CloudlessWorkflowRunFailed
+        expr: sum by (namespace, workflow) (increase(cloudless_workflow_runs_finished_total{phase="Failed"}[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A run of workflow {{ $labels.namespace }}/{{ $labels.workflow }} failed"
+          description: "A step failed after its retries, or a check stopped the run."
+          runbook_url: docs/alerts.md#cloudlessworkflowrunfailed
+      - alert: CloudlessWorkflowCheckWarned
+        expr: sum by (namespace, workflow) (increase(cloudless_workflow_checks_total{result="warned"}[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A check of workflow {{ $labels.namespace }}/{{ $labels.workflow }} warned"
+          description: "The run went on with output that did not pass the check."
+          runbook_url: docs/alerts.md#cloudlessworkflowcheckwarned
+      - alert: CloudlessWorkflowIncident
+        expr: max by (namespace) (cloudless_workflow_incidents) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Runs in namespace {{ $labels.namespace }} have incidents"
+          description: "{{ $value }} steps wait for an operator."
+          runbook_url: docs/alerts.md#cloudlessworkflowincident
+      - alert: CloudlessWorkflowTasksUnattended
+        expr: max by (namespace) (cloudless_workflow_task_queue_age_seconds) > 900
+        labels: {severity: warning}
+        annotations:
+          summary: "Tasks in namespace {{ $labels.namespace }} wait for a worker"
+          description: "The oldest has waited for {{ $value | humanizeDuration }}."
+          runbook_url: docs/alerts.md#cloudlessworkflowtasksunattended
+      - alert: CloudlessWorkflowRunOverdue
+        expr: max by (namespace, workflow) (cloudless_workflow_runs_overdue) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A run of workflow {{ $labels.namespace }}/{{ $labels.workflow }} is overdue"
+          description: "It has not finished within the workflow's `due`."
+          runbook_url: docs/alerts.md#cloudlessworkflowrunoverdue
+      - alert: CloudlessWorkflowDatasetStale
+        expr: max by (namespace, workflow) (cloudless_workflow_datasets_stale) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A dataset of workflow {{ $labels.namespace }}/{{ $labels.workflow }} is stale"
+          description: "No step has written it within its `freshness`."
+          runbook_url: docs/alerts.md#cloudlessworkflowdatasetstale
+      - alert: CloudlessWorkflowTimersLate
+        expr: min(cloudless_workflow_timer_lag_seconds) > 60
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Timers of workflows fire late"
+          description: "The earliest timer has been due for {{ $value | humanizeDuration }}."
+          runbook_url: docs/alerts.md#cloudlessworkflowtimerslate
+      - alert: CloudlessWorkflowRunsNearLimit
+        expr: max(cloudless_workflow_live_runs) > 80000 or max(cloudless_workflow_live_bytes) > 192 * 2^20
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The live runs are near their limit"
+          description: "At the limit, new runs are refused."
+          runbook_url: docs/alerts.md#cloudlessworkflowrunsnearlimit
+
   - name: cloudless-security
     rules:
       - alert: CloudlessIdentityConflict

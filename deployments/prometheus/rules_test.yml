@@ -201,3 +201,32 @@ tests:
       - expr: count by (volume) (ALERTS{alertstate="firing"})
         eval_time: 70m
         exp_samples: [{labels: '{volume="db"}', value: 1}]
+
+  - name: workflows that work raise no alert, and each kind of trouble raises its own
+    interval: 1m
+    input_series:
+      - {series: 'cloudless_workflow_runs_finished_total{namespace="a", workflow="w", phase="Succeeded"}', values: 0+5x30}
+      - {series: 'cloudless_workflow_runs_finished_total{namespace="a", workflow="w", phase="Failed"}', values: 0x19 1x10}
+      - {series: 'cloudless_workflow_checks_total{namespace="a", workflow="w", result="passed"}', values: 0+5x30}
+      - {series: 'cloudless_workflow_checks_total{namespace="a", workflow="w", result="warned"}', values: 0x19 1x10}
+      - {series: 'cloudless_workflow_incidents{namespace="a"}', values: 0x11 1x3 0x3 1x10}
+      - {series: 'cloudless_workflow_task_queue_age_seconds{namespace="a"}', values: 0+60x30}
+      - {series: 'cloudless_workflow_runs_overdue{namespace="a", workflow="w"}', values: _x20 1x10}
+      - {series: 'cloudless_workflow_datasets_stale{namespace="a", workflow="w"}', values: _x20 1x10}
+      - {series: 'cloudless_workflow_timer_lag_seconds{instance="leader"}', values: 0x19 90x10}
+      - {series: 'cloudless_workflow_timer_lag_seconds{instance="cut-off"}', values: 0+60x30}
+      - {series: 'cloudless_workflow_live_runs', values: 100x30}
+      - {series: 'cloudless_workflow_live_bytes', values: 1000x19 210000000x10}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 15m}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 28m
+        exp_samples:
+          - {labels: '{alertname="CloudlessWorkflowRunFailed"}', value: 1}
+          - {labels: '{alertname="CloudlessWorkflowCheckWarned"}', value: 1}
+          - {labels: '{alertname="CloudlessWorkflowIncident"}', value: 1}
+          - {labels: '{alertname="CloudlessWorkflowTasksUnattended"}', value: 1}
+          - {labels: '{alertname="CloudlessWorkflowRunOverdue"}', value: 1}
+          - {labels: '{alertname="CloudlessWorkflowDatasetStale"}', value: 1}
+          - {labels: '{alertname="CloudlessWorkflowTimersLate"}', value: 1}
+          - {labels: '{alertname="CloudlessWorkflowRunsNearLimit"}', value: 1}

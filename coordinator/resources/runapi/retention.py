@@ -80,6 +80,7 @@ class Retention:
 
     def __init__(self, engine: Engine) -> None:
         self._store = engine.store
+        self._now_ms = engine.store.now_ms
         self._after_version = 0
 
     async def run(self) -> None:
@@ -93,7 +94,7 @@ class Retention:
 
     async def sweep(self) -> bool:
         """Proposes at most one entry. Returns whether there may be more to delete."""
-        snapshot, now_ms = self._store.snapshot, self._store.now_ms()
+        snapshot, now_ms = self._store.snapshot, self._now_ms()
         if not snapshot.state.table(EngineRecord) and not snapshot.state.table(WorkflowVersion):
             return False
         runs = await self._store.tables.read(lambda view: expired_runs(view, now_ms))
