@@ -10,6 +10,7 @@ from cloudless.coordinator.resources.builtin.controller import WorkerController
 from cloudless.coordinator.resources.run.engine import Engine, engine_of
 from cloudless.coordinator.resources.run.scheduler import RunScheduler
 from cloudless.coordinator.resources.runapi.retention import Retention
+from cloudless.coordinator.resources.runapi.telemetry import Telemetry
 from cloudless.coordinator.resources.stepjob.controller import StepJobController
 from cloudless.coordinator.resources.trigger.loop import TriggerLoop
 from cloudless.coordinator.rpc.backend import Backend
@@ -23,6 +24,7 @@ def loops_of(engine: Engine) -> list[Coroutine[Any, Any, None]]:
         StepJobController(engine).run(),
         WorkerController(engine).run(),
         Retention(engine).run(),
+        Telemetry(engine).run(),
     ]
 
 

@@ -61,7 +61,7 @@ def test_dashboards_ask_the_sources_that_are_provisioned():
     provisioned = {source["uid"] for source in sources}
     files = sorted((GRAFANA / "dashboards").glob("*.json"))
     boards = [json.loads(file.read_text()) for file in files]
-    assert len({board["uid"] for board in boards}) == len(boards) == 8
+    assert len({board["uid"] for board in boards}) == len(boards) == 9
     for board in boards:
         assert set(re.findall(r'"datasource": {"type": "\w+", "uid": "(\w+)"}', json.dumps(board))) <= provisioned
         places = [panel["gridPos"] for panel in board["panels"]]
