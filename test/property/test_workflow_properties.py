@@ -9,6 +9,7 @@ from cloudless.core.workflow import events
 from cloudless.core.workflow import run as runs
 from cloudless.core.workflow.run import Failure, Role, Status
 from cloudless.errors import CloudlessError
+from cloudless.testing import bpmn
 from cloudless.testing.checkers.run_history import check_history
 from cloudless.testing.random_workflows import BUSINESS_ERROR, TECHNICAL_ERROR, compiled, random_spec
 from cloudless.testing.soak import repetitions
@@ -52,16 +53,19 @@ def helpful_event(run):
     return None
 
 
-@pytest.mark.parametrize("first", range(4))
+@pytest.mark.parametrize("first", range(4), ids=["bpmn", "steps-1", "steps-2", "steps-3"])
 def test_random_events_break_no_rule_and_no_run_gets_stuck(first, monkeypatch):
     for seed in range(first, repetitions(1000), 4):
         rng, world = random.Random(seed), Runs(settles=False)
         # With short turns, events arrive while a run is paused between any two stages.
         monkeypatch.setattr("cloudless.core.workflow.limits.COST_PER_ADVANCE", rng.choice((1, 30, 20_000)))
         world.publish("child", compiled(random_spec(rng, steps_max=3)))
-        world.publish("main", compiled(random_spec(rng, callees=["child"])))
+        if first:
+            world.publish("main", compiled(random_spec(rng, callees=["child"])))
+        else:
+            world.publish("main", bpmn.compiled(bpmn.generate(seed, races=True).xml))
         try:
-            play(rng, world, world.start("main", {"n": seed}))
+            play(rng, world, world.start("main", {"n": seed} | {name: rng.randrange(10) for name in "abc"}))
         except Exception as error:
             error.add_note(f"seed {seed}")
             raise

@@ -63,7 +63,7 @@ def test_loops_without_end_delay_neither_another_run_nor_their_cancellation(name
         await fabric.deploy("endless", ENDLESS[name])
         await fabric.deploy("child", workflow(m.WorkflowStep("a", wait=m.WaitStep(after="10ms"))))
         await fabric.deploy("other", workflow(m.WorkflowStep("a", call=m.CallStep("child"))))
-        loops = await asyncio.gather(*(start(fabric, "endless") for _ in range(12)))
+        loops = await asyncio.gather(*(start(fabric, "endless") for _ in range(60 if name == "timer" else 12)))
         async with asyncio.timeout(10):
             other = await start(fabric, "other")
             while fabric.ledger.runs[other].phase != "Succeeded":

@@ -43,7 +43,9 @@ class StoreHost(Host):
         log.append([LogEntry(1, 1, voters)], hard_state=HardState(1))
         log.close()
 
-    async def open_store(self, machine: FabricMachine, *, snapshot_entries: int) -> Store[State]:
+    async def open_store(
+        self, machine: FabricMachine, *, snapshot_entries: int, segment_bytes: int = _SEGMENT_BYTES
+    ) -> Store[State]:
         profile = self.world.profile
         raft = RaftConfig(heartbeat_ms=profile.heartbeat_ms, election_ms=5 * profile.heartbeat_ms)
         return await Store.open(
@@ -51,7 +53,7 @@ class StoreHost(Host):
             machine=machine,
             clock=self.clock,
             config=StoreConfig(
-                engine="raft", segment_bytes=_SEGMENT_BYTES, snapshot_entries=snapshot_entries, raft=raft
+                engine="raft", segment_bytes=segment_bytes, snapshot_entries=snapshot_entries, raft=raft
             ),
             member=self.name,
             filesystem=self.disk,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Sequence
+from typing import Final
 
 from cloudless.coordinator import workflow_loops
 from cloudless.coordinator.resources.run.engine import Engine
@@ -12,6 +13,8 @@ from cloudless.errors import CloudlessError
 from cloudless.testing.sim_storage.coordinators import StoreHost
 from cloudless.testing.sim_storage.world import World
 from cloudless.testing.sim_workflow.ledger import CheckedMachine, Ledger
+
+_SEGMENT_BYTES: Final = 8192  # the log is soon compacted, so a member that was away needs a snapshot
 
 
 class SimCoordinator(StoreHost):
@@ -33,7 +36,8 @@ class SimCoordinator(StoreHost):
             self.world.later(0, self.end)
 
     async def _serve(self) -> None:
-        store = await self.open_store(CheckedMachine(self._ledger), snapshot_entries=self._snapshot_entries)
+        machine = CheckedMachine(self._ledger)
+        store = await self.open_store(machine, snapshot_entries=self._snapshot_entries, segment_bytes=_SEGMENT_BYTES)
         self.engine = Engine(store, member=self.name, rng=random.Random(self.rng.getrandbits(64)))
         async with asyncio.TaskGroup() as group:
             for loop in workflow_loops.loops_of(self.engine):

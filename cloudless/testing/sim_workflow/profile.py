@@ -50,7 +50,7 @@ def draw(rng: random.Random) -> Profile:
         operators=rng.random() < 0.6,
         triggers=rng.random() < 0.6,
         short_turns=rng.random() < 0.3,
-        snapshot_entries=rng.choice((40, 200)),
+        snapshot_entries=rng.choice((15, 40, 200)),
         bpmn=rng.random() < 0.35,
         fault_phase_s=rng.choice((40.0, 70.0)),  # a schedule is first due after a minute
     )
