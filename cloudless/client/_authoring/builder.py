@@ -1,0 +1,255 @@
+"""Builds a workflow's manifest in Python."""
+
+from __future__ import annotations
+
+import inspect
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import timedelta
+from typing import Any, Final, TypeVar
+
+import yaml
+
+from cloudless.client._authoring.expression import Expression, cel_of
+from cloudless.core import quantity
+from cloudless.errors import InvalidArgument
+from cloudless.manifest import Source, parse
+from cloudless.yamlfile.loader import plain_kind
+
+_T = TypeVar("_T")
+_Text = str | Expression
+_STEP_INDEX: Final = re.compile(r"\.steps\[([0-9]+)\]")
+
+
+class _Steps:
+    """Each method adds a step, and returns it. `fields` are those of any step, such as `needs`, `retry` or
+    `for_each`, in snake case. Within a value, keys are spelled as in the manifest."""
+
+    def __init__(self, fields: dict[str, Any]) -> None:
+        self._fields, self._place = fields, _caller()
+        self._steps: list[StepBuilder] = []
+
+    def _add(self, name: str, kind: str, body: Any, fields: Mapping[str, Any]) -> StepBuilder:
+        self._steps.append(step := StepBuilder(name, {kind: body, **_camel(fields)}))
+        return step
+
+    def job(
+        self,
+        name: str,
+        image: str | None = None,
+        command: Sequence[_Text] | None = None,
+        *,
+        env: Mapping[str, _Text] | None = None,
+        container: Mapping[str, Any] | None = None,
+        spec: Mapping[str, Any] | None = None,
+        **fields: Any,
+    ) -> StepBuilder:
+        """Runs a container. `container` has its further fields, and `spec` those of the job."""
+        variables = env and [{"name": key, "value": value} for key, value in env.items()]
+        main = {**_given(image=image, command=command, env=variables), **(container or {})}
+        first = {"containers": [{"name": "main", **main}]} if main else {}
+        if first.keys() & (spec or {}):
+            raise InvalidArgument(f"{_caller()}: give either an image or the containers in spec")
+        return self._add(name, "job", {**first, **(spec or {})}, fields)
+
+    def worker(
+        self, name: str, type: _Text | None = None, *, headers: Mapping[str, str] | None = None, **fields: Any
+    ) -> StepBuilder:
+        """A task for an external program. Its type is the step's name, unless it is given."""
+        return self._add(name, "worker", _given(type=name if type is None else type, headers=headers), fields)
+
+    def http(self, name: str, url: _Text, **fields: Any) -> StepBuilder:
+        """Also takes `method`, `headers`, `secret_headers`, `body` and `accept_status`."""
+        own = _taken(fields, "method", "headers", "secret_headers", "body", "accept_status")
+        return self._add(name, "http", {"url": url, **own}, fields)
+
+    def wait(self, name: str, **fields: Any) -> StepBuilder:
+        """Takes `after`, `until`, or `message` with a `key`."""
+        return self._add(name, "wait", _taken(fields, "after", "until", "message", "key"), fields)
+
+    def publish(self, name: str, message: _Text, **fields: Any) -> StepBuilder:
+        """Also takes `key`, `payload` and `ttl`."""
+        return self._add(name, "publish", {"message": message, **_taken(fields, "key", "payload", "ttl")}, fields)
+
+    def form(self, name: str, schema: Mapping[str, Any], **fields: Any) -> StepBuilder:
+        """Also takes `title`, `assignee`, `candidates` and `notify`."""
+        own = _taken(fields, "title", "assignee", "candidates", "notify")
+        return self._add(name, "form", {"schema": schema, **own}, fields)
+
+    def approval(self, name: str, approvers: Sequence[_Text] | None = None, **fields: Any) -> StepBuilder:
+        """Also takes `title` and `notify`."""
+        return self._add(name, "approval", _given(approvers=approvers) | _taken(fields, "title", "notify"), fields)
+
+    def ai(self, name: str, provider: str, prompt: _Text | None = None, **fields: Any) -> StepBuilder:
+        """Also takes `model`, `system`, `prompt_ref`, `schema`, `temperature` and `max_tokens`."""
+        own = _taken(fields, "model", "system", "prompt_ref", "schema", "temperature", "max_tokens")
+        return self._add(name, "ai", _given(provider=provider, prompt=prompt) | own, fields)
+
+    def call(self, name: str, workflow: _Text | WorkflowBuilder, **fields: Any) -> StepBuilder:
+        """Runs another workflow, and waits for its output."""
+        return self._add(name, "call", {"workflow": workflow}, fields)
+
+    def set(self, name: str, variables: Mapping[str, Any], **fields: Any) -> StepBuilder:
+        """Sets variables."""
+        return self._add(name, "set", variables, fields)
+
+    def switch(
+        self, name: str, *cases: tuple[_Text, str | StepBuilder], default: str | StepBuilder = "", **fields: Any
+    ) -> StepBuilder:
+        """Each case is a condition and the next step."""
+        branches = [{"when": _condition(when), "next": target} for when, target in cases]
+        return self._add(name, "switch", [*branches, {"next": default}] if default else branches, fields)
+
+    def fail(self, name: str, code: str, message: _Text | None = None, **fields: Any) -> StepBuilder:
+        """Raises a business error."""
+        return self._add(name, "fail", _given(code=code, message=message), fields)
+
+    def end(self, name: str, **fields: Any) -> StepBuilder:
+        """Ends its list of steps."""
+        return self._add(name, "end", {}, fields)
+
+    def group(self, name: str, **fields: Any) -> StepBuilder:
+        """A step that has steps; add them with the methods of the result."""
+        return self._add(name, "steps", [], fields)
+
+    def _document(self) -> dict[str, Any]:
+        try:
+            document: dict[str, Any] = _plain(self._fields)
+        except TypeError as error:
+            raise InvalidArgument(f"{self._place}: {error}", reason="InvalidManifest") from None
+        return document | ({"steps": [each._document() for each in self._steps]} if self._steps else {})
+
+
+class StepBuilder(_Steps):
+    """A step of a `WorkflowBuilder`. `a >> b` adds `a` to the needs of `b`; either side may be a list."""
+
+    def __init__(self, name: str, fields: dict[str, Any]) -> None:
+        super().__init__({"name": name, "needs": [], **fields})
+        self.name = name
+        result = Expression("steps")[name]
+        self.state: Expression = result.state
+        self.output: Expression = result.output
+        self.error: Expression = result.error
+        fields = self._fields
+        if "when" in fields:
+            fields["when"] = _condition(fields["when"])
+        if isinstance(fields.get("loop"), Mapping):
+            fields["loop"] = {key: _condition(each) for key, each in fields["loop"].items()}
+        if isinstance(checks := fields.get("checks"), Mapping):
+            checks = [{"name": key, "cel": each} for key, each in checks.items()]
+        if isinstance(checks, list | tuple) and all(isinstance(each, Mapping) for each in checks):
+            fields["checks"] = [{key: _condition(value) for key, value in each.items()} for each in checks]
+        if "forEach" in fields and not isinstance(fields["forEach"], Mapping):
+            fields["forEach"] = {"items": fields["forEach"]}
+        if type(fields.get("retry")) is int:
+            fields["retry"] = {"maxRetries": fields["retry"]}
+        for key in fields.keys() & {"needs", "next"}:
+            fields[key] = _listed(fields[key])
+
+    def then(self, *steps: str | StepBuilder) -> StepBuilder:
+        """Adds steps to `next`, which may loop. Returns this step."""
+        self._fields.setdefault("next", []).extend(steps)
+        return self
+
+    def __rshift__(self, later: _T) -> _T:
+        for step in _listed(later):
+            step._fields["needs"].append(self)
+        return later
+
+    def __rrshift__(self, earlier: Iterable[StepBuilder]) -> StepBuilder:
+        self._fields["needs"] += earlier
+        return self
+
+    def _document(self) -> dict[str, Any]:
+        return {key: value for key, value in super()._document().items() if key != "needs" or value}
+
+
+class WorkflowBuilder(_Steps):
+    """Builds the manifest of a workflow. `spec` has its fields other than the steps, in snake case."""
+
+    def __init__(self, name: str, *, namespace: str = "", labels: Mapping[str, str] | None = None, **spec: Any) -> None:
+        super().__init__(_camel(spec))
+        self.name = name
+        self._metadata = _given(name=name, namespace=namespace or None, labels=labels)
+        self.input = Expression("input")
+        self.vars = Expression("vars")
+        self.run = Expression("run")
+
+    def returns(self, output: Any) -> None:
+        """Sets the output of a run."""
+        self._fields["output"] = output
+
+    def to_yaml(self) -> str:
+        """The manifest. Raises InvalidArgument, which names the file and line of each step that has a problem."""
+        head = {"apiVersion": "cloudless.dev/v1", "kind": "Workflow", "metadata": _plain(self._metadata)}
+        document = {**head, "spec": self._document()}
+        text = yaml.dump(document, Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=120)
+        lines = []
+        for problem in parse([Source(self.name, text.encode())]).problems:
+            owner, path = self._owner(problem.path)
+            what = ": ".join(filter(None, (owner._place, path, problem.message)))
+            lines.append(f"{what}; {problem.remedy}" if problem.remedy else what)
+        if lines:
+            raise InvalidArgument("\n".join(lines), reason="InvalidManifest")
+        return text
+
+    def _owner(self, path: str) -> tuple[_Steps, str]:
+        owner: _Steps = self
+        rest = path.removeprefix("spec")
+        while (found := _STEP_INDEX.match(rest)) and int(found[1]) < len(owner._steps):
+            owner, rest = owner._steps[int(found[1])], rest[found.end() :]
+        return owner, f"{owner.name}{rest}" if isinstance(owner, StepBuilder) else path
+
+
+class _Dumper(yaml.SafeDumper):
+    """Also quotes the text that only YAML 1.2 reads as a number, such as 1e3."""
+
+    def represent_text(self, text: str) -> yaml.ScalarNode:
+        style = '"' if plain_kind(text) != "str" or not text.isprintable() else None
+        return self.represent_scalar("tag:yaml.org,2002:str", text, style)
+
+
+_Dumper.add_representer(str, _Dumper.represent_text)
+
+
+def _caller() -> str:
+    frame = inspect.currentframe()
+    while frame is not None and frame.f_globals.get("__name__") == __name__:
+        frame = frame.f_back
+    return "?" if frame is None else f"{frame.f_code.co_filename}:{frame.f_lineno}"
+
+
+def _camel(fields: Mapping[str, Any]) -> dict[str, Any]:
+    return {re.sub("_([a-z])", lambda found: found[1].upper(), key): value for key, value in fields.items()}
+
+
+def _given(**fields: Any) -> dict[str, Any]:
+    return {key: value for key, value in fields.items() if value is not None}
+
+
+def _taken(fields: dict[str, Any], *names: str) -> dict[str, Any]:
+    return _camel({name: fields.pop(name) for name in names if name in fields})
+
+
+def _listed(value: Any) -> list[Any]:
+    return list(value) if isinstance(value, list | tuple) else [value]
+
+
+def _condition(value: Any) -> Any:
+    return cel_of(value) if isinstance(value, Expression) else value
+
+
+def _plain(value: Any) -> Any:
+    if isinstance(value, StepBuilder | WorkflowBuilder):
+        return value.name
+    if isinstance(value, Expression | str):
+        return str(value)
+    if isinstance(value, timedelta):
+        return quantity.format_duration(value // timedelta(milliseconds=1))
+    if isinstance(value, Mapping):
+        return {key: _plain(each) for key, each in value.items()}
+    if isinstance(value, list | tuple):
+        return [_plain(each) for each in value]
+    if value is None or type(value) in (bool, int, float):
+        return value
+    raise TypeError(f"a manifest cannot hold a {type(value).__name__}; use a JSON value or an Expression")

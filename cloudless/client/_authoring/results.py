@@ -1,0 +1,111 @@
+"""What came of a test, and how it differs from what was expected or from another."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import asdict, dataclass
+from fnmatch import fnmatchcase
+from typing import Any, Final
+
+import msgspec
+
+from cloudless.client._authoring.scenario import Expected
+from cloudless.core.workflow import json_values
+
+_MISSING: Final = object()
+_SHOWN_CHARS_MAX: Final = 200
+_VOLATILE: Final = (
+    (re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE), "<uuid>"),
+    (re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[-+]\d\d:\d\d)?"), "<time>"),
+    (re.compile(r"\s+"), " "),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class WorkflowTestResult:
+    """A run in virtual time. `phase` is that of the run, or Incident or Waiting if it cannot go on.
+
+    `steps` has the `state`, `attempts`, last `input`, `output` and `error` of each step, by id; the id of a step of a
+    called workflow begins with `WORKFLOW/`. `messages` are those that were published, and `warnings` name the checks
+    that warned. `problems` says why the test failed.
+    """
+
+    name: str
+    workflow: str
+    phase: str
+    elapsed_ms: int
+    output: Any
+    error: dict[str, Any] | None
+    variables: dict[str, Any]
+    steps: dict[str, dict[str, Any]]
+    messages: list[dict[str, Any]]
+    warnings: list[str]
+    problems: list[str]
+
+    @property
+    def passed(self) -> bool:
+        """Whether the run met its expectations."""
+        return not self.problems
+
+    def to_dict(self) -> dict[str, Any]:
+        """As `workflow test -o json` prints it."""
+        fields = {"elapsedMs" if key == "elapsed_ms" else key: value for key, value in asdict(self).items()}
+        return {**fields, "passed": self.passed}
+
+    def differences(self, other: WorkflowTestResult | Mapping[str, Any], *, ignore: Sequence[str] = ()) -> list[str]:
+        """How the outcome and the outputs differ from those of another result, or of its `to_dict`.
+
+        The order of keys, the amount of white space, UUIDs and timestamps do not count. `ignore` has patterns of paths,
+        such as `steps.*.output.id`.
+        """
+        theirs = other.to_dict() if isinstance(other, WorkflowTestResult) else other
+        found = _differences("", _outputs(self.to_dict()), _outputs(theirs), partial=False)
+        return [
+            f"{path}: {_shown(ours)}, but {_shown(before)} in the other run"
+            for path, ours, before in found
+            if not any(fnmatchcase(path, each + tail) for each in ignore for tail in ("", ".*"))
+        ]
+
+
+def _outputs(result: Mapping[str, Any]) -> Any:
+    steps = {name: {key: step[key] for key in ("state", "output")} for name, step in result["steps"].items()}
+    error = result["error"] and result["error"]["code"]
+    return _normalised({"phase": result["phase"], "error": error, "output": result["output"], "steps": steps})
+
+
+def _normalised(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {key: _normalised(each) for key, each in value.items()}
+    if isinstance(value, list):
+        return [_normalised(each) for each in value]
+    if isinstance(value, str):
+        for pattern, replacement in _VOLATILE:
+            value = pattern.sub(replacement, value).strip()
+    return value
+
+
+def unmet(expected: Expected, result: WorkflowTestResult) -> list[str]:
+    """An expected object names only the fields that matter. An error may be given as its code."""
+    wanted = msgspec.to_builtins(expected)
+    for each in (wanted, *wanted["steps"].values()):
+        if isinstance(each.get("error"), str):
+            each["error"] = {"code": each["error"]}
+    found = _differences("", result.to_dict(), wanted, partial=True)
+    return [f"{path}: expected {_shown(want)}, got {_shown(got)}" for path, got, want in found]
+
+
+def _differences(path: str, left: Any, right: Any, *, partial: bool) -> Iterator[tuple[str, Any, Any]]:
+    if isinstance(left, list) and isinstance(right, list | tuple) and len(left) == len(right):
+        left, right = ({str(at): item for at, item in enumerate(each)} for each in (left, right))
+    if isinstance(left, dict) and isinstance(right, dict):
+        for key in right if partial else {**left, **right}:
+            inner = f"{path}.{key}" if path else key
+            yield from _differences(inner, left.get(key, _MISSING), right.get(key, _MISSING), partial=partial)
+    elif left != right or isinstance(left, bool) != isinstance(right, bool):
+        yield path, left, right
+
+
+def _shown(value: Any) -> str:
+    text = "nothing" if value is _MISSING else json_values.encode(value)
+    return text if len(text) <= _SHOWN_CHARS_MAX else text[:_SHOWN_CHARS_MAX] + "..."

@@ -1,0 +1,106 @@
+"""Answers the tasks of a test in place of jobs, workers, servers and people."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any, Final
+
+from cloudless.client._authoring.scenario import Answer, Scenario
+from cloudless.client._handlers import BusinessError, TaskError
+from cloudless.core.expressions.context import ExpressionError
+from cloudless.core.workflow import evaluation, events, inference, json_values, templates, timers
+from cloudless.core.workflow.graph import Executor, Node
+from cloudless.core.workflow.run import Failure, Token
+from cloudless.errors import InvalidArgument
+
+ACTOR: Final = "user/test"
+
+
+@dataclass(frozen=True, slots=True)
+class _Facts:
+    """The `Context` of a stub's template."""
+
+    now_ms: int
+    facts: Mapping[str, Any]
+
+    def variable(self, name: str) -> Any:
+        raise KeyError(name)
+
+    step = variable
+
+    def variable_names(self) -> list[str]:
+        return []
+
+    step_names = variable_names
+
+    def fact(self, name: str) -> Any:
+        return self.facts[name]
+
+    def charge(self, cost: int) -> None:
+        """A test shares its time with no other run."""
+
+
+class Stubs:
+    def __init__(self, scenario: Scenario, functions: Mapping[str, Callable[[Any], Any]]) -> None:
+        self._answers = {name: each if isinstance(each, list) else [each] for name, each in scenario.stubs.items()}
+        self._functions = functions
+        self._names: Final = frozenset({*self._answers, *functions})
+        self._calls: Counter[str] = Counter()
+
+    def name_for(self, step: str, node: Node, token: Token) -> str | None:
+        """A step's own stub comes before that of its task type, or of the workflow that it calls."""
+        typed = node.work is not None and node.work.executor in (Executor.WORKER, Executor.CALL)
+        return next((name for name in (step, token.task_type if typed else step) if name in self._names), None)
+
+    def reply(
+        self, name: str | None, step: str, node: Node, token: Token, given: Any, now_ms: int
+    ) -> tuple[int, events.Event] | None:
+        """The delay and the result of an attempt; None if there never is one. Raises InvalidArgument."""
+        assert node.work is not None
+        is_ai = node.work.executor is Executor.BUILTIN and token.task_type == "ai"
+        if name is None and not is_ai and not node.hidden:
+            raise InvalidArgument(f"step {step} has no stub; add stubs: {{{step}: {{output: ...}}}} to the test")
+        answer = Answer() if name is None else self._next(name, step, given)
+        delay_ms = timers.duration_ms(answer.after)
+        if answer.mock and not is_ai:
+            raise InvalidArgument(f"the stub of {step} has mock, which is for ai steps")
+        if answer.mock or (is_ai and name is None):
+            mocked = inference.mocked(inference.task_of(given), attempt=token.attempt, mode=answer.mock)
+            if mocked.output is not None:
+                return delay_ms + mocked.delay_ms, events.Complete(token.id, token.attempt, mocked.output)
+            return delay_ms, events.Fail(token.id, token.attempt, Failure(mocked.code, mocked.message))
+        if answer.never:
+            return None
+        if answer.lost:
+            return delay_ms, events.Lose(token.id, token.attempt, "the stub lost the attempt")
+        if answer.error:
+            failure = Failure(answer.error, answer.message, answer.business)
+            return delay_ms, events.Fail(token.id, token.attempt, failure)
+        facts = {"input": given, "index": token.index, "step": {"name": node.name, "attempt": token.attempt}}
+        try:
+            output = evaluation.evaluate(evaluation.value_of(answer.output), _Facts(now_ms + delay_ms, facts))
+        except ExpressionError as error:
+            raise InvalidArgument(f"the stub of {step}: {error}") from None
+        if node.element == "approval" and isinstance(output, dict):
+            output = {"by": ACTOR, "comment": "", **output}
+        return delay_ms, events.Complete(token.id, token.attempt, json_values.checked(output, f"the stub of {step}"))
+
+    def _next(self, name: str, step: str, given: Any) -> Answer:
+        """Each attempt, item or visit of a step takes the next answer. The last one repeats."""
+        if name in self._answers:
+            self._calls[step] += 1
+            return self._answers[name][min(self._calls[step], len(self._answers[name])) - 1]
+        try:
+            return Answer(_literal(self._functions[name](given)))
+        except (TaskError, BusinessError) as error:
+            return Answer(error=error.code, message=error.message, business=isinstance(error, BusinessError))
+
+
+def _literal(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {key: _literal(each) for key, each in value.items()}
+    if isinstance(value, list | tuple):
+        return [_literal(each) for each in value]
+    return templates.escape(value) if isinstance(value, str) else value

@@ -1,0 +1,99 @@
+"""Tests workflows with stubs, in virtual time."""
+
+from __future__ import annotations
+
+import difflib
+from collections.abc import Callable, Iterable, Mapping
+from pathlib import Path
+from typing import Any
+
+from cloudless.client._authoring import results
+from cloudless.client._authoring.builder import WorkflowBuilder
+from cloudless.client._authoring.results import WorkflowTestResult
+from cloudless.client._authoring.scenario import Scenario, scenario_of
+from cloudless.client._authoring.stubs import Stubs
+from cloudless.client._authoring.trial import Trial, step_ids
+from cloudless.core import defaults
+from cloudless.core.workflow import json_values
+from cloudless.core.workflow.graph import Executor, Graph, Language
+from cloudless.errors import InvalidArgument
+from cloudless.manifest import Source, parse
+from cloudless.resources.workflow.compiler import compile_workflow
+from cloudless.resources.workflow.manifest import WorkflowManifest
+
+
+class WorkflowTest:
+    """Runs workflows through the engine of the coordinators, without a fabric.
+
+    Each source is a builder, or the path of a manifest or BPMN file. The first workflow is tested, and may call the
+    others. Raises InvalidArgument for one that is not valid.
+    """
+
+    def __init__(self, *sources: WorkflowBuilder | str | Path) -> None:
+        parsed = parse(
+            [
+                Source(each.name, each.to_yaml().encode())
+                if isinstance(each, WorkflowBuilder)
+                else Source(str(each), Path(each).read_bytes())
+                for each in sources
+            ]
+        )
+        if parsed.problems:
+            raise InvalidArgument("\n".join(map(str, parsed.problems)), reason="InvalidManifest")
+        self._suite = Suite(parsed.of(WorkflowManifest))
+
+    def run(self, input: Any = None, *, stubs: Mapping[str, Any] | None = None, **fields: Any) -> WorkflowTestResult:
+        """Takes the fields of a test file. A stub may also be a function from the task's input to its output, which
+        may raise TaskError or BusinessError."""
+        functions = {name: each for name, each in (stubs or {}).items() if callable(each)}
+        answers = {name: each for name, each in (stubs or {}).items() if name not in functions}
+        scenario = scenario_of({"input": input, "stubs": answers, **fields})
+        self._suite.check_stubs(scenario, stubs or ())
+        return self._suite.run(scenario, functions)
+
+
+class Suite:
+    """Valid workflows, which can call each other."""
+
+    def __init__(self, manifests: Iterable[WorkflowManifest]) -> None:
+        self._graphs: dict[str, Graph] = {}
+        self._namespaces: dict[str, str] = {}
+        for each in manifests:
+            definition = compile_workflow(each.metadata, each.spec).definition
+            assert definition is not None
+            self._graphs[each.metadata.name] = Graph(definition)
+            self._namespaces[each.metadata.name] = defaults.metadata_of(each.metadata).namespace
+        if not self._graphs:
+            raise InvalidArgument("there is no workflow to test", remedy="give a Workflow manifest or a BPMN file")
+
+    def run(self, scenario: Scenario, functions: Mapping[str, Callable[[Any], Any]]) -> WorkflowTestResult:
+        """Raises InvalidArgument if the scenario does not fit the workflow."""
+        main, stubs = scenario.workflow or next(iter(self._graphs)), Stubs(scenario, functions)
+        _require_known("workflow", [main], list(self._graphs))
+        steps = step_ids(self._graphs, main)
+        _require_known("previous", scenario.previous, steps)
+        result = Trial(self._graphs, main, self._namespaces[main], scenario, stubs).run()
+        if not result.problems:
+            result.problems.extend(results.unmet(scenario.expect, result))
+        return result
+
+    def check_stubs(self, scenario: Scenario, names: Iterable[str]) -> None:
+        """Raises InvalidArgument for a stub that no task can take."""
+        main, known = scenario.workflow or next(iter(self._graphs)), []
+        for workflow, graph in self._graphs.items():
+            for node in graph.definition.nodes:
+                if (work := node.work) is None:
+                    continue
+                known.append(node.id if workflow == main else f"{workflow}/{node.id}")
+                if work.executor in (Executor.WORKER, Executor.CALL) and work.type is not None:
+                    if work.type.language is not Language.JSON:
+                        return  # any name may be computed
+                    known.append(json_values.decode(work.type.text))
+        _require_known("stubs", names, known)
+
+
+def _require_known(field: str, names: Iterable[str], known: list[str]) -> None:
+    for name in sorted(set(names) - set(known)):
+        close = difflib.get_close_matches(name, known, 1)
+        remedy = f"did you mean {close[0]}?" if close else f"use one of {', '.join(dict.fromkeys(known[:20]))}"
+        raise InvalidArgument(f"{field}: {name[:70]!r} is not known", reason="InvalidTest", remedy=remedy)
