@@ -18,6 +18,10 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from cloudless.client._async_client import AsyncClient, AsyncResources
     from cloudless.client._async_stream import AsyncStream
+    from cloudless.client._authoring.builder import StepBuilder, WorkflowBuilder
+    from cloudless.client._authoring.expression import Expression
+    from cloudless.client._authoring.results import WorkflowTestResult
+    from cloudless.client._authoring.tests import WorkflowTest
     from cloudless.client._client import Client, Resources
     from cloudless.client._fake_tasks import FakeTasks, TaskOutcome
     from cloudless.client._handlers import BusinessError, Task, TaskError
@@ -36,23 +40,32 @@ __all__ = [
     "Change",
     "Client",
     "ExecResult",
+    "Expression",
     "FakeTasks",
     "HumanTask",
     "Resources",
+    "StepBuilder",
     "StepError",
     "Stream",
     "Task",
     "TaskError",
     "TaskOutcome",
     "Worker",
+    "WorkflowBuilder",
     "WorkflowRun",
     "WorkflowRunRecord",
     "WorkflowRunStep",
+    "WorkflowTest",
+    "WorkflowTestResult",
 ]
 
 _MODULES = {
     "_async_client": ("AsyncClient", "AsyncResources"),
     "_async_stream": ("AsyncStream",),
+    "_authoring.builder": ("StepBuilder", "WorkflowBuilder"),
+    "_authoring.expression": ("Expression",),
+    "_authoring.results": ("WorkflowTestResult",),
+    "_authoring.tests": ("WorkflowTest",),
     "_client": ("Client", "Resources"),
     "_results": ("Applied", "Change", "ExecResult"),
     "_stream": ("Stream",),

@@ -10,7 +10,7 @@ from typing import Any, Final
 from cloudless.client._authoring.scenario import Answer, Scenario
 from cloudless.client._handlers import BusinessError, TaskError
 from cloudless.core.expressions.context import ExpressionError
-from cloudless.core.workflow import evaluation, events, inference, json_values, templates, timers
+from cloudless.core.workflow import evaluation, events, inference, json_values, timers
 from cloudless.core.workflow.graph import Executor, Node
 from cloudless.core.workflow.run import Failure, Token
 from cloudless.errors import InvalidArgument
@@ -62,7 +62,9 @@ class Stubs:
         is_ai = node.work.executor is Executor.BUILTIN and token.task_type == "ai"
         if name is None and not is_ai and not node.hidden:
             raise InvalidArgument(f"step {step} has no stub; add stubs: {{{step}: {{output: ...}}}} to the test")
-        answer = Answer() if name is None else self._next(name, step, given)
+        if name in self._functions:
+            return 0, _called(self._functions[name], step, token, given)
+        answer = Answer() if name is None else self._next(name, step)
         delay_ms = timers.duration_ms(answer.after)
         if answer.mock and not is_ai:
             raise InvalidArgument(f"the stub of {step} has mock, which is for ai steps")
@@ -87,20 +89,17 @@ class Stubs:
             output = {"by": ACTOR, "comment": "", **output}
         return delay_ms, events.Complete(token.id, token.attempt, json_values.checked(output, f"the stub of {step}"))
 
-    def _next(self, name: str, step: str, given: Any) -> Answer:
+    def _next(self, name: str, step: str) -> Answer:
         """Each attempt, item or visit of a step takes the next answer. The last one repeats."""
-        if name in self._answers:
-            self._calls[step] += 1
-            return self._answers[name][min(self._calls[step], len(self._answers[name])) - 1]
-        try:
-            return Answer(_literal(self._functions[name](given)))
-        except (TaskError, BusinessError) as error:
-            return Answer(error=error.code, message=error.message, business=isinstance(error, BusinessError))
+        self._calls[step] += 1
+        return self._answers[name][min(self._calls[step], len(self._answers[name])) - 1]
 
 
-def _literal(value: Any) -> Any:
-    if isinstance(value, dict):
-        return {key: _literal(each) for key, each in value.items()}
-    if isinstance(value, list | tuple):
-        return [_literal(each) for each in value]
-    return templates.escape(value) if isinstance(value, str) else value
+def _called(function: Callable[[Any], Any], step: str, token: Token, given: Any) -> events.Event:
+    try:
+        return events.Complete(token.id, token.attempt, json_values.checked(function(given), f"the stub of {step}"))
+    except TaskError as error:
+        return events.Fail(token.id, token.attempt, Failure(error.code, error.message), error.retries, error.delay_ms)
+    except BusinessError as error:
+        payload = json_values.checked(error.payload, f"the stub of {step}")
+        return events.Fail(token.id, token.attempt, Failure(error.code, error.message, True), payload=payload)

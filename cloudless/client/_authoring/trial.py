@@ -33,7 +33,8 @@ from cloudless.core.workflow.run import (
     task_input,
     visible_variables,
 )
-from cloudless.errors import CloudlessError, InvalidArgument, NotFound
+from cloudless.errors import CloudlessError, InvalidArgument
+from cloudless.resources.workflow.bpmn.names import workflow_name
 
 EVENTS_MAX: Final = 50_000
 _MAIN: Final = 1
@@ -73,7 +74,9 @@ class Trial:
         scenario, problems = self._scenario, []
         for each in scenario.messages:
             payload = json_values.checked(each.payload, f"message {each.name}")
-            self._mail.append(_Mail(each.name, str(each.key), payload, self._now_ms + timers.duration_ms(each.after), math.inf))
+            self._mail.append(
+                _Mail(each.name, str(each.key), payload, self._now_ms + timers.duration_ms(each.after), math.inf)
+            )
         self._start(self._main, json_values.checked(scenario.input, "the input"), None)
         try:
             while self._effect() or self._answer() or self._deliver() or self._wait():
@@ -84,8 +87,6 @@ class Trial:
         return self._result(problems)
 
     def _start(self, workflow: str, given: str, parent: Parent | None) -> int:
-        if workflow not in self._graphs:
-            raise NotFound(f"the test has neither a stub nor a file for workflow {workflow}", reason="WorkflowNotFound")
         number, graph = len(self._runs) + 1, self._graphs[workflow]
         at = self._scenario.at if parent is None else ""
         origin = Origin(
@@ -175,8 +176,13 @@ class Trial:
         graph = self._graphs[workflow]
         if token is None or self._stubs.name_for(self._step_id(workflow, token.node), graph.nodes[token.node], token):
             return 0
+        called = (
+            workflow_name(token.task_type) if graph.nodes[token.node].element == "callActivity" else token.task_type
+        )
+        if called not in self._graphs:
+            raise InvalidArgument(f"step {token.node} calls workflow {called}; give its file too, or a stub")
         try:
-            return self._start(token.task_type, calls.input_of(run, token), calls.parent_of(graph, run, token))
+            return self._start(called, calls.input_of(run, token), calls.parent_of(graph, run, token))
         except CloudlessError as error:
             self._send(run.id, calls.refusal(token, error))
             return 0

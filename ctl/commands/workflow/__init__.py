@@ -10,6 +10,7 @@ from cloudless.ctl.cli.tree import Group
 # Name, location and one line of help. A command's module is imported on first use.
 _COMMANDS: Final[Mapping[str, tuple[str, str]]] = {
     "validate": ("workflow.validating:validate", "Check workflow files, without a fabric."),
+    "test": ("workflow.testing:run_tests", "Run a workflow with stubs, in virtual time."),
     "build": ("workflow.build.command:build", "Pack code and requirements into an image."),
     "runs": ("workflow.inspecting:runs", "List runs, with filters."),
     "history": ("workflow.inspecting:history", "List what happened to a run."),

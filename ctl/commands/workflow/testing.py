@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 
 @command("test")
-def test(
+def run_tests(
     app: App,
     *,
     paths: Annotated[tuple[str, ...], typer.Argument(metavar="FILE...", click_type=options.PathType(allow_dash=True))],
