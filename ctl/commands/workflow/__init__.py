@@ -11,7 +11,7 @@ from cloudless.ctl.cli.tree import Group
 _COMMANDS: Final[Mapping[str, tuple[str, str]]] = {
     "validate": ("workflow.validating:validate", "Check workflow files, without a fabric."),
     "test": ("workflow.testing:run_tests", "Run a workflow with stubs, in virtual time."),
-    "build": ("workflow.build.command:build", "Pack code and requirements into an image."),
+    "build": ("workflow.building.command:build", "Pack code and requirements into an image."),
     "runs": ("workflow.inspecting:runs", "List runs, with filters."),
     "history": ("workflow.inspecting:history", "List what happened to a run."),
     "context": ("workflow.inspecting:context", "Show a run's input, variables and step outputs."),
