@@ -70,6 +70,7 @@ SLOW = {
     "integration/test_secret_processes.py",
     "integration/test_service_fabric.py",
     "integration/test_service_proxy.py",
+    "integration/test_step_jobs.py",
     "integration/test_storage_nodes.py",
     "integration/test_traces.py",
     "integration/test_traversal.py",
@@ -113,6 +114,7 @@ IN_MEMORY = {
     "integration/test_three_coordinators.py",
     "unit/coordinator/backup/*.py",
     "unit/resources/bucket/test_bucket_api.py",
+    "unit/resources/stepjob/test_step_controller.py",
     "integration/test_workflow_api.py",
 }
 _TMPFS = "/dev/shm"
