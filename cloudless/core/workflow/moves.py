@@ -270,7 +270,8 @@ def _complete(draft: Draft, token: Token) -> None:
         return
     output = draft.values(token.id).get(OUTPUT, NULL)
     # The output of work was checked when it came.
-    if node.schema and node.work is None and (why := schemas.violation(node.schema, output)) is not None:
+    schema = node.schema if node.work is None else ""
+    if schema and (why := schemas.violation(schema, output, Scope(draft, token).charge)) is not None:
         raise Blocked("InvalidOutput", f"the output does not match its schema: {why}")
     if not _check(draft, token, node):
         return

@@ -63,6 +63,7 @@ def _join(meter: Meter, items: list[Any], delimiter: Any = None, prefix: str = "
 
 def _regex(meter: Meter, pattern: str, flags: Any) -> Any:
     require(flags is None or (type(flags) is str and set(flags) <= set("smi")))
+    require("-[" not in pattern or not re.search(r"\[[^\[\]]*-\[", pattern))  # RE2 would misread [a-z-[b]]
     try:
         return regexes.compiled(f"(?{flags}){pattern}" if flags else pattern, meter)
     except LimitExceeded:

@@ -1,0 +1,34 @@
+"""`workflow test`, on the builder and the test of the manual."""
+
+from __future__ import annotations
+
+import json
+import re
+from pathlib import Path
+
+MANUAL = Path(__file__).parents[4] / "docs/workflow-authoring.md"
+
+
+def test_the_manual_passes_and_a_change_is_found(ctl, tmp_path, monkeypatch):
+    blocks = dict(re.findall(r"```(python|yaml)\n(.*?)```", MANUAL.read_text(), re.DOTALL)[::-1])
+    monkeypatch.chdir(tmp_path)
+    printed: list[str] = []
+    exec(blocks["python"], {"print": printed.append})
+    Path("old.yaml").write_text(printed[0])
+    Path("new.yaml").write_text(printed[0].replace("Describe", "Explain"))
+    Path("t.yaml").write_text(blocks["yaml"])
+
+    def run(file, *more):
+        return ctl("workflow", "test", file, "--stubs", "t.yaml", *more)
+
+    done = run("old.yaml")
+    assert (done.code, done.out.splitlines()[0]) == (0, "PASS survives an outage: Succeeded after 5m30s")
+    Path("saved.json").write_text(run("old.yaml", "-o", "json").out)
+    assert json.loads(Path("saved.json").read_text())["items"][0]["passed"]
+    for other in ("saved.json", "old.yaml"):
+        assert run("old.yaml", "--against", other).code == 0
+        changed = run("new.yaml", "--against", other)
+        assert changed.code == 1
+        assert "steps.summary.output.text: " in changed.out
+    assert run("new.yaml", "--against", "old.yaml", "--ignore", "steps.summary").code == 0
+    assert "step load has no stub" in ctl("workflow", "test", "old.yaml").out
