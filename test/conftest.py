@@ -21,6 +21,9 @@ from cloudless.testing.addresses import free_port
 from cloudless.testing.soak import repetitions
 
 SLOW = {
+    "integration/test_airflow_api.py",
+    "integration/test_builtin_worker.py",
+    "integration/test_go_worker.py",
     "chaos/*.py",
     "integration/test_agent_adoption.py",
     "integration/test_application_control.py",
@@ -82,6 +85,7 @@ SLOW = {
 }
 # Tests that spend much of their time in fsync but do not test the disk: their `tmp_path` is on a tmpfs.
 IN_MEMORY = {
+    "integration/test_builtin_tasks.py",
     "integration/test_*_ctl.py",
     "integration/test_access_matrix.py",
     "integration/test_agent_enrolling.py",

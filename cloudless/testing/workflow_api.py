@@ -88,7 +88,7 @@ class WorkflowApi:
 
 
 def without_certificate(coordinator: RunningCoordinator) -> ssl.SSLContext:
-    return ssl.create_default_context(cadata=coordinator.admin.trust_bundle_pem.decode())
+    return ssl.create_default_context(cadata=coordinator.admin.bundle_pem.decode())
 
 
 @contextlib.asynccontextmanager
