@@ -183,7 +183,7 @@ class DrivenRun:
             range(len(self.history) - len(advanced.history) + 1, self.run.header.sequence + 1)
         ), "the history has a gap"
         if self.runs.validates:
-            validate(self.graph, self.run, self.parts, self.runs.now_ms)
+            validate(self.graph, self.run, self.parts, max(self.runs.now_ms, self.run.header.changed_ms))
 
     # Events
 

@@ -43,6 +43,9 @@ def advance(
     if isinstance(event, events.Start):
         run = Run(Header(event.origin), {}, {}, {})
     assert run is not None
+    # Any coordinator advances a run. One whose clock is behind would set timers and leases that end early.
+    if now_ms < run.header.changed_ms <= now_ms + limits.SKEW_MS_MAX:
+        now_ms = run.header.changed_ms
     draft = Draft(graph, run, now_ms, event.actor, room_bytes)
     _HANDLERS[type(event)](draft, event)
     # Only `Tick` continues a paused run, so that a stream of other events neither shortens nor prolongs a pause.

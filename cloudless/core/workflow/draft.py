@@ -230,6 +230,7 @@ class Draft:
         self.set_header(
             wake_ms=earliest_ms if paused else max(min(times), earliest_ms) if times else 0,
             paused=paused,
+            changed_ms=self.now_ms if self.changed else self.header.changed_ms,
             last_id=self._last_id,
             sequence=self.header.sequence + len(self.history),
             steps=self.steps,

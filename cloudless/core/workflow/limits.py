@@ -32,6 +32,8 @@ PAUSE_MS: Final = 20  # also the least time between two ticks, so that short tim
 # What one call may write at all. With what a transaction adds, it stays below etcd's limit of 1.5 MB for an entry.
 CHANGE_BYTES_MAX: Final = 2**20
 
+SKEW_MS_MAX: Final = 60_000  # a run's time does not go back by less than this; more is a clock that was corrected
+
 LIVE_RUNS_MAX: Final = 100_000
 LIVE_BYTES_MAX: Final = 256 * 2**20
 RETENTION_MS: Final = 30 * 86_400_000

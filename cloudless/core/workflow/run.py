@@ -160,6 +160,7 @@ class Header(Stored, frozen=True):
     created_ms: int = 0
     started_ms: int = 0
     ended_ms: int = 0
+    changed_ms: int = 0  # when a token last changed
     failure: Failure | None = None
     wake_ms: int = 0  # when `Tick` has something to do; 0: never
     paused: bool = False  # it has ready tokens, and lets other runs go first

@@ -94,7 +94,8 @@ class _Checker:
         elif node.each is not None and node.each.parallelism:
             others = sum(each.start.parent == record.parent for each in self.open.values())
             assert others < node.each.parallelism, "more items run than the parallelism allows"
-        self.first_ms.setdefault((record.parent, node.id), record.time_ms)
+        place = record.parent, node.id
+        self.first_ms[place] = min(self.first_ms.get(place, record.time_ms), record.time_ms)  # a clock may go back
         if node.host and (after_ms := _duration_ms(node)) is not None and not self.redirected:
             assert record.time_ms >= self.first_ms[record.parent, node.host] + after_ms, "a timer fires early"
         self.open[record.token] = _Visit(record, item)

@@ -183,3 +183,10 @@ def test_a_business_error_reaches_a_caller_that_catches_it(caught):
 
 def test_a_call_of_a_missing_workflow_fails():
     assert one(executor=CALL).run.header.failure.code == "WorkflowNotFound"
+
+
+@pytest.mark.parametrize(("behind_ms", "shorter_ms"), [(8000, 0), (3_600_000, 3_600_000)])
+def test_a_coordinator_whose_clock_is_a_little_behind_grants_a_full_lease(behind_ms, shorter_ms):
+    run = one()
+    start_ms, run.runs.now_ms = run.runs.now_ms, run.runs.now_ms - behind_ms
+    assert run.send(events.Lease(run.token("a").id, "w", 3000)).token("a").due_ms == start_ms + 3000 - shorter_ms
