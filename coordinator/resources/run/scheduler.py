@@ -28,6 +28,10 @@ log = structlog.get_logger(__name__)
 IN_FLIGHT_MAX: Final = 128
 RETRY_S: Final = 1.0
 SLEEP_MAX_S: Final = 1.0  # fabric time can jump
+# A paused run with so many steps behind it may loop without end. Together, such runs get a tenth of the leader's time.
+LONG_RUN_STEPS: Final = 2000
+REST_FACTOR: Final = 9
+REST_MAX_S: Final = 2.0
 
 RunKey = tuple[str, int]
 
@@ -40,6 +44,8 @@ class RunScheduler:
         self._sending: set[RunKey] = set()  # the busy runs that were taken for their effects
         # Paused runs take turns one at a time, so that loops without end delay other runs by one turn at most.
         self._paused: OrderedDict[RunKey, None] = OrderedDict()
+        self._paused_long: OrderedDict[RunKey, None] = OrderedDict()
+        self._rest: asyncio.TimerHandle | None = None  # while it runs, no long run gets a turn
         self._turn: RunKey | None = None
         self._outboxes: OrderedDict[RunKey, None] = OrderedDict()
         engine.index.on_run.append(self._on_run)
@@ -88,16 +94,26 @@ class RunScheduler:
             take(key)
         while len(self._busy) < IN_FLIGHT_MAX and (due := index.take_due(now_ms)) is not None:
             if (*due, 0) in index.members((PAUSED,)):
-                self._paused[due] = None
+                (self._paused_long if self._is_long(due) else self._paused)[due] = None
             else:
                 take(due)
-        while self._turn is None and self._paused:
-            key = self._paused.popitem(last=False)[0]
+        while self._turn is None and (queue := (self._rest is None and self._paused_long) or self._paused):
+            key = queue.popitem(last=False)[0]
             self._turn = None if key in self._busy else key
             take(key)
         return found
 
+    def _is_long(self, key: RunKey) -> bool:
+        found = self._engine.live(*key)
+        return found is not None and found[1].header.steps >= LONG_RUN_STEPS
+
+    def _end_rest(self) -> None:
+        self._rest = None
+        self._wake.set()
+
     async def _work(self, key: RunKey) -> None:
+        loop = asyncio.get_running_loop()
+        began_s, rests = loop.time(), self._turn == key and self._is_long(key)
         try:
             await self._engine.transact(lambda transaction: self._decide(transaction, key), linearizable=False)
         except CloudlessError as error:
@@ -106,6 +122,8 @@ class RunScheduler:
                 await self._engine.transact(lambda transaction: self._tick(transaction, key), linearizable=False)
             await asyncio.sleep(RETRY_S)
         finally:
+            if rests and self._rest is None:
+                self._rest = loop.call_later(min(REST_FACTOR * (loop.time() - began_s), REST_MAX_S), self._end_rest)
             self._busy.discard(key)
             self._sending.discard(key)
             self._turn = None if self._turn == key else self._turn
