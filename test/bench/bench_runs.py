@@ -1,0 +1,92 @@
+"""What finished runs cost a coordinator in memory, and what loops without end cost other runs in time."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import tempfile
+import time
+from pathlib import Path
+
+import psutil
+from run_load_cloudless import add, chain
+
+from cloudless.client import AsyncClient, AsyncWorker
+from cloudless.dev.bench import Report, Sample, sample, start_coordinator
+
+RUNS = int(os.environ.get("BENCH_RUNS", "100000"))
+LOOPS = 10
+MANIFESTS = """
+apiVersion: cloudless.dev/v1
+kind: Workflow
+metadata: {name: short}
+spec:
+  steps: [{name: only, set: {done: true}}]
+---
+apiVersion: cloudless.dev/v1
+kind: Workflow
+metadata: {name: endless}
+spec:
+  steps: [{name: again, set: {done: false}, next: again}]
+"""
+
+
+async def finish_runs(client: AsyncClient, numbers: range) -> None:
+    remaining = iter(numbers)
+
+    async def start() -> None:
+        for number in remaining:
+            run = await client.runs.start("short", {"number": number}, key=f"key-{number}")
+            assert run.phase == "Succeeded", run
+
+    await asyncio.gather(*(start() for _ in range(32)))
+
+
+async def run_times(client: AsyncClient) -> Sample:
+    times = []
+    for _ in range(50):
+        began = time.perf_counter()
+        await client.runs.wait((await client.runs.start("chain-3")).id)
+        times.append((time.perf_counter() - began) * 1000)
+    return sample(times)
+
+
+async def measure(report: Report, coordinator: psutil.Process, context: Path) -> None:
+    async with AsyncClient.from_context(config_file=context) as client:
+        await client.apply(MANIFESTS, chain(3))
+        # The first runs fill the caches of events, answers and pages, which have fixed sizes.
+        warm = RUNS // 4
+        for what, numbers in (("at the start", range(0)), (f"after {warm:,} runs", range(warm))):
+            await finish_runs(client, numbers)
+            report.row(f"memory {what}", base := sample([coordinator.memory_info().rss / 2**20], "MiB"))
+        await finish_runs(client, range(warm, warm + RUNS))
+        report.row(f"memory after {RUNS:,} more", sample([coordinator.memory_info().rss / 2**20], "MiB"), base=base)
+
+        worker = AsyncWorker(client)
+        worker.handler("add")(add)
+        working = asyncio.create_task(worker.run())
+        report.row("a run of three worker steps", alone := await run_times(client))
+        loops = [await client.runs.start("endless") for _ in range(LOOPS)]
+        report.row(f"the same beside {LOOPS} loops without end", await run_times(client), base=alone)
+        for loop in loops:
+            assert not any(step.state == "incident" for step in (await client.runs.get(loop.id)).steps), (
+                "a loop had stopped"
+            )
+        worker.stop()
+        await working
+
+
+def main() -> None:
+    report = Report("runs", "Finished runs and endless loops on one coordinator")
+    with tempfile.TemporaryDirectory(dir="/var/tmp") as scratch:
+        process, data = start_coordinator(Path(scratch))
+        try:
+            asyncio.run(measure(report, psutil.Process(process.pid), data / "admin.yaml"))
+        finally:
+            process.kill()
+            process.wait()
+    report.write()
+
+
+if __name__ == "__main__":
+    main()
