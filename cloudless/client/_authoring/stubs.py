@@ -18,7 +18,7 @@ from cloudless.errors import InvalidArgument
 ACTOR: Final = "user/test"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class _Facts:
     """The `Context` of a stub's template."""
 
@@ -62,7 +62,7 @@ class Stubs:
         is_ai = node.work.executor is Executor.BUILTIN and token.task_type == "ai"
         if name is None and not is_ai and not node.hidden:
             raise InvalidArgument(f"step {step} has no stub; add stubs: {{{step}: {{output: ...}}}} to the test")
-        if name in self._functions:
+        if name is not None and name in self._functions:
             return 0, _called(self._functions[name], step, token, given)
         answer = Answer() if name is None else self._next(name, step)
         delay_ms = timers.duration_ms(answer.after)

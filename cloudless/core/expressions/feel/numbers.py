@@ -50,14 +50,16 @@ builtin("log", "number:number")(partial(_slow, DECIMAL.ln))
 builtin("exp", "number:number")(partial(_slow, DECIMAL.exp))
 builtin("abs", "n:number")(lambda _, number: DECIMAL.abs(number))
 builtin("abs", "n:duration")(lambda _, each: Months(abs(each.count)) if type(each) is Months else abs(each))
-builtin("odd", "number:number")(lambda meter, number: _modulo(meter, number, Decimal(2)) == 1)
-builtin("even", "number:number")(lambda meter, number: _modulo(meter, number, Decimal(2)) == 0)
 
 
 @builtin("modulo", "dividend:number, divisor:number")
 def _modulo(_meter: Meter, dividend: Decimal, divisor: Decimal) -> Decimal:
     rest = DECIMAL.remainder(dividend, divisor)
     return DECIMAL.add(rest, divisor) if rest and (rest < 0) != (divisor < 0) else rest
+
+
+builtin("odd", "number:number")(lambda meter, number: _modulo(meter, number, Decimal(2)) == 1)
+builtin("even", "number:number")(lambda meter, number: _modulo(meter, number, Decimal(2)) == 0)
 
 
 @builtin("number", "from:string, grouping separator:any?, decimal separator:any?")

@@ -277,7 +277,8 @@ class _Parser(Cursor):
         return tree("if", None, condition, chosen, self._expression())
 
     def _loop(self, opening: str) -> Tree:
-        names, sources = [], []
+        names: list[str] = []
+        sources = []
         closing = "return" if opening == "for" else "satisfies"
         while not names or self.expect(",", closing) == ",":
             names.append(self._declaration("in"))

@@ -57,10 +57,10 @@ def _instant(_meter: Meter, text: str) -> datetime | None:
 
 
 @builtin("date and time", "date:day, timezone:string")
-def _in_zone(_meter: Meter, moment: Any, name: str) -> datetime:
+def _in_zone(_meter: Meter, moment: datetime, name: str) -> datetime:
     require(type(moment) is datetime and moment.tzinfo is not None)
     offset = iso8601.time_of_day(f"00:00:00{name}")
-    return datetime.astimezone(moment, offset.tzinfo if offset is not None and offset.tzinfo else cron.zone_of(name))
+    return moment.astimezone(offset.tzinfo if offset is not None and offset.tzinfo else cron.zone_of(name))
 
 
 @builtin("years and months duration", "from:day, to:day")
