@@ -301,26 +301,30 @@ class ListWorkflowRunHistoryResponse(_message.Message):
     def __init__(self, records: _Optional[_Iterable[_Union[WorkflowRunRecord, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
 
 class GetWorkflowRunContextRequest(_message.Message):
-    __slots__ = ("namespace", "id", "token")
+    __slots__ = ("namespace", "id", "token", "scopes")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     TOKEN_FIELD_NUMBER: _ClassVar[int]
+    SCOPES_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     id: int
     token: int
-    def __init__(self, namespace: _Optional[str] = ..., id: _Optional[int] = ..., token: _Optional[int] = ...) -> None: ...
+    scopes: bool
+    def __init__(self, namespace: _Optional[str] = ..., id: _Optional[int] = ..., token: _Optional[int] = ..., scopes: bool = ...) -> None: ...
 
 class GetWorkflowRunContextResponse(_message.Message):
-    __slots__ = ("input_json", "vars_json", "steps_json", "run_json")
+    __slots__ = ("input_json", "vars_json", "steps_json", "run_json", "scopes_json")
     INPUT_JSON_FIELD_NUMBER: _ClassVar[int]
     VARS_JSON_FIELD_NUMBER: _ClassVar[int]
     STEPS_JSON_FIELD_NUMBER: _ClassVar[int]
     RUN_JSON_FIELD_NUMBER: _ClassVar[int]
+    SCOPES_JSON_FIELD_NUMBER: _ClassVar[int]
     input_json: str
     vars_json: str
     steps_json: str
     run_json: str
-    def __init__(self, input_json: _Optional[str] = ..., vars_json: _Optional[str] = ..., steps_json: _Optional[str] = ..., run_json: _Optional[str] = ...) -> None: ...
+    scopes_json: str
+    def __init__(self, input_json: _Optional[str] = ..., vars_json: _Optional[str] = ..., steps_json: _Optional[str] = ..., run_json: _Optional[str] = ..., scopes_json: _Optional[str] = ...) -> None: ...
 
 class CancelWorkflowRunRequest(_message.Message):
     __slots__ = ("namespace", "id", "reason", "phase")
@@ -371,7 +375,7 @@ class DeleteWorkflowRunResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class Incident(_message.Message):
-    __slots__ = ("namespace", "run_id", "workflow", "token", "step", "error", "sequence")
+    __slots__ = ("namespace", "run_id", "workflow", "token", "step", "error", "sequence", "version", "business")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     RUN_ID_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_FIELD_NUMBER: _ClassVar[int]
@@ -379,6 +383,8 @@ class Incident(_message.Message):
     STEP_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    BUSINESS_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     run_id: int
     workflow: str
@@ -386,7 +392,9 @@ class Incident(_message.Message):
     step: str
     error: StepError
     sequence: int
-    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., workflow: _Optional[str] = ..., token: _Optional[int] = ..., step: _Optional[str] = ..., error: _Optional[_Union[StepError, _Mapping]] = ..., sequence: _Optional[int] = ...) -> None: ...
+    version: int
+    business: bool
+    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., workflow: _Optional[str] = ..., token: _Optional[int] = ..., step: _Optional[str] = ..., error: _Optional[_Union[StepError, _Mapping]] = ..., sequence: _Optional[int] = ..., version: _Optional[int] = ..., business: bool = ...) -> None: ...
 
 class ListIncidentsRequest(_message.Message):
     __slots__ = ("namespace", "all_namespaces", "workflow", "page_size", "page_token", "run_id")

@@ -137,7 +137,10 @@ class RunService:
         self, request: pb.GetWorkflowRunContextRequest, _: Any
     ) -> pb.GetWorkflowRunContextResponse:
         version, run = await reading.load(self._engine, namespace_or_default(request.namespace), request.id)
-        return views.context(graph_of(version), run, request.token or ROOT_TOKEN)
+        context = views.context(graph_of(version), run, request.token or ROOT_TOKEN)
+        if request.scopes:
+            context.scopes_json = views.scopes(graph_of(version), run)
+        return context
 
     async def CancelWorkflowRun(self, request: pb.CancelWorkflowRunRequest, _: Any) -> pb.CancelWorkflowRunResponse:
         target = self._target(request)

@@ -20,6 +20,7 @@ from cloudless.core.workflow.run import (
     STEP_ERROR,
     STEP_OUTPUT,
     STEP_STATE,
+    VARIABLE,
     Failure,
     Phase,
     Role,
@@ -205,6 +206,17 @@ def context(graph: Graph, run: Run, token_id: int = ROOT_TOKEN) -> run_pb2.GetWo
     )
 
 
+def scopes(graph: Graph, run: Run) -> str:
+    """JSON: the variables that each token holds itself."""
+    mask, found = mask_of(graph, run), {}
+    for owner, values in run.values.items():
+        own = {name.removeprefix(VARIABLE): text for name, text in values.items() if name.startswith(VARIABLE)}
+        if own:
+            variables = {name: json_values.decode(text) for name, text in own.items()}
+            found[str(owner)] = mask.value(variables) if mask else variables
+    return json_values.encode(found)
+
+
 def _result(run: Run, owner: int, node: Node, mask: Mask) -> dict[str, Any]:
     def value(prefix: str) -> Any:
         return json_values.decode(mask.json(run.value(owner, prefix + node.id) or json_values.NULL))
@@ -223,6 +235,8 @@ def incident(run: Run, token: Token, mask: Mask) -> run_pb2.Incident:
         step=token.node,
         error=_error(token.failure, mask),
         sequence=token.incident,
+        version=origin.version,
+        business=token.failure is not None and token.failure.business,
     )
 
 
@@ -242,6 +256,7 @@ def human_task(graph: Graph, run: Run, token: Token, *, whole: bool, masked: boo
         assignee=token.holder,
         candidates=token.candidates,
         created_ms=token.since_ms,
+        version=origin.version,
         deadline_ms=token.deadline_ms,
     )
     given = json_values.decode(run.value(token.id, INPUT) or json_values.NULL)

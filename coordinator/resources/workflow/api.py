@@ -118,17 +118,18 @@ class Workflows:
         )
 
     async def GetWorkflowVersion(self, request: Any, context: Any) -> Any:
-        namespace, name = _key(request)
         generation, uid = request.generation, request.version
+        # A uid is unique, so it needs no name.
+        namespace, name = (namespace_or_default(request.namespace), "") if uid and not request.name else _key(request)
         version = current_version(self._backend.state, namespace, name)
         if generation or uid:
             # A workflow that was deleted and applied again counts its generations from 1, so the newest one is meant.
             rows = await self._backend.store.tables.read(
                 lambda view: view.query(
                     "SELECT namespace, name, uid, generation, graph, spec, created_ms, author "
-                    "FROM workflow_versions WHERE namespace = ? AND name = ? AND ? IN (0, generation) "
-                    "AND ? IN (0, uid) ORDER BY uid DESC LIMIT 1",
-                    (namespace, name, generation, uid),
+                    "FROM workflow_versions WHERE namespace = ? AND ? IN ('', name) AND ? IN (0, generation) "
+                    "AND uid BETWEEN ? AND ? ORDER BY uid DESC LIMIT 1",
+                    (namespace, name, generation, uid, uid or _NEWEST),
                 )
             )
             version = WorkflowVersion(*rows[0]) if rows else None

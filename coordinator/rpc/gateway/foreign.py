@@ -38,7 +38,7 @@ from cloudless.request_size import check_request_size
 log = structlog.get_logger(__name__)
 
 # Each serves the paths below /NAME/, and has the module `coordinator.resources.NAME.routes` with an `API`.
-PACKAGES: Final[tuple[str, ...]] = ("airflow",)
+PACKAGES: Final[tuple[str, ...]] = ("airflow", "camunda")
 JSON: Final = "application/json"
 _ANONYMOUS_BYTES_MAX: Final = 8192
 _NOT_ADMITTED: Final = (401, 403, 429, 503)

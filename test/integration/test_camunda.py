@@ -1,0 +1,261 @@
+"""Camunda's official Python SDK, unchanged, against a coordinator in this process; and who may use its routes."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import json
+import os
+
+import httpx
+import pytest
+from camunda_orchestration_sdk import CamundaAsyncClient, WorkerConfig, errors
+from camunda_orchestration_sdk import models as m
+
+from cloudless.coordinator.resources.camunda.routes import API
+from cloudless.coordinator.rpc import failure_limit
+from cloudless.core.model import Role
+from cloudless.testing.coordinator import running_coordinator
+from cloudless.testing.workflow_api import without_certificate, workflow_api
+
+BASE = "/camunda/shop/v2"
+STEPS = ("start", "charge", "paid", "check", "ship", "end")
+FLOWS = [*itertools.pairwise(STEPS), ("declined", "refused")]
+ORDER = f"""<?xml version="1.0" encoding="UTF-8"?>
+<definitions xmlns="http://www.omg.org/spec/BPMN/20100524/MODEL" xmlns:z="http://camunda.org/schema/zeebe/1.0" id="d">
+  <error id="e" errorCode="DECLINED"/>
+  <message id="m" name="paid"><extensionElements><z:subscription correlationKey="=order"/></extensionElements></message>
+  <process id="Order_Process" name="Bestellung für Jörg" isExecutable="true">
+    <startEvent id="start"/>
+    <serviceTask id="charge"><extensionElements>
+      <z:taskDefinition type="charge" retries="2"/><z:taskHeaders><z:header key="bank" value="b1"/></z:taskHeaders>
+    </extensionElements></serviceTask>
+    <boundaryEvent id="declined" attachedToRef="charge"><errorEventDefinition errorRef="e"/></boundaryEvent>
+    <intermediateCatchEvent id="paid"><messageEventDefinition messageRef="m"/></intermediateCatchEvent>
+    <userTask id="check" name="Check"><extensionElements>
+      <z:userTask/><z:formDefinition formId="f"/><z:assignmentDefinition candidateGroups="sales"/>
+    </extensionElements></userTask>
+    <serviceTask id="ship"><extensionElements><z:taskDefinition type="ship"/></extensionElements></serviceTask>
+    <endEvent id="end"/><endEvent id="refused"/>
+    {"".join(f'<sequenceFlow id="{a}-{b}" sourceRef="{a}" targetRef="{b}"/>' for a, b in FLOWS)}
+  </process>
+</definitions>"""
+FORM = json.dumps({"id": "f", "type": "default", "components": []})
+
+# The access matrix of the routes, stated by hand. A task decides itself which viewers may act on it.
+VIEWER = """
+    GET:/topology POST:/process-definitions/search GET:/process-definitions/{key}/xml POST:/process-instances/search
+    GET:/process-instances/{key} POST:/user-tasks/search GET:/user-tasks/{key} GET:/user-tasks/{key}/form
+    POST:/user-tasks/{key}/assignment POST:/user-tasks/{key}/completion POST:/incidents/search POST:/variables/search
+"""
+OPERATOR = """
+    POST:/deployments POST:/process-instances POST:/process-instances/{key}/cancellation
+    POST:/process-instances/{key}/modification POST:/jobs/activation POST:/jobs/{key}/completion
+    POST:/jobs/{key}/failure POST:/jobs/{key}/error PATCH:/jobs/{key} POST:/messages/publication
+    POST:/messages/correlation POST:/incidents/{key}/resolution PUT:/element-instances/{key}/variables
+"""
+
+
+@pytest.fixture
+async def c(tmp_path):
+    async with running_coordinator(tmp_path / "c", listen__http="127.0.0.1:0") as coordinator:
+        yield coordinator
+
+
+@pytest.fixture
+async def sdk(c, monkeypatch):
+    for name in [name for name in os.environ if name.lower().endswith("_proxy") or name.startswith("CAMUNDA_")]:
+        monkeypatch.delenv(name)
+    port = c.coordinator.rpc.http_address.rpartition(":")[2]
+    settings = {
+        "CAMUNDA_REST_ADDRESS": f"https://localhost:{port}{BASE}",
+        "CAMUNDA_AUTH_STRATEGY": "NONE",
+        "CAMUNDA_MTLS_CA": c.admin.bundle_pem.decode(),
+        "CAMUNDA_MTLS_CERT": c.admin.chain_pem.decode(),
+        "CAMUNDA_MTLS_KEY": c.admin.key_pem.decode(),
+    }
+    async with CamundaAsyncClient(configuration=settings, timeout=httpx.Timeout(120)) as client:
+        yield client
+
+
+async def audited(c, wanted):
+    """Waits until the audit log has records of namespace shop with these actions and outcomes."""
+    async with workflow_api(c) as api:
+        for _ in range(600):
+            records = (await api.ok("GET", "/v1/audit?namespace=shop&page_size=1000"))["records"]
+            if not (missing := wanted - {(each["action"], each["outcome"]) for each in records}):
+                return
+            await asyncio.sleep(0.1)
+    raise AssertionError(f"not in the audit log: {missing}")
+
+
+async def test_the_official_sdk_completes_a_scenario(c, sdk, tmp_path):
+    async def start(order, **more):
+        request = {"processDefinitionId": "Order_Process", "variables": {"order": order}, **more}
+        return await sdk.create_process_instance(data=m.ProcessCreationById.from_dict(request))
+
+    async def job_of(kind):
+        request = m.JobActivationRequest(type_=kind, timeout=600_000, max_jobs_to_activate=5, request_timeout=25_000)
+        (job,) = (await sdk.activate_jobs(data=request)).jobs
+        return job
+
+    async def variables(key):
+        query = m.VariableSearchQuery.from_dict({"filter": {"processInstanceKey": key}})
+        return {each.name: json.loads(each.value) for each in (await sdk.search_variables(data=query)).items}
+
+    async def instances(**query):
+        return await sdk.search_process_instances(data=m.ProcessInstanceSearchQuery.from_dict(query))
+
+    assert [broker.partitions[0].role for broker in (await sdk.get_topology()).brokers] == ["leader"]
+    (tmp_path / "order.bpmn").write_text(ORDER, encoding="utf-8")
+    (tmp_path / "f.form").write_text(FORM)
+    (process,) = (await sdk.deploy_resources_from_files([tmp_path / "order.bpmn", tmp_path / "f.form"])).processes
+    latest = m.ProcessDefinitionSearchQuery.from_dict({"filter": {"isLatestVersion": True}})
+    (definition,) = (await sdk.search_process_definitions(data=latest)).items
+    assert (definition.process_definition_id, definition.version) == ("Order_Process", 1)
+    assert await sdk.get_process_definition_xml(process.process_definition_key) == ORDER
+
+    # A job fails until it has no retries, and an operator resolves the incident.
+    first = (await start("o1")).process_instance_key
+    for retries in (2, 1):
+        job = await job_of("charge")
+        assert (job.retries, job.custom_headers["bank"], job.variables["order"]) == (retries, "b1", "o1")
+        await sdk.fail_job(job.job_key, data=m.JobFailRequest(retries=retries - 1, error_message="bank is down"))
+    (incident,) = (await sdk.search_incidents(data=m.IncidentSearchQuery())).items
+    assert (incident.error_type, incident.error_message, incident.job_key) == (
+        "JOB_NO_RETRIES",
+        "bank is down",
+        job.job_key,
+    )
+    assert (await sdk.get_process_instance(first)).has_incident
+    await sdk.create_element_instance_variables(first, data=m.SetVariableRequest.from_dict({"variables": {"card": 2}}))
+    await sdk.update_job(job.job_key, data=m.JobUpdateRequest.from_dict({"changeset": {"retries": 3}}))
+    await sdk.resolve_incident(incident.incident_key)
+    job = await job_of("charge")
+    assert (job.retries, job.variables["card"]) == (3, 2)
+
+    # The message comes early, and is buffered.
+    message = {"name": "paid", "correlationKey": "o1", "timeToLive": 600_000, "variables": {"sum": 9}}
+    await sdk.publish_message(data=m.MessagePublicationRequest.from_dict(message))
+    await sdk.complete_job(job.job_key, data=m.JobCompletionRequest.from_dict({"variables": {"charged": True}}))
+    query = m.UserTaskSearchQuery.from_dict({"filter": {"candidateGroup": "sales", "state": "CREATED"}})
+    for _ in range(600):
+        if found := (await sdk.search_user_tasks(data=query)).items:
+            break
+        await asyncio.sleep(0.1)
+    (task,) = found
+    assert (await sdk.get_user_task_form(task.user_task_key)).schema == FORM
+    with pytest.raises(errors.ApiError) as refused:
+        await sdk.complete_user_task(task.user_task_key)
+    assert refused.value.status_code == 403
+    await sdk.assign_user_task(task.user_task_key, data=m.UserTaskAssignmentRequest(assignee="admin"))
+    assert (await sdk.get_user_task(task.user_task_key)).assignee == "admin"
+    await sdk.complete_user_task(
+        task.user_task_key, data=m.UserTaskCompletionRequest.from_dict({"variables": {"ok": 1}})
+    )
+    await sdk.complete_job((await job_of("ship")).job_key)
+    assert (await sdk.get_process_instance(first)).state == "COMPLETED"
+    assert await variables(first) == {"order": "o1", "card": 2, "charged": True, "sum": 9, "ok": 1}
+
+    second = (await start("o2")).process_instance_key
+    error = m.JobErrorRequest.from_dict({"errorCode": "DECLINED", "variables": {"why": "expired"}})
+    await sdk.throw_job_error((await job_of("charge")).job_key, data=error)
+    assert (await sdk.get_process_instance(second)).state == "COMPLETED"
+
+    by_key = {"processDefinitionKey": process.process_definition_key, "variables": {"order": "o3"}}
+    third = (await sdk.create_process_instance(data=m.ProcessCreationByKey.from_dict(by_key))).process_instance_key
+    skip = {
+        "terminateInstructions": [{"elementInstanceKey": (await job_of("charge")).element_instance_key}],
+        "activateInstructions": [{"elementId": "paid", "variableInstructions": [{"variables": {"order": "o4"}}]}],
+    }
+    await sdk.modify_process_instance(third, data=m.ProcessInstanceModificationInstruction.from_dict(skip))
+    correlated = await sdk.correlate_message(data=m.MessageCorrelationRequest(name="paid", correlation_key="o4"))
+    assert correlated.process_instance_key == third
+    await sdk.cancel_process_instance(third)
+    with pytest.raises(errors.NotFoundError):
+        await sdk.cancel_process_instance(first)
+
+    newest = {"sort": [{"field": "processInstanceKey", "order": "DESC"}]}
+    page = await instances(**newest, page={"limit": 2})
+    rest = await instances(**newest, page={"after": page.page.end_cursor})
+    assert [each.process_instance_key for each in (*page.items, *rest.items)] == [third, second, first]
+    ended = await instances(filter={"state": "TERMINATED", "processDefinitionId": "Order_Process"})
+    assert ([each.process_instance_key for each in ended.items], page.page.total_items) == ([third], 3)
+
+    # The SDK's own worker does the last step, while the start waits for the result.
+    async def ship(job):
+        return {"parcel": f"for {job.variables['order']}"}
+
+    sdk.create_job_worker(WorkerConfig(job_type="ship", job_timeout_milliseconds=600_000), ship)
+    workers = asyncio.create_task(sdk.run_workers())
+    try:
+        waiting = {"awaitCompletion": True, "requestTimeout": 100_000, "fetchVariables": ["parcel"]}
+        result = await start("o5", startInstructions=[{"elementId": "ship"}], **waiting)
+    finally:
+        workers.cancel()
+        await asyncio.gather(workers, return_exceptions=True)
+    assert result.variables.to_dict() == {"parcel": "for o5"}
+    actions = "PutWorkflow StartWorkflowRun ResolveIncident SetWorkflowRunVariables PublishMessage CorrelateMessage "
+    actions += "ClaimHumanTask CompleteHumanTask MoveWorkflowRun CancelWorkflowRun"
+    await audited(c, {(action, "ok") for action in actions.split()})
+
+
+async def test_what_is_not_supported_is_refused(c):
+    job = f"/jobs/{2**62 + 2**26 + 2}"
+    async with workflow_api(c) as api:
+        for path, body, status, words in (
+            ("/process-instances", {"processDefinitionId": "p", "tags": ["a"]}, 400, "tags is not supported"),
+            ("/process-instances", {"processDefinitionId": "p", "tenantId": "t"}, 400, "tenantId"),
+            ("/process-instances", {"processDefinitionId": 1}, 400, "must be text"),
+            ("/process-instances", {"processDefinitionId": "p"}, 404, "no such version"),
+            ("/process-instances/search?x=1", {}, 400, "'x' is not supported"),
+            ("/process-instances/search", {"filter": {"state": {"$neq": "ACTIVE"}}}, 400, "$eq"),
+            ("/process-instances/search", {"sort": [{"field": "businessId"}]}, 400, "sorting by businessId"),
+            ("/process-instances/search", {"page": {"after": "!"}}, 400, "cursor"),
+            ("/user-tasks/search", {"filter": {"state": "COMPLETED"}}, 400, "not CREATED"),
+            (
+                "/jobs/activation",
+                {"type": "t", "timeout": 1, "maxJobsToActivate": 1, "withLease": True},
+                400,
+                "withLease",
+            ),
+            (f"/jobs/{2**63}/completion", {}, 400, "must be a key"),
+            (f"{job}/completion", {}, 404, "never existed"),
+            (f"{job}/completion", b"{", 400, "not JSON"),
+            ("/deployments", {}, 400, "multipart"),
+            ("/signals/broadcast", {}, 404, "not supported"),
+            ("/topology", {}, 405, "not supported"),
+        ):
+            answer = await api.ask("POST", BASE + path, body)
+            assert (answer.status, answer.json["status"], words in answer.json["detail"]) == (status, status, True), (
+                answer.text
+            )
+
+
+async def test_each_route_admits_exactly_the_expected_callers(c, monkeypatch):
+    monkeypatch.setattr(failure_limit, "BURST", 10_000)
+    needs = dict.fromkeys(VIEWER.split(), "viewer") | dict.fromkeys(OPERATOR.split(), "operator")
+    assert sorted(needs) == sorted(f"{route.verb}:{route.path}" for route in API.routes)
+    assert len(needs) == 25
+
+    async def statuses(session):
+        found = {}
+        for name in needs:
+            verb, _, path = name.partition(":")
+            async with session.request(verb, BASE + path.format(key=1), timeout=120) as response:
+                found[name] = response.status if response.status in (401, 403) or response.status >= 500 else "admitted"
+        return found
+
+    for role, namespace in ((Role.VIEWER, "shop"), (Role.OPERATOR, "shop"), (Role.ADMIN, "other")):
+        held = {"viewer", role.lower()} if namespace == "shop" else set()
+        expected = {name: "admitted" if need in held else 403 for name, need in needs.items()}
+        async with c.http(await c.user(role.lower() + "-1", (role, namespace))) as session:
+            assert await statuses(session) == expected
+        async with c.http(tls=without_certificate(c)) as session:
+            session.headers["Authorization"] = f"Bearer {await c.api_token((role, namespace))}"
+            assert await statuses(session) == expected
+    async with c.http(await c.node("n1")) as session:
+        assert set((await statuses(session)).values()) == {403}
+    async with c.http(tls=without_certificate(c)) as session:
+        assert set((await statuses(session)).values()) == {401}
+    await audited(c, {(route.rpc.partition("/")[2], "denied") for route in API.routes})
