@@ -171,9 +171,9 @@ async def test_the_official_sdk_completes_a_scenario(c, sdk, tmp_path):
     await sdk.modify_process_instance(third, data=m.ProcessInstanceModificationInstruction.from_dict(skip))
     correlated = await sdk.correlate_message(data=m.MessageCorrelationRequest(name="paid", correlation_key="o4"))
     assert correlated.process_instance_key == third
-    await sdk.cancel_process_instance(third)
+    await sdk.cancel_process_instance(third, data=m.CancelProcessInstanceRequest())
     with pytest.raises(errors.NotFoundError):
-        await sdk.cancel_process_instance(first)
+        await sdk.cancel_process_instance(first, data=m.CancelProcessInstanceRequest())
 
     newest = {"sort": [{"field": "processInstanceKey", "order": "DESC"}]}
     page = await instances(**newest, page={"limit": 2})
