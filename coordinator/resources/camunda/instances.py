@@ -80,7 +80,7 @@ async def create(exchange: Exchange) -> Reply:
     if given.get("awaitCompletion"):
         output = await _output(exchange, run.id, max(0, given.get("requestTimeout", 0)) or AWAIT_MS)
     variables = variables_of(output, fetched, otherwise="output")
-    answer = {"processInstanceKey": str(run.id), "variables": variables, "tags": [], "businessId": None}
+    answer: Item = {"processInstanceKey": str(run.id), "variables": variables, "tags": [], "businessId": None}
     return Reply(definition.fields | answer)
 
 

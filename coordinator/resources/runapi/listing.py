@@ -108,7 +108,7 @@ def count(view: View, wanted: RunFilter) -> int:
     condition, values = wanted.sql()
     statement = f"SELECT count(*) FROM (SELECT 1 FROM workflow_runs WHERE {condition} LIMIT ?)"  # noqa: S608  constants
     rows = (row for name in wanted.namespaces(view) for row in view.query(statement, (name, *values, COUNT_MAX)))
-    return min(COUNT_MAX, sum(row[0] for row in rows))
+    return min(COUNT_MAX, sum(int(row[0]) for row in rows))
 
 
 async def tokens(
