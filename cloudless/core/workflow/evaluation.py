@@ -4,20 +4,24 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from cloudless.core.expressions import simple
-from cloudless.core.expressions.cel import compiler
+from cloudless.core.expressions import simple, tokens
+from cloudless.core.expressions.cel import compiler, syntax
 from cloudless.core.expressions.cel.interpreter import Interpreter
 from cloudless.core.expressions.cel.values import to_json
 from cloudless.core.expressions.context import Context, ExpressionError, References
 from cloudless.core.expressions.feel import interpreter as feel
 from cloudless.core.expressions.feel import parser as feel_parser
-from cloudless.core.expressions.meter import Meter
+from cloudless.core.expressions.meter import COST_MAX, Meter
 from cloudless.core.workflow import json_values, templates
+from cloudless.core.workflow.budget import Budget
 from cloudless.core.workflow.graph import Language, Value
 
 # An expression that is no longer cached is parsed again, within an evaluation.
 TEMPLATE_EXPRESSIONS_MAX: Final = 500
 TEMPLATE_CHARS_MAX: Final = 32_768
+_PARSE_COST: Final = 40
+_CEL_CHAR_COST: Final = 6
+_FEEL_CHAR_COST: Final = 10
 
 
 def value_of(template: Any) -> Value:
@@ -26,13 +30,14 @@ def value_of(template: Any) -> Value:
     return Value(language, json_values.encode(template))
 
 
-def check(value: Value) -> References:
-    """For compilers. Raises ExpressionError if the value can never be evaluated."""
+def check(value: Value, budget: Budget | None = None) -> References:
+    """For compilers. Raises ExpressionError if the value can never be evaluated, and OverBudget."""
+    budget = budget or Budget()
     match value.language:
         case Language.JSON:
             return References()
         case Language.CEL:
-            return compiler.compiled(value.text).references
+            return _check_cel(value.text, budget)
         case Language.TEMPLATE:
             texts = templates.strings(json_values.decode(value.text))
             expressions = dict.fromkeys(each for text in texts for each in templates.split(text)[1::2])
@@ -41,11 +46,23 @@ def check(value: Value) -> References:
                     f"a step can have {TEMPLATE_EXPRESSIONS_MAX} different expressions,"
                     f" of {TEMPLATE_CHARS_MAX:,} characters in all"
                 )
-            return References.union(compiler.compiled(each).references for each in expressions)
+            return References.union(_check_cel(each, budget) for each in expressions)
         case Language.FEEL:
+            budget.spend(_PARSE_COST + _FEEL_CHAR_COST * min(len(value.text), tokens.CHARS_MAX))
             return feel_parser.parse(value.text).references
         case Language.SIMPLE:
+            budget.spend(_PARSE_COST + _FEEL_CHAR_COST * min(len(value.text), tokens.CHARS_MAX))
             return simple.parse(value.text).references
+
+
+def _check_cel(text: str, budget: Budget) -> References:
+    cost = _PARSE_COST + _CEL_CHAR_COST * min(len(text), syntax.CHARS_MAX)
+
+    def parse() -> tuple[References, int]:
+        program = compiler.compiled(text)
+        return program.references, cost + program.pattern_cost
+
+    return budget.check(("cel", text), parse, failure_cost=cost + (COST_MAX if "matches" in text else 0))
 
 
 def evaluate(value: Value, context: Context) -> Any:

@@ -28,6 +28,7 @@ HISTORY_BYTES_MAX: Final = 64 * 2**20
 MOVES_PER_ADVANCE: Final = 1000
 BYTES_PER_ADVANCE: Final = 128 * 2**10
 COST_PER_ADVANCE: Final = 20_000  # in the unit of `Context.charge`
+COST_MAX: Final = 1_000_000  # one stage of a step cannot pause, and gets an incident here
 PAUSE_MS: Final = 20  # also the least time between two ticks, so that short timers cannot keep a run busy
 # What one call may write at all. With what a transaction adds, it stays below etcd's limit of 1.5 MB for an entry.
 CHANGE_BYTES_MAX: Final = 2**20

@@ -309,6 +309,8 @@ def _check(draft: Draft, token: Token, node: Node) -> bool:
         try:
             passed = (check.needs_previous and first) or scope.holds(check.test, check.name)
         except Blocked as cause:  # the field that it tests may be what is missing
+            if cause.incident:
+                raise
             passed = False
             causes.append(cause.failure.message)
         results["passed" if passed else "warned" if check.warn else "failed"].append(check.name)

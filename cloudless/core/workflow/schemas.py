@@ -10,6 +10,7 @@ from urllib.parse import unquote
 
 from cloudless.core.expressions.meter import LimitExceeded, Meter
 from cloudless.core.workflow import json_values
+from cloudless.core.workflow.budget import Budget
 from cloudless.core.workflow.context import ExpressionError
 from cloudless.errors import InvalidArgument
 
@@ -35,15 +36,13 @@ _SHOWN_CHARS_MAX: Final = 200
 _Path = tuple[str, ...]
 
 
-def check(schema: object) -> str:
-    """The canonical text of a schema. Raises ExpressionError."""
+def check(schema: object, budget: Budget | None = None) -> str:
+    """The canonical text of a schema. Raises ExpressionError and OverBudget."""
     try:
         text = json_values.checked(schema, "the schema")
     except InvalidArgument as error:
         raise ExpressionError(error.message) from None
-    _loaded(text)
-    _check_keywords(text)
-    return text
+    return (budget or Budget()).check(("schema", text), lambda: (text, _check_keywords(text)), failure_cost=COST_MAX)
 
 
 def violation(schema: str, value: str, charge: Callable[[int], None] | None = None) -> str | None:
@@ -143,7 +142,9 @@ def _unsupported(path: _Path, part: dict[str, Any], parts: dict[_Path, Any]) -> 
 
 
 @lru_cache(128)
-def _check_keywords(text: str) -> None:
+def _check_keywords(text: str) -> int:
+    """Returns its cost."""
+    _loaded(text)
     library, schema, meter = _library(), json_values.decode(text), Meter(2 * COST_MAX)
     try:
         if (error := library.first_error(library.META, schema, meter)) is not None:
@@ -155,6 +156,7 @@ def _check_keywords(text: str) -> None:
         library.first_error(_loaded(text)[0], None, meter)
     except LimitExceeded:
         raise ExpressionError("the schema is too complex, or a $ref leads back to itself") from None
+    return meter.cost
 
 
 def _check_patterns(path: _Path, part: dict[str, Any], meter: Meter) -> None:

@@ -118,15 +118,21 @@ class Scope:
 
     # Evaluation. Each method raises Blocked, naming `what`.
 
-    def value(self, value: Value, what: str) -> Any:
+    def _begin(self, what: str) -> None:
         self.charge(_EVALUATION_COST)
+        if self._draft.cost > limits.COST_MAX:
+            message = f"{what}: the step's expressions need more than {limits.COST_MAX:,} operations together"
+            raise Blocked("TooMuchWork", f"{message}; do this work in a job or a worker", incident=True)
+
+    def value(self, value: Value, what: str) -> Any:
+        self._begin(what)
         try:
             return evaluation.evaluate(value, self)
         except ExpressionError as error:
             raise Blocked("ExpressionFailed", f"{what}: {error}") from None
 
     def holds(self, value: Value, what: str) -> bool:
-        self.charge(_EVALUATION_COST)
+        self._begin(what)
         try:
             return evaluation.holds(value, self)
         except ExpressionError as error:
@@ -152,7 +158,8 @@ class Scope:
             elif not isinstance(value, dict):
                 raise Blocked("ExpressionFailed", "variables: the value is not an object")
             for name, each in value.items():
-                stored(each, f"variable {name[:60]}")  # before a later assignment can double it
+                text = stored(each, f"variable {name[:60]}")  # before a later assignment can double it
+                self.charge(len(text) // _BYTES_PER_COST)
             found |= value
             self.extra |= value
         return found

@@ -8,11 +8,13 @@ from typing import Any, Final
 from cloudless.core.expressions.context import ExpressionError, References
 from cloudless.core.violations import Violation, duration
 from cloudless.core.workflow import evaluation, json_values, limits, schemas, templates, timers
+from cloudless.core.workflow.budget import Budget
 from cloudless.core.workflow.graph import Language, Timer, Value
 from cloudless.errors import InvalidArgument
 
 DEPTH_MAX: Final = 16  # of nested steps or subprocesses
 GRAPH_BYTES_MAX: Final = 4 * limits.DEFINITION_BYTES_MAX  # a prompt or a message may be copied into many nodes
+_KEY_CHARS_MAX: Final = 100  # in a path, which is copied for each value below the key
 NULL: Final = Value(Language.JSON, json_values.NULL)
 
 
@@ -29,6 +31,7 @@ class Checker:
     def __init__(self) -> None:
         self.violations: list[Violation] = []
         self._checked_chars = 0
+        self._budget = Budget()
         self.warnings: list[str] = []
         self.references: list[tuple[str, References]] = []  # by path; `steps` takes and checks them
 
@@ -36,11 +39,11 @@ class Checker:
         self.violations.append(Violation(path, message, remedy))
 
     def checked(self, path: str, value: Value) -> Value:
-        self._checked_chars += len(value.text)
+        self._checked_chars += len(value.text) + len(path) // 8  # the path is kept with its references
         if self._checked_chars > GRAPH_BYTES_MAX:
             raise TooLarge(path, f"the compiled workflow is larger than {GRAPH_BYTES_MAX // 2**20} MiB")
         try:
-            self.references.append((path, evaluation.check(value)))
+            self.references.append((path, evaluation.check(value, self._budget)))
         except ExpressionError as error:
             self.report(path, str(error), "correct the expression")
             return NULL
@@ -86,7 +89,7 @@ class Checker:
         if (value := self.decoded(path, text)) is None:
             return ""
         try:
-            return schemas.check(value)
+            return schemas.check(value, self._budget)
         except ExpressionError as error:
             self.report(path, str(error), "write a JSON Schema of draft 2020-12")
             return ""
@@ -137,7 +140,7 @@ def _strings(path: str, value: Any) -> Iterable[tuple[str, str]]:
         yield path, value
     elif isinstance(value, dict):
         for key, item in value.items():
-            yield from _strings(f"{path}.{key}", item)
+            yield from _strings(f"{path}.{key[:_KEY_CHARS_MAX]}", item)
     elif isinstance(value, list | tuple):
         for index, item in enumerate(value):
             yield from _strings(f"{path}[{index}]", item)

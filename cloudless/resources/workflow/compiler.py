@@ -15,6 +15,7 @@ from cloudless.core.spec import Metadata
 from cloudless.core.validation import validate_metadata
 from cloudless.core.violations import Violation
 from cloudless.core.workflow import limits, schemas
+from cloudless.core.workflow.budget import OverBudget
 from cloudless.core.workflow.graph import ROOT, Definition, Hook, Node, OnError, Schedule, StartEvent, Wait
 from cloudless.resources.workflow import builtin_steps
 from cloudless.resources.workflow.checker import Checker, TooLarge
@@ -44,6 +45,9 @@ def compile_workflow(metadata: Metadata, spec: WorkflowSpec) -> Compiled:
         definition = _definition(c, spec, defaults.metadata_of(metadata).namespace)
     except TooLarge as error:
         c.report(error.path, error.message, "split it into workflows that call each other")
+    except OverBudget as error:
+        if not c.violations:  # otherwise they may be what took the work
+            c.report("spec", str(error), "split it into workflows that call each other")
     violations = tuple(dict.fromkeys(c.violations))[:_VIOLATIONS_MAX]
     return Compiled(None if violations else definition, violations, tuple(c.warnings))
 

@@ -27,6 +27,7 @@ class Program(NamedTuple):
 
     tree: Tree
     references: References
+    pattern_cost: int  # of compiling its regular expressions
 
 
 @lru_cache(2048)
@@ -35,13 +36,14 @@ def compiled(text: str) -> Program:
     resolver = _Resolver()
     tree = resolver.resolve(syntax.parse(text), frozenset())
     found = resolver.found
-    return Program(tree, References(frozenset(found["steps"]), frozenset(found["vars"]), frozenset(found["facts"])))
+    references = References(frozenset(found["steps"]), frozenset(found["vars"]), frozenset(found["facts"]))
+    return Program(tree, references, resolver.meter.cost)
 
 
 class _Resolver:
     def __init__(self) -> None:
         self.found: dict[str, set[str]] = {"steps": set(), "vars": set(), "facts": set()}
-        self._meter = Meter()
+        self.meter = Meter()
 
     def resolve(self, tree: Tree, local: frozenset[str]) -> Tree:
         kind, value, parts = tree
@@ -89,7 +91,7 @@ class _Resolver:
             counts = " or ".join(str(count - (name[0] == ".")) for count in ARITIES[name])
             raise ExpressionError(f"the number of arguments of {shown} must be {counts}")
         if shown == "matches" and type(parts[1].value) is str and parts[1].kind == "constant":
-            regexes.compiled(parts[1].value, self._meter)
+            regexes.compiled(parts[1].value, self.meter)
 
     def _note(self, tree: Tree) -> None:
         if (name := field_of(tree)) is None:

@@ -82,6 +82,8 @@ def start_event(source: Source, event: Element) -> StartEvent | None:
     trigger, definition = trigger_of(source, event)
     if trigger == "message":
         name = source.fixed(event, "the name of a start message", tasks.message_of(source, event, definition)[0])
+        if len(str(name)) > limits.NAME_CHARS_MAX:
+            source.refuse(event, "the message name is not valid", "use 1 to 256 characters")
         return StartEvent(Wait(message=constant(str(name))), event.id)
     if trigger != "timer":
         return None

@@ -12,6 +12,7 @@ import msgspec
 from msgspec.structs import replace
 
 from cloudless.core.workflow import limits
+from cloudless.core.workflow.budget import OverBudget
 from cloudless.core.workflow.graph import ROOT, Catch, Definition, Edge, Join, Kind, Node, OnError, Split, StartEvent
 from cloudless.resources.workflow.bpmn import document, events, mappings, tasks
 from cloudless.resources.workflow.bpmn.document import Element, Finding, Unreadable
@@ -68,6 +69,8 @@ def compile_process(
         definition = _Compiler(source, on_error).process(found[0])
     except Unreadable as error:
         return CompiledProcess(None, (error.finding,))
+    except OverBudget as error:
+        return CompiledProcess(None, (Finding(0, "", str(error), "split it into processes that call each other"),))
     refusals, warnings = (tuple(sorted(set(each))[:_FINDINGS_MAX]) for each in (source.refusals, source.warnings))
     return CompiledProcess(None if refusals else definition, refusals, warnings)
 

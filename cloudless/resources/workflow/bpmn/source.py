@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from cloudless.core.expressions.context import ExpressionError
 from cloudless.core.workflow import evaluation, json_values, limits
+from cloudless.core.workflow.budget import Budget
 from cloudless.core.workflow.graph import Language, Value
 from cloudless.resources.workflow.bpmn.document import Element, Finding
 
@@ -51,6 +52,8 @@ class Source:
         tags = {name.partition(":")[0] for each in definitions.walk() for name in (each.tag, *each.attributes)}
         self.camunda7 = "camunda" in tags and "zeebe" not in tags
         self._checked: dict[Value, str] = {}  # many events may share one message
+        self._budget = Budget()
+        self._costs: dict[Element, int] = {}
 
     def refuse(self, owner: Element, message: str, remedy: str = "", *, at: Element | None = None) -> None:
         self.refusals.append(_finding(owner, message, remedy, at))
@@ -59,8 +62,14 @@ class Source:
         self.warnings.append(_finding(owner, message, remedy, at))
 
     def root_element(self, element_id: str) -> Element | None:
-        """A message, an error or another child of `definitions`."""
-        return self._roots.get(element_id)
+        """A message, an error or another child of `definitions`. Each user reads it again, and pays for that."""
+        found = self._roots.get(element_id)
+        if found is not None and found.tag != "process":
+            if found not in self._costs:
+                sizes = (len(each.text) + sum(map(len, each.attributes.values())) for each in found.walk())
+                self._costs[found] = sum(1 + size // 8 for size in sizes)
+            self._budget.spend(self._costs[found])
+        return found
 
     def check_extensions(self, owner: Element) -> None:
         for each in owner.extensions():
@@ -73,7 +82,7 @@ class Source:
     def checked(self, owner: Element, what: str, value: Value, at: Element | None = None) -> Value:
         if value not in self._checked:
             try:
-                evaluation.check(value)
+                evaluation.check(value, self._budget)
                 self._checked[value] = ""
             except ExpressionError as error:
                 self._checked[value] = str(error)
