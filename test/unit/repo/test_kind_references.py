@@ -78,6 +78,9 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
             "cloudless/builtin_worker/{lineage,notifications}.py"
         ),
         "a DAG of Airflow's API is a workflow": "coordinator/resources/airflow/{api,dags,search}.py",
+        "a process of Camunda's API is a workflow": "coordinator/resources/camunda/{definitions,routes,tasks}.py",
+        "metrics have the label `workflow`": "cloudless/dev/workflows_dashboard.py",
+        "the Python client builds and tests workflows": "cloudless/client/_authoring/{builder,tests,trial}.py",
         "a BPMN file is a manifest of workflows": "cloudless/manifest/bpmn_files.py",
         "audit records name the target of a request": "coordinator/rpc/audit_subject.py",
         "the Python client starts runs": "cloudless/client/{_async_client,_client}.py",
