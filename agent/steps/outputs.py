@@ -18,6 +18,7 @@ from cloudless.agent.runtime.step_variables import FILES, OUTPUT
 from cloudless.core import step_jobs
 from cloudless.core.workflow import json_values
 from cloudless.errors import InvalidArgument
+from cloudless.observe.redaction import REDACTED
 
 FILES_MAX: Final = 1000
 DEPTH_MAX: Final = 32
@@ -47,6 +48,8 @@ def _redacted(value: Any, redact: Callable[[str], str]) -> Any:
         return {redact(key): _redacted(each, redact) for key, each in value.items()}
     if isinstance(value, list):
         return [_redacted(each, redact) for each in value]
+    if type(value) in (int, float) and redact(str(value)) == REDACTED:  # only as a whole: digits coincide
+        return REDACTED
     return redact(value) if isinstance(value, str) else value
 
 

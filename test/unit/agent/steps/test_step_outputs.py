@@ -69,6 +69,12 @@ def test_whole_secrets_of_the_replica_are_redacted_and_nothing_else(tmp_path):
     assert read == {"[redacted]": ["a [redacted] b", "[redacted]", "orders", "other", 1]}
 
 
+def test_a_secret_of_digits_is_redacted_as_a_number_too(tmp_path):
+    kept = redaction.SecretValues([b"48151623", b"true"], replica="r")
+    (tmp_path / OUTPUT).write_text("[48151623, 148151623, 2.5, true, null]")
+    assert outputs.read_output(tmp_path, redaction.masker(kept.replica)) == '["[redacted]",148151623,2.5,true,null]'
+
+
 def test_files_are_found_below_their_directory_up_to_a_limit(tmp_path, monkeypatch):
     assert files_of(tmp_path) == {}
     (tmp_path / FILES / "d").mkdir(parents=True)
