@@ -60,7 +60,7 @@ class StepReporter:
         gateway: Callable[[], Awaitable[str]],
     ) -> None:
         self._runtime, self._call, self._secret_of, self._gateway = runtime, call, secret_of, gateway
-        self._results: dict[str, asyncio.Task[None]] = {}  # by replica, until it is gone
+        self._results: dict[str, asyncio.Task[None]] = {}  # by replica, until it is stopped
         self._file_uploads = asyncio.Semaphore(UPLOADS_MAX)
         self._log_uploads = asyncio.Semaphore(UPLOADS_MAX)
 
@@ -79,8 +79,9 @@ class StepReporter:
                     step = assignment.spec.step if assignment and each.status.phase in _ENDED else None
                     if assignment and step and each.replica_id not in self._results:
                         self._results[each.replica_id] = tasks.create_task(self._report(assignment, step, each.status))
-                for replica_id in [each for each in self._results if replicas.assignment(each) is None]:
-                    self._results.pop(replica_id).cancel()
+                for replica_id in list(self._results):
+                    if (assignment := replicas.assignment(replica_id)) is None or assignment.stopping:
+                        self._results.pop(replica_id).cancel()
 
     async def _report(self, assignment: Assignment, step: StepAttempt, status: ReplicaStatus) -> None:
         replica_id = assignment.replica_id
@@ -125,7 +126,14 @@ class StepReporter:
             prefix=prefix,
             region=REGION,
         )
-        await _retried(lambda: uploads.upload(location, objects=objects, directory=directory), tries=UPLOAD_TRIES)
+
+        async def once() -> None:
+            # All attempts have the same keys for their files. This raises if another has taken this one's place.
+            if directory is not None:
+                await _retried(lambda: self.input_of(replica_id))
+            await uploads.upload(location, objects=objects, directory=directory)
+
+        await _retried(once, tries=UPLOAD_TRIES)
 
     async def removing(self, assignment: Assignment) -> None:
         """Before the replica's sandbox is removed. The coordinators delete a job when they have its result, so this is
@@ -148,6 +156,8 @@ class StepReporter:
             return mask(data.decode(errors="surrogateescape")).encode(errors="surrogateescape"), omitted
 
         paths = {name: self._runtime.log_path(replica_id, name) for name in names}
+        if not await asyncio.to_thread(lambda: any(map(Path.exists, paths.values()))):
+            return  # it never started, or an earlier removal has saved them and then failed
         request = pb.SaveStepLogsRequest(replica_id=replica_id)
         for name, path in paths.items():
             data, omitted = await asyncio.to_thread(read, path, 2 * tail_bytes)  # a secret may span the cut
