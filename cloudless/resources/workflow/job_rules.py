@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import dataclasses
 import re
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from cloudless.core import step_jobs, validation
 from cloudless.core.fields import KEY
@@ -14,14 +15,30 @@ from cloudless.core.workflow import templates
 from cloudless.core.workflow.graph import Executor, Work
 from cloudless.resources.workflow.checker import Checker
 
-# Programs, and their option after which the first operand is a script.
+
+class _Interpreter(NamedTuple):
+    """Patterns for its name, the option before a script, an option that holds one, and other options with a value."""
+
+    name: str
+    script: str
+    attached: str = "(?!)"
+    with_value: str = "(?!)"
+    repeats: bool = False  # it takes several scripts
+    permutes: bool = False  # its options may follow an operand
+
+
 _INTERPRETERS: Final = (
-    (re.compile(r"(a|ba|c|da|fi|k|mk|tc|z)?sh|python[0-9.]*|su"), re.compile(r"-[A-Za-z]*c[a-z]*|--command")),
-    (re.compile(r"node(js)?|perl|ruby"), re.compile(r"-[a-z]*[eEp]|--eval|--print")),
+    _Interpreter(
+        r"(a|ba|c|da|fi|k|mk|tc|z)?sh", r"-[A-Za-z]*c[a-z]*|--command", "--command=", r"[-+][A-Za-z]*[oO]|--rcfile"
+    ),
+    _Interpreter(r"python[0-9.]*", r"-[A-Za-z]*c", r"-[BEIOSsu]*c.", "-[WX]"),
+    _Interpreter("su|runuser", r"-[a-z]*c|--command", "-c.|--command=", permutes=True),
+    _Interpreter("node(js)?|bun", "-[a-z]*[ep]|--eval|--print", "--(eval|print)=", "-r|--require|--import"),
+    _Interpreter("perl|ruby|Rscript|lua", "-[a-z]*[eE]", "-[alnpw]*[eE].", "-[Ir]", repeats=True),
+    _Interpreter("php", "-r", "-r.", "-d"),
 )
-_OPTIONS_WITH_VALUE: Final = re.compile(r"[-+][A-Za-z]*[oO]")
 _TEMPLATED: Final = re.compile(r"\.(initC|c)ontainers\[\d+\]\.((command|args)\[\d+\]|env\[\d+\]\.value)")
-_VARIABLE: Final = re.compile(r"\$\((\w+)\)")
+_VARIABLE: Final = re.compile(r"\$\$|\$\(([^()]+)\)")
 
 
 def job_work(c: Checker, path: str, job: WorkloadSpec, step_input: Any) -> Work:
@@ -62,7 +79,10 @@ def job_work(c: Checker, path: str, job: WorkloadSpec, step_input: Any) -> Work:
 
 
 def _values(c: Checker, path: str, container: Container) -> dict[str, Any]:
-    filled = {each.name for each in container.env if templates.has_expression(each.value)}
+    filled: set[str] = set()
+    for each in container.env:  # a value may hold earlier ones
+        if templates.has_expression(each.value) or not filled.isdisjoint(_VARIABLE.findall(each.value)):
+            filled.add(each.name)
     words = (*container.command, *container.args)
     for index in _scripts(words if container.command else ("sh", *words)):  # the image's entry point may be a shell
         index -= not container.command
@@ -76,25 +96,31 @@ def _values(c: Checker, path: str, container: Container) -> dict[str, Any]:
         ):
             what = f"$({names[0]}) is replaced before the script runs, which would let its value run as code"
             c.report(here, what, f'write "${names[0]}"')
+    counts = Counter(each.name for each in container.env)
+    for name in sorted({each.name for each in container.env if "${{" in each.value and counts[each.name] > 1}):
+        c.report(f"{path}.env", f"{name[:70]!r} has an expression and is set twice", "rename one of the two")
     env = {each.name: each.value for each in container.env if "${{" in each.value}
     return {"command": list(container.command), "args": list(container.args), "env": env}
 
 
 def _scripts(words: Sequence[str]) -> Iterator[int]:
     """The positions of words that an interpreter runs. It may follow a wrapper, such as env or timeout."""
-    option, armed, is_value = None, False, False
+    current, armed, is_value = None, False, False
     for index, word in enumerate(words):
         if is_value:
             is_value = False
-        elif option is not None and word[:1] in ("-", "+"):
-            armed = armed or option.fullmatch(word) is not None
-            is_value = _OPTIONS_WITH_VALUE.fullmatch(word) is not None
-        elif armed:
+        elif current is not None and word[:1] in ("-", "+"):
+            if armed or re.match(current.attached, word):
+                yield index
+            armed = armed or re.fullmatch(current.script, word) is not None
+            is_value = re.fullmatch(current.with_value, word) is not None
+        elif current is not None and armed:
             yield index
-            option, armed = None, False
+            current, armed = current if current.repeats else None, False
         else:
             program = word.rpartition("/")[2]
-            option = next((flag for name, flag in _INTERPRETERS if name.fullmatch(program)), None)
+            other = current if current is not None and current.permutes else None
+            current = next((each for each in _INTERPRETERS if re.fullmatch(each.name, program)), other)
 
 
 def _texts(value: Any, path: str) -> Iterator[tuple[str, str]]:

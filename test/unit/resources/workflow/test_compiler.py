@@ -239,6 +239,17 @@ def job(container: str, more: str = "") -> str:
          ".job.containers[0].args[0]", "as code"),
         (job("args: [-c, '${{ input }}']"), ".job.containers[0].args[1]", "as code"),
         (job("command: [python3, -c, 'print(${{ input }})']"), ".job.containers[0].command[2]", "as code"),
+        (job("command: [python3, -W, ignore, -c, '${{ input }}']"), ".job.containers[0].command[4]", "as code"),
+        (job("command: [python3, '-cprint(${{ input }})']"), ".job.containers[0].command[1]", "as code"),
+        (job("command: [node, '--eval=${{ input }}']"), ".job.containers[0].command[1]", "as code"),
+        (job("command: [su, '-', app, -c, 'echo ${{ input }}']"), ".job.containers[0].command[4]", "as code"),
+        (job("command: [ruby, -r, json, -e, a, -e, '${{ input }}']"), ".job.containers[0].command[6]", "as code"),
+        (job("command: [php, -r, '${{ input }}']"), ".job.containers[0].command[2]", "as code"),
+        (job("command: [sh, -c, 'echo $(B)'], substitution: Kubernetes,"
+             " env: [{name: a.b, value: '${{ input }}'}, {name: B, value: $(a.b)}]"),
+         ".job.containers[0].command[2]", "as code"),
+        (job("substitution: Kubernetes, env: [{name: A, value: '${{ input }}'}, {name: A, value: $(A)x}]"),
+         ".job.containers[0].env", "set twice"),
         (job("workingDir: '/${{ input }}'"), ".job.containers[0].workingDir", "cannot contain an expression"),
         (job("args: [x]", ", restartPolicy: {policy: Never}"), ".job.restartPolicy", "the step's retry"),
         (job("env: [{name: '='}]"), ".job.containers[0].env[0].name", "name"),
@@ -250,8 +261,9 @@ def test_a_problem_has_its_line_and_path(step: str, path: str, words: str) -> No
     assert words in str(problem)
 
 
-def test_an_argument_of_a_script_may_be_a_template() -> None:
-    assert parsed(steps(job("""command: [sh, -c, 'echo "$1"', sh, '${{ input }}']"""))).problems == ()
+@pytest.mark.parametrize("start", ["""sh, -c, 'echo "$1"', sh""", "python, -W, ignore, app.py, -c", "perl, -e, a"])
+def test_an_argument_of_a_script_may_be_a_template(start: str) -> None:
+    assert parsed(steps(job(f"command: [{start}, '${{{{ input }}}}']"))).problems == ()
 
 
 def test_limits() -> None:
