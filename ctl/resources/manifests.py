@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 SUFFIXES: Final = (".yaml", ".yml", ".json")
 KUSTOMIZATIONS: Final = ("kustomization.yaml", "kustomization.yml", "Kustomization")
 PROBLEMS_SHOWN: Final = 100
+_NAMED_MAX: Final = 5
 
 
 def read_all(
@@ -107,6 +108,7 @@ def _sources(app: App, files: Sequence[str], recursive: bool) -> Iterator[Source
             raise _kustomized(command, path.parent)
         if path.is_dir():
             every = sorted(path.rglob("*") if recursive else path.glob("*"))
+            _note_processes(app, every)
             projects, every = compose_directories.divide(app, path, every)
             for project, members in projects.items():
                 yield from (Source(str(p), _bytes(p), str(project)) for p in members)
@@ -122,6 +124,13 @@ def _sources(app: App, files: Sequence[str], recursive: bool) -> Iterator[Source
             yield from (Source(str(p), _bytes(p), str(p)) for p in found if p.is_file())
         else:
             yield Source(name, _bytes(path))
+
+
+def _note_processes(app: App, entries: Sequence[Path]) -> None:
+    """They are not read: a directory may hold diagrams that an application beside them uses."""
+    if names := [str(each) for each in entries if each.suffix == ".bpmn"]:
+        listed = ", ".join(names[:_NAMED_MAX]) + (" and more" if names[_NAMED_MAX:] else "")
+        app.note(f"note: BPMN files in a directory are not read; name each with -f: {listed}")
 
 
 def _bytes(path: Path) -> bytes:

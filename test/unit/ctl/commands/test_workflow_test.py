@@ -32,3 +32,13 @@ def test_the_manual_passes_and_a_change_is_found(ctl, tmp_path, monkeypatch):
         assert "steps.summary.output.text: " in changed.out
     assert run("new.yaml", "--against", "old.yaml", "--ignore", "steps.summary").code == 0
     assert "step load has no stub" in ctl("workflow", "test", "old.yaml").out
+
+
+def test_the_processes_of_a_directory_are_named_but_not_read(ctl, tmp_path):
+    (folder := tmp_path / "app").mkdir()
+    (folder / "order.bpmn").write_text("not read")
+    alone = ctl("workflow", "validate", str(folder))
+    assert (alone.code, "order.bpmn" in alone.err) == (2, True)
+    (folder / "w.yaml").write_text((MANUAL.parents[1] / "config/examples/workflows/payment.yaml").read_text())
+    beside = ctl("workflow", "validate", str(folder))
+    assert (beside.code, "order.bpmn" in beside.err) == (0, True)
