@@ -21,6 +21,7 @@ from cloudless.errors import InvalidArgument
 from cloudless.observe.redaction import REDACTED
 
 FILES_MAX: Final = 1000
+FILES_BYTES_MAX: Final = 64 * 2**30  # together; a sparse file can be far larger than the disk
 DEPTH_MAX: Final = 32
 LOG_BYTES_MAX: Final = 32 * 2**20  # of one container, in the bucket
 _INVALID_FILES: Final = "InvalidFiles"
@@ -56,10 +57,10 @@ def _redacted(value: Any, redact: Callable[[str], str]) -> Any:
 def output_files(directory: Path) -> Iterator[tuple[str, BinaryIO]]:
     """Each file below CLOUDLESS_FILES with its relative path, open until the next one is asked for. Raises
     InvalidArgument (InvalidFiles)."""
-    left = FILES_MAX
+    left, bytes_left = FILES_MAX, FILES_BYTES_MAX
 
     def walk(name: str, parent: int | None, path: tuple[str, ...]) -> Iterator[tuple[str, BinaryIO]]:
-        nonlocal left
+        nonlocal left, bytes_left
         if len(path) > DEPTH_MAX:
             raise InvalidArgument(f"CLOUDLESS_FILES is more than {DEPTH_MAX} levels deep", reason=_INVALID_FILES)
         opened = os.open(name, _NO_FOLLOW | os.O_DIRECTORY, dir_fd=parent)
@@ -77,6 +78,9 @@ def output_files(directory: Path) -> Iterator[tuple[str, BinaryIO]]:
                         yield from walk(entry.name, opened, inner)
                         continue
                     with _regular(entry.name, opened, what=what, reason=_INVALID_FILES) as file:
+                        if (bytes_left := bytes_left - os.fstat(file.fileno()).st_size) < 0:
+                            message = "CLOUDLESS_FILES has more than 64 GiB; write to the bucket with `job.bucket`"
+                            raise InvalidArgument(message, reason=_INVALID_FILES)
                         yield "/".join(inner), file
         finally:
             os.close(opened)

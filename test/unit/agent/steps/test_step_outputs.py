@@ -100,3 +100,11 @@ def test_the_end_of_a_rotated_log(tmp_path):
         b"two\n",
         b"o\n",
     ]
+
+
+def test_sparse_files_beyond_the_limit_are_refused_before_any_is_read(tmp_path):
+    (tmp_path / FILES).mkdir()
+    for name in ("a", "b"):
+        with (tmp_path / FILES / name).open("wb") as file:
+            file.truncate(outputs.FILES_BYTES_MAX // 2 + 1)
+    assert reason_of(lambda: list(outputs.output_files(tmp_path))) == "InvalidFiles"
