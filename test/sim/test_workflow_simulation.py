@@ -6,7 +6,7 @@ import pytest
 
 from cloudless.coordinator.resources.run import committer, scheduler
 from cloudless.coordinator.resources.run.starts import StartRequest
-from cloudless.core.workflow import events
+from cloudless.core.workflow import events, limits
 from cloudless.errors import InvalidArgument
 from cloudless.resources.workflow import model as m
 from cloudless.testing.sim_workflow.fabric import NAMESPACE
@@ -91,3 +91,23 @@ def test_an_entry_that_is_refused_for_its_size_fails_no_other_request(monkeypatc
         assert (type(large), small) == (InvalidArgument, None)
 
     assert run_seed(0, profile=Profile(coordinators=1, stalls=0.0), script=script).violation == ""
+
+
+def test_long_paused_runs_rest_between_their_turns(monkeypatch):
+    monkeypatch.setattr(limits, "MOVES_PER_ADVANCE", 5)
+    monkeypatch.setattr(scheduler, "LONG_RUN_STEPS", 10)
+    taken = []
+
+    async def script(fabric):
+        await fabric.deploy("endless", ENDLESS["cycle"])
+        loops = await asyncio.gather(*(start(fabric, "endless") for _ in range(6)))
+        await asyncio.sleep(3)
+        engine = fabric.coordinators[0].engine
+        taken.append([engine.live(NAMESPACE, each)[1].header.steps for each in loops])
+
+    for factor in (0, scheduler.REST_FACTOR):
+        monkeypatch.setattr(scheduler, "REST_FACTOR", factor)
+        assert run_seed(0, profile=CALM, script=script).violation == ""
+    without, rested = taken
+    assert sum(rested) < sum(without) / 3
+    assert min(rested) > scheduler.LONG_RUN_STEPS, "each still gets turns"
