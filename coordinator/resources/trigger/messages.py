@@ -16,6 +16,7 @@ from cloudless.coordinator.resources.trigger.buffer import FABRIC
 from cloudless.coordinator.resources.trigger.catalog import Catalog
 from cloudless.coordinator.resources.trigger.correlation import Correlation
 from cloudless.coordinator.resources.trigger.records import Envelope, Receipt
+from cloudless.core.labels import is_dns_label
 from cloudless.core.workflow import json_values, limits
 from cloudless.core.workflow.run import PublishMessage, Run
 from cloudless.errors import InvalidArgument, NotFound, ResourceExhausted
@@ -50,6 +51,8 @@ class Message:
 
 
 def validate(message: Message) -> None:
+    if not is_dns_label(message.namespace):
+        raise InvalidArgument(f"{message.namespace[:80]!r} is not a valid namespace", reason="InvalidMessage")
     if not message.name:
         raise InvalidArgument("a message needs a name", reason="FieldRequired")
     for what, text in (("name", message.name), ("correlation key", message.key), ("id", message.id)):

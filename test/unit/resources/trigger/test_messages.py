@@ -157,6 +157,12 @@ def test_invalid_messages_are_refused(fields: dict[str, Any]) -> None:
         messages.validate(Message(NAMESPACE, **{"name": "m", **fields}))
 
 
+@pytest.mark.parametrize("namespace", ["*", "Shop/a", "n" * 64])
+def test_a_message_for_a_namespace_that_cannot_exist_is_refused(namespace: str) -> None:
+    with pytest.raises(InvalidArgument, match="namespace"):
+        messages.validate(Message(namespace, "m"))
+
+
 @triggered
 async def test_a_new_message_does_not_overtake_a_buffered_one(fabric: Triggered) -> None:
     await fabric.put("a", WAITER)
