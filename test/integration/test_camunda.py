@@ -232,6 +232,23 @@ async def test_what_is_not_supported_is_refused(c):
             )
 
 
+async def test_a_deployment_with_odd_headers_or_a_repeated_form_is_refused(c):
+    def part(parameters, text):
+        return f'--b\r\nContent-Disposition: form-data; name="resources"; {parameters}\r\n\r\n{text}\r\n'
+
+    good = part("filename=o.bpmn", ORDER) + part("filename=f.form", FORM)
+    async with workflow_api(c) as api:
+        for boundary, more, words in (
+            ("boundary=b", part("filename*=idna''%ff.bpmn", ""), "multipart"),
+            ("boundary=b", part("filename*0*=x; filename*=y", ""), "multipart"),
+            ("boundary*0*=b; boundary*=b", "", "multipart"),
+            ("boundary=b", part("filename=g.form", FORM), "g.form has the id of the form f.form"),
+        ):
+            body, kind = f"{good}{more}--b--\r\n".encode(), f"multipart/form-data; {boundary}"
+            answer = await api.ask("POST", BASE + "/deployments", body, Content_Type=kind)
+            assert (answer.status, words in answer.json["detail"]) == (400, True), answer.text
+
+
 async def test_each_route_admits_exactly_the_expected_callers(c, monkeypatch):
     monkeypatch.setattr(failure_limit, "BURST", 10_000)
     needs = dict.fromkeys(VIEWER.split(), "viewer") | dict.fromkeys(OPERATOR.split(), "operator")

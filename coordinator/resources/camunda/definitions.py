@@ -110,10 +110,16 @@ def _deployment(content_type: str, data: bytes) -> tuple[dict[str, tuple[str, Wo
     """The file and spec of each workflow by name, and the file of each form by id."""
     workflows: dict[str, tuple[str, WorkflowSpec]] = {}
     forms: dict[str, tuple[str, str]] = {}
-    for file, content in sorted(_resources(content_type, data), key=lambda each: not each[0].endswith(".form")):
+    try:
+        resources = _resources(content_type, data)
+    except (ValueError, TypeError):  # the library raises these for malformed RFC 2231 parameters
+        raise InvalidArgument("a header of the multipart body is malformed", reason="BadValue") from None
+    for file, content in sorted(resources, key=lambda each: not each[0].endswith(".form")):
         try:
             if file.endswith(".form"):
                 form_id, text = files.read_form(content)
+                if form_id in forms:
+                    raise InvalidArgument(f"{file} has the id of the form {forms[form_id][0]}", reason="BadResource")
                 forms[form_id] = file, text
                 continue
             if not file.endswith((".bpmn", ".xml")):
