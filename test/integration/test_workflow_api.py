@@ -13,11 +13,11 @@ from prometheus_client import REGISTRY
 from cloudless.coordinator.resources.apitoken.state import ApiToken, CreateApiToken
 from cloudless.coordinator.resources.run import engine as engines
 from cloudless.coordinator.resources.run import tables
-from cloudless.coordinator.resources.runapi import retention
+from cloudless.coordinator.resources.runapi import listing, retention
 from cloudless.coordinator.resources.runapi.state import DeleteRuns
 from cloudless.coordinator.resources.runapi.telemetry import Telemetry
 from cloudless.core.model import Role, RoleBinding
-from cloudless.core.workflow import limits
+from cloudless.core.workflow import limits, masking
 from cloudless.testing.coordinator import eventually, running_coordinator
 from cloudless.testing.workflow_api import manifest, workflow_api
 
@@ -320,6 +320,23 @@ async def test_masked_values_reach_only_those_who_do_the_work(c, api, capfd):
     seen = [(await api.ok("GET", path)) for path in (run, f"{run}/history", f"{run}/context", "/v1/events")]
     assert "workflow.run_failed" in json.dumps(seen[-1])
     assert email not in json.dumps(seen) + audit + "".join(capfd.readouterr())
+
+
+async def test_a_page_of_tasks_reads_a_masked_run_once_and_only_so_many_runs(api, monkeypatch):
+    form = '{title: "To ${{ item.email }}", assignee: user/bob}'
+    await api.apply("w", f'mask: [email]\nsteps: [{{name: a, forEach: {{items: "${{{{ input }}}}"}}, form: {form}}}]')
+    for _ in range(2):
+        await api.start("w", [{"email": f"u{number}@example.org"} for number in range(3)])
+    compiled, any_of = [], masking._any_of
+    monkeypatch.setattr(masking, "_any_of", lambda values: compiled.append(values) or any_of(values))
+    assert [task["title"] for task in (await api.ok("GET", "/v1/tasks"))["tasks"]] == ["To ***"] * 6
+    assert len(compiled) == 2
+
+    monkeypatch.setattr(listing, "MASKED_BYTES_MAX", 1)
+    first = await api.ok("GET", "/v1/tasks")
+    second = await api.ok("GET", f"/v1/tasks?page_token={first['nextPageToken']}")
+    assert [[task["runId"] for task in page["tasks"]] for page in (first, second)] == [["1"] * 3, ["2"] * 3]
+    assert not second["nextPageToken"]
 
 
 async def test_too_much_is_refused_with_its_cause(c, api, monkeypatch):

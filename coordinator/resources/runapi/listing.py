@@ -23,6 +23,7 @@ T = TypeVar("T")
 PAGE_SIZE_MAX: Final = 1000
 COUNT_MAX: Final = 10_000
 _TOKENS_SEEN_MAX: Final = 2000  # for one page, which may therefore be short
+MASKED_BYTES_MAX: Final = 2**20  # of the runs with a mask on one page, which reads all their values
 _is_position = re.compile(r"\d{1,18}(\.\d{1,18})*", re.ASCII).fullmatch
 
 
@@ -139,13 +140,15 @@ async def tokens(
         if (run, token) > after and wanted(namespace, run)
     )
     found: list[T] = []
-    last = ""
+    last, last_run, masked_bytes = "", 0, 0
     for seen, (run, token, namespace) in enumerate(heapq.nsmallest(_TOKENS_SEEN_MAX + 1, members)):
-        if len(found) == limit or seen == _TOKENS_SEEN_MAX:
+        if len(found) == limit or seen == _TOKENS_SEEN_MAX or (run != last_run and masked_bytes > MASKED_BYTES_MAX):
             return found, last
         live = engine.live(namespace, run)
         assert live is not None, "the index matches the state"
+        if run != last_run and graph_of(live[0]).definition.mask and (stored := live_run(state, namespace, run)):
+            masked_bytes += stored.size_bytes
         if (shown := show(graph_of(live[0]), live[1], live[1].tokens[token])) is not None:
             found.append(shown)
-        last = f"{run}.{token}"
+        last, last_run = f"{run}.{token}", run
     return found, ""

@@ -18,6 +18,7 @@ from cloudless.coordinator.rpc.backend import Backend, required
 from cloudless.coordinator.rpc.call import current, note_for_audit
 from cloudless.core.workflow import events, json_values
 from cloudless.core.workflow.graph import Graph
+from cloudless.core.workflow.masking import Mask, mask_of
 from cloudless.core.workflow.run import Failure, Run, Token
 from cloudless.errors import InvalidArgument
 
@@ -34,9 +35,14 @@ def _choice(request: Any) -> people.Choice:
     return people.Choice(request.token, request.step, request.key)
 
 
-def _shown(graph: Graph, run: Run, token: Token, *, whole: bool) -> pb.HumanTask:
-    masked = not person_in(run.header.origin.namespace).may_complete(token)
-    return views.human_task(graph, run, token, whole=whole, masked=masked)
+def _shown(graph: Graph, run: Run, token: Token, *, whole: bool, masks: dict[int, Mask] | None = None) -> pb.HumanTask:
+    """`masks` keeps the mask of each run for its other tasks: making one reads all the run's values."""
+    if person_in(run.header.origin.namespace).may_complete(token):
+        return views.human_task(graph, run, token, whole=whole, mask=None)
+    masks = {} if masks is None else masks
+    if run.id not in masks:
+        masks[run.id] = mask_of(graph, run)
+    return views.human_task(graph, run, token, whole=whole, mask=masks[run.id])
 
 
 def _task_of(done: Done) -> pb.HumanTask | None:
@@ -54,10 +60,12 @@ class HumanTaskService:
         return target, _choice(request), person_in(target.namespace)
 
     async def ListHumanTasks(self, request: pb.ListHumanTasksRequest, _: Any) -> pb.ListHumanTasksResponse:
+        masks: dict[int, Mask] = {}
+
         def show(graph: Graph, run: Run, token: Token) -> pb.HumanTask | None:
             if request.mine and not person_in(run.header.origin.namespace).may_complete(token):
                 return None
-            return _shown(graph, run, token, whole=False)
+            return _shown(graph, run, token, whole=False, masks=masks)
 
         found, next_page_token = await listing.tokens(
             self._engine,

@@ -240,10 +240,11 @@ def incident(run: Run, token: Token, mask: Mask) -> run_pb2.Incident:
     )
 
 
-def human_task(graph: Graph, run: Run, token: Token, *, whole: bool, masked: bool) -> task_pb2.HumanTask:
+def human_task(graph: Graph, run: Run, token: Token, *, whole: bool, mask: Mask | None) -> task_pb2.HumanTask:
+    """Without a `mask`, it has the real values."""
     origin, node = run.header.origin, graph.nodes[token.node]
     assert node.work is not None
-    mask = mask_of(graph, run) if masked else _NO_MASK
+    mask = mask or _NO_MASK
     task = task_pb2.HumanTask(
         namespace=origin.namespace,
         run_id=origin.id,
