@@ -339,6 +339,14 @@ async def test_a_page_of_tasks_reads_a_masked_run_once_and_only_so_many_runs(api
     assert not second["nextPageToken"]
 
 
+async def test_a_run_cannot_begin_at_a_step_that_needs_orders(api):
+    """A step that needs it and another would never start, and the run would succeed without that step."""
+    await api.apply("w", CHAIN)
+    assert (await api.ask("POST", "/v1/executions", {"workflow": "w", "at": ["b"]})).refusal == (400, "NotMovable")
+    await api.apply("w", "steps: [{name: a, worker: {type: t}, next: [b]}, {name: b, worker: {type: t}}]")
+    assert await api.states(await api.start("w", at=["b"])) == {"a": "pending", "b": "queued"}
+
+
 async def test_too_much_is_refused_with_its_cause(c, api, monkeypatch):
     await api.apply("w", "steps: [{name: a, worker: {type: t}, outputSchema: {type: string}}]")
     large, deep = "x" * limits.VALUE_BYTES_MAX, json.loads("[" * 65 + "]" * 65)

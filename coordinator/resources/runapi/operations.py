@@ -60,10 +60,17 @@ async def start(
             raise FailedPrecondition(
                 f"version {version} of {request.workflow} is not the current one", reason="VersionNotCurrent"
             )
-        nodes = graph_of(current).nodes
+        graph = graph_of(current)
+        nodes = graph.nodes
         internal = [each for each in request.at if each in nodes and (nodes[each].hidden or not each)]
         if internal and request.cause != "inference":
             raise InvalidArgument(f"the workflow has no top-level step {internal[0]!r}", reason="StepNotFound")
+        if any(graph.root.dag or nodes[each].host for each in request.at if each in nodes and each not in internal):
+            raise FailedPrecondition(
+                "a run cannot begin at a boundary event, or at a step that is ordered by `needs`",
+                reason="NotMovable",
+                remedy="leave out `at`, or rerun an earlier run from that step",
+            )
 
     def begin(transaction: Transaction) -> str:
         check(transaction)
