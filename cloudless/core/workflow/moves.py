@@ -132,8 +132,8 @@ def _begin(draft: Draft, token: Token) -> None:
         return
     if token.id == ROOT_TOKEN and node.merge:
         scope.extra = dict(fields_of(draft.values(ROOT_TOKEN).get(INPUT)))
-    scope.assignments(node.inputs)
-    assign(draft, token.id, scope.extra, local=True)
+    mapped = scope.assignments(node.inputs, fresh=True)
+    assign(draft, token.id, scope.extra | mapped, local=True)
     draft.update(token, stage=Stage.ATTEMPT)
 
 

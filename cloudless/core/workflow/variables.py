@@ -147,12 +147,14 @@ class Scope:
         """Short text, such as a task type or a correlation key. A whole number counts as its digits."""
         return "" if value is None else as_name(self.value(value, what), what)
 
-    def assignments(self, assignments: Sequence[Assignment]) -> dict[str, Any]:
-        """The variables that they give. Each sees those before it."""
+    def assignments(self, assignments: Sequence[Assignment], *, fresh: bool = False) -> dict[str, Any]:
+        """The variables that they give. Each sees those before it. One that sets a field keeps the other fields of the
+        variable, unless `fresh`, as in the input mappings of Camunda 8."""
         found: dict[str, Any] = {}
         for assignment in assignments:
             target = assignment.target
             value = self.value(assignment.value, f"variable {'.'.join(target)}" if target else "variables")
+            own = {target[0]: _with_field(found.get(target[0]), target[1:], value)} if fresh and target else None
             if target:
                 value = {target[0]: _with_field(self._or_none(target[0]) if target[1:] else None, target[1:], value)}
             elif not isinstance(value, dict):
@@ -160,7 +162,7 @@ class Scope:
             for name, each in value.items():
                 text = stored(each, f"variable {name[:60]}")  # before a later assignment can double it
                 self.charge(len(text) // _BYTES_PER_COST)
-            found |= value
+            found |= own or value
             self.extra |= value
         return found
 

@@ -391,3 +391,12 @@ def test_camunda_7() -> None:
     assert child.variables == {"m": 2}
     child.complete("work", {"extra": 1, "other": 2})
     assert run.variables == INPUT | {"got": 1}
+
+
+def test_an_input_mapping_into_an_object_passes_only_the_mapped_fields() -> None:
+    order = {"id": 1, "total": 2, "card": "4111"}
+    run = line(
+        service("x", mapping("input", order_id="=order.id", order_sum="=order.total")), variables={"order": order}
+    )
+    assert run.input("x") == {"order": {"id": 1, "sum": 2}}
+    assert run.complete("x", {}).output == {"order": order}
