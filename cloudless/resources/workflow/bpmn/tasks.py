@@ -152,6 +152,8 @@ def user(source: Source, owner: Element) -> dict[str, Any]:
                 people[kind].append(source.name(owner, "a candidate", name))
     if len(people["user"]) + len(people["group"]) > limits.CANDIDATES_MAX:
         source.refuse(owner, f"it has more than {limits.CANDIDATES_MAX} candidates", "name a group")
+    for name in filter(owner.get, ("camunda:dueDate", "camunda:followUpDate", "camunda:priority")):
+        source.warn(owner, f"{name} is not applied")
     form = owner.extension("zeebe:formDefinition") or owner
     headers = {
         FORM_ID: form.get("formId") or owner.get("camunda:formRef"),

@@ -138,3 +138,9 @@ def test_the_migration_report() -> None:
         "apply the called workflows: sub-process",
         "put users into the groups: sales",
     ]
+
+
+@pytest.mark.parametrize("name", ["dueDate", "followUpDate", "priority"])
+def test_what_camunda_7_sets_on_a_user_task_is_reported(name: str) -> None:
+    (warning,) = compile_process(definitions(element("userTask", "u", **{f"camunda__{name}": "1"}))).warnings
+    assert warning.message == f"camunda:{name} is not applied"
