@@ -7,14 +7,13 @@ from __future__ import annotations
 
 import re
 from decimal import Decimal
-from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
 from cloudless.core.expressions.context import Context, ExpressionError, References
 from cloudless.core.expressions.feel import operators
 from cloudless.core.expressions.feel.values import DECIMAL, from_json, text_of, to_json
 from cloudless.core.expressions.meter import Meter
-from cloudless.core.expressions.tokens import Cursor, Tree, tree
+from cloudless.core.expressions.tokens import Cursor, Tree, cached, tree
 
 _OPENING: Final = re.compile(r"[$#]\{")
 _NUMBER: Final = r"(?:[0-9]{1,40}(?:\.[0-9]{0,40})?|\.[0-9]{1,40})(?:[eE][-+]?[0-9]{1,3})?"
@@ -47,7 +46,7 @@ class Program(NamedTuple):
     references: References
 
 
-@lru_cache(1024)
+@cached
 def parse(text: str) -> Program:
     """Of one expression, or of text with several. Raises ExpressionError."""
     text, at = text.strip(), 0

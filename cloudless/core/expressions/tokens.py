@@ -3,15 +3,25 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any, Final, NamedTuple
+from functools import lru_cache
+from typing import Any, Final, NamedTuple, TypeVar
 
 from cloudless.core.expressions.context import ExpressionError
 
 CHARS_MAX: Final = 16_384
 NESTING_MAX: Final = 50
 HEIGHT_MAX: Final = 100  # of the tree; each operator of a chain adds one
+SHORT_CHARS_MAX: Final = 512
+
+_T = TypeVar("_T")
+
+
+def cached(parse: Callable[[str], _T]) -> Callable[[str], _T]:
+    """A tree takes up to 100 bytes for each character, so few long ones are kept."""
+    short, long = lru_cache(1024)(parse), lru_cache(32)(parse)
+    return lambda text: (short if len(text) <= SHORT_CHARS_MAX else long)(text)
 
 
 class Tree(NamedTuple):

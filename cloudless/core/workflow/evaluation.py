@@ -69,6 +69,8 @@ def evaluate(value: Value, context: Context) -> Any:
     """A JSON value. Raises ExpressionError."""
     if value.language is Language.JSON:
         return json_values.decode(value.text)
+    if value.language in (Language.FEEL, Language.SIMPLE) and len(value.text) > tokens.SHORT_CHARS_MAX:
+        context.charge(_FEEL_CHAR_COST * len(value.text))  # it may have left the cache
     meter = Meter()
     try:
         match value.language:

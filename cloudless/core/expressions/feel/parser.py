@@ -5,13 +5,12 @@ from __future__ import annotations
 import difflib
 import re
 from collections.abc import Callable, Container
-from functools import lru_cache
 from typing import Final, NamedTuple, TypeVar
 
 from cloudless.core.expressions.context import ExpressionError, References
 from cloudless.core.expressions.feel import functions
 from cloudless.core.expressions.feel.values import DECIMAL, TYPE_NAMES, temporal_of
-from cloudless.core.expressions.tokens import Cursor, Tree, tree
+from cloudless.core.expressions.tokens import Cursor, Tree, cached, tree
 
 _T = TypeVar("_T")
 _TOKEN: Final = re.compile(
@@ -47,7 +46,7 @@ class Program(NamedTuple):
     references: References
 
 
-@lru_cache(1024)
+@cached
 def parse(text: str) -> Program:
     """Raises ExpressionError."""
     return _Parser(text).program()

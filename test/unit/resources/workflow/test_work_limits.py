@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from cloudless.core.expressions.feel.parser import parse
 from cloudless.core.spec import Metadata
 from cloudless.core.workflow import budget, limits
 from cloudless.resources.workflow.compiler import Compiled, compile_workflow
@@ -87,3 +88,9 @@ def test_copies_of_a_large_variable_add_up() -> None:
     copies = (element("zeebe:input", source="=x", target="x") for _ in range(100))
     process = compiled(definitions(service("a", element("zeebe:ioMapping", "", *copies))))
     assert drive(process, {"x": "x" * 100_000}).incidents == {"a": "TooMuchWork"}
+
+
+def test_few_long_expressions_stay_in_memory() -> None:
+    short, *long = "1", *(f"{number}{' ' * 1000}" for number in range(100))
+    first = [parse(text) for text in (short, *long)]
+    assert (parse(short) is first[0], parse(long[0]) is first[1]) == (True, False)
