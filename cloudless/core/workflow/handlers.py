@@ -24,7 +24,7 @@ from cloudless.core.workflow.run import (
     StepState,
     Token,
 )
-from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
+from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
 
 _ACTIVE = (Status.QUEUED, Status.RUNNING, Status.WAITING)
 
@@ -109,6 +109,8 @@ def complete(draft: Draft, event: events.Complete) -> None:
     try:
         draft.require_room([(token.id, OUTPUT, event.output)])
     except Blocked as cause:
+        if work.executor is Executor.HUMAN:
+            raise ResourceExhausted(cause.failure.message, reason=cause.failure.code) from None
         fail(draft, events.Fail(token.id, event.attempt, cause.failure, incident=True, info=event.info))
         return
     current = event.attempt in (0, token.attempt)

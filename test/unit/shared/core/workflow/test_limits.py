@@ -122,3 +122,12 @@ def test_a_cancellation_fits_into_an_entry_whatever_hooks_it_fires():
     run = drive(dag(tell, *(task(f"t{number}", hooks=(Hook(("cancelled",), "tell"),)) for number in range(900))))
     assert run.send(events.Cancel()).runs.entry_bytes_max < ENTRY_BYTES_MAX
     assert len(run.tokens("tell")) + len(run.records(Type.HOOK_FAILED)) == 900
+
+
+def test_an_answer_that_does_not_fit_is_refused_and_its_task_stays_open(monkeypatch):
+    run = drive(dag(task("a", executor=Executor.HUMAN)))
+    monkeypatch.setattr(limits, "RUN_BYTES_MAX", 1000)
+    with pytest.raises(ResourceExhausted) as refused:
+        run.complete("a", "x" * 2000)
+    assert refused.value.reason == "RunTooLarge"
+    assert run.complete("a", "short").phase is Phase.SUCCEEDED
