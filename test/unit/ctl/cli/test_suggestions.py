@@ -190,13 +190,20 @@ def test_delete_says_not_found_as_get_does(ctl: Ctl, fabric: FakeControl, words:
 @pytest.mark.parametrize(
     ("word", "meant"),
     [
-        ("rs", "replicas"), ("alloc", "replica"), ("task", "replica"),
+        ("rs", "replicas"), ("alloc", "replica"),
         ("sts", "workload"), ("job", "workload"), ("nods", "nodes"),
     ],
 )  # fmt: skip
 def test_types_of_other_systems_lead_to_ours(ctl: Ctl, word: str, meant: str) -> None:
     outcome = ctl("get", word)
     assert (outcome.code, outcome.err) == (2, f"error: unknown resource type {word!r}\nhint: did you mean {meant!r}?\n")
+
+
+def test_a_task_may_mean_a_replica_or_a_task_of_a_workflow(ctl: Ctl) -> None:
+    outcome = ctl("get", "task")
+    assert outcome.code == 2
+    assert outcome.err.startswith("error: unknown resource type 'task'\nhint: did you mean 'replica'? ")
+    assert "`cloudlessctl task list`" in outcome.err
 
 
 @pytest.mark.parametrize(

@@ -17,6 +17,8 @@ from cloudless.errors import InvalidArgument
 from cloudless.identity.spiffe import USER
 
 BOTH_WAYS = {"WorkloadService/Exec", "WorkloadService/PortForward", "WorkloadService/Copy", "ImageService/ImportImage"}
+# HTTP reaches these through Airflow's own routes.
+BEHIND_AIRFLOW = {"AirflowService/ListDags", "AirflowService/SearchDagRuns", "AirflowService/ListTaskInstances"}
 
 
 def test_every_call_for_people_has_a_route_unless_the_caller_streams():
@@ -25,7 +27,7 @@ def test_every_call_for_people_has_a_route_unless_the_caller_streams():
         for name, method in METHODS.items()
         if name.startswith(access.API) and ({USER, "secrettoken"} & method.access.kinds or "LoginService/" in name)
     }
-    assert {route.method.removeprefix(access.API) for route in ROUTES} == wanted - BOTH_WAYS
+    assert {route.method.removeprefix(access.API) for route in ROUTES} == wanted - BOTH_WAYS - BEHIND_AIRFLOW
 
 
 def test_each_route_is_found_and_no_other_one():
