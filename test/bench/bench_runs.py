@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import sys
 import tempfile
 import time
 from pathlib import Path
@@ -15,6 +16,7 @@ from cloudless.client import AsyncClient, AsyncWorker
 from cloudless.dev.bench import Report, Sample, sample, start_coordinator
 
 RUNS = int(os.environ.get("BENCH_RUNS", "100000"))
+ROUNDS = int(os.environ.get("ROUNDS", "5"))
 LOOPS = 10
 MANIFESTS = """
 apiVersion: cloudless.dev/v1
@@ -54,13 +56,14 @@ async def run_times(client: AsyncClient) -> Sample:
 async def measure(report: Report, coordinator: psutil.Process, context: Path) -> None:
     async with AsyncClient.from_context(config_file=context) as client:
         await client.apply(MANIFESTS, chain(3))
-        # The first runs fill the caches of events, answers and pages, which have fixed sizes.
-        warm = RUNS // 4
-        for what, numbers in (("at the start", range(0)), (f"after {warm:,} runs", range(warm))):
-            await finish_runs(client, numbers)
-            report.row(f"memory {what}", base := sample([coordinator.memory_info().rss / 2**20], "MiB"))
-        await finish_runs(client, range(warm, warm + RUNS))
-        report.row(f"memory after {RUNS:,} more", sample([coordinator.memory_info().rss / 2**20], "MiB"), base=base)
+        # Memory rises until the fixed-size caches of entries, changes and answers are full.
+        report.row("memory at the start", before := sample([coordinator.memory_info().rss / 2**20], "MiB"))
+        for done in range(RUNS, ROUNDS * RUNS + 1, RUNS):
+            await finish_runs(client, range(done - RUNS, done))
+            memory = sample([coordinator.memory_info().rss / 2**20], "MiB")
+            report.row(f"memory after {done:,} runs", memory, base=before)
+            print(f"{done:,} runs: {memory.median:.0f} MiB", file=sys.stderr)
+            before = memory
 
         worker = AsyncWorker(client)
         worker.handler("add")(add)
