@@ -31,7 +31,6 @@ def wait(
         Literal["available", "complete", "deleted", "ready", "drained", "task", "incident"] | None,
         typer.Option(
             "--for",
-            metavar="CONDITION",
             help="Workloads: available, complete, deleted. Nodes: ready, drained. Runs: complete, task, incident.",
         ),
     ] = None,
