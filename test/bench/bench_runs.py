@@ -56,7 +56,7 @@ async def run_times(client: AsyncClient) -> Sample:
 async def measure(report: Report, coordinator: psutil.Process, context: Path) -> None:
     async with AsyncClient.from_context(config_file=context) as client:
         await client.apply(MANIFESTS, chain(3))
-        # Memory rises until the fixed-size caches of entries, changes and answers are full.
+        # Several rounds, because the fixed-size caches of entries, changes and answers fill slowly.
         report.row("memory at the start", before := sample([coordinator.memory_info().rss / 2**20], "MiB"))
         for done in range(RUNS, ROUNDS * RUNS + 1, RUNS):
             await finish_runs(client, range(done - RUNS, done))
