@@ -1,4 +1,4 @@
-"""Registers the RPCs of workflow runs."""
+"""Every subsystem needs this module. The RPCs of runs are in `runapi`, above this package."""
 
 from __future__ import annotations
 
