@@ -16,7 +16,7 @@ from cloudless.coordinator.core.commands import ReportNode
 from cloudless.coordinator.rpc.tls_proxy import ProxiedServer
 from cloudless.core.model import NodeState, Role
 from cloudless.identity.channel import error_from_rpc
-from cloudless.testing.coordinator import RunningCoordinator, failure_of, running_coordinator
+from cloudless.testing.coordinator import RunningCoordinator, eventually, failure_of, running_coordinator
 from cloudless.testing.fakes.fabric_model import device
 
 
@@ -258,6 +258,21 @@ async def test_a_watch_from_a_revision_that_is_not_kept_is_out_of_range(workload
     error = error_from_rpc(caught.value)
     assert error.code == "compacted"
     assert "list again" in error.remedy
+
+
+async def test_lists_and_watches_of_replicas_can_omit_the_scores(c: RunningCoordinator, workloads: Any) -> None:
+    await c.node("n1")  # never connects, so a filter rejects it
+    await c.put_workload("web")
+    await eventually(lambda: any(r.placement.rejections for r in c.state.replicas.values()), what="a decision")
+    (whole,) = (await workloads.ListReplicas(control_pb2.ListReplicasRequest())).replicas
+    (listed,) = (await workloads.ListReplicas(control_pb2.ListReplicasRequest(omit_scores=True))).replicas
+    watch = workloads.WatchReplicas(control_pb2.WatchReplicasRequest(omit_scores=True))
+    watched = (await watch.read()).replica
+    watch.cancel()
+    assert whole.placement.rejections
+    for brief in (listed, watched):
+        assert (brief.id, brief.placement.summary) == (whole.id, whole.placement.summary)
+        assert not brief.placement.rejections
 
 
 async def test_replicas_are_listed_by_workload_and_found_by_prefix(c: RunningCoordinator, workloads: Any) -> None:

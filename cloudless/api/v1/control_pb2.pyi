@@ -522,14 +522,16 @@ class DeleteReplicaResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class ListReplicasRequest(_message.Message):
-    __slots__ = ("options", "workload", "node_id")
+    __slots__ = ("options", "workload", "node_id", "omit_scores")
     OPTIONS_FIELD_NUMBER: _ClassVar[int]
     WORKLOAD_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    OMIT_SCORES_FIELD_NUMBER: _ClassVar[int]
     options: ListOptions
     workload: str
     node_id: str
-    def __init__(self, options: _Optional[_Union[ListOptions, _Mapping]] = ..., workload: _Optional[str] = ..., node_id: _Optional[str] = ...) -> None: ...
+    omit_scores: bool
+    def __init__(self, options: _Optional[_Union[ListOptions, _Mapping]] = ..., workload: _Optional[str] = ..., node_id: _Optional[str] = ..., omit_scores: bool = ...) -> None: ...
 
 class ListReplicasResponse(_message.Message):
     __slots__ = ("replicas", "next_page_token", "revision")
@@ -542,16 +544,18 @@ class ListReplicasResponse(_message.Message):
     def __init__(self, replicas: _Optional[_Iterable[_Union[_types_pb2.Replica, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., revision: _Optional[int] = ...) -> None: ...
 
 class WatchReplicasRequest(_message.Message):
-    __slots__ = ("options", "workload", "node_id", "from_revision")
+    __slots__ = ("options", "workload", "node_id", "from_revision", "omit_scores")
     OPTIONS_FIELD_NUMBER: _ClassVar[int]
     WORKLOAD_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     FROM_REVISION_FIELD_NUMBER: _ClassVar[int]
+    OMIT_SCORES_FIELD_NUMBER: _ClassVar[int]
     options: ListOptions
     workload: str
     node_id: str
     from_revision: int
-    def __init__(self, options: _Optional[_Union[ListOptions, _Mapping]] = ..., workload: _Optional[str] = ..., node_id: _Optional[str] = ..., from_revision: _Optional[int] = ...) -> None: ...
+    omit_scores: bool
+    def __init__(self, options: _Optional[_Union[ListOptions, _Mapping]] = ..., workload: _Optional[str] = ..., node_id: _Optional[str] = ..., from_revision: _Optional[int] = ..., omit_scores: bool = ...) -> None: ...
 
 class WatchReplicasResponse(_message.Message):
     __slots__ = ("replica", "deleted_id", "revision", "synced")

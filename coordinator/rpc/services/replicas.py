@@ -41,7 +41,7 @@ class Replicas:
             query=_query(request),
             page_size=request.options.page_size,
             page_token=request.options.page_token,
-            render=_to_proto,
+            render=_without_scores if request.omit_scores else _to_proto,
         )
         return control_pb2.ListReplicasResponse(
             replicas=page.items,
@@ -51,10 +51,11 @@ class Replicas:
 
     async def WatchReplicas(self, request: Any, context: Any) -> AsyncIterator[Any]:
         messages = watching.watch(self._backend.store, REPLICAS, _query(request), from_revision=request.from_revision)
+        render = _without_scores if request.omit_scores else _to_proto
         async for message in messages:
             answer = control_pb2.WatchReplicasResponse(revision=message.revision)
             if isinstance(message, watching.Present):
-                answer.replica.CopyFrom(_to_proto(message.item))
+                answer.replica.CopyFrom(render(message.item))
             elif isinstance(message, watching.Gone):
                 answer.deleted_id = str(message.key)
             else:
@@ -76,6 +77,13 @@ class Replicas:
 
 def _to_proto(replica: Replica) -> Any:
     return to_proto(replica, types_pb2.Replica)
+
+
+def _without_scores(replica: Replica) -> Any:
+    message = _to_proto(replica)
+    if message.HasField("placement"):
+        del message.placement.candidates[:], message.placement.rejections[:]
+    return message
 
 
 def _query(request: Any) -> listing.Query[Replica]:
