@@ -1,0 +1,18 @@
+// The areas of the console. Each is one lazily loaded chunk that routes the paths below its first segments.
+import { lazy } from "react";
+
+export const AREAS = [
+  { segments: ["", "nodes", "network", "events"], Routes: lazy(() => import("@/areas/fabric/routes")) },
+  {
+    segments: ["workloads", "replicas", "services", "ingresses", "deploy"],
+    Routes: lazy(() => import("@/areas/workloads/routes")),
+  },
+  { segments: ["volumes", "snapshots", "buckets"], Routes: lazy(() => import("@/areas/storage/routes")) },
+  { segments: ["workflows", "runs", "incidents", "lineage"], Routes: lazy(() => import("@/areas/workflows/routes")) },
+  { segments: ["tasks"], Routes: lazy(() => import("@/areas/tasks/routes")) },
+  {
+    segments: ["users", "tokens", "policies", "secrets", "audit"],
+    Routes: lazy(() => import("@/areas/admin/routes")),
+  },
+  { segments: ["docs"], Routes: lazy(() => import("@/areas/docs/routes")) },
+];

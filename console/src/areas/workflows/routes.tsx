@@ -1,0 +1,5 @@
+import { Switch } from "wouter";
+
+export default function Routes() {
+  return <Switch>{null}</Switch>;
+}
