@@ -271,7 +271,13 @@ async def test_only_the_named_people_answer_and_the_server_says_who_did(c, api):
         for verb in ("complete", "fail", "renew"):
             assert (await bob.ask("POST", f"/v1/tasks:{verb}", as_worker)).refusal == (400, "NotATask")
 
+        async def rights(client):
+            shown = (await client.ok("GET", f"{run}/task"))["task"]
+            return shown["mayComplete"], shown["mayRelease"]
+
+        assert [await rights(each) for each in (carol, alice)] == [(True, False), (False, False)]
         assert (await bob.ok("POST", f"{run}/claim"))["task"]["assignee"] == "user/bob"
+        assert [await rights(each) for each in (bob, carol, api)] == [(True, True), (False, False), (False, True)]
         for verb in ("claim", "release", "resume"):
             assert (await carol.ask("POST", f"{run}/{verb}")).refusal == (400, "TaskClaimed")
         await bob.ok("POST", f"{run}/release")
@@ -307,6 +313,11 @@ async def test_masked_values_reach_only_those_who_do_the_work(c, api, capfd):
     )
     email = "zoe@example.org"
     run = await api.start("w", {"to": {"email": email, "city": "Oslo"}}, key="order-17")
+    steps = (await api.ok("GET", "/v1/workflows/w/versions/1"))["version"]["steps"]
+    assert [(each["id"], each["needs"]) for each in steps] == [("a", []), ("ask", ["a"]), ("b", ["ask"])]
+    (token,) = (await api.run(run))["tokens"]
+    given = (await api.ok("GET", f"{run}/context?token={token['id']}"))["taskInput"]
+    assert given == {"to": {"email": "***", "city": "Oslo"}}
     assert (await api.work("t", {"text": f"Dear {email}"}))["input"]["to"]["email"] == email
     async with workflow_api(c, await c.user("bob", (Role.VIEWER, "default"))) as bob:
         assert (await bob.ok("GET", f"{run}/task"))["task"]["title"] == f"Write to {email}"

@@ -313,18 +313,20 @@ class GetWorkflowRunContextRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., id: _Optional[int] = ..., token: _Optional[int] = ..., scopes: bool = ...) -> None: ...
 
 class GetWorkflowRunContextResponse(_message.Message):
-    __slots__ = ("input_json", "vars_json", "steps_json", "run_json", "scopes_json")
+    __slots__ = ("input_json", "vars_json", "steps_json", "run_json", "scopes_json", "task_input_json")
     INPUT_JSON_FIELD_NUMBER: _ClassVar[int]
     VARS_JSON_FIELD_NUMBER: _ClassVar[int]
     STEPS_JSON_FIELD_NUMBER: _ClassVar[int]
     RUN_JSON_FIELD_NUMBER: _ClassVar[int]
     SCOPES_JSON_FIELD_NUMBER: _ClassVar[int]
+    TASK_INPUT_JSON_FIELD_NUMBER: _ClassVar[int]
     input_json: str
     vars_json: str
     steps_json: str
     run_json: str
     scopes_json: str
-    def __init__(self, input_json: _Optional[str] = ..., vars_json: _Optional[str] = ..., steps_json: _Optional[str] = ..., run_json: _Optional[str] = ..., scopes_json: _Optional[str] = ...) -> None: ...
+    task_input_json: str
+    def __init__(self, input_json: _Optional[str] = ..., vars_json: _Optional[str] = ..., steps_json: _Optional[str] = ..., run_json: _Optional[str] = ..., scopes_json: _Optional[str] = ..., task_input_json: _Optional[str] = ...) -> None: ...
 
 class CancelWorkflowRunRequest(_message.Message):
     __slots__ = ("namespace", "id", "reason", "phase")

@@ -7,7 +7,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class HumanTask(_message.Message):
-    __slots__ = ("namespace", "run_id", "token", "key", "workflow", "step", "name", "type", "assignee", "candidates", "created_ms", "deadline_ms", "title", "version", "input_json", "schema_json", "headers")
+    __slots__ = ("namespace", "run_id", "token", "key", "workflow", "step", "name", "type", "assignee", "candidates", "created_ms", "deadline_ms", "title", "version", "may_complete", "may_release", "input_json", "schema_json", "headers")
     class HeadersEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -29,6 +29,8 @@ class HumanTask(_message.Message):
     DEADLINE_MS_FIELD_NUMBER: _ClassVar[int]
     TITLE_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
+    MAY_COMPLETE_FIELD_NUMBER: _ClassVar[int]
+    MAY_RELEASE_FIELD_NUMBER: _ClassVar[int]
     INPUT_JSON_FIELD_NUMBER: _ClassVar[int]
     SCHEMA_JSON_FIELD_NUMBER: _ClassVar[int]
     HEADERS_FIELD_NUMBER: _ClassVar[int]
@@ -46,10 +48,12 @@ class HumanTask(_message.Message):
     deadline_ms: int
     title: str
     version: int
+    may_complete: bool
+    may_release: bool
     input_json: str
     schema_json: str
     headers: _containers.ScalarMap[str, str]
-    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., token: _Optional[int] = ..., key: _Optional[str] = ..., workflow: _Optional[str] = ..., step: _Optional[str] = ..., name: _Optional[str] = ..., type: _Optional[str] = ..., assignee: _Optional[str] = ..., candidates: _Optional[_Iterable[str]] = ..., created_ms: _Optional[int] = ..., deadline_ms: _Optional[int] = ..., title: _Optional[str] = ..., version: _Optional[int] = ..., input_json: _Optional[str] = ..., schema_json: _Optional[str] = ..., headers: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., token: _Optional[int] = ..., key: _Optional[str] = ..., workflow: _Optional[str] = ..., step: _Optional[str] = ..., name: _Optional[str] = ..., type: _Optional[str] = ..., assignee: _Optional[str] = ..., candidates: _Optional[_Iterable[str]] = ..., created_ms: _Optional[int] = ..., deadline_ms: _Optional[int] = ..., title: _Optional[str] = ..., version: _Optional[int] = ..., may_complete: bool = ..., may_release: bool = ..., input_json: _Optional[str] = ..., schema_json: _Optional[str] = ..., headers: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class ListHumanTasksRequest(_message.Message):
     __slots__ = ("namespace", "all_namespaces", "workflow", "run_id", "mine", "page_size", "page_token")

@@ -1,4 +1,5 @@
 from cloudless.api.v1 import control_pb2 as _control_pb2
+from cloudless.api.v1 import run_pb2 as _run_pb2
 from cloudless.api.v1 import spec_pb2 as _spec_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
@@ -587,7 +588,7 @@ class DeleteWorkflowResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class WorkflowVersionView(_message.Message):
-    __slots__ = ("namespace", "name", "generation", "version", "created_at_ms", "current", "live_runs", "spec", "graph", "author")
+    __slots__ = ("namespace", "name", "generation", "version", "created_at_ms", "current", "live_runs", "spec", "graph", "author", "steps")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     GENERATION_FIELD_NUMBER: _ClassVar[int]
@@ -598,6 +599,7 @@ class WorkflowVersionView(_message.Message):
     SPEC_FIELD_NUMBER: _ClassVar[int]
     GRAPH_FIELD_NUMBER: _ClassVar[int]
     AUTHOR_FIELD_NUMBER: _ClassVar[int]
+    STEPS_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     generation: int
@@ -608,7 +610,8 @@ class WorkflowVersionView(_message.Message):
     spec: WorkflowSpec
     graph: bytes
     author: str
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., generation: _Optional[int] = ..., version: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., current: bool = ..., live_runs: _Optional[int] = ..., spec: _Optional[_Union[WorkflowSpec, _Mapping]] = ..., graph: _Optional[bytes] = ..., author: _Optional[str] = ...) -> None: ...
+    steps: _containers.RepeatedCompositeFieldContainer[_run_pb2.WorkflowRunStep]
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., generation: _Optional[int] = ..., version: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., current: bool = ..., live_runs: _Optional[int] = ..., spec: _Optional[_Union[WorkflowSpec, _Mapping]] = ..., graph: _Optional[bytes] = ..., author: _Optional[str] = ..., steps: _Optional[_Iterable[_Union[_run_pb2.WorkflowRunStep, _Mapping]]] = ...) -> None: ...
 
 class ListWorkflowVersionsRequest(_message.Message):
     __slots__ = ("namespace", "name", "page_size", "page_token")

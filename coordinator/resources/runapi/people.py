@@ -45,6 +45,12 @@ class Person:
         restricted = token.task_type == APPROVAL and bool(token.candidates)
         return self.is_named(token.holder) and (not restricted or self.is_candidate(token))
 
+    def may_release(self, graph: Graph, token: Token) -> bool:
+        """Without candidates, a task that the author assigned would be open to every operator."""
+        work = graph.nodes[token.node].work
+        assigned = not token.candidates and work is not None and work.assignee is not None
+        return self.admin or (self.may_complete(token) and not assigned)
+
 
 @dataclass(frozen=True, slots=True)
 class Choice:
@@ -140,11 +146,10 @@ async def release(engine: Engine, target: Target, choice: Choice, person: Person
     def act(transaction: Transaction, run: Run) -> str:
         graph = transaction.graph(run)
         token = choice.of(graph, run)
-        work = graph.nodes[token.node].work
         if not person.admin and not person.may_complete(token):
             raise _refusal(person, token)
-        if not person.admin and not token.candidates and work is not None and work.assignee is not None:
-            raise FailedPrecondition(  # it would be open to every operator
+        if not person.may_release(graph, token):
+            raise FailedPrecondition(
                 f"task {token.node} has no candidates to give it back to",
                 reason="NoCandidates",
                 remedy="ask an admin to assign it to somebody else",

@@ -3,9 +3,12 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import Any, Final
 
 from cloudless.api.v1 import task_pb2 as pb
+from cloudless.api.v1 import workflow_pb2
+from cloudless.api.v1.convert import from_proto
 from cloudless.coordinator.resources.run import index
 from cloudless.coordinator.resources.run.decoding import graph_of
 from cloudless.coordinator.resources.run.engine import engine_of
@@ -21,6 +24,7 @@ from cloudless.core.workflow.graph import Graph
 from cloudless.core.workflow.masking import Mask, mask_of
 from cloudless.core.workflow.run import Failure, Run, Token
 from cloudless.errors import InvalidArgument
+from cloudless.resources.workflow.model import WorkflowSpec
 
 LEASE_MS: Final = 30_000
 LEASE_MS_MAX: Final = 7 * 86_400_000
@@ -37,12 +41,19 @@ def _choice(request: Any) -> people.Choice:
 
 def _shown(graph: Graph, run: Run, token: Token, *, whole: bool, masks: dict[int, Mask] | None = None) -> pb.HumanTask:
     """`masks` keeps the mask of each run for its other tasks: making one reads all the run's values."""
-    if person_in(run.header.origin.namespace).may_complete(token):
-        return views.human_task(graph, run, token, whole=whole, mask=None)
-    masks = {} if masks is None else masks
-    if run.id not in masks:
+    person, masks = person_in(run.header.origin.namespace), {} if masks is None else masks
+    may_complete = person.may_complete(token)
+    if not may_complete and run.id not in masks:
         masks[run.id] = mask_of(graph, run)
-    return views.human_task(graph, run, token, whole=whole, mask=masks[run.id])
+    task = views.human_task(graph, run, token, whole=whole, mask=None if may_complete else masks[run.id])
+    task.may_complete, task.may_release = may_complete, bool(token.holder) and person.may_release(graph, token)
+    return task
+
+
+def _camunda_schema(spec: bytes, headers: dict[str, str]) -> str:
+    from cloudless.resources.workflow.bpmn.forms import schema_text
+
+    return schema_text(from_proto(workflow_pb2.WorkflowSpec.FromString(spec), WorkflowSpec), headers)
 
 
 def _task_of(done: Done) -> pb.HumanTask | None:
@@ -84,7 +95,10 @@ class HumanTaskService:
     async def GetHumanTask(self, request: pb.GetHumanTaskRequest, _: Any) -> pb.GetHumanTaskResponse:
         version, run = await reading.load(self._engine, namespace_or_default(request.namespace), request.run_id)
         graph = graph_of(version)
-        return pb.GetHumanTaskResponse(task=_shown(graph, run, _choice(request).of(graph, run), whole=True))
+        task = _shown(graph, run, _choice(request).of(graph, run), whole=True)
+        if task.type == "user" and task.headers:  # an embedded form needs the whole file parsed
+            task.schema_json = await asyncio.to_thread(_camunda_schema, version.spec, dict(task.headers))
+        return pb.GetHumanTaskResponse(task=task)
 
     async def ClaimHumanTask(self, request: pb.ClaimHumanTaskRequest, _: Any) -> pb.ClaimHumanTaskResponse:
         done = await people.claim(self._engine, *self._acting(request), assignee=request.assignee, force=request.force)

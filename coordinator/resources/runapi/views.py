@@ -106,6 +106,11 @@ def detailed(graph: Graph, run: Run, progress: Progress | None) -> run_pb2.Workf
     return shown
 
 
+def outline(graph: Graph) -> list[run_pb2.WorkflowRunStep]:
+    """The author's steps, before any run."""
+    return [_step(node, Step(), _NO_MASK) for node in graph.definition.nodes if node.id != ROOT and not node.hidden]
+
+
 def _error(failure: Failure | None, mask: Mask, chars_max: int | None = None) -> run_pb2.StepError | None:
     if failure is None:
         return None
@@ -198,7 +203,10 @@ def context(graph: Graph, run: Run, token_id: int = ROOT_TOKEN) -> run_pb2.GetWo
     time = timestamp(origin.date_ms)
     facts = {name: getattr(origin, name) for name in ("uid", "namespace", "workflow", "actor", "cause", "key")}
     facts |= {"id": str(origin.id), "version": origin.generation, "date": time[:10], "time": time}
+    token = run.tokens.get(token_id)
+    at_task = token is not None and token.attempt and token.role is not Role.BODY and graph.nodes[token.node].work
     return run_pb2.GetWorkflowRunContextResponse(
+        task_input_json=mask.json(task_input(run, token)) if token and at_task else "",
         input_json=mask.json(run.value(ROOT_TOKEN, INPUT) or json_values.NULL),
         vars_json=mask.json(json_values.encode(visible_variables(run, token_id))),
         steps_json=json_values.encode(steps),

@@ -9,7 +9,9 @@ from typing import Any, Final
 
 from cloudless.api.v1 import workflow_pb2
 from cloudless.api.v1.convert import encode
+from cloudless.coordinator.resources.run.decoding import graph_of
 from cloudless.coordinator.resources.run.records import WorkflowVersion, current_version, find_version
+from cloudless.coordinator.resources.runapi.views import outline
 from cloudless.coordinator.resources.workflow.preparation import Preparation
 from cloudless.coordinator.resources.workflow.state import TABLE, DeleteWorkflow, StoredWorkflow
 from cloudless.coordinator.rpc import listing, watching
@@ -154,6 +156,7 @@ class Workflows:
             spec=workflow_pb2.WorkflowSpec.FromString(version.spec) if version.spec else None,
             graph=version.graph,
             author=version.author,
+            steps=outline(graph_of(version)) if version.graph else (),
         )
 
 

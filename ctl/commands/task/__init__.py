@@ -117,7 +117,7 @@ def show(
     ]
     verb = "approve" if found.type == "approval" else "complete"
     if verb == "complete":
-        cells = [form.cells(field) for field in form.fields(_schema(app, found))]
+        cells = [form.cells(field) for field in form.fields(_schema(found))]
         lines += block("Fields", rows(["NAME", "TYPE", "REQUIRED", "DESCRIPTION"], cells))
     chosen = (found.step, *(("--token", token) if token else ()))
     answer = calls.command(app, found.namespace, "task", verb, f"run/{found.run_id}", *chosen)
@@ -132,11 +132,7 @@ def _input(found: Any) -> list[str]:
     return [] if value is None else [table.safe(line) for line in formats.to_json(value).split("\n")]
 
 
-def _schema(app: App, found: Any) -> Any:
-    if found.type == "user" and found.headers:
-        from cloudless.ctl.commands.task.camunda_forms import schema_of_task
-
-        return schema_of_task(app, found)
+def _schema(found: Any) -> Any:
     return json.loads(found.schema_json or "null")
 
 
@@ -204,7 +200,7 @@ def complete(
     """
     formats.check_data(format)
     found = _call(app, "GetHumanTask", run, step, token).task
-    schema = _schema(app, found)
+    schema = _schema(found)
     if sets or file:
         answer = values.build("the answer", file=file, sets=sets, schema=lambda: schema)
     elif found.type == "approval":

@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Mapping
 from typing import Any, Final
 
-from cloudless.api.v1 import workflow_pb2
-from cloudless.api.v1.convert import from_proto
-from cloudless.ctl.app import App
-from cloudless.ctl.resources.run import calls
 from cloudless.resources.workflow.bpmn.files import form_of
 from cloudless.resources.workflow.model import WorkflowSpec
 
@@ -21,15 +18,13 @@ _TYPES: Final = {
 _DEPTH_MAX: Final = 16
 
 
-def schema_of_task(app: App, task: Any) -> dict[str, Any] | None:
-    run = calls.get(app, str(task.run_id))
-    request = workflow_pb2.GetWorkflowVersionRequest(namespace=run.namespace, name=run.workflow, version=run.version)
-    spec = app.client.call("Workflow", "GetWorkflowVersion", request).version.spec
-    text = form_of(from_proto(spec, WorkflowSpec), task.headers)
+def schema_text(spec: WorkflowSpec, headers: Mapping[str, str]) -> str:
+    """JSON, with the fields in the form's order. Empty if the task has no readable form."""
+    text = form_of(spec, headers)
     try:
-        return schema_of(json.loads(text)) if text else None
+        return json.dumps(schema_of(json.loads(text)), allow_nan=False) if text else ""
     except (ValueError, RecursionError):  # nothing has checked an embedded form
-        return None
+        return ""
 
 
 def schema_of(form: Any) -> dict[str, Any]:
@@ -65,6 +60,7 @@ def _add_field(schema: dict[str, Any], path: list[str], component: dict[str, Any
     kind = str(component.get("type"))
     choices = [each.get("value") for each in _objects(component, "values")] if kind in ("radio", "select") else []
     found = {"type": _TYPES.get(kind), "enum": choices, "title": component.get("label")}
+    found["description"] = component.get("description")
     schema.update({name: value for name, value in found.items() if value})
 
 
