@@ -120,7 +120,7 @@ class RaftEngine:
         driver.proposals.check(data)
         if term is not None and (state.role is not Role.LEADER or state.term != term):
             raise leadership_lost(term)
-        if driver.writer.full is not None and state.leader in ("", state.id):
+        if driver.writer.full is not None and len(state.voters) < 2:  # with others, it waits for another leader
             raise copy_of(driver.writer.full)
         future: asyncio.Future[Committed] = self._loop.create_future()
         driver.propose(Proposal(data, since_s=self._parts.seconds(), future=future, fence=term))

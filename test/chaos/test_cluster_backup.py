@@ -182,7 +182,11 @@ def test_backups_under_load_and_a_new_cluster_from_one(fabric, tmp_path):
     stored = tokens_by_pattern(fabric, "c4")
     assert before[-1] <= set(stored)
     assert all(len(ids) == 1 for ids in stored.values())
-    events = fabric.ctl("events", "-A", "--type", "cluster.restored", "-o", "yaml").stdout
+    events = fabric.wait_for(  # written beside the other work, after the old coordinators were removed
+        lambda: fabric.ctl("events", "-A", "--type", "cluster.restored", "-o", "yaml").stdout,
+        what="the event of the restore",
+        timeout_s=60,
+    )
     assert info.state_hash in events
     assert str(info.index) in re.findall(r"\d+", events)
 

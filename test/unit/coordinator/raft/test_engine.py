@@ -541,6 +541,23 @@ async def test_a_leader_with_a_full_disk_hands_over(members: Members):
 
 
 @scenario
+async def test_writes_that_come_after_the_leaders_disk_refused_one_wait_for_the_next_leader(members: Members):
+    await members.form(3)
+    leader = await members.leader()
+    fail_transfers(leader, 0.5)
+    leader.filesystem.full = True
+    await asyncio.gather(leader.put("x"), return_exceptions=True)
+    writes = []
+    for number in range(3000):  # before the transfer, during the election and after it
+        writes.append(asyncio.ensure_future(leader.put(f"n{number}")))
+        await asyncio.sleep(0.001)
+    assert not leader.running.leading
+    leader.filesystem.full = False
+    answers = await asyncio.gather(*writes, return_exceptions=True)
+    assert [answer for answer in answers if isinstance(answer, Exception)] == []
+
+
+@scenario
 async def test_what_is_proposed_to_a_leader_without_room_goes_to_the_next_one(members: Members):
     await members.form(3)
     leader = await members.leader()
