@@ -65,6 +65,7 @@ KINDS: Final[tuple[Kind, ...]] = (
     Kind("Autoscaler", "autoscalers", 110, ("hpa",)),
     Kind("Bucket", "buckets", 33, command_help="Manage buckets, their objects and access keys."),
     Kind("Workflow", "workflows", 120, ("wf",)),
+    Kind("Ingress", "ingresses", 105, ("ing",)),
 )
 
 # These have manifests but no entry in KINDS: the scheduler depends on how nodes and workloads are stored, and

@@ -1,3 +1,4 @@
+from cloudless.api.v1 import ingress_table_pb2 as _ingress_table_pb2
 from cloudless.api.v1 import service_pb2 as _service_pb2
 from cloudless.api.v1 import spec_pb2 as _spec_pb2
 from cloudless.api.v1 import types_pb2 as _types_pb2
@@ -11,7 +12,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class ConnectRequest(_message.Message):
-    __slots__ = ("hello", "heartbeat", "report", "device", "goodbye", "endpoints", "call_back", "egress_denial", "volumes")
+    __slots__ = ("hello", "heartbeat", "report", "device", "goodbye", "endpoints", "call_back", "egress_denial", "volumes", "ingress")
     HELLO_FIELD_NUMBER: _ClassVar[int]
     HEARTBEAT_FIELD_NUMBER: _ClassVar[int]
     REPORT_FIELD_NUMBER: _ClassVar[int]
@@ -21,6 +22,7 @@ class ConnectRequest(_message.Message):
     CALL_BACK_FIELD_NUMBER: _ClassVar[int]
     EGRESS_DENIAL_FIELD_NUMBER: _ClassVar[int]
     VOLUMES_FIELD_NUMBER: _ClassVar[int]
+    INGRESS_FIELD_NUMBER: _ClassVar[int]
     hello: Hello
     heartbeat: Heartbeat
     report: ReplicaReport
@@ -30,7 +32,8 @@ class ConnectRequest(_message.Message):
     call_back: CallBack
     egress_denial: EgressDenial
     volumes: VolumeReport
-    def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., heartbeat: _Optional[_Union[Heartbeat, _Mapping]] = ..., report: _Optional[_Union[ReplicaReport, _Mapping]] = ..., device: _Optional[_Union[_types_pb2.DeviceInfo, _Mapping]] = ..., goodbye: _Optional[_Union[Goodbye, _Mapping]] = ..., endpoints: _Optional[_Union[NodeEndpoints, _Mapping]] = ..., call_back: _Optional[_Union[CallBack, _Mapping]] = ..., egress_denial: _Optional[_Union[EgressDenial, _Mapping]] = ..., volumes: _Optional[_Union[VolumeReport, _Mapping]] = ...) -> None: ...
+    ingress: _ingress_table_pb2.IngressReport
+    def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., heartbeat: _Optional[_Union[Heartbeat, _Mapping]] = ..., report: _Optional[_Union[ReplicaReport, _Mapping]] = ..., device: _Optional[_Union[_types_pb2.DeviceInfo, _Mapping]] = ..., goodbye: _Optional[_Union[Goodbye, _Mapping]] = ..., endpoints: _Optional[_Union[NodeEndpoints, _Mapping]] = ..., call_back: _Optional[_Union[CallBack, _Mapping]] = ..., egress_denial: _Optional[_Union[EgressDenial, _Mapping]] = ..., volumes: _Optional[_Union[VolumeReport, _Mapping]] = ..., ingress: _Optional[_Union[_ingress_table_pb2.IngressReport, _Mapping]] = ...) -> None: ...
 
 class EgressDenial(_message.Message):
     __slots__ = ("replica_id", "to", "others")
@@ -43,7 +46,7 @@ class EgressDenial(_message.Message):
     def __init__(self, replica_id: _Optional[str] = ..., to: _Optional[_Iterable[str]] = ..., others: _Optional[int] = ...) -> None: ...
 
 class ConnectResponse(_message.Message):
-    __slots__ = ("welcome", "assignments", "heartbeat_ack", "open_channel", "report_ack", "coordinators", "signed_assignments", "lease_renewal", "catalogue", "network", "config_map_part", "traceparents")
+    __slots__ = ("welcome", "assignments", "heartbeat_ack", "open_channel", "report_ack", "coordinators", "signed_assignments", "lease_renewal", "catalogue", "network", "config_map_part", "ingress", "traceparents")
     class TraceparentsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -62,6 +65,7 @@ class ConnectResponse(_message.Message):
     CATALOGUE_FIELD_NUMBER: _ClassVar[int]
     NETWORK_FIELD_NUMBER: _ClassVar[int]
     CONFIG_MAP_PART_FIELD_NUMBER: _ClassVar[int]
+    INGRESS_FIELD_NUMBER: _ClassVar[int]
     TRACEPARENTS_FIELD_NUMBER: _ClassVar[int]
     welcome: Welcome
     assignments: AssignmentSet
@@ -74,8 +78,9 @@ class ConnectResponse(_message.Message):
     catalogue: Catalogue
     network: NetworkMap
     config_map_part: ConfigMapContent
+    ingress: _ingress_table_pb2.IngressTable
     traceparents: _containers.ScalarMap[str, str]
-    def __init__(self, welcome: _Optional[_Union[Welcome, _Mapping]] = ..., assignments: _Optional[_Union[AssignmentSet, _Mapping]] = ..., heartbeat_ack: _Optional[_Union[HeartbeatAck, _Mapping]] = ..., open_channel: _Optional[_Union[OpenChannel, _Mapping]] = ..., report_ack: _Optional[_Union[ReportAck, _Mapping]] = ..., coordinators: _Optional[_Union[CoordinatorList, _Mapping]] = ..., signed_assignments: _Optional[_Union[SignedAssignments, _Mapping]] = ..., lease_renewal: _Optional[_Union[SignedLease, _Mapping]] = ..., catalogue: _Optional[_Union[Catalogue, _Mapping]] = ..., network: _Optional[_Union[NetworkMap, _Mapping]] = ..., config_map_part: _Optional[_Union[ConfigMapContent, _Mapping]] = ..., traceparents: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    def __init__(self, welcome: _Optional[_Union[Welcome, _Mapping]] = ..., assignments: _Optional[_Union[AssignmentSet, _Mapping]] = ..., heartbeat_ack: _Optional[_Union[HeartbeatAck, _Mapping]] = ..., open_channel: _Optional[_Union[OpenChannel, _Mapping]] = ..., report_ack: _Optional[_Union[ReportAck, _Mapping]] = ..., coordinators: _Optional[_Union[CoordinatorList, _Mapping]] = ..., signed_assignments: _Optional[_Union[SignedAssignments, _Mapping]] = ..., lease_renewal: _Optional[_Union[SignedLease, _Mapping]] = ..., catalogue: _Optional[_Union[Catalogue, _Mapping]] = ..., network: _Optional[_Union[NetworkMap, _Mapping]] = ..., config_map_part: _Optional[_Union[ConfigMapContent, _Mapping]] = ..., ingress: _Optional[_Union[_ingress_table_pb2.IngressTable, _Mapping]] = ..., traceparents: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class Catalogue(_message.Message):
     __slots__ = ("revision", "full", "more", "network", "services", "removed", "nodes", "isolated", "policies", "removed_policies")
@@ -170,7 +175,7 @@ class CoordinatorList(_message.Message):
     def __init__(self, addresses: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ("boot_id", "instance_id", "device", "wall_clock_ms", "assignments_revision", "only_with_leader", "signed_assignments", "journal_refused", "catalogue")
+    __slots__ = ("boot_id", "instance_id", "device", "wall_clock_ms", "assignments_revision", "only_with_leader", "signed_assignments", "journal_refused", "catalogue", "ingress", "ingress_running")
     BOOT_ID_FIELD_NUMBER: _ClassVar[int]
     INSTANCE_ID_FIELD_NUMBER: _ClassVar[int]
     DEVICE_FIELD_NUMBER: _ClassVar[int]
@@ -180,6 +185,8 @@ class Hello(_message.Message):
     SIGNED_ASSIGNMENTS_FIELD_NUMBER: _ClassVar[int]
     JOURNAL_REFUSED_FIELD_NUMBER: _ClassVar[int]
     CATALOGUE_FIELD_NUMBER: _ClassVar[int]
+    INGRESS_FIELD_NUMBER: _ClassVar[int]
+    INGRESS_RUNNING_FIELD_NUMBER: _ClassVar[int]
     boot_id: str
     instance_id: str
     device: _types_pb2.DeviceInfo
@@ -189,7 +196,9 @@ class Hello(_message.Message):
     signed_assignments: bool
     journal_refused: str
     catalogue: bool
-    def __init__(self, boot_id: _Optional[str] = ..., instance_id: _Optional[str] = ..., device: _Optional[_Union[_types_pb2.DeviceInfo, _Mapping]] = ..., wall_clock_ms: _Optional[int] = ..., assignments_revision: _Optional[int] = ..., only_with_leader: bool = ..., signed_assignments: bool = ..., journal_refused: _Optional[str] = ..., catalogue: bool = ...) -> None: ...
+    ingress: bool
+    ingress_running: bool
+    def __init__(self, boot_id: _Optional[str] = ..., instance_id: _Optional[str] = ..., device: _Optional[_Union[_types_pb2.DeviceInfo, _Mapping]] = ..., wall_clock_ms: _Optional[int] = ..., assignments_revision: _Optional[int] = ..., only_with_leader: bool = ..., signed_assignments: bool = ..., journal_refused: _Optional[str] = ..., catalogue: bool = ..., ingress: bool = ..., ingress_running: bool = ...) -> None: ...
 
 class Welcome(_message.Message):
     __slots__ = ("coordinator_id", "heartbeat_interval_ms", "wall_clock_ms", "coordinators", "leaderless")

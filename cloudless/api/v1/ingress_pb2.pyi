@@ -1,0 +1,251 @@
+from cloudless.api.v1 import control_pb2 as _control_pb2
+from cloudless.api.v1 import spec_pb2 as _spec_pb2
+from google.protobuf.internal import containers as _containers
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+
+DESCRIPTOR: _descriptor.FileDescriptor
+
+class IngressRule(_message.Message):
+    __slots__ = ("host", "path", "path_type", "service", "port", "protocol", "strip_prefix")
+    HOST_FIELD_NUMBER: _ClassVar[int]
+    PATH_FIELD_NUMBER: _ClassVar[int]
+    PATH_TYPE_FIELD_NUMBER: _ClassVar[int]
+    SERVICE_FIELD_NUMBER: _ClassVar[int]
+    PORT_FIELD_NUMBER: _ClassVar[int]
+    PROTOCOL_FIELD_NUMBER: _ClassVar[int]
+    STRIP_PREFIX_FIELD_NUMBER: _ClassVar[int]
+    host: str
+    path: str
+    path_type: str
+    service: str
+    port: str
+    protocol: str
+    strip_prefix: str
+    def __init__(self, host: _Optional[str] = ..., path: _Optional[str] = ..., path_type: _Optional[str] = ..., service: _Optional[str] = ..., port: _Optional[str] = ..., protocol: _Optional[str] = ..., strip_prefix: _Optional[str] = ...) -> None: ...
+
+class IngressBackend(_message.Message):
+    __slots__ = ("service", "port", "protocol")
+    SERVICE_FIELD_NUMBER: _ClassVar[int]
+    PORT_FIELD_NUMBER: _ClassVar[int]
+    PROTOCOL_FIELD_NUMBER: _ClassVar[int]
+    service: str
+    port: str
+    protocol: str
+    def __init__(self, service: _Optional[str] = ..., port: _Optional[str] = ..., protocol: _Optional[str] = ...) -> None: ...
+
+class IngressTls(_message.Message):
+    __slots__ = ("hosts", "issuer", "secret")
+    HOSTS_FIELD_NUMBER: _ClassVar[int]
+    ISSUER_FIELD_NUMBER: _ClassVar[int]
+    SECRET_FIELD_NUMBER: _ClassVar[int]
+    hosts: _containers.RepeatedScalarFieldContainer[str]
+    issuer: str
+    secret: str
+    def __init__(self, hosts: _Optional[_Iterable[str]] = ..., issuer: _Optional[str] = ..., secret: _Optional[str] = ...) -> None: ...
+
+class IngressBasicAuth(_message.Message):
+    __slots__ = ("secret", "realm")
+    SECRET_FIELD_NUMBER: _ClassVar[int]
+    REALM_FIELD_NUMBER: _ClassVar[int]
+    secret: str
+    realm: str
+    def __init__(self, secret: _Optional[str] = ..., realm: _Optional[str] = ...) -> None: ...
+
+class IngressSpec(_message.Message):
+    __slots__ = ("rules", "default_backend", "tls", "redirect_to_https", "max_body_size_bytes", "timeout_ms", "basic_auth", "allow_from")
+    RULES_FIELD_NUMBER: _ClassVar[int]
+    DEFAULT_BACKEND_FIELD_NUMBER: _ClassVar[int]
+    TLS_FIELD_NUMBER: _ClassVar[int]
+    REDIRECT_TO_HTTPS_FIELD_NUMBER: _ClassVar[int]
+    MAX_BODY_SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
+    BASIC_AUTH_FIELD_NUMBER: _ClassVar[int]
+    ALLOW_FROM_FIELD_NUMBER: _ClassVar[int]
+    rules: _containers.RepeatedCompositeFieldContainer[IngressRule]
+    default_backend: IngressBackend
+    tls: _containers.RepeatedCompositeFieldContainer[IngressTls]
+    redirect_to_https: bool
+    max_body_size_bytes: int
+    timeout_ms: int
+    basic_auth: IngressBasicAuth
+    allow_from: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, rules: _Optional[_Iterable[_Union[IngressRule, _Mapping]]] = ..., default_backend: _Optional[_Union[IngressBackend, _Mapping]] = ..., tls: _Optional[_Iterable[_Union[IngressTls, _Mapping]]] = ..., redirect_to_https: bool = ..., max_body_size_bytes: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., basic_auth: _Optional[_Union[IngressBasicAuth, _Mapping]] = ..., allow_from: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class IngressProblem(_message.Message):
+    __slots__ = ("reason", "message", "remedy", "host", "warning")
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    REMEDY_FIELD_NUMBER: _ClassVar[int]
+    HOST_FIELD_NUMBER: _ClassVar[int]
+    WARNING_FIELD_NUMBER: _ClassVar[int]
+    reason: str
+    message: str
+    remedy: str
+    host: str
+    warning: bool
+    def __init__(self, reason: _Optional[str] = ..., message: _Optional[str] = ..., remedy: _Optional[str] = ..., host: _Optional[str] = ..., warning: bool = ...) -> None: ...
+
+class IngressCertificateStatus(_message.Message):
+    __slots__ = ("host", "issuer", "state", "secret", "expires_at_ms", "retry_at_ms", "message")
+    HOST_FIELD_NUMBER: _ClassVar[int]
+    ISSUER_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    SECRET_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    RETRY_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    host: str
+    issuer: str
+    state: str
+    secret: str
+    expires_at_ms: int
+    retry_at_ms: int
+    message: str
+    def __init__(self, host: _Optional[str] = ..., issuer: _Optional[str] = ..., state: _Optional[str] = ..., secret: _Optional[str] = ..., expires_at_ms: _Optional[int] = ..., retry_at_ms: _Optional[int] = ..., message: _Optional[str] = ...) -> None: ...
+
+class IngressNodeStatus(_message.Message):
+    __slots__ = ("node", "serving", "message")
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    SERVING_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    node: str
+    serving: bool
+    message: str
+    def __init__(self, node: _Optional[str] = ..., serving: bool = ..., message: _Optional[str] = ...) -> None: ...
+
+class IngressStatus(_message.Message):
+    __slots__ = ("addresses", "https_addresses", "ready", "problems", "certificates", "nodes")
+    ADDRESSES_FIELD_NUMBER: _ClassVar[int]
+    HTTPS_ADDRESSES_FIELD_NUMBER: _ClassVar[int]
+    READY_FIELD_NUMBER: _ClassVar[int]
+    PROBLEMS_FIELD_NUMBER: _ClassVar[int]
+    CERTIFICATES_FIELD_NUMBER: _ClassVar[int]
+    NODES_FIELD_NUMBER: _ClassVar[int]
+    addresses: _containers.RepeatedScalarFieldContainer[str]
+    https_addresses: _containers.RepeatedScalarFieldContainer[str]
+    ready: bool
+    problems: _containers.RepeatedCompositeFieldContainer[IngressProblem]
+    certificates: _containers.RepeatedCompositeFieldContainer[IngressCertificateStatus]
+    nodes: _containers.RepeatedCompositeFieldContainer[IngressNodeStatus]
+    def __init__(self, addresses: _Optional[_Iterable[str]] = ..., https_addresses: _Optional[_Iterable[str]] = ..., ready: bool = ..., problems: _Optional[_Iterable[_Union[IngressProblem, _Mapping]]] = ..., certificates: _Optional[_Iterable[_Union[IngressCertificateStatus, _Mapping]]] = ..., nodes: _Optional[_Iterable[_Union[IngressNodeStatus, _Mapping]]] = ...) -> None: ...
+
+class Ingress(_message.Message):
+    __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "status")
+    METADATA_FIELD_NUMBER: _ClassVar[int]
+    SPEC_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    CREATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    UPDATED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    STATUS_FIELD_NUMBER: _ClassVar[int]
+    metadata: _spec_pb2.Metadata
+    spec: IngressSpec
+    revision: int
+    created_at_ms: int
+    updated_at_ms: int
+    status: IngressStatus
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[IngressSpec, _Mapping]] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., status: _Optional[_Union[IngressStatus, _Mapping]] = ...) -> None: ...
+
+class PutIngressRequest(_message.Message):
+    __slots__ = ("metadata", "spec", "expected_revision", "dry_run")
+    METADATA_FIELD_NUMBER: _ClassVar[int]
+    SPEC_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_REVISION_FIELD_NUMBER: _ClassVar[int]
+    DRY_RUN_FIELD_NUMBER: _ClassVar[int]
+    metadata: _spec_pb2.Metadata
+    spec: IngressSpec
+    expected_revision: int
+    dry_run: bool
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[IngressSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., dry_run: bool = ...) -> None: ...
+
+class PutIngressResponse(_message.Message):
+    __slots__ = ("ingress", "changed")
+    INGRESS_FIELD_NUMBER: _ClassVar[int]
+    CHANGED_FIELD_NUMBER: _ClassVar[int]
+    ingress: Ingress
+    changed: str
+    def __init__(self, ingress: _Optional[_Union[Ingress, _Mapping]] = ..., changed: _Optional[str] = ...) -> None: ...
+
+class GetIngressRequest(_message.Message):
+    __slots__ = ("namespace", "name")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
+
+class GetIngressResponse(_message.Message):
+    __slots__ = ("ingress",)
+    INGRESS_FIELD_NUMBER: _ClassVar[int]
+    ingress: Ingress
+    def __init__(self, ingress: _Optional[_Union[Ingress, _Mapping]] = ...) -> None: ...
+
+class ListIngressesRequest(_message.Message):
+    __slots__ = ("options",)
+    OPTIONS_FIELD_NUMBER: _ClassVar[int]
+    options: _control_pb2.ListOptions
+    def __init__(self, options: _Optional[_Union[_control_pb2.ListOptions, _Mapping]] = ...) -> None: ...
+
+class ListIngressesResponse(_message.Message):
+    __slots__ = ("ingresses", "next_page_token", "revision")
+    INGRESSES_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    ingresses: _containers.RepeatedCompositeFieldContainer[Ingress]
+    next_page_token: str
+    revision: int
+    def __init__(self, ingresses: _Optional[_Iterable[_Union[Ingress, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., revision: _Optional[int] = ...) -> None: ...
+
+class WatchIngressesRequest(_message.Message):
+    __slots__ = ("options", "from_revision")
+    OPTIONS_FIELD_NUMBER: _ClassVar[int]
+    FROM_REVISION_FIELD_NUMBER: _ClassVar[int]
+    options: _control_pb2.ListOptions
+    from_revision: int
+    def __init__(self, options: _Optional[_Union[_control_pb2.ListOptions, _Mapping]] = ..., from_revision: _Optional[int] = ...) -> None: ...
+
+class WatchIngressesResponse(_message.Message):
+    __slots__ = ("ingress", "deleted_namespace", "deleted_name", "revision", "synced")
+    INGRESS_FIELD_NUMBER: _ClassVar[int]
+    DELETED_NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    DELETED_NAME_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    SYNCED_FIELD_NUMBER: _ClassVar[int]
+    ingress: Ingress
+    deleted_namespace: str
+    deleted_name: str
+    revision: int
+    synced: bool
+    def __init__(self, ingress: _Optional[_Union[Ingress, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: bool = ...) -> None: ...
+
+class DeleteIngressRequest(_message.Message):
+    __slots__ = ("namespace", "name")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
+
+class DeleteIngressResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class PutIngress(_message.Message):
+    __slots__ = ("metadata", "spec", "expected_revision")
+    METADATA_FIELD_NUMBER: _ClassVar[int]
+    SPEC_FIELD_NUMBER: _ClassVar[int]
+    EXPECTED_REVISION_FIELD_NUMBER: _ClassVar[int]
+    metadata: _spec_pb2.Metadata
+    spec: IngressSpec
+    expected_revision: int
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[IngressSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ...) -> None: ...
+
+class DeleteIngress(_message.Message):
+    __slots__ = ("namespace", "name")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...

@@ -1,0 +1,127 @@
+from google.protobuf.internal import containers as _containers
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+
+DESCRIPTOR: _descriptor.FileDescriptor
+
+class IngressTable(_message.Message):
+    __slots__ = ("revision", "more", "enabled", "routes", "certificates", "user_lists", "challenges")
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    MORE_FIELD_NUMBER: _ClassVar[int]
+    ENABLED_FIELD_NUMBER: _ClassVar[int]
+    ROUTES_FIELD_NUMBER: _ClassVar[int]
+    CERTIFICATES_FIELD_NUMBER: _ClassVar[int]
+    USER_LISTS_FIELD_NUMBER: _ClassVar[int]
+    CHALLENGES_FIELD_NUMBER: _ClassVar[int]
+    revision: int
+    more: bool
+    enabled: bool
+    routes: _containers.RepeatedCompositeFieldContainer[IngressRoute]
+    certificates: _containers.RepeatedCompositeFieldContainer[IngressCertificate]
+    user_lists: _containers.RepeatedCompositeFieldContainer[IngressUserList]
+    challenges: _containers.RepeatedCompositeFieldContainer[IngressChallenge]
+    def __init__(self, revision: _Optional[int] = ..., more: bool = ..., enabled: bool = ..., routes: _Optional[_Iterable[_Union[IngressRoute, _Mapping]]] = ..., certificates: _Optional[_Iterable[_Union[IngressCertificate, _Mapping]]] = ..., user_lists: _Optional[_Iterable[_Union[IngressUserList, _Mapping]]] = ..., challenges: _Optional[_Iterable[_Union[IngressChallenge, _Mapping]]] = ...) -> None: ...
+
+class IngressRoute(_message.Message):
+    __slots__ = ("id", "namespace", "ingress", "host", "path", "path_type", "service", "port", "protocol", "strip_prefix", "redirect_to_https", "max_body_size_bytes", "timeout_ms", "user_list", "realm", "allow_from", "closed")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    INGRESS_FIELD_NUMBER: _ClassVar[int]
+    HOST_FIELD_NUMBER: _ClassVar[int]
+    PATH_FIELD_NUMBER: _ClassVar[int]
+    PATH_TYPE_FIELD_NUMBER: _ClassVar[int]
+    SERVICE_FIELD_NUMBER: _ClassVar[int]
+    PORT_FIELD_NUMBER: _ClassVar[int]
+    PROTOCOL_FIELD_NUMBER: _ClassVar[int]
+    STRIP_PREFIX_FIELD_NUMBER: _ClassVar[int]
+    REDIRECT_TO_HTTPS_FIELD_NUMBER: _ClassVar[int]
+    MAX_BODY_SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
+    USER_LIST_FIELD_NUMBER: _ClassVar[int]
+    REALM_FIELD_NUMBER: _ClassVar[int]
+    ALLOW_FROM_FIELD_NUMBER: _ClassVar[int]
+    CLOSED_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    namespace: str
+    ingress: str
+    host: str
+    path: str
+    path_type: str
+    service: str
+    port: str
+    protocol: str
+    strip_prefix: str
+    redirect_to_https: bool
+    max_body_size_bytes: int
+    timeout_ms: int
+    user_list: str
+    realm: str
+    allow_from: _containers.RepeatedScalarFieldContainer[str]
+    closed: str
+    def __init__(self, id: _Optional[str] = ..., namespace: _Optional[str] = ..., ingress: _Optional[str] = ..., host: _Optional[str] = ..., path: _Optional[str] = ..., path_type: _Optional[str] = ..., service: _Optional[str] = ..., port: _Optional[str] = ..., protocol: _Optional[str] = ..., strip_prefix: _Optional[str] = ..., redirect_to_https: bool = ..., max_body_size_bytes: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., user_list: _Optional[str] = ..., realm: _Optional[str] = ..., allow_from: _Optional[_Iterable[str]] = ..., closed: _Optional[str] = ...) -> None: ...
+
+class IngressCertificate(_message.Message):
+    __slots__ = ("id", "hosts", "chain_pem", "key_pem")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    HOSTS_FIELD_NUMBER: _ClassVar[int]
+    CHAIN_PEM_FIELD_NUMBER: _ClassVar[int]
+    KEY_PEM_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    hosts: _containers.RepeatedScalarFieldContainer[str]
+    chain_pem: str
+    key_pem: str
+    def __init__(self, id: _Optional[str] = ..., hosts: _Optional[_Iterable[str]] = ..., chain_pem: _Optional[str] = ..., key_pem: _Optional[str] = ...) -> None: ...
+
+class IngressUserList(_message.Message):
+    __slots__ = ("id", "users")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    USERS_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    users: _containers.RepeatedCompositeFieldContainer[IngressUser]
+    def __init__(self, id: _Optional[str] = ..., users: _Optional[_Iterable[_Union[IngressUser, _Mapping]]] = ...) -> None: ...
+
+class IngressUser(_message.Message):
+    __slots__ = ("name", "password_hash")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    PASSWORD_HASH_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    password_hash: str
+    def __init__(self, name: _Optional[str] = ..., password_hash: _Optional[str] = ...) -> None: ...
+
+class IngressChallenge(_message.Message):
+    __slots__ = ("host", "token", "key_authorization")
+    HOST_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
+    KEY_AUTHORIZATION_FIELD_NUMBER: _ClassVar[int]
+    host: str
+    token: str
+    key_authorization: str
+    def __init__(self, host: _Optional[str] = ..., token: _Optional[str] = ..., key_authorization: _Optional[str] = ...) -> None: ...
+
+class IngressReport(_message.Message):
+    __slots__ = ("revision", "addresses", "https_addresses", "reason", "message", "rejected", "challenge_tokens")
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    ADDRESSES_FIELD_NUMBER: _ClassVar[int]
+    HTTPS_ADDRESSES_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    REJECTED_FIELD_NUMBER: _ClassVar[int]
+    CHALLENGE_TOKENS_FIELD_NUMBER: _ClassVar[int]
+    revision: int
+    addresses: _containers.RepeatedScalarFieldContainer[str]
+    https_addresses: _containers.RepeatedScalarFieldContainer[str]
+    reason: str
+    message: str
+    rejected: _containers.RepeatedCompositeFieldContainer[IngressRejection]
+    challenge_tokens: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, revision: _Optional[int] = ..., addresses: _Optional[_Iterable[str]] = ..., https_addresses: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., rejected: _Optional[_Iterable[_Union[IngressRejection, _Mapping]]] = ..., challenge_tokens: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class IngressRejection(_message.Message):
+    __slots__ = ("id", "message")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    message: str
+    def __init__(self, id: _Optional[str] = ..., message: _Optional[str] = ...) -> None: ...

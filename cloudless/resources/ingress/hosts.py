@@ -1,0 +1,68 @@
+"""Host names of ingresses: which overlap, which are private, and where each one's certificate comes from."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.core.quick import quick_frozen
+from cloudless.resources.ingress.model import ACME, FABRIC, NONE, SECRET, IngressSpec, IngressTls
+
+# No public CA issues for these: RFC 6761, 6762, 7686, 8375 and 9476, ICANN's .internal, and common undelegated names.
+_PRIVATE_SUFFIXES: Final = tuple(
+    f".{name}"
+    for name in (
+        "local", "localhost", "localdomain", "internal", "intranet", "private", "arpa", "test", "example", "invalid",
+        "lan", "home", "corp", "alt", "onion",
+    )
+)  # fmt: skip
+
+
+@quick_frozen
+class HostTls:
+    """The source of one host's certificate."""
+
+    issuer: str  # ACME, FABRIC, SECRET or NONE
+    secret: str = ""
+    explicit: bool = False  # an entry of `spec.tls` chose it
+
+
+def is_private(host: str) -> bool:
+    return "." not in host or host.endswith(_PRIVATE_SUFFIXES)
+
+
+def wildcard_of(host: str) -> str:
+    """The wildcard that matches a host; empty if none can."""
+    label, _, parent = host.partition(".")
+    return f"*.{parent}" if label and parent else ""
+
+
+def overlap(one: str, other: str) -> bool:
+    """Whether two hosts of rules compete for a name. The empty host gets only what is left, so it competes only with
+    itself."""
+    if one == other:
+        return True
+    return bool(one and other) and (wildcard_of(one) == other or wildcard_of(other) == one)
+
+
+def hosts_of(spec: IngressSpec) -> tuple[str, ...]:
+    """Each host of an ingress once, in order. The empty host stands for every name that no ingress has."""
+    return tuple(dict.fromkeys(rule.host for rule in spec.rules)) or ("",)
+
+
+def tls_of(spec: IngressSpec) -> dict[str, HostTls]:
+    """The source of the certificate of each host of an ingress."""
+    named = {host: entry for entry in spec.tls for host in entry.hosts}
+    others = next((entry for entry in spec.tls if not entry.hosts), IngressTls())
+    return {host: _source(host, named.get(host, others)) for host in hosts_of(spec)}
+
+
+def _source(host: str, entry: IngressTls) -> HostTls:
+    if entry.secret:
+        return HostTls(SECRET, entry.secret, explicit=True)
+    if entry.issuer:
+        return HostTls(entry.issuer if host else NONE, explicit=True)
+    if not host:
+        return HostTls(NONE)
+    if is_private(host):
+        return HostTls(FABRIC)
+    return HostTls(NONE if host.startswith("*.") else ACME)  # HTTP-01 cannot prove a wildcard

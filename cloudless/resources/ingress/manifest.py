@@ -1,0 +1,73 @@
+"""Ingress manifests."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from cloudless.core.violations import Violation
+from cloudless.resources import registered
+from cloudless.resources.document import Document
+from cloudless.resources.ingress.model import IngressBackend, IngressBasicAuth, IngressRule, IngressSpec, IngressTls
+from cloudless.resources.ingress.validation import validate_ingress
+
+
+@dataclass(frozen=True, slots=True)
+class IngressManifest(Document):
+    spec: IngressSpec
+
+    kind = registered("Ingress")
+    field_docs = {"metadata": "Name, namespace and labels of the ingress.", "spec": "The routes and their options."}
+    spec_docs = {
+        IngressRule: {
+            "host": (
+                "Host name in lower case, or a wildcard for one label such as *.example.org. When left out, every "
+                "host that no other rule names."
+            ),
+            "path": "Path that requests must match; / when left out.",
+            "path_type": (
+                "Prefix (the default) matches whole path segments, Exact the whole path, and StringPrefix any path "
+                "that starts with the text."
+            ),
+            "service": "Name of the service.",
+            "port": "Number or name of the service's port. May be left out if the service has one port.",
+            "protocol": "What the replicas speak: http (the default; includes WebSocket), or h2c for gRPC and HTTP/2.",
+            "strip_prefix": "Text to remove from the start of the path before the request is forwarded.",
+        },
+        IngressBackend: {
+            "service": "Name of the service.",
+            "port": "Number or name of the service's port. May be left out if the service has one port.",
+            "protocol": "What the replicas speak: http (the default), or h2c for gRPC and HTTP/2.",
+        },
+        IngressTls: {
+            "hosts": "Hosts of the rules. When left out, all that no other entry names.",
+            "issuer": (
+                "acme, fabric (the fabric's CA) or none (plain HTTP only). When left out, fabric for private names "
+                "such as *.internal, and acme for the others."
+            ),
+            "secret": "Secret with the keys tls.crt and tls.key, instead of an issuer.",
+        },
+        IngressBasicAuth: {
+            "secret": "Secret with an htpasswd file in the key auth or users, or with the keys username and password.",
+            "realm": "Text that browsers may show when they ask for the password.",
+        },
+        IngressSpec: {
+            "rules": "Routes by host and path. The most specific host wins, then the longest path.",
+            "default_backend": (
+                "Gets the requests for the rules' hosts that match no path. Without rules, it gets those for every "
+                "host that no ingress names."
+            ),
+            "tls": "Where certificates come from. A host without an entry gets the default issuer for its name.",
+            "redirect_to_https": (
+                "Whether plain HTTP is redirected. When left out, it is once the host has a certificate from ACME or a "
+                "secret."
+            ),
+            "max_body_size_bytes": "Largest request body; no limit when left out.",
+            "timeout_ms": "Longest wait for a replica's response, or for more of it; 60s when left out.",
+            "basic_auth": "Asks for a user name and a password.",
+            "allow_from": "Client addresses or networks that may use the routes; all when left out.",
+        },
+    }
+
+    def violations(self) -> Iterable[Violation]:
+        return validate_ingress(self.metadata, self.spec)

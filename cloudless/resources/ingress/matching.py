@@ -1,0 +1,101 @@
+"""Which route takes a request. These are Kubernetes' rules, and the proxy is tested against the same cases."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final, Protocol, TypeVar
+
+from cloudless.core.quick import quick_frozen
+from cloudless.core.spec import Protocol as Transport
+from cloudless.resources.ingress.hosts import hosts_of, wildcard_of
+from cloudless.resources.ingress.model import EXACT, HTTP, PREFIX, STRING_PREFIX, IngressSpec
+
+_TYPE_ORDER: Final = {EXACT: 0, PREFIX: 1, STRING_PREFIX: 2}
+
+
+@quick_frozen
+class Route:
+    """A rule with its defaults filled in, or the default backend of one host."""
+
+    number: str  # unique in its ingress
+    host: str
+    path: str
+    path_type: str
+    service: str
+    port: str
+    protocol: str
+    strip_prefix: str = ""
+    fallback: bool = False
+
+    @property
+    def key(self) -> tuple[str, str, str, bool]:
+        """Two routes with one key would take the same requests."""
+        return self.host, self.path, self.path_type, self.fallback
+
+
+class Matchable(Protocol):
+    @property
+    def host(self) -> str: ...
+    @property
+    def path(self) -> str: ...
+    @property
+    def path_type(self) -> str: ...
+
+
+class Port(Protocol):
+    @property
+    def name(self) -> str: ...
+    @property
+    def port(self) -> int: ...
+    @property
+    def protocol(self) -> Transport | None: ...
+
+
+R = TypeVar("R", bound=Matchable)
+
+
+def routes_of(spec: IngressSpec) -> Iterator[Route]:
+    for number, rule in enumerate(spec.rules):
+        path, path_type = rule.path or "/", rule.path_type or PREFIX
+        if path_type == PREFIX:
+            path = path.rstrip("/") or "/"
+        elif path_type == STRING_PREFIX and path == "/":
+            path_type = PREFIX
+        yield Route(
+            str(number), rule.host, path, path_type, rule.service, rule.port, rule.protocol or HTTP, rule.strip_prefix
+        )
+    if (to := spec.default_backend) is not None:
+        for number, host in enumerate(hosts_of(spec)):
+            yield Route(f"default-{number}", host, "/", PREFIX, to.service, to.port, to.protocol or HTTP, fallback=True)
+
+
+def precedence(route: Route) -> tuple[str, bool, int, int, str]:
+    """The sort key of the route table: by host, then the longest path, then Exact before Prefix."""
+    return route.host, route.fallback, -len(route.path), _TYPE_ORDER.get(route.path_type, 0), route.path
+
+
+def path_matches(route: Matchable, path: str) -> bool:
+    if route.path_type == EXACT:
+        return path == route.path
+    if route.path_type == STRING_PREFIX or route.path == "/":
+        return path.startswith(route.path)
+    return path == route.path or path.startswith(route.path + "/")
+
+
+def match(routes: Iterable[R], authority: str, path: str) -> R | None:
+    """The route for a Host header and a path, of routes in order of `precedence`. A request never falls through to a
+    less specific host, which another namespace may own."""
+    host = authority.lower().partition(":")[0].removesuffix(".")
+    listed = list(routes)
+    for candidate in (host, wildcard_of(host), ""):
+        if of_host := [route for route in listed if route.host == candidate]:
+            return next((route for route in of_host if path_matches(route, path.partition("?")[0])), None)
+    return None
+
+
+def port_index(ports: Sequence[Port], wanted: str) -> int | None:
+    """The position of the TCP port of a service that a route names by number or name, or of its only one."""
+    tcp = [index for index, port in enumerate(ports) if port.protocol in (None, Transport.TCP)]
+    if not wanted:
+        return tcp[0] if len(tcp) == 1 else None
+    return next((index for index in tcp if wanted in (str(ports[index].port), ports[index].name)), None)

@@ -1,0 +1,129 @@
+"""Ingresses. Each class has the fields of its message in ingress.proto."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.core.fields import quantity
+from cloudless.core.quick import quick_frozen
+from cloudless.core.spec import Metadata
+
+INGRESS_LABEL: Final = "ingress.cloudless.io/enabled"  # of the nodes that run the proxy; its value is "true"
+EXACT: Final = "Exact"
+PREFIX: Final = "Prefix"
+STRING_PREFIX: Final = "StringPrefix"
+HTTP: Final = "http"
+H2C: Final = "h2c"
+ACME: Final = "acme"
+FABRIC: Final = "fabric"
+SECRET: Final = "secret"  # noqa: S105
+NONE: Final = "none"
+TIMEOUT_MS_DEFAULT: Final = 60_000
+
+
+@quick_frozen
+class IngressRule:
+    """Sends the requests for a host and a path to a service of the ingress's namespace."""
+
+    host: str = ""
+    path: str = ""
+    path_type: str = ""
+    service: str = ""
+    port: str = quantity("port", key="port", default="")
+    protocol: str = ""
+    strip_prefix: str = ""
+
+
+@quick_frozen
+class IngressBackend:
+    """A port of a service of the ingress's namespace."""
+
+    service: str = ""
+    port: str = quantity("port", key="port", default="")
+    protocol: str = ""
+
+
+@quick_frozen
+class IngressTls:
+    """Where the certificates of some hosts come from."""
+
+    hosts: tuple[str, ...] = ()
+    issuer: str = ""
+    secret: str = ""
+
+
+@quick_frozen
+class IngressBasicAuth:
+    """HTTP basic authentication."""
+
+    secret: str = ""
+    realm: str = ""
+
+
+@quick_frozen
+class IngressSpec:
+    """Routes, and the options that apply to all of them."""
+
+    rules: tuple[IngressRule, ...] = ()
+    default_backend: IngressBackend | None = None
+    tls: tuple[IngressTls, ...] = ()
+    redirect_to_https: bool | None = None
+    max_body_size_bytes: int = quantity("bytes", key="maxBodySize")
+    timeout_ms: int = quantity("duration", key="timeout")
+    basic_auth: IngressBasicAuth | None = None
+    allow_from: tuple[str, ...] = ()
+
+
+@quick_frozen
+class IngressProblem:
+    """A reason why a route does not work."""
+
+    reason: str = ""
+    message: str = ""
+    remedy: str = ""
+    host: str = ""
+    warning: bool = False
+
+
+@quick_frozen
+class IngressCertificateStatus:
+    """The certificate of one host."""
+
+    host: str = ""
+    issuer: str = ""
+    state: str = ""
+    secret: str = ""
+    expires_at_ms: int = 0
+    retry_at_ms: int = 0
+    message: str = ""
+
+
+@quick_frozen
+class IngressNodeStatus:
+    """What one ingress node does with an ingress."""
+
+    node: str = ""
+    serving: bool = False
+    message: str = ""
+
+
+@quick_frozen
+class IngressStatus:
+    """Where an ingress answers, and why it does not."""
+
+    addresses: tuple[str, ...] = ()
+    https_addresses: tuple[str, ...] = ()
+    ready: bool = False
+    problems: tuple[IngressProblem, ...] = ()
+    certificates: tuple[IngressCertificateStatus, ...] = ()
+    nodes: tuple[IngressNodeStatus, ...] = ()
+
+
+@quick_frozen
+class Ingress:
+    metadata: Metadata = Metadata()
+    spec: IngressSpec = IngressSpec()
+    revision: int = 0
+    created_at_ms: int = 0
+    updated_at_ms: int = 0
+    status: IngressStatus | None = None  # computed when read

@@ -1,0 +1,163 @@
+"""The rules for an ingress that can be checked without a coordinator."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Final
+
+from cloudless.core.host_names import parse_network
+from cloudless.core.labels import is_dns_label
+from cloudless.core.spec import Metadata
+from cloudless.core.validation import validate_metadata
+from cloudless.core.violations import Violation
+from cloudless.resources.ingress import model
+from cloudless.resources.ingress.hosts import hosts_of, is_private, tls_of
+from cloudless.resources.ingress.matching import routes_of
+from cloudless.resources.ingress.model import IngressBackend, IngressRule, IngressSpec
+
+RULES_MAX: Final = 1000
+NETWORKS_MAX: Final = 256
+HOST_LENGTH_MAX: Final = 253
+PATH_LENGTH_MAX: Final = 512
+TIMEOUT_MS_MAX: Final = 24 * 3_600_000
+BODY_BYTES_MAX: Final = 1 << 50
+
+_LABEL: Final = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
+# RFC 3986's path characters. Escapes of those that need none are left out, so that a path has one spelling.
+_PATH: Final = re.compile(r"/([A-Za-z0-9/._~!$&'()*+,;=:@-]|%(?:[89A-F][0-9A-F]|2[02-35]|3[CEF]|5[BDE]|7[BCD]))*")
+_REALM: Final = re.compile(r"[ !#-\[\]-~]{0,128}")
+_SECRET_NAME: Final = re.compile(r"[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?")
+
+
+def validate_ingress(metadata: Metadata, spec: IngressSpec) -> Iterator[Violation]:
+    yield from validate_metadata(metadata)
+    yield from _spec(spec)
+
+
+def host_problem(host: str) -> tuple[str, str] | None:
+    """What is wrong with the host of a rule, and the remedy. A valid host has one spelling."""
+    shown, labels = repr(host[:80]), host.removeprefix("*.").split(".")
+    if len(host) > HOST_LENGTH_MAX:
+        return f"the host has {len(host)} characters", f"use at most {HOST_LENGTH_MAX}"
+    if not host.isascii():
+        return f"{shown} is not ASCII", "write the name in Punycode (xn--...), as it is in DNS"
+    if host != (plain := host.lower().removesuffix(".")):
+        return f"{shown} has capital letters or a final dot", f"write {plain[:80]!r}"
+    if "*" in host.removeprefix("*."):
+        return f"{shown} is not a wildcard", "only the whole first label may be *, as in *.example.org"
+    if not all(map(_LABEL.fullmatch, labels)):
+        return f"{shown} is not a host name", "write a name such as photos.example.org, without scheme, port or path"
+    if labels[-1].isdigit():
+        return f"{shown} is an address, not a name", "leave the host out to answer at the nodes' addresses"
+    if host.startswith("*.") and len(labels) == 1 and not is_private(host):
+        return f"{shown} covers a whole top-level domain", "name a domain of yours, as in *.example.org"
+    return None
+
+
+def path_problem(path: str) -> tuple[str, str] | None:
+    """What is wrong with the path of a rule, and the remedy."""
+    if len(path) > PATH_LENGTH_MAX:
+        return f"the path has {len(path)} characters", f"use at most {PATH_LENGTH_MAX}"
+    if not _PATH.fullmatch(path):
+        remedy = "start it with /, and leave out any query; escape spaces and non-ASCII text only, as in %20 or %C3%A9"
+        return f"{path[:80]!r} is not a URL path", remedy
+    if "//" in path or {".", ".."} & set(path.split("/")):
+        return f"{path[:80]!r} has an empty, . or .. segment", "remove that segment"
+    return None
+
+
+def _spec(spec: IngressSpec) -> Iterator[Violation]:
+    for key, entries, limit in (
+        ("rules", spec.rules, RULES_MAX),
+        ("tls", spec.tls, RULES_MAX),
+        ("allowFrom", spec.allow_from, NETWORKS_MAX),
+    ):
+        if len(entries) > limit:
+            yield Violation(f"spec.{key}", f"there are {len(entries)} entries", f"use at most {limit}")
+            return
+    if not spec.rules and spec.default_backend is None:
+        yield Violation("spec", "an ingress needs rules or a defaultBackend", "add a rule with a host and a service")
+    for index, rule in enumerate(spec.rules):
+        yield from _rule(rule, f"spec.rules[{index}]")
+    if spec.default_backend is not None:
+        yield from _backend(spec.default_backend, "spec.defaultBackend")
+    first: dict[object, str] = {}
+    for route in routes_of(spec):
+        if (other := first.setdefault(route.key, route.number)) != route.number:
+            yield Violation(f"spec.rules[{route.number}]", f"rule {other} has the same host and path", "remove one")
+    yield from _tls(spec)
+    yield from _options(spec)
+
+
+def _rule(rule: IngressRule, at: str) -> Iterator[Violation]:
+    if rule.host and (problem := host_problem(rule.host)):
+        yield Violation(f"{at}.host", *problem)
+    if rule.path and (problem := path_problem(rule.path)):
+        yield Violation(f"{at}.path", *problem)
+    if rule.path_type not in ("", model.EXACT, model.PREFIX, model.STRING_PREFIX):
+        what = f"{rule.path_type[:40]!r} is not a path type"
+        yield Violation(f"{at}.pathType", what, "use Prefix, Exact or StringPrefix")
+    if rule.strip_prefix and (problem := path_problem(rule.strip_prefix)):
+        yield Violation(f"{at}.stripPrefix", *problem)
+    elif not (rule.path or "/").startswith(rule.strip_prefix):
+        what = f"the rule's path does not start with {rule.strip_prefix[:80]!r}"
+        yield Violation(f"{at}.stripPrefix", what, "strip the path, or its beginning")
+    yield from _backend(rule, at)
+
+
+def _backend(to: IngressRule | IngressBackend, at: str) -> Iterator[Violation]:
+    if not is_dns_label(to.service):
+        what = f"{to.service[:80]!r} is not the name of a service" if to.service else "no service is named"
+        yield Violation(f"{at}.service", what, "name a service of the ingress's namespace")
+    numeric = to.port.isascii() and to.port.isdigit()
+    if to.port and not (is_dns_label(to.port) and (not numeric or (to.port[0] != "0" and int(to.port) < 1 << 16))):
+        yield Violation(f"{at}.port", f"{to.port[:40]!r} is not a port", "use a number from 1 to 65535, or a name")
+    if to.protocol not in ("", model.HTTP, model.H2C):
+        yield Violation(f"{at}.protocol", f"{to.protocol[:40]!r} is not a protocol", "use http, or h2c for gRPC")
+
+
+def _tls(spec: IngressSpec) -> Iterator[Violation]:
+    hosts = set(hosts_of(spec))
+    seen: set[str | None] = set()
+    for index, entry in enumerate(spec.tls):
+        at = f"spec.tls[{index}]"
+        if entry.issuer not in ("", model.ACME, model.FABRIC, model.NONE):
+            yield Violation(f"{at}.issuer", f"{entry.issuer[:40]!r} is not an issuer", "use acme, fabric or none")
+        if entry.secret and entry.issuer:
+            yield Violation(at, "an entry has both a secret and an issuer", "remove one")
+        if entry.secret and not _SECRET_NAME.fullmatch(entry.secret):
+            yield Violation(f"{at}.secret", f"{entry.secret[:80]!r} is not the name of a secret", "correct the name")
+        for host in entry.hosts or (None,):
+            if host in seen:
+                what = "two entries have no hosts" if host is None else f"{host[:80]!r} is listed twice"
+                yield Violation(f"{at}.hosts", what, "remove one")
+            elif host is not None and (not host or host not in hosts):
+                yield Violation(f"{at}.hosts", f"no rule has the host {host[:80]!r}", "list only hosts of the rules")
+            seen.add(host)
+    for host, source in tls_of(spec).items():
+        name = host[:80] or "a rule without a host"
+        if source.issuer == model.ACME and (is_private(host) or host.startswith("*.")):
+            why = "a private name" if is_private(host) else "a wildcard"
+            yield Violation("spec.tls", f"ACME cannot issue for {name}: it is {why}", "use fabric or a secret")
+        if source.issuer == model.NONE and spec.redirect_to_https:
+            what = f"{name} has no certificate, so HTTPS would not answer"
+            yield Violation("spec.redirectToHttps", what, "give it one in spec.tls, or remove the redirect")
+
+
+def _options(spec: IngressSpec) -> Iterator[Violation]:
+    if not 0 <= spec.max_body_size_bytes <= BODY_BYTES_MAX:
+        yield Violation("spec.maxBodySize", "the size is out of range", "use a size such as 100Mi, or leave it out")
+    if not 0 <= spec.timeout_ms <= TIMEOUT_MS_MAX:
+        yield Violation("spec.timeout", "the time is out of range", "use at most 24h")
+    if (auth := spec.basic_auth) is not None:
+        if not _SECRET_NAME.fullmatch(auth.secret):
+            what = f"{auth.secret[:80]!r} is not the name of a secret"
+            yield Violation("spec.basicAuth.secret", what, "name a secret of the ingress's namespace")
+        if not _REALM.fullmatch(auth.realm):
+            remedy = "use at most 128 printable ASCII characters, without double quotes or backslashes"
+            yield Violation("spec.basicAuth.realm", "the realm cannot be sent in a header", remedy)
+    for index, text in enumerate(spec.allow_from):
+        if parse_network(text) is None:
+            what = f"{text[:60]!r} is not an address or a network"
+            yield Violation(f"spec.allowFrom[{index}]", what, "write it as 192.0.2.7 or 192.0.2.0/24")

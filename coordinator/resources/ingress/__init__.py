@@ -1,0 +1,1 @@
+"""The Ingress kind: storage and API."""

@@ -1,0 +1,119 @@
+"""IngressService."""
+
+# ruff: noqa: N802 (gRPC names the handlers)
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from typing import Any, Final
+
+from cloudless.api.v1 import ingress_pb2
+from cloudless.api.v1.convert import from_proto, to_proto
+from cloudless.coordinator.resources.ingress.state import TABLE, DeleteIngress, PutIngress
+from cloudless.coordinator.rpc import listing, watching
+from cloudless.coordinator.rpc.access import (
+    in_metadata,
+    in_namespace,
+    in_options,
+    namespace_or_default,
+    operate,
+    view,
+    view_visible,
+)
+from cloudless.coordinator.rpc.backend import Backend, refuse_violations
+from cloudless.coordinator.rpc.call import current
+from cloudless.coordinator.rpc.collection import Collection
+from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
+from cloudless.core import defaults
+from cloudless.core.spec import Metadata
+from cloudless.core.validation import validate_metadata
+from cloudless.errors import NotFound
+from cloudless.resources.ingress.model import Ingress, IngressSpec
+from cloudless.resources.ingress.validation import validate_ingress
+
+_INGRESSES: Final = Collection.of(TABLE)
+
+
+class Ingresses:
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+
+    async def PutIngress(self, request: Any, context: Any) -> Any:
+        metadata, spec = (
+            defaults.metadata_of(from_proto(request.metadata, Metadata)),
+            from_proto(request.spec, IngressSpec),
+        )
+        refuse_violations(validate_ingress(metadata, spec))
+        put = PutIngress(metadata, spec, request.expected_revision if request.HasField("expected_revision") else None)
+        if request.dry_run:
+            result, state = self._backend.dry_run(put)
+        else:
+            result, state = await self._backend.write(put), self._backend.state
+        # Another call may have deleted it already.
+        ingress = state.table(Ingress).get((metadata.namespace, metadata.name)) or Ingress(
+            metadata, spec, result.revision
+        )
+        return ingress_pb2.PutIngressResponse(ingress=_to_proto(ingress), changed=result.changed)
+
+    async def GetIngress(self, request: Any, context: Any) -> Any:
+        namespace, name = key = _key(request)
+        ingress = self._backend.state.table(Ingress).get(key)
+        if ingress is None:
+            raise NotFound(f"ingress {name!r} was not found in namespace {namespace}", reason="IngressNotFound")
+        return ingress_pb2.GetIngressResponse(ingress=_to_proto(ingress))
+
+    async def ListIngresses(self, request: Any, context: Any) -> Any:
+        snapshot, options = self._backend.store.snapshot, request.options
+        page = listing.page(
+            _INGRESSES,
+            snapshot.state,
+            index=snapshot.index,
+            query=listing.query(current(), options),
+            page_size=options.page_size,
+            page_token=options.page_token,
+            render=_to_proto,
+        )
+        return ingress_pb2.ListIngressesResponse(
+            ingresses=page.items, next_page_token=page.next_page_token, revision=page.revision
+        )
+
+    async def WatchIngresses(self, request: Any, context: Any) -> AsyncIterator[Any]:
+        query = listing.query(current(), request.options)
+        async for event in watching.watch(self._backend.store, _INGRESSES, query, from_revision=request.from_revision):
+            response = ingress_pb2.WatchIngressesResponse(revision=event.revision)
+            if isinstance(event, watching.Present):
+                response.ingress.CopyFrom(_to_proto(event.item))
+            elif isinstance(event, watching.Gone):
+                response.deleted_namespace, response.deleted_name = event.key[0], event.key[1]
+            else:
+                response.synced = True
+            yield response
+
+    async def DeleteIngress(self, request: Any, context: Any) -> Any:
+        # The apply function decides whether the ingress exists, so a retry gets the result of the first attempt.
+        await self._backend.write(DeleteIngress(*_key(request)))
+        return ingress_pb2.DeleteIngressResponse()
+
+
+def _key(request: Any) -> tuple[str, str]:
+    metadata = Metadata(request.name, namespace_or_default(request.namespace))
+    refuse_violations(validate_metadata(metadata))
+    return metadata.namespace, metadata.name
+
+
+def _to_proto(ingress: Ingress) -> Any:
+    return to_proto(ingress, ingress_pb2.Ingress)
+
+
+SERVICERS: Final = (
+    Servicer(
+        ingress_pb2.DESCRIPTOR.services_by_name["IngressService"],
+        Ingresses,
+        (
+            Method("PutIngress", operate(in_metadata), WRITE, "PUT /v1/ingresses/{name}"),
+            Method("GetIngress", view(in_namespace), READ, "GET /v1/ingresses/{name}"),
+            Method("ListIngresses", view_visible(in_options), READ, "GET /v1/ingresses"),
+            Method("WatchIngresses", view_visible(in_options), READ, "GET /v1/ingresses:watch"),
+            Method("DeleteIngress", operate(in_namespace), WRITE, "DELETE /v1/ingresses/{name}"),
+        ),
+    ),
+)
