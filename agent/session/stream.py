@@ -123,7 +123,10 @@ class Link:
         self._on_doubt = on_doubt
         self._leaderless_since_s: float | None = None
         self._sending = asyncio.Lock()
-        self._interval_s = HEARTBEAT_INTERVAL_MS_DEFAULT / 1000
+        self._interval_s = HEARTBEAT_INTERVAL_MS_DEFAULT / 1000  # the coordinator's configured one
+        self._asked_s = 0.0  # the longer one that it asks for now, if any
+        self._stretch_s = 0.0  # how much later than after `_interval_s` the next heartbeat is due
+        self._hurry = asyncio.Event()  # a shorter interval was asked for
         self._heard_s = 0.0
         self._beats_sent: dict[int, float] = {}
         self._rtt_us = 0
@@ -143,7 +146,7 @@ class Link:
     def doubt(self) -> str:
         """Why another coordinator may serve better: `silent`, `leaderless`; empty while there is no reason."""
         now_s = self._now_s()
-        if now_s - self._heard_s > max(_DOUBT_S_MIN, _DOUBTFUL_HEARTBEATS * self._interval_s):
+        if now_s - self._heard_s > max(_DOUBT_S_MIN, _DOUBTFUL_HEARTBEATS * self._interval_s) + self._stretch_s:
             return SILENT
         since_s = self._leaderless_since_s
         return LEADERLESS if since_s is not None and now_s - since_s > _LEADERLESS_S else ""
@@ -161,6 +164,7 @@ class Link:
             signed_assignments=services.grants is not None,
             journal_refused=services.journal_refused(),
             catalogue=services.learn_catalogue is not None,
+            adaptive_heartbeat=True,
         )
         self._greeted_with = to_proto(services.device(), types_pb2.DeviceInfo)
         hello.device.CopyFrom(self._greeted_with)
@@ -172,6 +176,7 @@ class Link:
         self.coordinator_id = welcome.coordinator_id
         interval_ms = welcome.heartbeat_interval_ms or HEARTBEAT_INTERVAL_MS_DEFAULT
         self._interval_s = max(HEARTBEAT_INTERVAL_MS_MIN, interval_ms) / 1000
+        self._learn_interval(welcome.next_heartbeat_ms)
         self._heard_s = self._now_s()
         self._learn_leader(leaderless=welcome.leaderless)
         skew_ms = services.clock.now_ms() - welcome.wall_clock_ms
@@ -233,6 +238,15 @@ class Link:
         elif self._leaderless_since_s is None:
             self._leaderless_since_s = self._now_s()
 
+    def _learn_interval(self, next_heartbeat_ms: int) -> None:
+        """A longer one begins with the next heartbeat, which announces it: the coordinator judges by that."""
+        self._asked_s = next_heartbeat_ms / 1000
+        if self._next_stretch_s() < self._stretch_s:
+            self._hurry.set()
+
+    def _next_stretch_s(self) -> float:
+        return max(self._asked_s - self._interval_s, 0.0)
+
     def _now_s(self) -> float:
         return asyncio.get_running_loop().time()
 
@@ -242,15 +256,19 @@ class Link:
 
     async def _beat(self) -> None:
         sequence = 0
-        silence_s = max(_SILENCE_S_MIN, _SILENT_HEARTBEATS * self._interval_s)
         next_s = self._now_s()
         while True:
+            silence_s = max(_SILENCE_S_MIN, _SILENT_HEARTBEATS * self._interval_s) + 2 * self._stretch_s
             if self._now_s() - self._heard_s > silence_s:
                 raise Unavailable(f"no message from the coordinator for {silence_s:.0f} s", reason="CoordinatorSilent")
             if self.doubt:
                 self._on_doubt()
             sequence += 1
             beat = pb.Heartbeat(sequence=sequence, wall_clock_ms=self._services.clock.now_ms())
+            self._stretch_s = self._next_stretch_s()
+            self._hurry.clear()
+            if self._stretch_s:
+                beat.next_ms = round(self._asked_s * 1000)
             beat.usage.CopyFrom(to_proto(self._services.usage(), types_pb2.NodeUsage))
             beat.usage.rtt_us = self._rtt_us
             self._beats_sent[sequence] = self._now_s()
@@ -263,8 +281,14 @@ class Link:
             except TimeoutError:
                 raise Unavailable("the stream no longer accepts messages", reason="CoordinatorSilent") from None
             # Against a fixed schedule, so that sending does not stretch the interval; a suspend is not made up for.
-            next_s = max(next_s + self._interval_s, self._now_s())
-            await asyncio.sleep(next_s - self._now_s())
+            next_s = max(next_s + self._interval_s + self._stretch_s, self._now_s())
+            if not self._stretch_s:
+                await asyncio.sleep(next_s - self._now_s())
+                continue
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout_at(next_s):
+                    await self._hurry.wait()
+                next_s = self._now_s()
 
     async def _report(self) -> None:
         node = self._services.node
@@ -403,6 +427,7 @@ class Link:
             match message.WhichOneof("message"):
                 case "heartbeat_ack":
                     self._learn_leader(leaderless=message.heartbeat_ack.leaderless)
+                    self._learn_interval(message.heartbeat_ack.next_heartbeat_ms)
                     self._services.learn_authority_step(message.heartbeat_ack.authority_step)
                     if (ack := message.heartbeat_ack).HasField("storage"):
                         self._services.learn_storage_role(ack.storage, ack.storage_gateway)

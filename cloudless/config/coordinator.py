@@ -162,7 +162,16 @@ class MasterKeyConfig:
 
 @dataclasses.dataclass(frozen=True)
 class SessionConfig:
-    heartbeat_interval_ms: int = setting(1000, "Interval between an agent's heartbeats.")
+    heartbeat_interval_ms: int = setting(
+        1000, "Interval between an agent's heartbeats, unless the next two settings make it longer."
+    )
+    heartbeat_interval_battery_ms: int = setting(5000, "Interval for devices on battery or on a metered link.")
+    heartbeat_rate_max: int = setting(
+        1000,
+        "Heartbeats per second from all nodes, above which the interval grows; less while the coordinator is "
+        "overloaded; 0: no limit.",
+        kinds.at_least(0),
+    )
     heartbeat_misses: int = setting(
         4, "Consecutive missed heartbeats after which a node's last status report is stale.", kinds.at_least(1)
     )

@@ -38,7 +38,7 @@ class Granting:
         self._clock = clock
         self._lease: session_pb2.AssignmentLease | None = None
         self._longest_ms = 0
-        self._interval_ms: int | None = None
+        self.interval_ms: int | None = None
         self._due_at_ms = 0
         self._shown: tuple[bytes, ...] = ()  # the certificates that the node has
 
@@ -61,7 +61,7 @@ class Granting:
         listed.config_maps.extend(self.config_maps.follow(assignments))
         data = listed.SerializeToString(deterministic=True)
         self._longest_ms = max((lease_ms(each.spec) for each in assignments), default=0)
-        self._interval_ms = renewal_ms(assignments)
+        self.interval_ms = renewal_ms(assignments)
         self._lease = session_pb2.AssignmentLease(
             trust_domain=self._signer.who.trust_domain,
             node_id=self._node_id,
@@ -73,7 +73,7 @@ class Granting:
 
     def renewal_due(self) -> bool:
         """Whether it is time for `renewal`."""
-        due = self._lease is not None and self._interval_ms is not None
+        due = self._lease is not None and self.interval_ms is not None
         return due and self._clock.monotonic_ms() >= self._due_at_ms
 
     def renewal(self) -> session_pb2.SignedLease:
@@ -89,8 +89,8 @@ class Granting:
         signature = self._signer.sign(ASSIGNMENT_LEASE, data)
         certificates = () if signature.certificates == self._shown else signature.certificates
         self._shown = signature.certificates
-        if self._interval_ms is not None:
-            wait_ms = round(self._interval_ms * (_PHASE_MIN + (1 - _PHASE_MIN) * self._phase(lease.issued_at_ms)))
+        if self.interval_ms is not None:
+            wait_ms = round(self.interval_ms * (_PHASE_MIN + (1 - _PHASE_MIN) * self._phase(lease.issued_at_ms)))
             self._due_at_ms = self._clock.monotonic_ms() + wait_ms
         return session_pb2.SignedLease(lease=data, signature=signature.signature, certificates=certificates)
 

@@ -16,6 +16,8 @@ from cloudless.coordinator.sessions.peer_sessions import Observations, Sighting
 from cloudless.coordinator.sessions.session import AgentSession
 from cloudless.core.model import NodeUsage
 
+_ALWAYS_CURRENT_MAX = 200  # nodes at other coordinators, whose changes of pressure `usages_changed` does not announce
+
 
 @dataclass(frozen=True, slots=True)
 class LiveNode:
@@ -31,6 +33,7 @@ class LiveNode:
     boot_id: str
     instance_id: str
     coordinator_id: str
+    heartbeat_interval_ms: int = 0
 
 
 class LiveNodes:
@@ -69,6 +72,7 @@ class LiveNodes:
             boot_id=said.boot_id,
             instance_id=said.instance_id,
             coordinator_id=coordinator_id,
+            heartbeat_interval_ms=said.interval_ms or self._interval_ms,
         )
 
     def ids(self) -> frozenset[str]:
@@ -106,24 +110,19 @@ class LiveNodes:
         return heard
 
     def usages(self) -> Mapping[str, NodeUsage]:
-        """The live use of every connected node that has sent a heartbeat, by node id; for the scheduler."""
-        observed = self._observations.usages()
-        if not observed:
-            return self._own_usages()
-        usages = dict(observed)
-        for name, session in self._sessions.items():
-            if session.usage is not None and (name not in usages or self.elsewhere(name) is None):
-                usages[name] = session.usage
-        return usages
-
-    def _own_usages(self) -> Usages:
-        """Of a coordinator alone. Asked for each plan, with thousands of nodes: so it may be half a heartbeat old,
-        unless `usages_changed` was called."""
+        """The live use of every connected node that has sent a heartbeat, by node id; for the scheduler. Asked for each
+        plan, with thousands of nodes: so it may be half a configured interval old, unless `usages_changed` was
+        called."""
         now_ms = self._clock.monotonic_ms()
-        if now_ms >= self._usages_until_ms:
-            self._usages = Usages((name, s.usage) for name, s in self._sessions.items() if s.usage is not None)
-            self._usages_until_ms = now_ms + self._interval_ms // 2
-        return self._usages
+        few_elsewhere = 0 < len(observed := self._observations.usages()) <= _ALWAYS_CURRENT_MAX
+        if now_ms < self._usages_until_ms and not few_elsewhere:
+            return self._usages
+        usages = self._usages = Usages(observed)
+        for name, session in self._sessions.items():
+            if session.usage is not None and (name not in observed or self.elsewhere(name) is None):
+                usages[name] = session.usage
+        self._usages_until_ms = 0 if few_elsewhere else now_ms + self._interval_ms // 2
+        return usages
 
     def usages_changed(self) -> None:
         """A node came, went or came under another pressure: the scheduler has to know at once."""

@@ -45,6 +45,8 @@ class Party(Protocol):
     def heard_at_ms(self) -> int: ...
     @property
     def spoke_at_ms(self) -> int | None: ...
+    @property
+    def interval_ms(self) -> int: ...
 
 
 class Contests:
@@ -61,7 +63,7 @@ class Contests:
     ) -> None:
         self._clock = clock
         self._interval_ms = config.heartbeat_interval_ms
-        self._timeout_ms = config.heartbeat_interval_ms * config.heartbeat_misses
+        self._misses = config.heartbeat_misses
         self._incumbent = incumbent
         self._propose = propose
         self._waiting: dict[str, asyncio.Event] = {}
@@ -77,7 +79,7 @@ class Contests:
         while (found := self._incumbent(node_id, instance_id)) is not None:
             incumbent, late_ms = found
             now_ms = self._clock.monotonic_ms()
-            timeout_ms = self._timeout_ms + late_ms
+            timeout_ms = self._timeout_ms(incumbent) + late_ms
             claim = _claim(incumbent)
             first = _first_word(first, claim, since_ms=arrived_at_ms)
             answer = ask(
@@ -102,6 +104,9 @@ class Contests:
             if self._waiting.get(node_id) is event:
                 del self._waiting[node_id]
 
+    def _timeout_ms(self, party: Party) -> int:
+        return self._misses * max(party.interval_ms, self._interval_ms)
+
     def ended(self, node_id: str) -> None:
         """A session of the node ended, here or elsewhere."""
         self._first_words.pop(node_id, None)
@@ -113,7 +118,7 @@ class Contests:
         """Why the session here ends, now that another coordinator has one of another instance; None: it stays."""
         mine, theirs = _claim(session), _claim(sighting)
         if came_first(mine, theirs):
-            silent = self._clock.monotonic_ms() - mine.heard_at_ms >= self._timeout_ms
+            silent = self._clock.monotonic_ms() - mine.heard_at_ms >= self._timeout_ms(session)
             return replaced(session.node_id) if silent else None
         first = _first_word(self._first_words.get(session.node_id), theirs, since_ms=mine.began_at_ms)
         self._first_words[session.node_id] = first

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NamedTuple
 
@@ -19,10 +20,11 @@ from prometheus_client import Counter
 from cloudless.clock import Clock
 from cloudless.config import SessionConfig
 from cloudless.coordinator.core.commands import ReportNode
-from cloudless.coordinator.core.health.accrual_detector import Arrivals, Backlog, Weather
+from cloudless.coordinator.core.health.accrual_detector import Arrivals, Backlog, Weather, stretch_patience_ms
 from cloudless.coordinator.core.health.liveness import (
     NO_CONTACT,
     Contact,
+    Held,
     Judgement,
     Terms,
     is_heard,
@@ -43,7 +45,7 @@ _LOOK_INTERVAL_MS_MIN = 20
 _LOOK_INTERVAL_MS_MAX = 10_000
 _LOOK_REST = 20  # so many times as long as a look at thousands of nodes took, there is no other
 _PROPOSALS_AT_ONCE = 128
-_BREAK_GRACE_PERCENT = 170  # of the heartbeat interval, where there are several coordinators
+_terms_of = functools.lru_cache(maxsize=256)(Terms.adapted)
 HERE = ""  # the holder of the sessions of this coordinator
 LEADERSHIP_LOST = "LeadershipLost"
 
@@ -66,7 +68,7 @@ class _Told(NamedTuple):
 class Leases:
     """The contacts of all coordinators with every node. Event loop only; `run` records who fell silent, while this
     coordinator leads. `shared` says whether there are other coordinators; `on_silent` is told of a node with a session
-    here that fell silent, while another one leads."""
+    here that fell silent, while another one leads; `fabric_interval_ms` is the heartbeat interval in force."""
 
     def __init__(
         self,
@@ -77,6 +79,7 @@ class Leases:
         actor: str,
         shared: Callable[[], bool] = lambda: False,
         on_silent: Callable[[str], None] = lambda node_id: None,
+        fabric_interval_ms: Callable[[], int] | None = None,
     ) -> None:
         self._store = store
         self._clock = clock
@@ -85,21 +88,10 @@ class Leases:
         self._shared = shared
         self._on_silent = on_silent
         interval_ms = config.heartbeat_interval_ms
-        self._alone = Terms.of(
-            heartbeat_interval_ms=interval_ms,
-            heartbeat_misses=config.heartbeat_misses,
-            node_lease_ms=config.node_lease_ms,
-        )
-        # An agent whose session broke has to find another coordinator first, and that one has to tell.
-        self._here = replace(self._alone, break_grace_ms=_BREAK_GRACE_PERCENT * interval_ms // 100)
-        # What another coordinator heard is told once per interval.
-        self._elsewhere = replace(
-            self._here,
-            heartbeat_timeout_ms=self._alone.heartbeat_timeout_ms + interval_ms,
-            prompt_ms=self._alone.prompt_ms + interval_ms,
-        )
+        self._fabric_interval_ms = fabric_interval_ms or (lambda: interval_ms)
+        self._stretch: dict[str, int] = {}  # by how much a node's interval is longer than the configured one, if at all
         # No node is given up for a shorter silence.
-        self._least_ms = min(config.silence_misses_min, config.heartbeat_misses) * interval_ms
+        self._least_misses = min(config.silence_misses_min, config.heartbeat_misses)
         self._contacts: dict[str, Contact] = {}
         self._arrivals: dict[str, Arrivals] = {}  # of the nodes that have, or had, a session here
         self._weather = Weather()
@@ -118,9 +110,11 @@ class Leases:
 
     # What happened. Times are monotonic; `holder` is the coordinator whose word it is.
 
-    def connected(self, node_id: str, *, at_ms: int, holder: str = HERE, patience_ms: int = 0) -> None:
+    def connected(
+        self, node_id: str, *, at_ms: int, holder: str = HERE, patience_ms: int = 0, interval_ms: int = 0
+    ) -> None:
         """A session of the node began, and was last heard at `at_ms`. An older claim than the one that is known
-        changes nothing. `patience_ms`: see `heard`."""
+        changes nothing. `patience_ms`, `interval_ms`: see `heard`."""
         if holder == HERE:
             arrivals = self._arrivals_of(node_id)
             arrivals.pause()
@@ -132,19 +126,29 @@ class Leases:
             return
         self._contacts[node_id] = Contact(heard_at_ms=at_ms)
         self._holders[node_id] = holder
+        self._note_interval(node_id, interval_ms)
         self._judge_soon(node_id)
 
     def heard(
-        self, node_id: str, *, at_ms: int, holder: str = HERE, patience_ms: int = 0, late_ms: int | None = None
+        self,
+        node_id: str,
+        *,
+        at_ms: int,
+        holder: str = HERE,
+        patience_ms: int = 0,
+        late_ms: int | None = None,
+        interval_ms: int = 0,
     ) -> None:
         """A message came over its session. Of the holder, the newest word counts; another becomes the holder where it
         heard the node later. `patience_ms`: the silence that the other coordinator takes for the node's end; 0: it does
-        not say. `late_ms`: how much longer a heartbeat took than others of the node; None: not known."""
+        not say. `late_ms`: how much longer a heartbeat took than others of the node; None: not known.
+        `interval_ms`: within it the next heartbeat is due; 0: the configured one."""
         if holder == HERE:
             if late_ms is not None:
                 self._backlog.read(late_ms, at_ms=at_ms)
             arrivals = self._arrivals.get(node_id) or self._arrivals_of(node_id)
-            if arrivals.arrived(at_ms=at_ms, interval_ms=self._config.heartbeat_interval_ms):
+            stretch_ms = self._stretch.get(node_id, 0)
+            if arrivals.arrived(at_ms=at_ms, interval_ms=self._config.heartbeat_interval_ms, stretch_ms=stretch_ms):
                 self._weather.late(node_id, at_ms=at_ms)
         else:
             self._told_of(node_id, at_ms=at_ms, patience_ms=patience_ms)
@@ -152,14 +156,28 @@ class Leases:
         if self._holders.get(node_id, holder) == holder:
             self._holders[node_id] = holder
             self._contacts[node_id] = replace(contact, heard_at_ms=at_ms)
+            self._note_interval(node_id, interval_ms)
         elif at_ms > max(contact.heard_at_ms or 0, contact.broke_at_ms or 0):
-            self.connected(node_id, at_ms=at_ms, holder=holder)
+            self.connected(node_id, at_ms=at_ms, holder=holder, interval_ms=interval_ms)
+
+    def _note_interval(self, node_id: str, interval_ms: int) -> None:
+        stretch_ms = max(interval_ms - self._config.heartbeat_interval_ms, 0)
+        if stretch_ms < self._stretch.get(node_id, 0):
+            self._judge_soon(node_id)  # its deadline may be earlier than the next look
+        if stretch_ms:
+            self._stretch[node_id] = stretch_ms
+        else:
+            self._stretch.pop(node_id, None)
+
+    def _stretch_patience_ms(self, node_id: str) -> int:
+        return stretch_patience_ms(self._stretch.get(node_id, 0), misses_min=self._config.silence_misses_min)
 
     def _arrivals_of(self, node_id: str) -> Arrivals:
         arrivals = self._arrivals.get(node_id)
         told = self._told.pop(node_id, None)
         if arrivals is None and told is not None and told.patience_ms:
-            arrivals = Arrivals.presumed(told.patience_ms, interval_ms=self._config.heartbeat_interval_ms)
+            learned_ms = told.patience_ms - self._stretch_patience_ms(node_id)
+            arrivals = Arrivals.presumed(learned_ms, interval_ms=self._config.heartbeat_interval_ms)
         if arrivals is None:
             arrivals = Arrivals()
         self._arrivals[node_id] = arrivals
@@ -187,10 +205,11 @@ class Leases:
         it, the log's word is the only one, and is good for as long as a heartbeat."""
         contact = self._contacts.get(node_id, NO_CONTACT)
         now_ms = self._clock.monotonic_ms()
-        if is_heard(contact, self._alone, now_ms=now_ms):
+        if is_heard(contact, self._terms(node_id, shared=False), now_ms=now_ms):
             return
         self._contacts[node_id] = Contact(heard_at_ms=now_ms)
         self._holders.pop(node_id, None)
+        self._note_interval(node_id, self._fabric_interval_ms())
         self._judge_soon(node_id)
 
     def holder_lost(self, holder: str) -> None:
@@ -207,7 +226,7 @@ class Leases:
     def forget(self, node_id: str) -> None:
         """The node was removed."""
         tables: tuple[dict[str, Any], ...]
-        tables = (self._contacts, self._holders, self._arrivals, self._told, self._said_silent)
+        tables = (self._contacts, self._holders, self._arrivals, self._told, self._said_silent, self._stretch)
         for table in tables:
             table.pop(node_id, None)
 
@@ -292,14 +311,21 @@ class Leases:
         self._judge_due.set()
 
     def _terms(self, node_id: str, *, shared: bool) -> Terms:
-        if not shared:
-            return self._alone
-        return self._here if self._holders.get(node_id, HERE) == HERE else self._elsewhere
+        config = self._config
+        place = Held.HERE if self._holders.get(node_id, HERE) == HERE else Held.ELSEWHERE
+        return _terms_of(
+            configured_ms=config.heartbeat_interval_ms,
+            fabric_ms=self._fabric_interval_ms(),
+            node_ms=config.heartbeat_interval_ms + self._stretch.get(node_id, 0),
+            misses=config.heartbeat_misses,
+            lease_ms=config.node_lease_ms,
+            held=place if shared else Held.ALONE,
+        )
 
     def patience_ms(self, node_id: str) -> int:
         """The silence that is taken for the end of a node with a session here; 0: nothing is known of it."""
         arrivals = self._arrivals.get(node_id)
-        return 0 if arrivals is None else self._learned_ms(arrivals, bad_weather=self._is_weather_bad())
+        return 0 if arrivals is None else self._learned_ms(node_id, arrivals, bad_weather=self._is_weather_bad())
 
     def _is_weather_bad(self) -> bool:
         """Asked for each of thousands of nodes: so it may be a moment old, as how far behind this coordinator is."""
@@ -310,24 +336,25 @@ class Leases:
             # A clock that was set back looks like that too: it may cost some time, not the verdict.
             behind_ms = self._backlog.behind_ms(now_ms=now_ms)
             self._behind_ms = min(behind_ms, self._config.silence_misses_max * interval_ms)
-            self._bad_weather = self._weather.is_bad(nodes=len(self._arrivals), interval_ms=interval_ms, now_ms=now_ms)
+            fabric_ms = self._fabric_interval_ms()
+            self._bad_weather = self._weather.is_bad(nodes=len(self._arrivals), interval_ms=fabric_ms, now_ms=now_ms)
         return self._bad_weather
 
-    def _learned_ms(self, arrivals: Arrivals, *, bad_weather: bool) -> int:
+    def _learned_ms(self, node_id: str, arrivals: Arrivals, *, bad_weather: bool) -> int:
         patience_ms = arrivals.patience_ms(
             interval_ms=self._config.heartbeat_interval_ms,
             misses_min=self._config.silence_misses_min,
             misses_max=self._config.silence_misses_max,
             bad_weather=bad_weather,
         )
-        return patience_ms + self._behind_ms
+        return patience_ms + self._stretch_patience_ms(node_id) + self._behind_ms
 
     def _patience_ms(self, node_id: str, *, bad_weather: bool) -> int | None:
         """As `judge` takes it. Of a node elsewhere the word is up to an interval old, unless it says just that: that
         the node is silent."""
         if self._holders.get(node_id, HERE) == HERE:
             arrivals = self._arrivals.get(node_id)
-            return None if arrivals is None else self._learned_ms(arrivals, bad_weather=bad_weather)
+            return None if arrivals is None else self._learned_ms(node_id, arrivals, bad_weather=bad_weather)
         told = self._told.get(node_id)
         if told is None or not told.patience_ms or not told.current:
             return None
@@ -350,7 +377,7 @@ class Leases:
             heard_at_ms = contact.heard_at_ms
             if heard_at_ms is None or not contact.connected or self._holders.get(node_id) != HERE:
                 continue
-            due_ms = heard_at_ms + self._learned_ms(arrivals, bad_weather=bad_weather)
+            due_ms = heard_at_ms + self._learned_ms(node_id, arrivals, bad_weather=bad_weather)
             if now_ms < due_ms:
                 self._look_again_at_ms = min(self._look_again_at_ms, due_ms)
             elif self._said_silent.get(node_id) != heard_at_ms:
@@ -377,15 +404,16 @@ class Leases:
                 continue
             before = self._contacts.get(node_id, NO_CONTACT)
             heard_at_ms = before.heard_at_ms
+            least_ms = self._least_misses * (self._config.heartbeat_interval_ms + self._stretch.get(node_id, 0))
             if (
                 heard_at_ms is not None
-                and now_ms < heard_at_ms + self._least_ms
+                and now_ms < heard_at_ms + least_ms
                 and node.state is NodeState.READY
                 and before.connected
                 and before.unreachable_since_ms is None
             ):
                 # Nothing can be said of it yet: so it is with nearly all of thousands.
-                self._look_again_at_ms = min(self._look_again_at_ms, heard_at_ms + self._least_ms)
+                self._look_again_at_ms = min(self._look_again_at_ms, heard_at_ms + least_ms)
                 continue
             contact = leased(before, node.state, now_ms=now_ms)
             if contact is not before:

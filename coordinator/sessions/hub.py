@@ -32,6 +32,7 @@ from cloudless.coordinator.sessions.connected_nodes import LiveNode, LiveNodes
 from cloudless.coordinator.sessions.dispatcher import Follower
 from cloudless.coordinator.sessions.duplicate_identity import Contests, replaced
 from cloudless.coordinator.sessions.failure_detector import Leases
+from cloudless.coordinator.sessions.heartbeat_pacer import Pacer
 from cloudless.coordinator.sessions.overlay_map import NetworkMaps
 from cloudless.coordinator.sessions.peer_sessions import Announcer, Observations, Observer, Peers, Sighting
 from cloudless.coordinator.sessions.reliability import HealthKeeper
@@ -110,6 +111,7 @@ class SessionHub:
         self._maps = NetworkMaps(network.replicas, network.own_subnets)
         self._sessions: dict[str, AgentSession] = {}
         interval_ms = config.heartbeat_interval_ms
+        self.pacer = Pacer(clock, config, lambda: store.snapshot.state.nodes)
         self._observations = Observations(
             clock, self, stale_ms=max(interval_ms * (config.heartbeat_misses + 1), _STALE_MS_MIN)
         )
@@ -127,6 +129,7 @@ class SessionHub:
             actor=f"coordinator/{coordinator_id}",
             shared=lambda: bool(self._peers.ids()),
             on_silent=lambda node_id: self._announcer.connected(node_id),
+            fabric_interval_ms=lambda: self.pacer.interval_ms,
         )
         self._health = HealthKeeper(store, clock, actor=f"coordinator/{coordinator_id}")
         self._contests = Contests(
@@ -138,7 +141,11 @@ class SessionHub:
         self._channels = ChannelTable(new_channel_id)
         self._catalogue = Catalogue(services_network)
         self._announcer = Announcer(
-            self._sessions, clock, interval_ms=interval_ms, patience_ms=self._leases.patience_ms
+            self._sessions,
+            clock,
+            interval_ms=interval_ms,
+            patience_ms=self._leases.patience_ms,
+            fabric_interval_ms=lambda: self.pacer.interval_ms,
         )
         self._observer = Observer(self._observations, self._peers, interval_ms=interval_ms, jitter=jitter)
         self._leader, self._leader_known_until_ms = "", 0
@@ -169,6 +176,7 @@ class SessionHub:
             asyncio.create_task(self._keep(self._health.run), name="sessions-health"),
             asyncio.create_task(self._keep(self._follower.call_in_turns), name="sessions-call"),
             asyncio.create_task(self._keep(self._follower.keep_catalogue), name="sessions-catalogue"),
+            asyncio.create_task(self._keep(self.pacer.run), name="sessions-pace"),
         ]
 
     async def close(self) -> None:
@@ -232,6 +240,7 @@ class SessionHub:
             coordinator_id=self._coordinator_id,
             addresses=self._addresses,
             leaderless=self._leaderless,
+            fabric_interval_ms=lambda: self.pacer.interval_ms,
             signer=self._signer,
             catalogue=self._catalogue,
             maps=self._maps,
@@ -363,7 +372,7 @@ class SessionHub:
     def _replace(self, node_id: str, session: AgentSession) -> None:
         older = self._sessions.get(node_id)
         self._sessions[node_id] = session
-        self._leases.connected(node_id, at_ms=session.heard_at_ms)
+        self._leases.connected(node_id, at_ms=session.heard_at_ms, interval_ms=session.interval_ms)
         self._announcer.connected(node_id)
         SESSIONS.set(len(self._sessions))
         log.info(
@@ -395,7 +404,9 @@ class SessionHub:
             session.pressed_anew = False
             self._live_nodes.usages_changed()
         if self._sessions.get(session.node_id) is session:
-            self._leases.heard(session.node_id, at_ms=session.heard_at_ms, late_ms=session.late_ms)
+            self._leases.heard(
+                session.node_id, at_ms=session.heard_at_ms, late_ms=session.late_ms, interval_ms=session.interval_ms
+            )
 
     def _ended(self, session: AgentSession, cause: str) -> None:
         node_id = session.node_id
@@ -421,6 +432,7 @@ class SessionHub:
             at_ms=sighting.heard_at_ms,
             holder=sighting.coordinator_id,
             patience_ms=sighting.patience_ms,
+            interval_ms=sighting.interval_ms,
         )
         session = self._sessions.get(sighting.node_id)
         if session is None:
@@ -443,7 +455,7 @@ class SessionHub:
         the same agent has a newer one, nothing broke, and that one's word counts as before."""
         session, sighting = self._sessions.get(ended.node_id), self._observations.get(ended.node_id)
         if session is not None and _is_newer(session, ended):
-            self._leases.connected(ended.node_id, at_ms=session.heard_at_ms)
+            self._leases.connected(ended.node_id, at_ms=session.heard_at_ms, interval_ms=session.interval_ms)
         elif (
             sighting is not None
             and _is_newer(sighting, ended)
@@ -454,6 +466,7 @@ class SessionHub:
                 at_ms=sighting.heard_at_ms,
                 holder=sighting.coordinator_id,
                 patience_ms=sighting.patience_ms,
+                interval_ms=sighting.interval_ms,
             )
 
     def coordinator_lost(self, coordinator_id: str) -> None:
@@ -461,6 +474,7 @@ class SessionHub:
 
     def _on_leadership(self, leading: bool) -> None:
         if leading:
+            self.pacer.update()  # the time that nodes have to return depends on it
             self._leases.began_to_lead(self._live_nodes.heard())
         else:
             self._leases.ceased_to_lead()

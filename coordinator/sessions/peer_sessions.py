@@ -96,6 +96,7 @@ class Sighting:
     reported: types_pb2.NodeUsage | None
     address: str = ""  # from where it is connected
     patience_ms: int = 0  # the silence that is taken for its end there; 0: that version does not say
+    interval_ms: int = 0  # between its heartbeats; 0: the configured one
 
     @property
     def spoke_at_ms(self) -> None:
@@ -186,6 +187,7 @@ class Observations:
                 reported=reported,
                 address=node.address,
                 patience_ms=max(node.patience_ms, 0),
+                interval_ms=max(node.heartbeat_interval_ms, 0),
             )
             self._listener.observed(sighting, new=before is None)
         if answer.partial:
@@ -322,6 +324,7 @@ class ObservedSession(Protocol):
     clock_skew_ms: int
     heard_at_ms: int
     began_at_ms: int
+    interval_ms: int
     reported: types_pb2.NodeUsage | None
     address: str
 
@@ -338,7 +341,9 @@ class _Subscription:
 
 class Announcer:
     """Tells other coordinators of the sessions here: all of them once per interval, and who comes or goes at once.
-    `sessions` is the hub's own table, by node id; `patience_ms` says how long a node may be silent."""
+    `sessions` is the hub's own table, by node id; `patience_ms` says how long a node may be silent.
+    While the fabric's heartbeat interval is longer than `interval_ms`, all are told only once in that; in between,
+    only the nodes that were heard since or are overdue."""
 
     def __init__(
         self,
@@ -347,7 +352,9 @@ class Announcer:
         *,
         interval_ms: int,
         patience_ms: Callable[[str], int] = lambda node_id: 0,
+        fabric_interval_ms: Callable[[], int] = int,
     ) -> None:
+        self._fabric_interval_ms = fabric_interval_ms
         self._sessions = sessions
         self._patience_ms = patience_ms
         self._clock = clock
@@ -377,15 +384,28 @@ class Announcer:
         """One subscription; it ends with `close`. A reader that is slow is told less often."""
         subscription = _Subscription()
         self._subscriptions[subscription] = None
+        told_at_ms, partial_rounds = 0, 0
         try:
             while not self._closed:
                 subscription.due.clear()
-                yield self._answer(subscription, partial=False)
+                since_ms, told_at_ms = told_at_ms, self._clock.monotonic_ms()
+                if partial_rounds > 0:
+                    partial_rounds -= 1
+                    self._note_news(subscription, since_ms=since_ms, now_ms=told_at_ms)
+                    yield self._answer(subscription, partial=True)
+                else:
+                    partial_rounds = self._fabric_interval_ms() // self._interval_ms - 1
+                    yield self._answer(subscription, partial=False)
                 until_ms = self._clock.monotonic_ms() + self._interval_ms
                 while await self._happened(subscription, until_ms):
                     yield self._answer(subscription, partial=True)
         finally:
             del self._subscriptions[subscription]
+
+    def _note_news(self, subscription: _Subscription, *, since_ms: int, now_ms: int) -> None:
+        for node_id, session in self._sessions.items():
+            if not now_ms - session.interval_ms < session.heard_at_ms < since_ms:
+                subscription.connected[node_id] = None
 
     async def _happened(self, subscription: _Subscription, until_ms: int) -> bool:
         """Whether there is something to tell before the time is over."""
@@ -425,6 +445,7 @@ class Announcer:
                 session_age_ms=now_ms - session.began_at_ms,
                 address=session.address,
                 patience_ms=self._patience_ms(name),
+                heartbeat_interval_ms=session.interval_ms,
             )
             reported = told[name] = session.reported
             if reported is not None and reported is not subscription.told.get(name):

@@ -22,6 +22,7 @@ from cloudless.clock import Clock
 from cloudless.config import SessionConfig
 from cloudless.coordinator.core.assignments import assignments_for
 from cloudless.coordinator.core.authority import authority_of
+from cloudless.coordinator.core.health.heartbeat_interval import node_interval_ms
 from cloudless.coordinator.core.health.liveness import LEFT
 from cloudless.coordinator.core.volumes.inventory import assigned_volumes
 from cloudless.coordinator.core.volumes.tasks import assigned_tasks
@@ -71,6 +72,7 @@ class AgentSession:
         coordinator_id: str,
         addresses: Callable[[], Sequence[str]],
         leaderless: Callable[[], bool],
+        fabric_interval_ms: Callable[[], int] = int,
         signer: Signer | None = None,
         catalogue: Catalogue | None = None,
         maps: NetworkMaps | None = None,
@@ -98,7 +100,10 @@ class AgentSession:
         self._store = store
         self._clock = clock
         self._config = config
-        self._silence_ms = config.heartbeat_interval_ms * config.heartbeat_misses
+        self.interval_ms = config.heartbeat_interval_ms  # within which the next heartbeat is due, as the node said
+        self._adaptive = hello.adaptive_heartbeat
+        self._fabric_interval_ms = fabric_interval_ms
+        self._asked_ms = self._asked_ms_max = self.interval_ms  # the interval that it was told last, and the longest
         self._coordinator_id = coordinator_id
         self._addresses = addresses
         self._leaderless = leaderless
@@ -108,11 +113,13 @@ class AgentSession:
             hello,
             store=store,
             clock=clock,
-            silence_ms=self._silence_ms,
+            silence_ms=config.heartbeat_interval_ms * config.heartbeat_misses,
             address=address,
             maps=maps,
             skew_ms=lambda: self.clock_skew_ms,
-            is_silent=lambda: self._clock.monotonic_ms() - self.heard_at_ms >= self._silence_ms,
+            is_silent=lambda: (
+                self._clock.monotonic_ms() - self.heard_at_ms >= self.interval_ms * config.heartbeat_misses
+            ),
             recorded=self._acknowledge_report,
         )
         # What the writer has still to send. Welcome and the first assignments come before all else.
@@ -140,6 +147,7 @@ class AgentSession:
         self._write_due = asyncio.Event()
         self._write_due.set()
         self._ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self.interval_ms = self._asked_ms_max = self._wanted_interval_ms()  # the first one may be read late
 
     # From the hub
 
@@ -266,6 +274,7 @@ class AgentSession:
 
     def _on_heartbeat(self, heartbeat: session_pb2.Heartbeat) -> None:
         HEARTBEATS.inc()
+        self.interval_ms = max(self._config.heartbeat_interval_ms, min(heartbeat.next_ms, self._asked_ms_max))
         if heartbeat.HasField("usage"):
             before, self.usage = self.usage, from_proto(heartbeat.usage, NodeUsage)
             self.pressed_anew = self.pressed_anew or before is None or before.pressure != self.usage.pressure
@@ -321,6 +330,7 @@ class AgentSession:
             welcome=session_pb2.Welcome(
                 coordinator_id=self._coordinator_id,
                 heartbeat_interval_ms=self._config.heartbeat_interval_ms,
+                next_heartbeat_ms=self._ask_interval(),
                 wall_clock_ms=self._clock.now_ms(),
                 coordinators=self._told_addresses,
                 leaderless=self._leaderless(),
@@ -337,6 +347,9 @@ class AgentSession:
                 if self._dismissal is not None:
                     self.end(self._dismissal)
                     return
+                if self._heartbeat_ack is None and self._wanted_interval_ms() < self._asked_ms:
+                    # A short lease could end before the next heartbeat. This answers none, so it renews nothing.
+                    await self._send(heartbeat_ack=self._acknowledgement(0))
             if self._catalogue is not None and self._current.is_set():
                 await self._send_catalogue(self._catalogue)
             if self._addresses_due:
@@ -345,10 +358,7 @@ class AgentSession:
                 await self._send_network()
             if (sequence := self._heartbeat_ack) is not None:
                 self._heartbeat_ack = None
-                step = authority_of(self._store.snapshot.state).step
-                ack = session_pb2.HeartbeatAck(sequence=sequence, leaderless=self._leaderless(), authority_step=step)
-                if self._current.is_set():
-                    ack.storage, ack.storage_gateway = self._storage_role(self.node_id)
+                ack = self._acknowledgement(sequence)
                 await self._send(heartbeat_ack=ack)
                 if self._granting is not None and self._granting.renewal_due() and not ack.leaderless:
                     await self._send(lease_renewal=self._granting.renewal())
@@ -357,6 +367,32 @@ class AgentSession:
                 await self._send(report_ack=session_pb2.ReportAck(sequence=sequence))
             while self._channels:
                 await self._send(open_channel=self._channels.popleft())
+
+    def _acknowledgement(self, sequence: int) -> session_pb2.HeartbeatAck:
+        step = authority_of(self._store.snapshot.state).step
+        ack = session_pb2.HeartbeatAck(sequence=sequence, leaderless=self._leaderless(), authority_step=step)
+        if self._current.is_set():
+            ack.storage, ack.storage_gateway = self._storage_role(self.node_id)
+        ack.next_heartbeat_ms = self._ask_interval()
+        return ack
+
+    def _wanted_interval_ms(self) -> int:
+        config = self._config
+        if not self._adaptive:
+            return config.heartbeat_interval_ms
+        return node_interval_ms(
+            configured_ms=config.heartbeat_interval_ms,
+            fabric_ms=self._fabric_interval_ms(),
+            battery_ms=config.heartbeat_interval_battery_ms,
+            usage=self.usage,
+            renewal_ms=None if self._granting is None else self._granting.interval_ms,
+        )
+
+    def _ask_interval(self) -> int:
+        """The `next_heartbeat_ms` of a message that is sent now."""
+        self._asked_ms = self._wanted_interval_ms()
+        self._asked_ms_max = max(self._asked_ms_max, self._asked_ms)
+        return self._asked_ms if self._asked_ms > self._config.heartbeat_interval_ms else 0
 
     async def _send_assignments(self) -> None:
         self._assignments_due = False

@@ -65,12 +65,22 @@ def status(app: App, *, format: options.DataOutput = "table") -> None:
         ("Clock", instant(answer.wall_clock_ms)),
     ):
         app.print(pair(label, text))
+    if answer.heartbeat_interval_ms:
+        app.print(pair("Heartbeats", _heartbeats(answer)))
     if answer.master_key_source:
         app.print(pair("Master key", answer.master_key_problem or answer.master_key_notice or answer.master_key_source))
     if answer.coordinators:
         app.print()
         rows = [_row(view, answer) for view in answer.coordinators]
         table.show(app, ("COORDINATOR", "ROLE", "BEHIND", "LAST CONTACT", "ROUND TRIP", "VERSION", "ADDRESS"), rows)
+
+
+def _heartbeats(answer: Any) -> str:
+    causes = {"nodes": " because of the number of nodes", "load": " because the coordinator is overloaded"}
+    text = f"every {answer.heartbeat_interval_ms / 1000:g} s{causes.get(answer.heartbeat_interval_cause, '')}"
+    if answer.heartbeat_interval_battery_ms > answer.heartbeat_interval_ms:
+        text += f"; every {answer.heartbeat_interval_battery_ms / 1000:g} s on battery or a metered link"
+    return text
 
 
 def _of_leader(app: App, answer: Any) -> Any:

@@ -153,20 +153,22 @@ class RevokeTokenResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class NodeView(_message.Message):
-    __slots__ = ("node", "usage", "heartbeat_age_ms", "reserved", "replicas", "clock_skew_ms")
+    __slots__ = ("node", "usage", "heartbeat_age_ms", "reserved", "replicas", "clock_skew_ms", "heartbeat_interval_ms")
     NODE_FIELD_NUMBER: _ClassVar[int]
     USAGE_FIELD_NUMBER: _ClassVar[int]
     HEARTBEAT_AGE_MS_FIELD_NUMBER: _ClassVar[int]
     RESERVED_FIELD_NUMBER: _ClassVar[int]
     REPLICAS_FIELD_NUMBER: _ClassVar[int]
     CLOCK_SKEW_MS_FIELD_NUMBER: _ClassVar[int]
+    HEARTBEAT_INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
     node: _types_pb2.Node
     usage: _types_pb2.NodeUsage
     heartbeat_age_ms: int
     reserved: _spec_pb2.ResourceAmounts
     replicas: int
     clock_skew_ms: int
-    def __init__(self, node: _Optional[_Union[_types_pb2.Node, _Mapping]] = ..., usage: _Optional[_Union[_types_pb2.NodeUsage, _Mapping]] = ..., heartbeat_age_ms: _Optional[int] = ..., reserved: _Optional[_Union[_spec_pb2.ResourceAmounts, _Mapping]] = ..., replicas: _Optional[int] = ..., clock_skew_ms: _Optional[int] = ...) -> None: ...
+    heartbeat_interval_ms: int
+    def __init__(self, node: _Optional[_Union[_types_pb2.Node, _Mapping]] = ..., usage: _Optional[_Union[_types_pb2.NodeUsage, _Mapping]] = ..., heartbeat_age_ms: _Optional[int] = ..., reserved: _Optional[_Union[_spec_pb2.ResourceAmounts, _Mapping]] = ..., replicas: _Optional[int] = ..., clock_skew_ms: _Optional[int] = ..., heartbeat_interval_ms: _Optional[int] = ...) -> None: ...
 
 class GetPathRequest(_message.Message):
     __slots__ = ("source", "target")
@@ -966,7 +968,7 @@ class CoordinatorView(_message.Message):
     def __init__(self, coordinator: _Optional[_Union[_types_pb2.Coordinator, _Mapping]] = ..., role: _Optional[str] = ..., match_index: _Optional[int] = ..., contact_age_ms: _Optional[int] = ..., asked: bool = ..., round_trip_us: _Optional[int] = ...) -> None: ...
 
 class GetStatusResponse(_message.Message):
-    __slots__ = ("version", "coordinator_id", "trust_domain", "commit_index", "applied_index", "term", "state_hash", "nodes_ready", "nodes_total", "workloads", "replicas_ready", "replicas_desired", "score_weights", "store_engine", "wall_clock_ms", "role", "leader_id", "coordinators", "first_index", "last_index", "data_free_bytes", "data_total_bytes", "backup_interval_ms", "last_backup_at_ms", "backup_failure", "authority_expires_at_ms", "master_key_source", "master_key_problem", "master_key_notice")
+    __slots__ = ("version", "coordinator_id", "trust_domain", "commit_index", "applied_index", "term", "state_hash", "nodes_ready", "nodes_total", "workloads", "replicas_ready", "replicas_desired", "score_weights", "store_engine", "wall_clock_ms", "role", "leader_id", "coordinators", "first_index", "last_index", "data_free_bytes", "data_total_bytes", "backup_interval_ms", "last_backup_at_ms", "backup_failure", "authority_expires_at_ms", "master_key_source", "master_key_problem", "master_key_notice", "heartbeat_interval_ms", "heartbeat_interval_cause", "heartbeat_interval_battery_ms")
     class ScoreWeightsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -1003,6 +1005,9 @@ class GetStatusResponse(_message.Message):
     MASTER_KEY_SOURCE_FIELD_NUMBER: _ClassVar[int]
     MASTER_KEY_PROBLEM_FIELD_NUMBER: _ClassVar[int]
     MASTER_KEY_NOTICE_FIELD_NUMBER: _ClassVar[int]
+    HEARTBEAT_INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
+    HEARTBEAT_INTERVAL_CAUSE_FIELD_NUMBER: _ClassVar[int]
+    HEARTBEAT_INTERVAL_BATTERY_MS_FIELD_NUMBER: _ClassVar[int]
     version: str
     coordinator_id: str
     trust_domain: str
@@ -1032,7 +1037,10 @@ class GetStatusResponse(_message.Message):
     master_key_source: str
     master_key_problem: str
     master_key_notice: str
-    def __init__(self, version: _Optional[str] = ..., coordinator_id: _Optional[str] = ..., trust_domain: _Optional[str] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., term: _Optional[int] = ..., state_hash: _Optional[str] = ..., nodes_ready: _Optional[int] = ..., nodes_total: _Optional[int] = ..., workloads: _Optional[int] = ..., replicas_ready: _Optional[int] = ..., replicas_desired: _Optional[int] = ..., score_weights: _Optional[_Mapping[str, float]] = ..., store_engine: _Optional[str] = ..., wall_clock_ms: _Optional[int] = ..., role: _Optional[str] = ..., leader_id: _Optional[str] = ..., coordinators: _Optional[_Iterable[_Union[CoordinatorView, _Mapping]]] = ..., first_index: _Optional[int] = ..., last_index: _Optional[int] = ..., data_free_bytes: _Optional[int] = ..., data_total_bytes: _Optional[int] = ..., backup_interval_ms: _Optional[int] = ..., last_backup_at_ms: _Optional[int] = ..., backup_failure: _Optional[str] = ..., authority_expires_at_ms: _Optional[int] = ..., master_key_source: _Optional[str] = ..., master_key_problem: _Optional[str] = ..., master_key_notice: _Optional[str] = ...) -> None: ...
+    heartbeat_interval_ms: int
+    heartbeat_interval_cause: str
+    heartbeat_interval_battery_ms: int
+    def __init__(self, version: _Optional[str] = ..., coordinator_id: _Optional[str] = ..., trust_domain: _Optional[str] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., term: _Optional[int] = ..., state_hash: _Optional[str] = ..., nodes_ready: _Optional[int] = ..., nodes_total: _Optional[int] = ..., workloads: _Optional[int] = ..., replicas_ready: _Optional[int] = ..., replicas_desired: _Optional[int] = ..., score_weights: _Optional[_Mapping[str, float]] = ..., store_engine: _Optional[str] = ..., wall_clock_ms: _Optional[int] = ..., role: _Optional[str] = ..., leader_id: _Optional[str] = ..., coordinators: _Optional[_Iterable[_Union[CoordinatorView, _Mapping]]] = ..., first_index: _Optional[int] = ..., last_index: _Optional[int] = ..., data_free_bytes: _Optional[int] = ..., data_total_bytes: _Optional[int] = ..., backup_interval_ms: _Optional[int] = ..., last_backup_at_ms: _Optional[int] = ..., backup_failure: _Optional[str] = ..., authority_expires_at_ms: _Optional[int] = ..., master_key_source: _Optional[str] = ..., master_key_problem: _Optional[str] = ..., master_key_notice: _Optional[str] = ..., heartbeat_interval_ms: _Optional[int] = ..., heartbeat_interval_cause: _Optional[str] = ..., heartbeat_interval_battery_ms: _Optional[int] = ...) -> None: ...
 
 class ListCoordinatorsRequest(_message.Message):
     __slots__ = ()

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from cloudless.testing.sim.world import World
 
 GIVEN_UP: Final = (NodeState.UNREACHABLE, NodeState.LOST)
-HEARD_MS_MAX: Final = 2_500  # heartbeats come each second; a session that is heard less is not good
+LATE_MS_MAX: Final = 1_500  # a session whose heartbeat is later is not good
 # A session that broke may be re-made within one heartbeat, within two where there are others to dial; half a second
 # goes by between two looks.
 GAP_S_MAX: Final = 0.4
@@ -192,7 +192,8 @@ class Ledger:
                     others.append((name, session.instance_id))
                     continue
                 age_ms = world.coordinators[name].clock.monotonic_ms() - session.heard_at_ms
-                if age_ms > HEARD_MS_MAX or not world.both_ways(agent.name, name) or world.network.quality.loss:
+                late = age_ms > session.interval_ms + LATE_MS_MAX
+                if late or not world.both_ways(agent.name, name) or world.network.quality.loss:
                     continue
                 holders.append(name)
                 known = known or (leader is not None and self._can_tell(name, leader.name, now_s))

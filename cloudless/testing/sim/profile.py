@@ -94,6 +94,7 @@ class Profile:
     transfers: bool = False  # with `volumes`: agents take snapshots, drains move volumes, and `transfer_users` act
     start_order: bool = False  # the users of `start_order` are at work
     init_containers: bool = False  # the workloads of `workloads.Author` have an init container and a sidecar
+    adaptive_heartbeats: bool = False  # the fabric counts as large, and devices on battery send heartbeats less often
 
     @property
     def jumps_ms(self) -> int:
@@ -156,6 +157,7 @@ def widened(profile: Profile, seed: int) -> Profile:
         faults=(*profile.faults, *faults),
         network=rng.random() < 0.15 and profile.agents <= _AGENTS_MAX_OF_NETWORKS,
         successors=rng.random() < 0.5,
+        adaptive_heartbeats=rng.random() < 0.25,
     )
 
 

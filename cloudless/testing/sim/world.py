@@ -56,7 +56,11 @@ class World:
         self.failures: list[BaseException] = []  # of checks and of background tasks: errors of the run
         self._trace = trace
         self._closed = False
-        self.session_config = SessionConfig(node_lease_ms=profile.node_lease_ms)
+        self.session_config = SessionConfig(
+            node_lease_ms=profile.node_lease_ms,
+            heartbeat_rate_max=max(profile.agents // 2, 1) if profile.adaptive_heartbeats else 0,
+            heartbeat_interval_battery_ms=5_000 if profile.adaptive_heartbeats else 1_000,
+        )
         self.store_config = StoreConfig(
             engine="raft",
             segment_bytes=profile.segment_bytes,

@@ -11,6 +11,9 @@ times longer. A high loss rate shows quickly, so 45 s without a loss rules it ou
 long, but such a link loses few heartbeats in a row. `Weather` covers causes that many nodes share, such as the
 coordinator's own link or CPU load. ADR 0015 explains why the usual normal distribution does not fit.
 
+Everything is counted in configured intervals. A node that was asked to send less often has a stretch, the difference:
+the stream is TCP, so how late a lossy link delivers a heartbeat does not depend on how rare heartbeats are.
+
 Each node has one `Arrivals`, on the coordinator that holds its session; it is never replicated. It is a few numbers
 that are updated in place, because thousands of heartbeats arrive per second.
 """
@@ -66,7 +69,8 @@ class Arrivals:
 
     @classmethod
     def presumed(cls, patience_ms: int, *, interval_ms: int) -> Arrivals:
-        """As another coordinator has learned it, which had the node's session before: the last mile is the same."""
+        """As another coordinator has learned it, which had the node's session before: the last mile is the same.
+        `patience_ms` is without `stretch_patience_ms`."""
         arrivals = cls()
         missed = (patience_ms - _slack_ms(interval_ms)) / interval_ms
         arrivals._lossy = min(max(missed * _PER_HEARTBEAT_PRESUMED - PHI, _CLEAN_AT_MOST), 0.0)
@@ -77,12 +81,13 @@ class Arrivals:
         """The gap until the next one says nothing of the link: the session is another, or nobody listened."""
         self.at_ms = None
 
-    def arrived(self, *, at_ms: int, interval_ms: int) -> bool:
-        """A heartbeat came, or another message that came instead of one. Whether it was late."""
+    def arrived(self, *, at_ms: int, interval_ms: int, stretch_ms: int = 0) -> bool:
+        """A heartbeat came, or another message that came instead of one. Whether it was late. `stretch_ms` is as the
+        heartbeat before announced it."""
         before_ms, self.at_ms = self.at_ms, at_ms
         if before_ms is None:
             return False
-        gap = (at_ms - before_ms) / interval_ms
+        gap = (at_ms - before_ms - stretch_ms) / interval_ms
         if gap < 0.5:
             return False  # what was held up comes all at once, and other messages come in between: no news of the link
         late = gap - 1.0
@@ -118,6 +123,11 @@ class Arrivals:
         learned_ms = max(missed, misses_min) * interval_ms + _slack_ms(interval_ms)
         survived_ms = round(_LONGEST_TIMES * self._longest * interval_ms)
         return min(max(learned_ms, survived_ms), misses_max * interval_ms + _slack_ms(interval_ms))
+
+
+def stretch_patience_ms(stretch_ms: int, *, misses_min: int) -> int:
+    """What a stretch adds to a patience: the fewest heartbeats that a node may miss take that much longer each."""
+    return misses_min * stretch_ms
 
 
 def _slack_ms(interval_ms: int) -> int:

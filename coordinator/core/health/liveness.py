@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
+from enum import Enum, auto
 from typing import Final
 
 from cloudless.coordinator.core import lifecycle
@@ -19,6 +20,15 @@ from cloudless.core.replacing import replace
 LEFT = "left"
 # Agents pause for up to 10 s between two attempts to connect (`agent.session`), however quick heartbeats are.
 RETURN_MS_MIN: Final = 12_000
+_BREAK_GRACE_PERCENT: Final = 170  # of the heartbeat interval, where there are several coordinators
+
+
+class Held(Enum):
+    """Where a node's session is: with the only coordinator, with this one of several, or with another."""
+
+    ALONE = auto()
+    HERE = auto()
+    ELSEWHERE = auto()
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +53,28 @@ class Terms:
         timeout_ms = heartbeat_interval_ms * heartbeat_misses
         return_ms = max(3 * timeout_ms, RETURN_MS_MIN)
         return cls(timeout_ms, heartbeat_interval_ms, 2 * heartbeat_interval_ms, return_ms, node_lease_ms)
+
+    @classmethod
+    def adapted(
+        cls, *, configured_ms: int, fabric_ms: int, node_ms: int, misses: int, lease_ms: int, held: Held
+    ) -> Terms:
+        """For one node, whose heartbeat interval is `node_ms`. The time to connect again follows the fabric's
+        interval instead: it depends on how many others do so too."""
+        own = cls.of(heartbeat_interval_ms=node_ms, heartbeat_misses=misses, node_lease_ms=lease_ms)
+        fabric = cls.of(heartbeat_interval_ms=fabric_ms, heartbeat_misses=misses, node_lease_ms=lease_ms)
+        terms = replace(own, break_grace_ms=fabric_ms, return_grace_ms=fabric.return_grace_ms)
+        if held is Held.ALONE:
+            return terms
+        # An agent whose session broke has to find another coordinator first, and that one has to tell.
+        terms = replace(terms, break_grace_ms=_BREAK_GRACE_PERCENT * fabric_ms // 100)
+        if held is Held.HERE:
+            return terms
+        # What another coordinator heard is told once per configured interval.
+        return replace(
+            terms,
+            heartbeat_timeout_ms=own.heartbeat_timeout_ms + configured_ms,
+            prompt_ms=own.prompt_ms + configured_ms,
+        )
 
 
 @dataclass(frozen=True, slots=True)

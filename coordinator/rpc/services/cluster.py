@@ -87,7 +87,7 @@ class Cluster:
         state, counts = snapshot.state, self._counted
         free_bytes, total_bytes = await asyncio.to_thread(_disk, backend.config.data_dir)
         backups = backend.backups()
-        weights = backend.config.scheduler
+        weights, pacer = backend.config.scheduler, backend.hub.pacer
         return control_pb2.GetStatusResponse(
             version=version(),
             coordinator_id=backend.config.id,
@@ -117,6 +117,9 @@ class Cluster:
             last_index=engine.last_index,
             data_free_bytes=free_bytes,
             data_total_bytes=total_bytes,
+            heartbeat_interval_ms=pacer.interval_ms,
+            heartbeat_interval_cause=pacer.cause,
+            heartbeat_interval_battery_ms=max(pacer.interval_ms, backend.config.session.heartbeat_interval_battery_ms),
             backup_interval_ms=backups.interval_ms,
             last_backup_at_ms=backups.last_at_ms,
             backup_failure=backups.failure,

@@ -102,6 +102,7 @@ class Nodes(BetweenNodes):
                 view.usage.SetInParent()
                 fill(live.usage, view.usage)
             view.heartbeat_age_ms = live.heartbeat_age_ms
+            view.heartbeat_interval_ms = live.heartbeat_interval_ms
             view.clock_skew_ms = live.clock_skew_ms
         return view
 

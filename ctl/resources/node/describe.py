@@ -36,6 +36,8 @@ def _lines(
     yield pair("Status", node_status(item) + (f" ({item.state_reason})" if item.state_reason else ""))
     yield pair("Since", f"{instant(item.state_since_ms)} ({age(item.state_since_ms, now_ms)} ago)")
     connected = f"heartbeat {view.heartbeat_age_ms} ms ago" if view.heartbeat_age_ms >= 0 else "no"
+    if view.heartbeat_interval_ms:
+        connected += f", due every {view.heartbeat_interval_ms / 1000:g} s"
     yield pair("Connected", connected)
     skew_ms = view.clock_skew_ms if view.heartbeat_age_ms >= 0 else item.clock_skew_ms  # as last recorded
     if abs(skew_ms) >= 1000:

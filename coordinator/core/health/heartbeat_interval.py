@@ -1,0 +1,74 @@
+"""Chooses heartbeat intervals: the fabric's from its size and the coordinator's load, and each node's from that.
+
+A coordinator has a budget of heartbeats per second. The fabric's interval is the smallest multiple of the configured
+one that keeps all nodes within the budget. An overloaded coordinator halves its budget, but only three times: where
+there are few nodes, their heartbeats are not the load, and they keep their detection time.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Final
+
+from cloudless.core.model import NodeUsage
+
+INTERVAL_MS_MAX: Final = 60_000
+HALVINGS_MAX: Final = 3
+# Median lateness of the event loop's timers within one window. A single long turn, such as a snapshot, is no overload.
+OVERLOADED_MS: Final = 50
+CALM_MS: Final = 10
+CALM_WINDOWS: Final = 12  # in a row, before the budget doubles again
+
+
+class Cause(StrEnum):
+    """Why the fabric's interval is what it is."""
+
+    CONFIGURED = "configured"
+    NODES = "nodes"
+    LOAD = "load"
+
+
+@dataclass(frozen=True, slots=True)
+class Load:
+    """How often the budget was halved, and for how many windows the event loop has been calm since."""
+
+    halvings: int = 0
+    calm_windows: int = 0
+
+    def after(self, lateness_ms: int) -> Load:
+        """After one more window, with this median lateness."""
+        if lateness_ms >= OVERLOADED_MS:
+            return Load(min(self.halvings + 1, HALVINGS_MAX))
+        if lateness_ms > CALM_MS or not self.halvings:
+            return Load(self.halvings)
+        if self.calm_windows + 1 >= CALM_WINDOWS:
+            return Load(self.halvings - 1)
+        return Load(self.halvings, self.calm_windows + 1)
+
+
+def fabric_interval(*, configured_ms: int, rate_max: int, nodes: int, load: Load) -> tuple[int, Cause]:
+    """`rate_max`: the budget of a coordinator that keeps up; 0: the interval is always the configured one."""
+    if not rate_max:
+        return configured_ms, Cause.CONFIGURED
+
+    def within_budget(halvings: int) -> int:
+        times = -(-(nodes * 1000 << halvings) // (rate_max * configured_ms))
+        return max(configured_ms, min(times * configured_ms, INTERVAL_MS_MAX))
+
+    for_size_ms, interval_ms = within_budget(0), within_budget(load.halvings)
+    if interval_ms > for_size_ms:
+        return interval_ms, Cause.LOAD
+    return interval_ms, Cause.NODES if interval_ms > configured_ms else Cause.CONFIGURED
+
+
+def node_interval_ms(
+    *, configured_ms: int, fabric_ms: int, battery_ms: int, usage: NodeUsage | None, renewal_ms: int | None
+) -> int:
+    """`renewal_ms`: how often the node's lease has to be renewed, which only the answer to a heartbeat does."""
+    interval_ms = fabric_ms
+    if usage is not None and (usage.power_source == "battery" or usage.metered):
+        interval_ms = max(interval_ms, battery_ms)
+    if renewal_ms is not None:
+        interval_ms = min(interval_ms, renewal_ms // 2)
+    return max(interval_ms, configured_ms)

@@ -1,0 +1,69 @@
+"""Measures the fabric's size and this coordinator's load, and keeps the heartbeat interval that follows from them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping
+from statistics import median_low
+from typing import Final
+
+import structlog
+from prometheus_client import Gauge
+
+from cloudless.clock import Clock
+from cloudless.config import SessionConfig
+from cloudless.coordinator.core.health.heartbeat_interval import HALVINGS_MAX, Cause, Load, fabric_interval
+from cloudless.core.model import Node, NodeState
+
+log = structlog.get_logger(__name__)
+
+_WINDOW_MS: Final = 5_000
+_SAMPLE_MS: Final = 250
+
+INTERVAL = Gauge("cloudless_heartbeat_interval_seconds", "Heartbeat interval that this coordinator asks of its nodes.")
+
+
+class Pacer:
+    """`interval_ms` is the fabric's interval, for the reason `cause`. Event loop only."""
+
+    def __init__(self, clock: Clock, config: SessionConfig, nodes: Callable[[], Mapping[str, Node]]) -> None:
+        self.interval_ms, self.cause = config.heartbeat_interval_ms, Cause.CONFIGURED
+        self._clock = clock
+        self._config = config
+        self._nodes = nodes
+        self._load = Load()
+        self.update()
+
+    def update(self) -> None:
+        """Counts the nodes of the log and not the sessions: after a restart they all return at once, and with several
+        coordinators any one may have to take them all."""
+        count = sum(node.state is not NodeState.LOST for node in self._nodes().values())
+        interval_ms, self.cause = self._interval(count, self._load)
+        if interval_ms != self.interval_ms:
+            log.info("sessions.heartbeat_interval", interval_ms=interval_ms, cause=self.cause, nodes=count)
+        self.interval_ms = interval_ms
+        INTERVAL.set(interval_ms / 1000)
+
+    async def run(self) -> None:
+        """Ends by cancellation."""
+        while True:
+            if self._interval(len(self._nodes()), Load(HALVINGS_MAX))[1] is Cause.CONFIGURED:
+                self._load = Load()  # no load would change anything, so an idle coordinator is not woken to measure it
+                await asyncio.sleep(_WINDOW_MS / 1000)
+            else:
+                self._load = self._load.after(await self._lateness_ms())
+            self.update()
+
+    def _interval(self, nodes: int, load: Load) -> tuple[int, Cause]:
+        config = self._config
+        return fabric_interval(
+            configured_ms=config.heartbeat_interval_ms, rate_max=config.heartbeat_rate_max, nodes=nodes, load=load
+        )
+
+    async def _lateness_ms(self) -> int:
+        ends_ms = self._clock.monotonic_ms() + _WINDOW_MS
+        samples = []
+        while (began_ms := self._clock.monotonic_ms()) < ends_ms or len(samples) < 3:
+            await asyncio.sleep(_SAMPLE_MS / 1000)
+            samples.append(self._clock.monotonic_ms() - began_ms - _SAMPLE_MS)
+        return median_low(samples)
