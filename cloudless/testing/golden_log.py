@@ -72,6 +72,7 @@ from cloudless.resources import KINDS, Kind
 from cloudless.testing import (
     golden_audit,
     golden_authority,
+    golden_certificates,
     golden_master_keys,
     golden_objects,
     golden_repair,
@@ -186,6 +187,7 @@ LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "storage_nodes": lambda: _encoded(golden_storage_nodes.commands()),
     "step_jobs": lambda: _encoded(golden_step_jobs.commands()),
     "workflow_runs": lambda: _encoded(golden_workflow_runs.commands()),
+    "certificates": lambda: _encoded(golden_certificates.commands()),
     "repair": lambda: _encoded(golden_repair.commands()),
     "objects": lambda: _encoded(golden_objects.commands()),
     **{kind.plural: partial(kind_entries, kind) for kind in KINDS},

@@ -6,7 +6,18 @@ import importlib
 from types import ModuleType
 from typing import Final
 
-SUBSYSTEMS: Final = ("storagenode", "object", "repair", "run", "stepjob", "builtin", "runapi", "trigger", "airflow")
+SUBSYSTEMS: Final = (
+    "storagenode",
+    "object",
+    "repair",
+    "run",
+    "stepjob",
+    "builtin",
+    "runapi",
+    "trigger",
+    "airflow",
+    "certificate",
+)
 
 
 def load(module: str) -> tuple[ModuleType, ...]:

@@ -1,0 +1,78 @@
+"""The TLS certificates of the hosts of ingresses. `certificate.proto` describes the fields."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.core.quick import quick_frozen
+
+NAMESPACE: Final = "cloudless-ingress"  # of the secrets with the keys; a tenant's role does not reach it
+
+ACME: Final = "acme"
+FABRIC: Final = "fabric"
+SECRET: Final = "secret"  # noqa: S105
+
+PENDING: Final = "Pending"
+FAILED: Final = "Failed"
+READY: Final = "Ready"
+EXPIRED: Final = "Expired"
+
+
+@quick_frozen
+class CertificateStatus:
+    host: str = ""
+    issuer: str = ""
+    state: str = ""
+    expires_at_ms: int = 0
+    renew_at_ms: int = 0
+    last_error: str = ""
+    remedy: str = ""
+    next_attempt_at_ms: int = 0
+    not_before_ms: int = 0
+
+
+@quick_frozen
+class StoredCertificate:
+    issuer: str = ""
+    source: str = ""
+    serial: str = ""
+    not_before_ms: int = 0
+    expires_at_ms: int = 0
+    renew_at_ms: int = 0
+    secret_created_at_ms: int = 0
+    secret_version: int = 0
+
+
+@quick_frozen
+class AcmeOrder:
+    directory_url: str = ""
+    url: str = ""
+    token: str = ""
+    key_authorization: str = ""
+    served_by: tuple[str, ...] = ()
+    created_at_ms: int = 0
+
+
+@quick_frozen
+class AcmeBackoff:
+    directory_url: str = ""
+    failures: int = 0
+    failed_at_ms: int = 0
+    retry_at_ms: int = 0
+    retry_after_ms: int = 0
+    error: str = ""
+    remedy: str = ""
+
+
+@quick_frozen
+class HostCertificate:
+    host: str = ""
+    namespace: str = ""
+    ingress: str = ""
+    issuer: str = ""
+    stored: StoredCertificate | None = None
+    order: AcmeOrder | None = None
+    backoff: AcmeBackoff | None = None
+    problem: str = ""
+    remedy: str = ""
+    revision: int = 0
