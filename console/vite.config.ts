@@ -6,7 +6,7 @@ export default defineConfig({
   plugins: [react()],
   resolve: { alias: { "@": fileURLToPath(new URL("src", import.meta.url)) } },
   build: {
-    outDir: "dist",
+    outDir: "../cloudless/console/pages",
     emptyOutDir: true,
     // The content security policy allows no fonts or scripts from data: URLs.
     assetsInlineLimit: 0,

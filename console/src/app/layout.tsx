@@ -1,0 +1,79 @@
+import { Menu, X } from "lucide-react";
+import { Component, type ReactNode, Suspense, useEffect, useRef, useState } from "react";
+import { useLocation } from "wouter";
+import { Button } from "@/ui/button";
+import { useModal } from "@/ui/dialog";
+import { NotFound } from "@/ui/page";
+import { ErrorState, Loading } from "@/ui/states";
+import { AREAS } from "./areas";
+import { ConnectionBanner } from "./connection";
+import { Brand, Sidebar } from "./sidebar";
+
+/** Keeps the navigation usable when a page throws, or when its chunk is gone after an upgrade. */
+class Boundary extends Component<{ children: ReactNode }, { error?: unknown }> {
+  override state: { error?: unknown } = {};
+
+  static getDerivedStateFromError(error: unknown) {
+    return { error };
+  }
+
+  override render() {
+    if (!this.state.error) return this.props.children;
+    return <ErrorState error={this.state.error} action={<Button onClick={() => location.reload()}>Reload</Button>} />;
+  }
+}
+
+function Drawer({ onClose }: { onClose(): void }) {
+  return (
+    // biome-ignore lint/a11y/useKeyWithClickEvents: Escape closes it, and Enter on a link is a click
+    <dialog
+      ref={useModal()}
+      className="drawer"
+      aria-label="Navigation"
+      onClose={onClose}
+      onClick={({ target, currentTarget }) =>
+        (target === currentTarget || (target as Element).closest("a")) && onClose()
+      }
+    >
+      <Button className="drawer-close" variant="ghost" icon={X} aria-label="Close" onClick={onClose} />
+      <Sidebar />
+    </dialog>
+  );
+}
+
+export function Layout() {
+  const [path] = useLocation();
+  const [drawer, setDrawer] = useState(false);
+  const main = useRef<HTMLElement>(null);
+  const previous = useRef(path);
+  useEffect(() => {
+    if (previous.current === path) return;
+    previous.current = path;
+    scrollTo(0, 0);
+    main.current?.focus({ preventScroll: true });
+  }, [path]);
+  const Routes = AREAS.find(({ segments }) => segments.includes(path.split("/")[1] ?? ""))?.Routes ?? NotFound;
+  return (
+    <div className="layout">
+      <a className="skip-link" href="#main">
+        Skip to content
+      </a>
+      <aside className="layout-side">
+        <Sidebar />
+      </aside>
+      <header className="topbar">
+        <Button variant="ghost" icon={Menu} aria-label="Open navigation" onClick={() => setDrawer(true)} />
+        <Brand />
+      </header>
+      {drawer && <Drawer onClose={() => setDrawer(false)} />}
+      <main id="main" ref={main} tabIndex={-1}>
+        <ConnectionBanner />
+        <Boundary key={path}>
+          <Suspense fallback={<Loading />}>
+            <Routes />
+          </Suspense>
+        </Boundary>
+      </main>
+    </div>
+  );
+}

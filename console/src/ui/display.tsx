@@ -1,0 +1,109 @@
+// Small read-only elements.
+import { Check, Copy } from "lucide-react";
+import { type ReactNode, useState } from "react";
+import { Button } from "./button";
+import { formatPercent, NONE } from "./format";
+import { toastError } from "./toast";
+
+/** ok: healthy or succeeded; info: in progress; warn: needs attention; danger: failed; neutral: inactive. */
+export type Tone = "ok" | "info" | "warn" | "danger" | "neutral";
+
+/** The state of a resource. */
+export function Badge({ tone = "neutral", title, children }: { tone?: Tone; title?: string; children: ReactNode }) {
+  return (
+    <span className={`badge tone-${tone}`} title={title}>
+      {children}
+    </span>
+  );
+}
+
+/** A property that is not a state, such as a kind or a role. */
+export function Tag({ children }: { children: ReactNode }) {
+  return <span className="tag">{children}</span>;
+}
+
+export function Labels({ labels = {} }: { labels: Record<string, string> | undefined }) {
+  const entries = Object.entries(labels).sort();
+  if (!entries.length) return <span className="muted">{NONE}</span>;
+  return (
+    <span className="tags">
+      {entries.map(([key, value]) => (
+        <Tag key={key}>{value ? `${key}=${value}` : key}</Tag>
+      ))}
+    </span>
+  );
+}
+
+interface MeterProps {
+  /** The accessible name. */
+  label: string;
+  value: number;
+  max?: number;
+  /** Beside the bar. Default: the percentage. */
+  text?: ReactNode;
+  /** Default: that of a utilisation, which warns when it is nearly full. */
+  tone?: Tone;
+}
+
+export function Meter({ label, value, max = 1, text, tone }: MeterProps) {
+  const fraction = max > 0 ? Math.min(Math.max(value / max, 0), 1) : 0;
+  const shown = tone ?? (fraction >= 0.95 ? "danger" : fraction >= 0.85 ? "warn" : "info");
+  return (
+    <span className={`meter tone-${shown}`}>
+      <meter aria-label={label} value={fraction} />
+      {text !== null && <span className="meter-text">{text ?? formatPercent(fraction)}</span>}
+    </span>
+  );
+}
+
+/** Rows that are `false` or undefined are left out; an empty value shows a dash. */
+export function KeyValue({ items }: { items: ([string, ReactNode] | false | undefined | null | "")[] }) {
+  return (
+    <dl className="key-value">
+      {items.map(
+        (item) =>
+          item && (
+            <div key={item[0]}>
+              <dt>{item[0]}</dt>
+              <dd>{item[1] || item[1] === 0 ? item[1] : <span className="muted">{NONE}</span>}</dd>
+            </div>
+          ),
+      )}
+    </dl>
+  );
+}
+
+/** A headline figure. Put several into `<div className="stats">`. */
+export function Stat({ label, value, children }: { label: ReactNode; value: ReactNode; children?: ReactNode }) {
+  return (
+    <div className="stat">
+      <div className="stat-label">{label}</div>
+      <div className="stat-value">{value}</div>
+      {children && <div className="stat-detail">{children}</div>}
+    </div>
+  );
+}
+
+export function CopyButton({ text, label = "Copy" }: { text: string; label?: string }) {
+  const [copied, setCopied] = useState(false);
+  const copy = () =>
+    navigator.clipboard.writeText(text).then(() => {
+      setCopied(true);
+      setTimeout(() => setCopied(false), 1500);
+    }, toastError);
+  return (
+    <Button variant="ghost" small icon={copied ? Check : Copy} aria-label={copied ? "Copied" : label} onClick={copy} />
+  );
+}
+
+export function CodeBlock({ text, label, wrap }: { text: string; label: string; wrap?: boolean }) {
+  return (
+    <figure className="code-block" aria-label={label}>
+      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: it scrolls, so the keyboard must reach it */}
+      <pre tabIndex={0} className={wrap ? "wrap" : undefined}>
+        {text}
+      </pre>
+      <CopyButton text={text} label={`Copy ${label}`} />
+    </figure>
+  );
+}

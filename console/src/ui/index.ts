@@ -1,0 +1,14 @@
+// The components that all pages share.
+export { Button, LinkButton } from "./button";
+export { Confirm, Dialog } from "./dialog";
+export * from "./display";
+export * from "./form";
+export * from "./format";
+export * from "./menu";
+export * from "./navigation";
+export * from "./page";
+export * from "./states";
+export * from "./table";
+export { useDark } from "./theme";
+export * from "./time";
+export { toast, toastError } from "./toast";

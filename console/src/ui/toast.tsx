@@ -1,0 +1,46 @@
+import { CircleAlert, CircleCheck, X } from "lucide-react";
+import { Store, useStore } from "@/api/store";
+import { Button } from "./button";
+import { ErrorText } from "./states";
+
+interface Toast {
+  id: number;
+  text?: string;
+  error?: unknown;
+}
+
+const toasts = new Store<Toast[]>([]);
+let nextId = 0;
+
+function dismiss(id: number): void {
+  toasts.set(toasts.get().filter((entry) => entry.id !== id));
+}
+
+function show(entry: Omit<Toast, "id">): number {
+  toasts.set([...toasts.get().slice(-3), { ...entry, id: ++nextId }]);
+  return nextId;
+}
+
+export function toast(text: string): void {
+  const id = show({ text });
+  setTimeout(() => dismiss(id), 5000);
+}
+
+/** Stays until it is dismissed. */
+export function toastError(error: unknown): void {
+  show({ error });
+}
+
+export function Toasts() {
+  return (
+    <div className="toasts" role="status">
+      {useStore(toasts).map(({ id, text, error }) => (
+        <div key={id} className={`toast ${text ? "tone-ok" : "tone-danger"}`}>
+          {text ? <CircleCheck /> : <CircleAlert />}
+          <div className="grow">{text ?? <ErrorText error={error} />}</div>
+          <Button variant="ghost" small icon={X} aria-label="Dismiss" onClick={() => dismiss(id)} />
+        </div>
+      ))}
+    </div>
+  );
+}
