@@ -124,14 +124,12 @@ def test_assignments_of_a_coordinator_that_lags_behind_are_found(monkeypatch):
 
 @pytest.mark.slow
 def test_nodes_that_are_given_up_at_the_first_break_are_found(monkeypatch):
-    begin = failure_detector.Leases.__init__
+    terms = failure_detector.Leases._terms
 
-    def impatient(self, *arguments, **named):
-        begin(self, *arguments, **named)
-        for terms in ("_here", "_elsewhere"):
-            setattr(self, terms, dataclasses.replace(getattr(self, terms), break_grace_ms=0))
+    def impatient(*arguments, **named):
+        return dataclasses.replace(terms(*arguments, **named), break_grace_ms=0)
 
-    monkeypatch.setattr(failure_detector.Leases, "__init__", impatient)
+    monkeypatch.setattr(failure_detector.Leases, "_terms", impatient)
     assert "was judged Unreachable (its connection broke)" in _found(range(100, 110))
 
 
