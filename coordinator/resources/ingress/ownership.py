@@ -1,0 +1,61 @@
+"""A host belongs to the namespace whose ingress named it first, until no ingress names it. Pure; apply calls it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from cloudless.coordinator.core.table import Key
+from cloudless.errors import AlreadyExists, ResourceExhausted
+from cloudless.resources.ingress.hosts import hosts_of, wildcard_of
+from cloudless.resources.ingress.matching import routes_of
+from cloudless.resources.ingress.model import Ingress, IngressSpec
+
+RULES_MAX: Final = 20_000  # of all ingresses; each ingress node holds them all
+
+
+def check_claim(ingresses: Mapping[Key, Ingress], key: Key, spec: IngressSpec) -> None:
+    """Raises AlreadyExists (HostTaken, RouteTaken) or ResourceExhausted (TooManyRoutes)."""
+    hosts = hosts_of(spec)
+    near = {*hosts, *filter(None, map(wildcard_of, hosts))}
+    wildcards = {host for host in hosts if host.startswith("*.")}
+    rules, rivals = len(spec.rules), []
+    for other_key, other in ingresses.items():
+        if other_key != key:
+            rules += len(other.spec.rules)
+            for rule in other.spec.rules:
+                if rule.host in near or (wildcards and wildcard_of(rule.host) in wildcards):
+                    rivals.append(other_key)
+                    break
+            if not other.spec.rules and "" in near:
+                rivals.append(other_key)
+    if rules > RULES_MAX:
+        raise ResourceExhausted(f"the limit of {RULES_MAX} rules in all ingresses is reached", reason="TooManyRoutes")
+    routes = {route.key: route for route in routes_of(spec)}
+    for other_key in sorted(rivals):  # the message is replicated, and a map's order is not
+        other_spec = ingresses[other_key].spec
+        if other_key[0] != key[0]:
+            _refuse_hosts(hosts, hosts_of(other_spec))
+            continue
+        for route in routes_of(other_spec):
+            if route.key in routes:
+                what = "a default backend" if route.fallback else f"the path {route.path} ({route.path_type})"
+                raise AlreadyExists(
+                    f"ingress {other_key[1]} already has {what} for {route.host or 'all other hosts'}",
+                    reason="RouteTaken",
+                    remedy=f"remove it from ingress {other_key[1]} first",
+                )
+
+
+def _refuse_hosts(wanted: tuple[str, ...], taken: tuple[str, ...]) -> None:
+    """The caller may have no role in the other namespace, so it is not named."""
+    names = set(taken)
+    covered = {wildcard_of(host) for host in taken} - {""}
+    for host in wanted:
+        if host in names or host in covered or (wildcard_of(host) or host) in names:
+            if not host:
+                what, remedy = "rules without a host belong", "give each rule a host"
+            else:
+                what = f"the host {host} belongs" if host in names else f"names that {host} matches belong"
+                remedy = "use another host; `cloudlessctl get ingress -A` shows those that you may see"
+            raise AlreadyExists(f"{what} to another namespace", reason="HostTaken", remedy=remedy)
