@@ -1,20 +1,128 @@
-"""The table columns of ingresses."""
+"""The table columns and the description of ingresses."""
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
 
 from cloudless.api.v1 import ingress_pb2
-from cloudless.ctl.output.times import age
+from cloudless.ctl.app import App
+from cloudless.ctl.output.formats import plain
+from cloudless.ctl.output.times import age, instant
+from cloudless.ctl.resources.describe import block, labels, pair, rows
 from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.standard import standard
 from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
 
+STUB: Final = Stub(registered("Ingress"), "Ingress", ingress_pb2)
+_LISTED_MAX: Final = 3
+
+
+def some(names: Sequence[str]) -> str:
+    more = len(names) - _LISTED_MAX
+    return ",".join(names[:_LISTED_MAX]) + (f" and {more} more" if more > 0 else "")
+
+
+def hosts(ingress: Any) -> list[str]:
+    return list(dict.fromkeys(rule.host or "*" for rule in ingress.spec.rules)) or ["*"]
+
+
+def _services(ingress: Any) -> list[str]:
+    named = (each.service for each in (*ingress.spec.rules, ingress.spec.default_backend))
+    return list(dict.fromkeys(filter(None, named)))
+
+
+def _verdict(ingress: Any) -> str:
+    return "Ready" if ingress.status.ready else next((each.reason for each in ingress.status.problems), "")
+
+
+def _tls(ingress: Any) -> str:
+    certificates = ingress.status.certificates
+    ready = sum(each.state == "Ready" for each in certificates)
+    return f"{ready}/{len(certificates)}" if certificates else "none"
+
+
+def _backend(to: Any) -> str:
+    return to.service + (f":{to.port}" if to.port else "") + (f" ({to.protocol})" if to.protocol else "")
+
+
+def _next_step(certificate: Any) -> str:
+    if certificate.next_attempt_at_ms:
+        return f"attempt at {instant(certificate.next_attempt_at_ms)}"
+    return f"renewal at {instant(certificate.renew_at_ms)}" if certificate.renew_at_ms else ""
+
+
+def _options(spec: Any) -> Iterator[str]:
+    from cloudless.core.quantities import format_bytes, format_duration
+
+    if spec.HasField("redirect_to_https"):
+        yield pair("Redirect", "to HTTPS" if spec.redirect_to_https else "never")
+    if spec.HasField("basic_auth"):
+        yield pair("Basic auth", f"users of secret {spec.basic_auth.secret}")
+    if spec.allow_from:
+        yield pair("Allow from", ", ".join(spec.allow_from))
+    if spec.max_body_size_bytes:
+        yield pair("Max body", format_bytes(spec.max_body_size_bytes))
+    if spec.timeout_ms:
+        yield pair("Timeout", format_duration(spec.timeout_ms))
+
+
+def _problems(status: Any) -> Iterator[str]:
+    for problem in status.problems:
+        yield f"{'warning: ' if problem.warning else ''}{problem.message} ({problem.reason})"
+        if problem.remedy:
+            yield f"  hint: {problem.remedy}"
+
+
+def _describe(_app: App, ingress: Any) -> Iterator[str]:
+    from cloudless.ctl.output.table import safe
+    from cloudless.ctl.resources.ingress.dns import REMEDY, misdirected
+
+    spec, status = ingress.spec, ingress.status
+    yield pair("Name", ingress.metadata.name)
+    yield pair("Namespace", ingress.metadata.namespace)
+    yield pair("Labels", labels(ingress.metadata.labels))
+    yield pair("Status", _verdict(ingress))
+    yield pair("HTTP", ", ".join(status.addresses))
+    yield pair("HTTPS", ", ".join(status.https_addresses))
+    yield from _options(spec)
+    routes = [
+        (rule.host or "*", rule.path or "/", rule.path_type or "Prefix", _backend(rule), rule.strip_prefix)
+        for rule in spec.rules
+    ]
+    if spec.HasField("default_backend"):
+        routes.append((some(hosts(ingress)), "any other", "", _backend(spec.default_backend), ""))
+    yield from block("Routes", rows(("HOST", "PATH", "TYPE", "SERVICE", "STRIP"), routes))
+    certificates = [
+        (each.host or "*", each.issuer, each.state, instant(each.expires_at_ms), _next_step(each))
+        for each in status.certificates
+    ]
+    yield from block("Certificates", rows(("HOST", "ISSUER", "STATE", "EXPIRES", "NEXT"), certificates))
+    nodes = [(each.node, "yes" if each.serving else "no") for each in status.nodes]
+    yield from block("Nodes", rows(("NODE", "SERVING"), nodes))
+    problems = list(_problems(status))
+    if wrong := misdirected(hosts(ingress), status.addresses):
+        problems += [*(f"warning: {text}" for text in wrong.values()), f"  hint: {REMEDY}"]
+    yield from block("Problems", map(safe, problems))
+
+
+def _status(ingress: Any) -> dict[str, Any]:
+    return {"addresses": [], "ready": False} | plain(ingress.status)
+
+
 INGRESS: Final = standard(
-    Stub(registered("Ingress"), "Ingress", ingress_pb2),
+    STUB,
     (
         Column("NAME", lambda ingress, _: ingress.metadata.name),
+        Column("HOSTS", lambda ingress, _: some(hosts(ingress))),
+        Column("ADDRESSES", lambda ingress, _: some(ingress.status.addresses)),
+        Column("TLS", lambda ingress, _: _tls(ingress)),
+        Column("STATUS", lambda ingress, _: _verdict(ingress)),
         Column("AGE", lambda ingress, at: age(ingress.created_at_ms, at.now_ms)),
+        Column("HTTPS", lambda ingress, _: some(ingress.status.https_addresses), wide=True),
+        Column("SERVICES", lambda ingress, _: some(_services(ingress)), wide=True),
     ),
+    describe=_describe,
+    status=_status,
 )
