@@ -18,7 +18,9 @@ def of_ingresses(ingresses: Sequence[Any]) -> list[Finding]:
     for ingress in ingresses:
         for problem in ingress.status.problems:
             # A fabric need not have an ingress node, although its Kubernetes manifests contain an Ingress.
-            level = WARNING if problem.warning or not ingress.status.nodes or problem.reason == "NotApplied" else PROBLEM
+            level = (
+                WARNING if problem.warning or not ingress.status.nodes or problem.reason == "NotApplied" else PROBLEM
+            )
             name = f"{ingress.metadata.namespace}/{ingress.metadata.name}"
             affected.setdefault((level, problem.message, problem.remedy), []).append(name)
     found = [

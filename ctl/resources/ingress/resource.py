@@ -54,7 +54,7 @@ def _next_step(certificate: Any) -> str:
 
 
 def _options(spec: Any) -> Iterator[str]:
-    from cloudless.core.quantities import format_bytes, format_duration
+    from cloudless.core.quantity import format_bytes, format_duration
 
     if spec.HasField("redirect_to_https"):
         yield pair("Redirect", "to HTTPS" if spec.redirect_to_https else "never")
@@ -107,10 +107,6 @@ def _describe(_app: App, ingress: Any) -> Iterator[str]:
     yield from block("Problems", map(safe, problems))
 
 
-def _status(ingress: Any) -> dict[str, Any]:
-    return {"addresses": [], "ready": False} | plain(ingress.status)
-
-
 INGRESS: Final = standard(
     STUB,
     (
@@ -124,5 +120,5 @@ INGRESS: Final = standard(
         Column("SERVICES", lambda ingress, _: some(_services(ingress)), wide=True),
     ),
     describe=_describe,
-    status=_status,
+    status=lambda ingress: plain(ingress.status),
 )
