@@ -15,6 +15,7 @@ from cloudless.coordinator.core.assignments import nodes_to_tell
 from cloudless.coordinator.core.network.policies import has_policies
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.sessions.ingress_link import IngressFeed
 from cloudless.coordinator.sessions.overlay_map import NetworkMaps
 from cloudless.coordinator.sessions.reliability import HealthKeeper
 from cloudless.coordinator.sessions.service_catalog import Catalogue
@@ -49,7 +50,9 @@ class Follower:
         node_ready: Callable[[str], None],
         node_removed: Callable[[str], None],
         coordinators_changed: Callable[[], None],
+        ingress: IngressFeed | None = None,
     ) -> None:
+        self._ingress = ingress
         self._store = store
         self._sessions = sessions
         self._catalogue = catalogue
@@ -68,6 +71,8 @@ class Follower:
             state = snapshot.state
             self._coordinators_changed()
             self._catalogue.restart(state)
+            if self._ingress is not None:
+                self._ingress.changed(None)
             self._nodes_changed(state)
             for session in list(self._sessions.values()):
                 self._after_gap(session, state)
@@ -95,6 +100,8 @@ class Follower:
 
     def _on_batch(self, before: State, after: State, changes: Sequence[Change]) -> None:
         self._catalogue.note(before, after, changes)
+        if self._ingress is not None:
+            self._ingress.changed(changes)
         told = nodes_to_tell(before, after, changes)
         self._to_each([s.assignments_changed for node_id in told if (s := self._sessions.get(node_id)) is not None])
         nodes = [change.key for change in changes if change.kind == "node"]

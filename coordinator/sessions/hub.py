@@ -33,6 +33,7 @@ from cloudless.coordinator.sessions.dispatcher import Follower
 from cloudless.coordinator.sessions.duplicate_identity import Contests, replaced
 from cloudless.coordinator.sessions.failure_detector import Leases
 from cloudless.coordinator.sessions.heartbeat_pacer import Pacer
+from cloudless.coordinator.sessions.ingress_link import IngressFeed
 from cloudless.coordinator.sessions.overlay_map import NetworkMaps
 from cloudless.coordinator.sessions.peer_sessions import Announcer, Observations, Observer, Peers, Sighting
 from cloudless.coordinator.sessions.reliability import HealthKeeper
@@ -97,7 +98,9 @@ class SessionHub:
         new_channel_id: Callable[[], str] = lambda: secrets.token_urlsafe(24),
         jitter: Callable[[], float] = random.random,
         storage_role: Callable[[str], tuple[bool, bool]] = lambda node_id: (False, False),
+        ingress: IngressFeed | None = None,
     ) -> None:
+        self._ingress = ingress
         self._storage_role = storage_role  # whether a node should run a storage process, and as a gateway
         self._store = store
         self._clock = clock
@@ -158,6 +161,7 @@ class SessionHub:
             node_ready=self._leases.recorded_ready,
             node_removed=self._removed,
             coordinators_changed=self._observer.members_changed,
+            ingress=ingress,
         )
         self._tasks: list[asyncio.Task[None]] = []
         self._calls: set[asyncio.Task[None]] = set()
@@ -248,6 +252,7 @@ class SessionHub:
             address=address,
             is_other=is_other,
             storage_role=self._storage_role,
+            ingress=self._ingress,
         )
         self._replace(node_id, session)
         cause = "failed"

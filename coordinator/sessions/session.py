@@ -27,6 +27,7 @@ from cloudless.coordinator.core.health.liveness import LEFT
 from cloudless.coordinator.core.volumes.inventory import assigned_volumes
 from cloudless.coordinator.core.volumes.tasks import assigned_tasks
 from cloudless.coordinator.sessions.assignment_signer import Granting
+from cloudless.coordinator.sessions.ingress_link import IngressFeed, IngressPeer
 from cloudless.coordinator.sessions.overlay_map import NetworkMaps
 from cloudless.coordinator.sessions.service_catalog import Catalogue
 from cloudless.coordinator.sessions.status_recorder import (
@@ -80,6 +81,7 @@ class AgentSession:
         address: str = "",
         is_other: Callable[[Node], bool] = lambda node: False,
         storage_role: Callable[[str], tuple[bool, bool]] = lambda node_id: (False, False),
+        ingress: IngressFeed | None = None,
     ) -> None:
         self._storage_role = storage_role
         self.node_id = node_id
@@ -146,6 +148,8 @@ class AgentSession:
         self._addresses_due = False
         self._write_due = asyncio.Event()
         self._write_due.set()
+        peer = IngressPeer(node_id, address, hello.ingress_running, is_other, self._write_due.set)
+        self._ingress = ingress.attach(peer) if ingress is not None and hello.ingress else None
         self._ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.interval_ms = self._asked_ms_max = self._wanted_interval_ms()  # the first one may be read late
 
@@ -221,6 +225,8 @@ class AgentSession:
             if self._ended.done():
                 self._ended.exception()  # retrieved, also where another error came first
             self._ended.cancel()
+            if self._ingress is not None:
+                self._ingress.close()
             for task in tasks:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
@@ -257,6 +263,8 @@ class AgentSession:
                 self._call(message.call_back.node_id)
             elif kind == "egress_denial":
                 self._recorder.take_denial(message.egress_denial)
+            elif kind == "ingress" and self._ingress is not None:
+                self._ingress.take(message.ingress)
             elif kind == "goodbye":
                 self.left = f"{LEFT}: {message.goodbye.reason[:200]}" if message.goodbye.reason else LEFT
                 return
@@ -345,6 +353,7 @@ class AgentSession:
             if self._assignments_due and self._current.is_set():
                 await self._send_assignments()
                 if self._dismissal is not None:
+                    await self._send_ingress()
                     self.end(self._dismissal)
                     return
                 if self._heartbeat_ack is None and self._wanted_interval_ms() < self._asked_ms:
@@ -352,6 +361,8 @@ class AgentSession:
                     await self._send(heartbeat_ack=self._acknowledgement(0))
             if self._catalogue is not None and self._current.is_set():
                 await self._send_catalogue(self._catalogue)
+            if self._ingress is not None and self._current.is_set():
+                await self._send_ingress()
             if self._addresses_due:
                 await self._send_addresses()
             if self._network_due and self._current.is_set():
@@ -434,6 +445,10 @@ class AgentSession:
             for message in list(catalogue.since(self._catalogue_version)):
                 await self._send(catalogue=message)
             self._catalogue_version = version
+
+    async def _send_ingress(self) -> None:
+        for part in self._ingress.due() if self._ingress is not None else ():
+            await self._send(ingress=part)
 
     async def _send_addresses(self) -> None:
         self._addresses_due = False

@@ -22,61 +22,70 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from cloudless.api.v1 import certificate_pb2 as cloudless_dot_api_dot_v1_dot_certificate__pb2
 from cloudless.api.v1 import control_pb2 as cloudless_dot_api_dot_v1_dot_control__pb2
 from cloudless.api.v1 import spec_pb2 as cloudless_dot_api_dot_v1_dot_spec__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/api/v1/ingress.proto\x12\x10\x63loudless.api.v1\x1a\x1e\x63loudless/api/v1/control.proto\x1a\x1b\x63loudless/api/v1/spec.proto\"\x83\x01\n\x0bIngressRule\x12\x0c\n\x04host\x18\x01 \x01(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\x11\n\tpath_type\x18\x03 \x01(\t\x12\x0f\n\x07service\x18\x04 \x01(\t\x12\x0c\n\x04port\x18\x05 \x01(\t\x12\x10\n\x08protocol\x18\x06 \x01(\t\x12\x14\n\x0cstrip_prefix\x18\x07 \x01(\t\"A\n\x0eIngressBackend\x12\x0f\n\x07service\x18\x01 \x01(\t\x12\x0c\n\x04port\x18\x02 \x01(\t\x12\x10\n\x08protocol\x18\x03 \x01(\t\";\n\nIngressTls\x12\r\n\x05hosts\x18\x01 \x03(\t\x12\x0e\n\x06issuer\x18\x02 \x01(\t\x12\x0e\n\x06secret\x18\x03 \x01(\t\"1\n\x10IngressBasicAuth\x12\x0e\n\x06secret\x18\x01 \x01(\t\x12\r\n\x05realm\x18\x02 \x01(\t\"\xd4\x02\n\x0bIngressSpec\x12,\n\x05rules\x18\x01 \x03(\x0b\x32\x1d.cloudless.api.v1.IngressRule\x12\x39\n\x0f\x64\x65\x66\x61ult_backend\x18\x02 \x01(\x0b\x32 .cloudless.api.v1.IngressBackend\x12)\n\x03tls\x18\x03 \x03(\x0b\x32\x1c.cloudless.api.v1.IngressTls\x12\x1e\n\x11redirect_to_https\x18\x04 \x01(\x08H\x00\x88\x01\x01\x12\x1b\n\x13max_body_size_bytes\x18\x05 \x01(\x03\x12\x12\n\ntimeout_ms\x18\x06 \x01(\x03\x12\x36\n\nbasic_auth\x18\x07 \x01(\x0b\x32\".cloudless.api.v1.IngressBasicAuth\x12\x12\n\nallow_from\x18\x08 \x03(\tB\x14\n\x12_redirect_to_https\"`\n\x0eIngressProblem\x12\x0e\n\x06reason\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x0e\n\x06remedy\x18\x03 \x01(\t\x12\x0c\n\x04host\x18\x04 \x01(\t\x12\x0f\n\x07warning\x18\x05 \x01(\x08\"\x94\x01\n\x18IngressCertificateStatus\x12\x0c\n\x04host\x18\x01 \x01(\t\x12\x0e\n\x06issuer\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x0e\n\x06secret\x18\x04 \x01(\t\x12\x15\n\rexpires_at_ms\x18\x05 \x01(\x03\x12\x13\n\x0bretry_at_ms\x18\x06 \x01(\x03\x12\x0f\n\x07message\x18\x07 \x01(\t\"C\n\x11IngressNodeStatus\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x0f\n\x07serving\x18\x02 \x01(\x08\x12\x0f\n\x07message\x18\x03 \x01(\t\"\xf4\x01\n\rIngressStatus\x12\x11\n\taddresses\x18\x01 \x03(\t\x12\x17\n\x0fhttps_addresses\x18\x02 \x03(\t\x12\r\n\x05ready\x18\x03 \x01(\x08\x12\x32\n\x08problems\x18\x04 \x03(\x0b\x32 .cloudless.api.v1.IngressProblem\x12@\n\x0c\x63\x65rtificates\x18\x05 \x03(\x0b\x32*.cloudless.api.v1.IngressCertificateStatus\x12\x32\n\x05nodes\x18\x06 \x03(\x0b\x32#.cloudless.api.v1.IngressNodeStatus\"\xd5\x01\n\x07Ingress\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.IngressSpec\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x04 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x05 \x01(\x03\x12/\n\x06status\x18\x06 \x01(\x0b\x32\x1f.cloudless.api.v1.IngressStatus\"\xb5\x01\n\x11PutIngressRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.IngressSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x42\x14\n\x12_expected_revision\"Q\n\x12PutIngressResponse\x12*\n\x07ingress\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Ingress\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\"4\n\x11GetIngressRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"@\n\x12GetIngressResponse\x12*\n\x07ingress\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Ingress\"F\n\x14ListIngressesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\"p\n\x15ListIngressesResponse\x12,\n\tingresses\x18\x01 \x03(\x0b\x32\x19.cloudless.api.v1.Ingress\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\"^\n\x15WatchIngressesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\"\x97\x01\n\x16WatchIngressesResponse\x12*\n\x07ingress\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Ingress\x12\x19\n\x11\x64\x65leted_namespace\x18\x02 \x01(\t\x12\x14\n\x0c\x64\x65leted_name\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0e\n\x06synced\x18\x05 \x01(\x08\"7\n\x14\x44\x65leteIngressRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x17\n\x15\x44\x65leteIngressResponse\"\x9d\x01\n\nPutIngress\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.IngressSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x14\n\x12_expected_revision\"0\n\rDeleteIngress\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t2\xed\x03\n\x0eIngressService\x12W\n\nPutIngress\x12#.cloudless.api.v1.PutIngressRequest\x1a$.cloudless.api.v1.PutIngressResponse\x12W\n\nGetIngress\x12#.cloudless.api.v1.GetIngressRequest\x1a$.cloudless.api.v1.GetIngressResponse\x12`\n\rListIngresses\x12&.cloudless.api.v1.ListIngressesRequest\x1a\'.cloudless.api.v1.ListIngressesResponse\x12\x65\n\x0eWatchIngresses\x12\'.cloudless.api.v1.WatchIngressesRequest\x1a(.cloudless.api.v1.WatchIngressesResponse0\x01\x12`\n\rDeleteIngress\x12&.cloudless.api.v1.DeleteIngressRequest\x1a\'.cloudless.api.v1.DeleteIngressResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/api/v1/ingress.proto\x12\x10\x63loudless.api.v1\x1a\"cloudless/api/v1/certificate.proto\x1a\x1e\x63loudless/api/v1/control.proto\x1a\x1b\x63loudless/api/v1/spec.proto\"\x83\x01\n\x0bIngressRule\x12\x0c\n\x04host\x18\x01 \x01(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\x11\n\tpath_type\x18\x03 \x01(\t\x12\x0f\n\x07service\x18\x04 \x01(\t\x12\x0c\n\x04port\x18\x05 \x01(\t\x12\x10\n\x08protocol\x18\x06 \x01(\t\x12\x14\n\x0cstrip_prefix\x18\x07 \x01(\t\"A\n\x0eIngressBackend\x12\x0f\n\x07service\x18\x01 \x01(\t\x12\x0c\n\x04port\x18\x02 \x01(\t\x12\x10\n\x08protocol\x18\x03 \x01(\t\";\n\nIngressTls\x12\r\n\x05hosts\x18\x01 \x03(\t\x12\x0e\n\x06issuer\x18\x02 \x01(\t\x12\x0e\n\x06secret\x18\x03 \x01(\t\"1\n\x10IngressBasicAuth\x12\x0e\n\x06secret\x18\x01 \x01(\t\x12\r\n\x05realm\x18\x02 \x01(\t\"\xd4\x02\n\x0bIngressSpec\x12,\n\x05rules\x18\x01 \x03(\x0b\x32\x1d.cloudless.api.v1.IngressRule\x12\x39\n\x0f\x64\x65\x66\x61ult_backend\x18\x02 \x01(\x0b\x32 .cloudless.api.v1.IngressBackend\x12)\n\x03tls\x18\x03 \x03(\x0b\x32\x1c.cloudless.api.v1.IngressTls\x12\x1e\n\x11redirect_to_https\x18\x04 \x01(\x08H\x00\x88\x01\x01\x12\x1b\n\x13max_body_size_bytes\x18\x05 \x01(\x03\x12\x12\n\ntimeout_ms\x18\x06 \x01(\x03\x12\x36\n\nbasic_auth\x18\x07 \x01(\x0b\x32\".cloudless.api.v1.IngressBasicAuth\x12\x12\n\nallow_from\x18\x08 \x03(\tB\x14\n\x12_redirect_to_https\"`\n\x0eIngressProblem\x12\x0e\n\x06reason\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x0e\n\x06remedy\x18\x03 \x01(\t\x12\x0c\n\x04host\x18\x04 \x01(\t\x12\x0f\n\x07warning\x18\x05 \x01(\x08\"C\n\x11IngressNodeStatus\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x0f\n\x07serving\x18\x02 \x01(\x08\x12\x0f\n\x07message\x18\x03 \x01(\t\"\xed\x01\n\rIngressStatus\x12\x11\n\taddresses\x18\x01 \x03(\t\x12\x17\n\x0fhttps_addresses\x18\x02 \x03(\t\x12\r\n\x05ready\x18\x03 \x01(\x08\x12\x32\n\x08problems\x18\x04 \x03(\x0b\x32 .cloudless.api.v1.IngressProblem\x12\x39\n\x0c\x63\x65rtificates\x18\x05 \x03(\x0b\x32#.cloudless.api.v1.CertificateStatus\x12\x32\n\x05nodes\x18\x06 \x03(\x0b\x32#.cloudless.api.v1.IngressNodeStatus\"\xd5\x01\n\x07Ingress\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.IngressSpec\x12\x10\n\x08revision\x18\x03 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x04 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x05 \x01(\x03\x12/\n\x06status\x18\x06 \x01(\x0b\x32\x1f.cloudless.api.v1.IngressStatus\"\xb5\x01\n\x11PutIngressRequest\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.IngressSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x0f\n\x07\x64ry_run\x18\x04 \x01(\x08\x42\x14\n\x12_expected_revision\"Q\n\x12PutIngressResponse\x12*\n\x07ingress\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Ingress\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\t\"4\n\x11GetIngressRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"@\n\x12GetIngressResponse\x12*\n\x07ingress\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Ingress\"F\n\x14ListIngressesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\"p\n\x15ListIngressesResponse\x12,\n\tingresses\x18\x01 \x03(\x0b\x32\x19.cloudless.api.v1.Ingress\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12\x10\n\x08revision\x18\x03 \x01(\x03\"^\n\x15WatchIngressesRequest\x12.\n\x07options\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ListOptions\x12\x15\n\rfrom_revision\x18\x02 \x01(\x03\"\x97\x01\n\x16WatchIngressesResponse\x12*\n\x07ingress\x18\x01 \x01(\x0b\x32\x19.cloudless.api.v1.Ingress\x12\x19\n\x11\x64\x65leted_namespace\x18\x02 \x01(\t\x12\x14\n\x0c\x64\x65leted_name\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x0e\n\x06synced\x18\x05 \x01(\x08\"7\n\x14\x44\x65leteIngressRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"\x17\n\x15\x44\x65leteIngressResponse\"\xee\x01\n\x11IngressNodeReport\x12\x16\n\x0etable_revision\x18\x01 \x01(\x03\x12\x11\n\taddresses\x18\x02 \x03(\t\x12\x17\n\x0fhttps_addresses\x18\x03 \x03(\t\x12\x0e\n\x06reason\x18\x04 \x01(\t\x12\x0f\n\x07message\x18\x05 \x01(\t\x12\x43\n\x08rejected\x18\x06 \x03(\x0b\x32\x31.cloudless.api.v1.IngressNodeReport.RejectedEntry\x1a/\n\rRejectedEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x9a\x01\n\x0bIngressNode\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x33\n\x06report\x18\x02 \x01(\x0b\x32#.cloudless.api.v1.IngressNodeReport\x12\x16\n\x0e\x65nrolled_at_ms\x18\x03 \x01(\x03\x12\x10\n\x08revision\x18\x04 \x01(\x03\"\x9d\x01\n\nPutIngress\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.IngressSpec\x12\x1e\n\x11\x65xpected_revision\x18\x03 \x01(\x03H\x00\x88\x01\x01\x42\x14\n\x12_expected_revision\"0\n\rDeleteIngress\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"U\n\rReportIngress\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x33\n\x06report\x18\x02 \x01(\x0b\x32#.cloudless.api.v1.IngressNodeReport2\xed\x03\n\x0eIngressService\x12W\n\nPutIngress\x12#.cloudless.api.v1.PutIngressRequest\x1a$.cloudless.api.v1.PutIngressResponse\x12W\n\nGetIngress\x12#.cloudless.api.v1.GetIngressRequest\x1a$.cloudless.api.v1.GetIngressResponse\x12`\n\rListIngresses\x12&.cloudless.api.v1.ListIngressesRequest\x1a\'.cloudless.api.v1.ListIngressesResponse\x12\x65\n\x0eWatchIngresses\x12\'.cloudless.api.v1.WatchIngressesRequest\x1a(.cloudless.api.v1.WatchIngressesResponse0\x01\x12`\n\rDeleteIngress\x12&.cloudless.api.v1.DeleteIngressRequest\x1a\'.cloudless.api.v1.DeleteIngressResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'cloudless.api.v1.ingress_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_INGRESSRULE']._serialized_start=114
-  _globals['_INGRESSRULE']._serialized_end=245
-  _globals['_INGRESSBACKEND']._serialized_start=247
-  _globals['_INGRESSBACKEND']._serialized_end=312
-  _globals['_INGRESSTLS']._serialized_start=314
-  _globals['_INGRESSTLS']._serialized_end=373
-  _globals['_INGRESSBASICAUTH']._serialized_start=375
-  _globals['_INGRESSBASICAUTH']._serialized_end=424
-  _globals['_INGRESSSPEC']._serialized_start=427
-  _globals['_INGRESSSPEC']._serialized_end=767
-  _globals['_INGRESSPROBLEM']._serialized_start=769
-  _globals['_INGRESSPROBLEM']._serialized_end=865
-  _globals['_INGRESSCERTIFICATESTATUS']._serialized_start=868
-  _globals['_INGRESSCERTIFICATESTATUS']._serialized_end=1016
-  _globals['_INGRESSNODESTATUS']._serialized_start=1018
-  _globals['_INGRESSNODESTATUS']._serialized_end=1085
-  _globals['_INGRESSSTATUS']._serialized_start=1088
-  _globals['_INGRESSSTATUS']._serialized_end=1332
-  _globals['_INGRESS']._serialized_start=1335
-  _globals['_INGRESS']._serialized_end=1548
-  _globals['_PUTINGRESSREQUEST']._serialized_start=1551
-  _globals['_PUTINGRESSREQUEST']._serialized_end=1732
-  _globals['_PUTINGRESSRESPONSE']._serialized_start=1734
-  _globals['_PUTINGRESSRESPONSE']._serialized_end=1815
-  _globals['_GETINGRESSREQUEST']._serialized_start=1817
-  _globals['_GETINGRESSREQUEST']._serialized_end=1869
-  _globals['_GETINGRESSRESPONSE']._serialized_start=1871
-  _globals['_GETINGRESSRESPONSE']._serialized_end=1935
-  _globals['_LISTINGRESSESREQUEST']._serialized_start=1937
-  _globals['_LISTINGRESSESREQUEST']._serialized_end=2007
-  _globals['_LISTINGRESSESRESPONSE']._serialized_start=2009
-  _globals['_LISTINGRESSESRESPONSE']._serialized_end=2121
-  _globals['_WATCHINGRESSESREQUEST']._serialized_start=2123
-  _globals['_WATCHINGRESSESREQUEST']._serialized_end=2217
-  _globals['_WATCHINGRESSESRESPONSE']._serialized_start=2220
-  _globals['_WATCHINGRESSESRESPONSE']._serialized_end=2371
-  _globals['_DELETEINGRESSREQUEST']._serialized_start=2373
-  _globals['_DELETEINGRESSREQUEST']._serialized_end=2428
-  _globals['_DELETEINGRESSRESPONSE']._serialized_start=2430
-  _globals['_DELETEINGRESSRESPONSE']._serialized_end=2453
-  _globals['_PUTINGRESS']._serialized_start=2456
-  _globals['_PUTINGRESS']._serialized_end=2613
-  _globals['_DELETEINGRESS']._serialized_start=2615
-  _globals['_DELETEINGRESS']._serialized_end=2663
-  _globals['_INGRESSSERVICE']._serialized_start=2666
-  _globals['_INGRESSSERVICE']._serialized_end=3159
+  _globals['_INGRESSNODEREPORT_REJECTEDENTRY']._loaded_options = None
+  _globals['_INGRESSNODEREPORT_REJECTEDENTRY']._serialized_options = b'8\001'
+  _globals['_INGRESSRULE']._serialized_start=150
+  _globals['_INGRESSRULE']._serialized_end=281
+  _globals['_INGRESSBACKEND']._serialized_start=283
+  _globals['_INGRESSBACKEND']._serialized_end=348
+  _globals['_INGRESSTLS']._serialized_start=350
+  _globals['_INGRESSTLS']._serialized_end=409
+  _globals['_INGRESSBASICAUTH']._serialized_start=411
+  _globals['_INGRESSBASICAUTH']._serialized_end=460
+  _globals['_INGRESSSPEC']._serialized_start=463
+  _globals['_INGRESSSPEC']._serialized_end=803
+  _globals['_INGRESSPROBLEM']._serialized_start=805
+  _globals['_INGRESSPROBLEM']._serialized_end=901
+  _globals['_INGRESSNODESTATUS']._serialized_start=903
+  _globals['_INGRESSNODESTATUS']._serialized_end=970
+  _globals['_INGRESSSTATUS']._serialized_start=973
+  _globals['_INGRESSSTATUS']._serialized_end=1210
+  _globals['_INGRESS']._serialized_start=1213
+  _globals['_INGRESS']._serialized_end=1426
+  _globals['_PUTINGRESSREQUEST']._serialized_start=1429
+  _globals['_PUTINGRESSREQUEST']._serialized_end=1610
+  _globals['_PUTINGRESSRESPONSE']._serialized_start=1612
+  _globals['_PUTINGRESSRESPONSE']._serialized_end=1693
+  _globals['_GETINGRESSREQUEST']._serialized_start=1695
+  _globals['_GETINGRESSREQUEST']._serialized_end=1747
+  _globals['_GETINGRESSRESPONSE']._serialized_start=1749
+  _globals['_GETINGRESSRESPONSE']._serialized_end=1813
+  _globals['_LISTINGRESSESREQUEST']._serialized_start=1815
+  _globals['_LISTINGRESSESREQUEST']._serialized_end=1885
+  _globals['_LISTINGRESSESRESPONSE']._serialized_start=1887
+  _globals['_LISTINGRESSESRESPONSE']._serialized_end=1999
+  _globals['_WATCHINGRESSESREQUEST']._serialized_start=2001
+  _globals['_WATCHINGRESSESREQUEST']._serialized_end=2095
+  _globals['_WATCHINGRESSESRESPONSE']._serialized_start=2098
+  _globals['_WATCHINGRESSESRESPONSE']._serialized_end=2249
+  _globals['_DELETEINGRESSREQUEST']._serialized_start=2251
+  _globals['_DELETEINGRESSREQUEST']._serialized_end=2306
+  _globals['_DELETEINGRESSRESPONSE']._serialized_start=2308
+  _globals['_DELETEINGRESSRESPONSE']._serialized_end=2331
+  _globals['_INGRESSNODEREPORT']._serialized_start=2334
+  _globals['_INGRESSNODEREPORT']._serialized_end=2572
+  _globals['_INGRESSNODEREPORT_REJECTEDENTRY']._serialized_start=2525
+  _globals['_INGRESSNODEREPORT_REJECTEDENTRY']._serialized_end=2572
+  _globals['_INGRESSNODE']._serialized_start=2575
+  _globals['_INGRESSNODE']._serialized_end=2729
+  _globals['_PUTINGRESS']._serialized_start=2732
+  _globals['_PUTINGRESS']._serialized_end=2889
+  _globals['_DELETEINGRESS']._serialized_start=2891
+  _globals['_DELETEINGRESS']._serialized_end=2939
+  _globals['_REPORTINGRESS']._serialized_start=2941
+  _globals['_REPORTINGRESS']._serialized_end=3026
+  _globals['_INGRESSSERVICE']._serialized_start=3029
+  _globals['_INGRESSSERVICE']._serialized_end=3522
 # @@protoc_insertion_point(module_scope)

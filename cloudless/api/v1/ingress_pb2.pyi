@@ -1,3 +1,4 @@
+from cloudless.api.v1 import certificate_pb2 as _certificate_pb2
 from cloudless.api.v1 import control_pb2 as _control_pb2
 from cloudless.api.v1 import spec_pb2 as _spec_pb2
 from google.protobuf.internal import containers as _containers
@@ -88,24 +89,6 @@ class IngressProblem(_message.Message):
     warning: bool
     def __init__(self, reason: _Optional[str] = ..., message: _Optional[str] = ..., remedy: _Optional[str] = ..., host: _Optional[str] = ..., warning: bool = ...) -> None: ...
 
-class IngressCertificateStatus(_message.Message):
-    __slots__ = ("host", "issuer", "state", "secret", "expires_at_ms", "retry_at_ms", "message")
-    HOST_FIELD_NUMBER: _ClassVar[int]
-    ISSUER_FIELD_NUMBER: _ClassVar[int]
-    STATE_FIELD_NUMBER: _ClassVar[int]
-    SECRET_FIELD_NUMBER: _ClassVar[int]
-    EXPIRES_AT_MS_FIELD_NUMBER: _ClassVar[int]
-    RETRY_AT_MS_FIELD_NUMBER: _ClassVar[int]
-    MESSAGE_FIELD_NUMBER: _ClassVar[int]
-    host: str
-    issuer: str
-    state: str
-    secret: str
-    expires_at_ms: int
-    retry_at_ms: int
-    message: str
-    def __init__(self, host: _Optional[str] = ..., issuer: _Optional[str] = ..., state: _Optional[str] = ..., secret: _Optional[str] = ..., expires_at_ms: _Optional[int] = ..., retry_at_ms: _Optional[int] = ..., message: _Optional[str] = ...) -> None: ...
-
 class IngressNodeStatus(_message.Message):
     __slots__ = ("node", "serving", "message")
     NODE_FIELD_NUMBER: _ClassVar[int]
@@ -128,9 +111,9 @@ class IngressStatus(_message.Message):
     https_addresses: _containers.RepeatedScalarFieldContainer[str]
     ready: bool
     problems: _containers.RepeatedCompositeFieldContainer[IngressProblem]
-    certificates: _containers.RepeatedCompositeFieldContainer[IngressCertificateStatus]
+    certificates: _containers.RepeatedCompositeFieldContainer[_certificate_pb2.CertificateStatus]
     nodes: _containers.RepeatedCompositeFieldContainer[IngressNodeStatus]
-    def __init__(self, addresses: _Optional[_Iterable[str]] = ..., https_addresses: _Optional[_Iterable[str]] = ..., ready: bool = ..., problems: _Optional[_Iterable[_Union[IngressProblem, _Mapping]]] = ..., certificates: _Optional[_Iterable[_Union[IngressCertificateStatus, _Mapping]]] = ..., nodes: _Optional[_Iterable[_Union[IngressNodeStatus, _Mapping]]] = ...) -> None: ...
+    def __init__(self, addresses: _Optional[_Iterable[str]] = ..., https_addresses: _Optional[_Iterable[str]] = ..., ready: bool = ..., problems: _Optional[_Iterable[_Union[IngressProblem, _Mapping]]] = ..., certificates: _Optional[_Iterable[_Union[_certificate_pb2.CertificateStatus, _Mapping]]] = ..., nodes: _Optional[_Iterable[_Union[IngressNodeStatus, _Mapping]]] = ...) -> None: ...
 
 class Ingress(_message.Message):
     __slots__ = ("metadata", "spec", "revision", "created_at_ms", "updated_at_ms", "status")
@@ -232,6 +215,41 @@ class DeleteIngressResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
+class IngressNodeReport(_message.Message):
+    __slots__ = ("table_revision", "addresses", "https_addresses", "reason", "message", "rejected")
+    class RejectedEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    TABLE_REVISION_FIELD_NUMBER: _ClassVar[int]
+    ADDRESSES_FIELD_NUMBER: _ClassVar[int]
+    HTTPS_ADDRESSES_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    REJECTED_FIELD_NUMBER: _ClassVar[int]
+    table_revision: int
+    addresses: _containers.RepeatedScalarFieldContainer[str]
+    https_addresses: _containers.RepeatedScalarFieldContainer[str]
+    reason: str
+    message: str
+    rejected: _containers.ScalarMap[str, str]
+    def __init__(self, table_revision: _Optional[int] = ..., addresses: _Optional[_Iterable[str]] = ..., https_addresses: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ..., rejected: _Optional[_Mapping[str, str]] = ...) -> None: ...
+
+class IngressNode(_message.Message):
+    __slots__ = ("metadata", "report", "enrolled_at_ms", "revision")
+    METADATA_FIELD_NUMBER: _ClassVar[int]
+    REPORT_FIELD_NUMBER: _ClassVar[int]
+    ENROLLED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    metadata: _spec_pb2.Metadata
+    report: IngressNodeReport
+    enrolled_at_ms: int
+    revision: int
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., report: _Optional[_Union[IngressNodeReport, _Mapping]] = ..., enrolled_at_ms: _Optional[int] = ..., revision: _Optional[int] = ...) -> None: ...
+
 class PutIngress(_message.Message):
     __slots__ = ("metadata", "spec", "expected_revision")
     METADATA_FIELD_NUMBER: _ClassVar[int]
@@ -249,3 +267,11 @@ class DeleteIngress(_message.Message):
     namespace: str
     name: str
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
+
+class ReportIngress(_message.Message):
+    __slots__ = ("node_id", "report")
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    REPORT_FIELD_NUMBER: _ClassVar[int]
+    node_id: str
+    report: IngressNodeReport
+    def __init__(self, node_id: _Optional[str] = ..., report: _Optional[_Union[IngressNodeReport, _Mapping]] = ...) -> None: ...

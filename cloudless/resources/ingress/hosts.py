@@ -1,4 +1,4 @@
-"""Host names of ingresses: which overlap, which are private, and where each one's certificate comes from."""
+"""Host names of ingresses: which are private, and where each one's certificate comes from."""
 
 from __future__ import annotations
 
@@ -34,14 +34,6 @@ def wildcard_of(host: str) -> str:
     """The wildcard that matches a host; empty if none can."""
     label, _, parent = host.partition(".")
     return f"*.{parent}" if label and parent else ""
-
-
-def overlap(one: str, other: str) -> bool:
-    """Whether two hosts of rules compete for a name. The empty host gets only what is left, so it competes only with
-    itself."""
-    if one == other:
-        return True
-    return bool(one and other) and (wildcard_of(one) == other or wildcard_of(other) == one)
 
 
 def hosts_of(spec: IngressSpec) -> tuple[str, ...]:

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import dataclasses
+from collections.abc import Mapping
 from typing import Final
 
+from cloudless.core.certificate import CertificateStatus
 from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Metadata
@@ -86,19 +89,6 @@ class IngressProblem:
 
 
 @quick_frozen
-class IngressCertificateStatus:
-    """The certificate of one host."""
-
-    host: str = ""
-    issuer: str = ""
-    state: str = ""
-    secret: str = ""
-    expires_at_ms: int = 0
-    retry_at_ms: int = 0
-    message: str = ""
-
-
-@quick_frozen
 class IngressNodeStatus:
     """What one ingress node does with an ingress."""
 
@@ -115,7 +105,7 @@ class IngressStatus:
     https_addresses: tuple[str, ...] = ()
     ready: bool = False
     problems: tuple[IngressProblem, ...] = ()
-    certificates: tuple[IngressCertificateStatus, ...] = ()
+    certificates: tuple[CertificateStatus, ...] = ()
     nodes: tuple[IngressNodeStatus, ...] = ()
 
 
@@ -127,3 +117,15 @@ class Ingress:
     created_at_ms: int = 0
     updated_at_ms: int = 0
     status: IngressStatus | None = None  # computed when read
+
+
+@quick_frozen
+class IngressNodeReport:
+    """What an ingress node says of its proxy."""
+
+    table_revision: int = 0
+    addresses: tuple[str, ...] = ()
+    https_addresses: tuple[str, ...] = ()
+    reason: str = ""  # why the proxy does not serve
+    message: str = ""
+    rejected: Mapping[str, str] = dataclasses.field(default_factory=dict)  # why, by id of a route or a certificate

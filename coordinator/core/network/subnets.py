@@ -41,7 +41,7 @@ def report(
     behind a NAT, that is the only address at which others may find it. What is no address is left out, and so is a new
     subnet that lies neither in `replicas` nor in one of `own_subnets`: all others send there what is for it."""
     found: dict[str, None] = {}
-    inside = (subnets.endpoint(text, told.port) for text in (*told.addresses, _host(seen)))
+    inside = (subnets.endpoint(text, told.port) for text in (*told.addresses, host_of_peer(seen)))
     for text in (*told.outside, *inside):
         with contextlib.suppress(ValueError):
             host, port = subnets.parse_endpoint(text)
@@ -86,7 +86,7 @@ def _too_much(state: State, node_id: str, subnet: str, held: Sequence[str]) -> s
     )
 
 
-def _host(peer: str) -> str:
+def host_of_peer(peer: str) -> str:
     kind, _, rest = unquote(peer).partition(":")
     return rest.rpartition(":")[0].strip("[]") if kind in ("ipv4", "ipv6") else ""
 

@@ -27,15 +27,33 @@ from cloudless.core import defaults
 from cloudless.core.spec import Metadata
 from cloudless.core.validation import validate_metadata
 from cloudless.errors import NotFound
+from cloudless.errors import PermissionDenied
+from cloudless.coordinator.rpc.services.admission import role_in
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.policy.placement import policies_of
+from cloudless.coordinator.resources.ingress.status import Statuses, ingresses_touched
+from cloudless.coordinator.resources.ingress.users import Users
+from cloudless.coordinator.resources.secret.encryption import Envelope
+from cloudless.core.policy import Policy
+from cloudless.core.replacing import replace
+from cloudless.core.spec import SecretVolume, Volume, WorkloadSpec
 from cloudless.resources.ingress.model import Ingress, IngressSpec
 from cloudless.resources.ingress.validation import validate_ingress
 
-_INGRESSES: Final = Collection.of(TABLE)
+_INGRESSES: Final = Collection.of(TABLE, derived=ingresses_touched)
 
 
 class Ingresses:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
+        self._users = Users(Envelope.of(backend.keyring))
+        self._statuses: tuple[int, Statuses] | None = None
+
+    def _to_proto(self, state: State, ingress: Ingress) -> Any:
+        now_ms = self._backend.clock.now_ms()
+        if self._statuses is None or self._statuses[0] != now_ms // 1000 or self._statuses[1].state is not state:
+            self._statuses = now_ms // 1000, Statuses(state, self._users, now_ms=now_ms)
+        return to_proto(replace(ingress, status=self._statuses[1].of(ingress)), ingress_pb2.Ingress)
 
     async def PutIngress(self, request: Any, context: Any) -> Any:
         metadata, spec = (
@@ -43,6 +61,7 @@ class Ingresses:
             from_proto(request.spec, IngressSpec),
         )
         refuse_violations(validate_ingress(metadata, spec))
+        _refuse_denied_secrets(self._backend.state, metadata, spec)
         put = PutIngress(metadata, spec, request.expected_revision if request.HasField("expected_revision") else None)
         if request.dry_run:
             result, state = self._backend.dry_run(put)
@@ -52,14 +71,14 @@ class Ingresses:
         ingress = state.table(Ingress).get((metadata.namespace, metadata.name)) or Ingress(
             metadata, spec, result.revision
         )
-        return ingress_pb2.PutIngressResponse(ingress=_to_proto(ingress), changed=result.changed)
+        return ingress_pb2.PutIngressResponse(ingress=self._to_proto(state, ingress), changed=result.changed)
 
     async def GetIngress(self, request: Any, context: Any) -> Any:
         namespace, name = key = _key(request)
         ingress = self._backend.state.table(Ingress).get(key)
         if ingress is None:
             raise NotFound(f"ingress {name!r} was not found in namespace {namespace}", reason="IngressNotFound")
-        return ingress_pb2.GetIngressResponse(ingress=_to_proto(ingress))
+        return ingress_pb2.GetIngressResponse(ingress=self._to_proto(self._backend.state, ingress))
 
     async def ListIngresses(self, request: Any, context: Any) -> Any:
         snapshot, options = self._backend.store.snapshot, request.options
@@ -70,7 +89,7 @@ class Ingresses:
             query=listing.query(current(), options),
             page_size=options.page_size,
             page_token=options.page_token,
-            render=_to_proto,
+            render=lambda ingress: self._to_proto(snapshot.state, ingress),
         )
         return ingress_pb2.ListIngressesResponse(
             ingresses=page.items, next_page_token=page.next_page_token, revision=page.revision
@@ -81,7 +100,7 @@ class Ingresses:
         async for event in watching.watch(self._backend.store, _INGRESSES, query, from_revision=request.from_revision):
             response = ingress_pb2.WatchIngressesResponse(revision=event.revision)
             if isinstance(event, watching.Present):
-                response.ingress.CopyFrom(_to_proto(event.item))
+                response.ingress.CopyFrom(self._to_proto(event.state, event.item))
             elif isinstance(event, watching.Gone):
                 response.deleted_namespace, response.deleted_name = event.key[0], event.key[1]
             else:
@@ -100,8 +119,22 @@ def _key(request: Any) -> tuple[str, str]:
     return metadata.namespace, metadata.name
 
 
-def _to_proto(ingress: Ingress) -> Any:
-    return to_proto(ingress, ingress_pb2.Ingress)
+def _refuse_denied_secrets(state: State, metadata: Metadata, spec: IngressSpec) -> None:
+    """Where a policy denies a workload of this name and author a secret, the ingress cannot use it either."""
+    names = {entry.secret for entry in spec.tls} | {spec.basic_auth.secret if spec.basic_auth else ""}
+    if not (names := names - {""}) or not state.table(Policy):
+        return
+    volumes = tuple(Volume(f"secret-{n}", secret=SecretVolume(name)) for n, name in enumerate(sorted(names)))
+    caller = current().caller
+    role = role_in(caller, metadata.namespace)
+    decision = policies_of(state).evaluate(metadata, WorkloadSpec(volumes=volumes), actor=caller.actor, role=role)
+    for finding in decision.denials:
+        if finding.field.startswith("spec.volumes"):
+            raise PermissionDenied(
+                f"policy {finding.policy} denies the use of secrets in namespace {metadata.namespace}",
+                reason="PolicyDenied",
+                remedy="remove basicAuth and the TLS secrets from the ingress, or ask an administrator",
+            )
 
 
 SERVICERS: Final = (

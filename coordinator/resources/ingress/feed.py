@@ -6,7 +6,6 @@ Each coordinator builds the table from its own state, and only while such a node
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Callable, Sequence
 from typing import Final
 
@@ -55,7 +54,8 @@ class Feed:
         self._stale = True
         self._index = 0  # of the state that it was last compared with
         self._pause_s = GATHER_S
-        self._due = asyncio.Event()
+        self._gathering: asyncio.TimerHandle | None = None
+        self._deadline: asyncio.TimerHandle | None = None
 
     def attach(self, peer: IngressPeer) -> Link:
         link = self.links[peer.node_id] = Link(self, peer)
@@ -63,26 +63,20 @@ class Feed:
 
     def changed(self, changes: Sequence[Change] | None) -> None:
         for link in self.links.values() if changes is None else ():
-            link.peer.wake()
+            link.node_changed()
         for change in changes or ():
             if change.kind == "node" and (found := self.links.get(change.key)) is not None:
                 found.node_changed()
         if changes is None or any(change.kind in _SOURCES for change in changes):
-            self._due.set()
-
-    async def run(self) -> None:
-        while True:
-            at_ms = self._built.stale_at_ms if self._built is not None and not self._stale else None
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(None if at_ms is None else (at_ms - self._clock.now_ms()) / 1000):
-                    await self._due.wait()
-            await asyncio.sleep(self._pause_s)
-            self._due.clear()
-            self._stale = True
             if not self.labelled:
-                self._built, self._parts = None, []  # they hold keys
-            for link in self.labelled:
-                link.peer.wake()
+                self._built, self._parts, self._stale = None, [], True  # they hold keys
+            elif self._gathering is None:
+                self._gathering = asyncio.get_running_loop().call_later(self._pause_s, self._outdate)
+
+    def _outdate(self) -> None:
+        self._gathering, self._stale = None, True
+        for link in self.labelled:
+            link.peer.wake()
 
     def parts(self, *, current: bool) -> list[pb.IngressTable]:
         """The table, as the same list until it changes. `current`: it may not lag behind the state at all."""
@@ -96,8 +90,11 @@ class Feed:
             # A status compares the revision with its ingress's, so a change of labels makes a new table too.
             if self._built is None or built.table != self._built.table or ingresses is not self._ingresses:
                 self._parts = table.parts_of(built.table, snapshot.index)
-            if built.stale_at_ms is not None and (self._built is None or built.stale_at_ms != self._built.stale_at_ms):
-                self._deadline_moved()
+            if self._deadline is not None:
+                self._deadline.cancel()
+            if built.stale_at_ms is not None:
+                delay_s = max((built.stale_at_ms - self._clock.now_ms()) / 1000, GATHER_S)
+                self._deadline = asyncio.get_running_loop().call_later(delay_s, self.changed, None)
             self._built, self._ingresses, self._index, self._stale = built, ingresses, snapshot.index, False
             # Building takes at most a quarter of the coordinator's time.
             self._pause_s = min(max(GATHER_S, 3 * (self._clock.monotonic_ms() - began_ms) / 1000), 2.0)
@@ -162,7 +159,8 @@ class Link:
                 continue
             try:
                 await serving.acknowledge(store, node_id, report.challenge_tokens[:TOKENS_MAX])
-                if known is None or known.report != command.report:
+                enrolled_at_ms = state.nodes[node_id].enrolled_at_ms
+                if known is None or (known.report, known.enrolled_at_ms) != (command.report, enrolled_at_ms):
                     await store.propose(command, actor=f"node/{node_id}")
             except CloudlessError as error:
                 log.warning("ingress.report_not_recorded", node=node_id, reason=error.reason, cause=error.message)

@@ -1,4 +1,4 @@
-"""Stores ingresses."""
+"""Stores ingresses, and the last report of each ingress node."""
 
 from __future__ import annotations
 
@@ -13,9 +13,11 @@ from cloudless.coordinator.core.transition import Transition
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Metadata
 from cloudless.errors import NotFound, ResourceExhausted
-from cloudless.resources.ingress.model import Ingress, IngressSpec
+from cloudless.resources.ingress.model import Ingress, IngressNodeReport, IngressSpec
+from cloudless.coordinator.resources.ingress.ownership import check_claim
 
-INGRESSES_MAX: Final = 1000  # every coordinator holds all records in memory
+SCHEMA: Final = 16
+INGRESSES_MAX: Final = 5000  # every coordinator holds all records in memory
 
 
 @quick_frozen
@@ -31,7 +33,23 @@ class DeleteIngress(Command):
     name: str = ""
 
 
+@quick_frozen
+class ReportIngress(Command):
+    node_id: str = ""
+    report: IngressNodeReport = IngressNodeReport()
+
+
+@quick_frozen
+class IngressNode:
+    metadata: Metadata = Metadata()
+    report: IngressNodeReport = IngressNodeReport()
+    enrolled_at_ms: int = 0
+    revision: int = 0
+
+
 TABLE: Final = Table(kind="ingress", record=Ingress, field="ingresses", since=10)
+NODES: Final = Table(kind="ingressnode", record=IngressNode, field="ingress_nodes", since=10)
+MORE_TABLES: Final = (NODES,)
 
 
 def put_ingress(t: Transition, command: PutIngress) -> ApplyResult:
@@ -42,6 +60,7 @@ def put_ingress(t: Transition, command: PutIngress) -> ApplyResult:
         raise ResourceExhausted(f"the limit of {INGRESSES_MAX} ingresses is reached", reason="TooManyIngresses")
     if before is not None and (before.metadata, before.spec) == (metadata, spec):
         return t.accepted("unchanged", revision=before.revision)
+    check_claim(ingresses, (metadata.namespace, metadata.name), spec)
     created_at_ms = t.now_ms if before is None else before.created_at_ms
     t.put(TABLE, Ingress(metadata, spec, created_at_ms=created_at_ms, updated_at_ms=t.now_ms))
     return t.accepted("created" if before is None else "updated")
@@ -55,7 +74,18 @@ def delete_ingress(t: Transition, command: DeleteIngress) -> ApplyResult:
     return t.accepted("deleted")
 
 
+def report_ingress(t: Transition, command: ReportIngress) -> ApplyResult:
+    node = t.state.nodes.get(command.node_id)
+    if node is None:
+        raise NotFound(f"node {command.node_id} does not exist", reason="NodeNotFound")
+    for key in sorted(key for key in t.state.table(IngressNode) if key[1] not in t.state.nodes):
+        t.remove(NODES, key)
+    t.put(NODES, IngressNode(Metadata(node.id, ""), command.report, node.enrolled_at_ms))
+    return t.accepted("updated")
+
+
 COMMANDS: Final = (
-    CommandType(PutIngress, put_ingress, since=16),
-    CommandType(DeleteIngress, delete_ingress, since=16),
+    CommandType(PutIngress, put_ingress, since=SCHEMA),
+    CommandType(DeleteIngress, delete_ingress, since=SCHEMA),
+    CommandType(ReportIngress, report_ingress, since=SCHEMA),
 )
