@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from cloudless.coordinator.core.commands import Command
+from cloudless.coordinator.core.commands import Command, CreateToken, EnrollNode
 from cloudless.coordinator.resources.ingress.state import DeleteIngress, PutIngress, ReportIngress
+from cloudless.core.model import JoinToken
 from cloudless.core.spec import Metadata
 from cloudless.resources.ingress.model import (
     IngressBackend,
@@ -45,3 +46,6 @@ def commands() -> Iterator[tuple[str, Command]]:
     yield alice, PutIngress(other, _for("*.example.org"))
     report = IngressNodeReport(9, ("192.0.2.1:80",), ("192.0.2.1:443",), "PortTaken", "taken", {"rival/other/0": "no"})
     yield "node/vps", ReportIngress("vps", report)  # rejected: there is no such node
+    yield alice, CreateToken(JoinToken(id="join", node_pattern="*", max_uses=1, expires_at_ms=2**60))
+    yield "node/vps", EnrollNode("join", "vps", "key")
+    yield "node/vps", ReportIngress("vps", report)

@@ -55,7 +55,9 @@ def apply(
             help="client (the bare flag): only validate; server: report what would change.",
         ),
     ] = "none",
-    wait: Annotated[bool, typer.Option("--wait", help="Wait until replicas are ready and jobs have finished.")] = False,
+    wait: Annotated[
+        bool, typer.Option("--wait", help="Wait until replicas are ready, jobs have finished and routes are applied.")
+    ] = False,
     timeout: options.Timeout = "5m",
     no_build: Annotated[
         bool, typer.Option("--no-build", help="Keep the deployed images of Compose services with `build:`.")
@@ -131,6 +133,13 @@ def apply(
         keys = [(outcome.namespace, outcome.name) for outcome in outcomes if not outcome.error_code]
         if keys:
             waiting.available(app, keys, timeout_ms=timeout_ms, done=lambda workload: _done(app, workload, format))
+        if ingresses := [(each.namespace, each.name) for each in after if each.kind == "Ingress"]:
+            from cloudless.ctl.resources.ingress import wait as serving
+
+            for ingress in serving.settled(app, ingresses, timeout_ms=timeout_ms):
+                serving.report(app, ingress, table=format == "table" and len(ingresses) <= LINES_MAX)
+    elif any(each.kind == "Ingress" and not each.record.status.nodes for each in after):
+        app.note("warning: no node is labelled for ingress, so no host answers; see `cloudlessctl describe ingress`")
     if format == "table":
         for line in published:
             app.print(line)

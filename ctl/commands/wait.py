@@ -31,7 +31,8 @@ def wait(
         Literal["available", "complete", "deleted", "ready", "drained", "task", "incident"] | None,
         typer.Option(
             "--for",
-            help="Workloads: available, complete, deleted. Nodes: ready, drained. Runs: complete, task, incident.",
+            help="Workloads: available, complete, deleted. Nodes: ready, drained. Ingresses: ready. "
+            "Runs: complete, task, incident.",
         ),
     ] = None,
     timeout: options.Timeout = "5m",
@@ -79,6 +80,10 @@ def wait(
             nodes.node_ready(app, name, timeout_ms=timeout_ms)
         elif resource is NODE and condition == "drained":
             nodes.node_drained(app, name, timeout_ms=timeout_ms)
+        elif resource.singular == "ingress" and condition in ("ready", "available"):
+            from cloudless.ctl.resources.ingress import wait as ingresses
+
+            ingresses.ready(app, app.namespace, name, timeout_ms=timeout_ms)
         else:
             raise usage(f"cannot wait for {resource.plural} to be {condition}")
         app.print(f"{resource.singular}/{name} is {condition}")

@@ -34,7 +34,7 @@ EXPECTED = {
         ListNetworkPolicies WatchNetworkPolicies GetDisruptionBudget ListDisruptionBudgets WatchDisruptionBudgets
         GetAutoscaler ListAutoscalers WatchAutoscalers GetServiceAccount ListServiceAccounts WatchServiceAccounts
         GetVolumeSnapshot ListVolumeSnapshots WatchVolumeSnapshots
-        GetQuota ListQuotas WatchQuotas
+        GetQuota ListQuotas WatchQuotas GetIngress ListIngresses WatchIngresses
         GetBucket ListBuckets WatchBuckets ListBucketKeys ListS3Endpoints GetBucketHealth
         GetWorkflowRun ListWorkflowRuns WatchWorkflowRun ListWorkflowRunHistory GetWorkflowRunContext ListIncidents
         ListHumanTasks GetHumanTask ClaimHumanTask ReleaseHumanTask CompleteHumanTask DecideHumanTask
@@ -47,7 +47,7 @@ EXPECTED = {
         DeleteConfigMap PutVolume DeleteVolume PutNetworkPolicy DeleteNetworkPolicy PutDisruptionBudget
         DeleteDisruptionBudget PutAutoscaler DeleteAutoscaler PutServiceAccount DeleteServiceAccount
         PutSecret GetSecret ListSecrets DeleteSecret CreateSecret UpdateSecret RollbackSecret ListSecretVersions
-        PutVolumeSnapshot DeleteVolumeSnapshot TransferVolume CancelVolumeTransfer
+        PutIngress DeleteIngress PutVolumeSnapshot DeleteVolumeSnapshot TransferVolume CancelVolumeTransfer
         GenerateAccessToken ListAccessTokens RevokeAccessToken
         PutBucket DeleteBucket IssueBucketKey RevokeBucketKey GetStepLogs
         Infer

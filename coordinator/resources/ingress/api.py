@@ -8,7 +8,12 @@ from typing import Any, Final
 
 from cloudless.api.v1 import ingress_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
+from cloudless.coordinator.core.policy.placement import policies_of
+from cloudless.coordinator.core.state import State
 from cloudless.coordinator.resources.ingress.state import TABLE, DeleteIngress, PutIngress
+from cloudless.coordinator.resources.ingress.status import Statuses, ingresses_touched
+from cloudless.coordinator.resources.ingress.users import Users
+from cloudless.coordinator.resources.secret.encryption import Envelope
 from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.access import (
     in_metadata,
@@ -23,20 +28,13 @@ from cloudless.coordinator.rpc.backend import Backend, refuse_violations
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
-from cloudless.core import defaults
-from cloudless.core.spec import Metadata
-from cloudless.core.validation import validate_metadata
-from cloudless.errors import NotFound
-from cloudless.errors import PermissionDenied
 from cloudless.coordinator.rpc.services.admission import role_in
-from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.policy.placement import policies_of
-from cloudless.coordinator.resources.ingress.status import Statuses, ingresses_touched
-from cloudless.coordinator.resources.ingress.users import Users
-from cloudless.coordinator.resources.secret.encryption import Envelope
+from cloudless.core import defaults
 from cloudless.core.policy import Policy
 from cloudless.core.replacing import replace
-from cloudless.core.spec import SecretVolume, Volume, WorkloadSpec
+from cloudless.core.spec import Metadata, SecretVolume, Volume, WorkloadSpec
+from cloudless.core.validation import validate_metadata
+from cloudless.errors import NotFound, PermissionDenied
 from cloudless.resources.ingress.model import Ingress, IngressSpec
 from cloudless.resources.ingress.validation import validate_ingress
 

@@ -10,11 +10,11 @@ from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.preconditions import expect_revision
 from cloudless.coordinator.core.table import Table
 from cloudless.coordinator.core.transition import Transition
+from cloudless.coordinator.resources.ingress.ownership import check_claim
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Metadata
 from cloudless.errors import NotFound, ResourceExhausted
 from cloudless.resources.ingress.model import Ingress, IngressNodeReport, IngressSpec
-from cloudless.coordinator.resources.ingress.ownership import check_claim
 
 SCHEMA: Final = 16
 INGRESSES_MAX: Final = 5000  # every coordinator holds all records in memory

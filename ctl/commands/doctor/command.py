@@ -16,10 +16,12 @@ from cloudless.ctl.cli.tree import command
 from cloudless.ctl.client.client import gather
 from cloudless.ctl.commands.doctor import coordinators
 from cloudless.ctl.commands.doctor import nodes as node_findings
+from cloudless.ctl.commands.doctor.ingress import of_ingresses
 from cloudless.ctl.commands.doctor.storage import of_storage
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import span
 from cloudless.ctl.resources import Query
+from cloudless.ctl.resources.ingress.resource import INGRESS
 from cloudless.ctl.resources.node.chunks import storage_status
 from cloudless.ctl.resources.node.resource import NODE
 from cloudless.errors import CloudlessError, DeadlineExceeded
@@ -45,9 +47,9 @@ class Asked:
 def doctor(app: App, *, format: options.DataOutput = "table") -> int:
     """Diagnose problems in the fabric and suggest fixes.
 
-    Checks your certificate and clock, the coordinators, the object store, and the status that each node reports. For
-    more checks, run `cloudless-agent doctor` on the device. Exits with status 1 if it finds a problem; warnings do not
-    count.
+    Checks your certificate and clock, the coordinators, the object store, ingresses, and the status that each node
+    reports. For more checks, run `cloudless-agent doctor` on the device. Exits with status 1 if it finds a problem;
+    warnings do not count.
 
     \b
     cloudlessctl doctor
@@ -58,7 +60,7 @@ def doctor(app: App, *, format: options.DataOutput = "table") -> int:
     asked = ask_all(app)
     findings = [*_certificate(app), *_own_clock(asked), *_compare(asked), *_set_back(app, asked)]
     if versions := [one.status.version for one in asked if one.status is not None]:
-        findings += [*_nodes(app, versions), *_storage(app)]
+        findings += [*_nodes(app, versions), *_storage(app), *_ingresses(app)]
     return _show(app, findings, format)
 
 
@@ -137,6 +139,14 @@ def _storage(app: App) -> list[Finding]:
     except CloudlessError:
         return []  # the findings about the coordinators have the cause
     return [] if status is None else of_storage(status)
+
+
+def _ingresses(app: App) -> list[Finding]:
+    try:
+        ingresses, _ = INGRESS.items(app, Query(all_namespaces=True))
+    except CloudlessError:
+        return []  # an older coordinator has none
+    return of_ingresses(ingresses)
 
 
 def _compare(asked: list[Asked]) -> list[Finding]:
