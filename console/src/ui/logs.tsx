@@ -1,0 +1,209 @@
+// A live log. It follows the end until the reader scrolls away, and then holds still.
+import "./logs.css";
+import { ArrowDownToLine, Download, Pause } from "lucide-react";
+import { type ReactNode, type UIEvent, useEffect, useLayoutEffect, useMemo, useRef, useState } from "react";
+import { type ApiError, backoffMs, isRetryable } from "@/api/client";
+import { openStream } from "@/api/streams";
+import type { Input } from "@/api/types";
+import { Button } from "./button";
+import { Badge, type Tone } from "./display";
+import { Checkbox, SearchInput } from "./form";
+import { formatBytes, plural } from "./format";
+import { LogBuffer, type LogLines } from "./log-buffer";
+import { Empty, ErrorNotice, ErrorState, Loading } from "./states";
+
+type LogRpc = "Logs" | "GetStepLogs";
+
+interface Chunk {
+  data?: string;
+  position?: string;
+  missedBytes?: string;
+  note?: string;
+}
+
+interface Log extends LogLines {
+  state: "opening" | "open" | "retrying" | "ended";
+  error?: ApiError;
+}
+
+const OPENING: Log = { lines: [], dropped: 0, state: "opening" };
+const PUBLISH_MS = 150;
+// A stream of an empty log may send nothing.
+const QUIET_MS = 1500;
+
+/** Reconnects without the page's banner: usually only the replica's node is away. */
+function useLog(rpc: LogRpc, input: object): Log {
+  const [log, setLog] = useState(OPENING);
+  const key = JSON.stringify(input);
+  useEffect(() => {
+    let buffer = new LogBuffer();
+    let position = 0;
+    let failures = 0;
+    let pending: ReturnType<typeof setTimeout> | undefined;
+    let timer: ReturnType<typeof setTimeout> | undefined;
+    let close = () => {};
+    const publish = (state: Log["state"], error?: ApiError) => {
+      clearTimeout(pending);
+      pending = undefined;
+      setLog({ ...buffer.snapshot(), state, error });
+    };
+    const open = () => {
+      let startsOver = !position;
+      if (!failures) timer = setTimeout(() => publish("open"), QUIET_MS);
+      const request = { ...JSON.parse(key), fromPosition: position || undefined };
+      close = openStream<LogRpc, Chunk>(rpc, request, {
+        onMessages(chunks) {
+          clearTimeout(timer);
+          if (startsOver) buffer = new LogBuffer();
+          startsOver = false;
+          failures = 0;
+          for (const { data, position: next, missedBytes, note } of chunks) {
+            if (Number(missedBytes)) buffer.appendText(`\n[${formatBytes(missedBytes)} are no longer kept]\n`);
+            if (note) buffer.appendText(`[${note}]\n`);
+            buffer.append(data ?? "");
+            if (rpc === "Logs") position = Number(next ?? 0);
+          }
+          pending ??= setTimeout(() => publish("open"), PUBLISH_MS);
+        },
+        onEnd(error) {
+          clearTimeout(timer);
+          publish(isRetryable(error) ? "retrying" : "ended", error);
+          if (isRetryable(error)) timer = setTimeout(open, backoffMs(failures++));
+        },
+      });
+    };
+    setLog(OPENING);
+    open();
+    return () => {
+      clearTimeout(timer);
+      clearTimeout(pending);
+      close();
+    };
+  }, [rpc, key]);
+  return log;
+}
+
+const BLOCK_LINES = 100;
+
+/** Blocks start at fixed line numbers, so new output changes only the first and the last. */
+function blocksOf({ lines, dropped }: LogLines): [key: number, text: string][] {
+  const blocks: [number, string][] = [];
+  for (let start = -(dropped % BLOCK_LINES); start < lines.length; start += BLOCK_LINES) {
+    blocks.push([dropped + start, `${lines.slice(Math.max(start, 0), start + BLOCK_LINES).join("\n")}\n`]);
+  }
+  return blocks;
+}
+
+function save(name: string, lines: string[]): void {
+  const link = document.createElement("a");
+  link.href = URL.createObjectURL(new Blob([lines.join("\n"), "\n"], { type: "text/plain" }));
+  link.download = `${name}.log`;
+  link.click();
+  URL.revokeObjectURL(link.href);
+}
+
+const STATES: Record<Log["state"], [Tone, string]> = {
+  opening: ["neutral", "Opening"],
+  open: ["ok", "Live"],
+  retrying: ["warn", "Reconnecting"],
+  ended: ["neutral", "Ended"],
+};
+
+interface LogViewProps<Name extends LogRpc> {
+  rpc: Name;
+  input: Input<Name>;
+  /** Names the region, and the saved file. */
+  name: string;
+  /** More controls, before the filter. */
+  toolbar?: ReactNode;
+}
+
+export function LogView<Name extends LogRpc>({ rpc, input, name, toolbar }: LogViewProps<Name>) {
+  const log = useLog(rpc, input as object);
+  const [held, setHeld] = useState<LogLines>();
+  const [query, setQuery] = useState("");
+  const [wrap, setWrap] = useState(true);
+  const scroller = useRef<HTMLPreElement>(null);
+  const lastTop = useRef(0);
+  if (held && log === OPENING) setHeld(undefined);
+
+  const source = held ?? log;
+  const shown = useMemo(() => {
+    const word = query.toLowerCase();
+    return word ? { lines: source.lines.filter((line) => line.toLowerCase().includes(word)), dropped: 0 } : source;
+  }, [source, query]);
+  const blocks = useMemo(() => blocksOf(shown), [shown]);
+
+  useLayoutEffect(() => {
+    if (held || !scroller.current) return;
+    scroller.current.scrollTop = scroller.current.scrollHeight;
+    lastTop.current = scroller.current.scrollTop;
+  });
+  const onScroll = ({ currentTarget: { scrollTop, scrollHeight, clientHeight } }: UIEvent) => {
+    const atEnd = scrollHeight - scrollTop - clientHeight < 8;
+    if (atEnd && scrollTop > lastTop.current) setHeld(undefined);
+    else if (!atEnd && scrollTop < lastTop.current) setHeld(source);
+    lastTop.current = scrollTop;
+  };
+
+  const renderContent = () => {
+    if (log.state === "opening") return <Loading />;
+    if (!source.lines.length) return log.error ? <ErrorState error={log.error} /> : <Empty title="No output" />;
+    if (!shown.lines.length) return <Empty title="No lines match the filter" />;
+    return (
+      <pre
+        ref={scroller}
+        role="log"
+        aria-live="off"
+        aria-label={`Log of ${name}`}
+        // biome-ignore lint/a11y/noNoninteractiveTabindex: it scrolls, so the keyboard must reach it
+        tabIndex={0}
+        className={wrap ? "log-wrap" : undefined}
+        onScroll={onScroll}
+      >
+        {blocks.map(([key, text]) => (
+          <span key={key}>{text}</span>
+        ))}
+      </pre>
+    );
+  };
+
+  const [tone, word]: [Tone, string] = held && log.state === "open" ? ["info", "Paused"] : STATES[log.state];
+  return (
+    <div className="log">
+      <div className="toolbar">
+        {toolbar}
+        <SearchInput label="Filter lines" value={query} onChange={setQuery} />
+        <Checkbox label="Wrap" checked={wrap} onChange={setWrap} />
+      </div>
+      {source.lines.length > 0 && <ErrorNotice error={log.error} />}
+      <div className="log-frame">
+        <div className="log-status">
+          <Badge tone={tone}>{word}</Badge>
+          <span className="hint grow truncate">
+            {plural(shown.lines.length, "line")}
+            {source.dropped > 0 && "; older ones were dropped"}
+          </span>
+          {(held || log.state !== "ended") && (
+            <Button
+              variant="ghost"
+              small
+              icon={held ? ArrowDownToLine : Pause}
+              onClick={() => setHeld(held ? undefined : log)}
+            >
+              {held ? "Follow" : "Pause"}
+            </Button>
+          )}
+          <Button
+            variant="ghost"
+            small
+            icon={Download}
+            aria-label="Save these lines"
+            onClick={() => save(name, shown.lines)}
+          />
+        </div>
+        {renderContent()}
+      </div>
+    </div>
+  );
+}
