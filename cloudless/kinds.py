@@ -77,6 +77,16 @@ def _origin(text: str) -> None:
     _require(good, text, "http://HOST:PORT or https://HOST:PORT, for example http://127.0.0.1:4317")
 
 
+def _https_url(text: str) -> None:
+    good = re.fullmatch(r"https://[^\s/@?#]+(/\S*)?", text) is not None
+    _require(good, text, "an https URL, for example https://ca.example.org/directory")
+
+
+def _domains(names: tuple[str, ...]) -> None:
+    for name in names:
+        _require(_is_host(name) and not _is_ip(name), name, "a DNS name, for example office.example.org")
+
+
 def _dialled(addresses: tuple[str, ...]) -> None:
     for address in addresses:
         _require(_is_host_port(address, lowest=1), address, "HOST:PORT, for example 192.0.2.10:8443")
@@ -203,6 +213,8 @@ FOLDER: Final = Kind("DIR", _accept)
 LISTENER: Final = Kind("HOST:PORT", _listener)
 OPTIONAL_LISTENER: Final = Kind("HOST:PORT", lambda text: _listener(text) if text else None)
 OPTIONAL_ORIGIN: Final = Kind("URL", lambda text: _origin(text) if text else None)
+OPTIONAL_HTTPS_URL: Final = Kind("URL", lambda text: _https_url(text) if text else None)
+DOMAINS: Final = Kind("LIST", _domains)
 DIALLED: Final = Kind("LIST", _dialled)
 ADVERTISED: Final = Kind("LIST", _advertised)
 CERTIFICATE_NAMES: Final = Kind("LIST", _certificate_names)

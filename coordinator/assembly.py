@@ -37,6 +37,7 @@ from cloudless.coordinator.engine_factory import Prepared, Wiring
 from cloudless.coordinator.metrics import collector, endpoint
 from cloudless.coordinator.relay import RelayPort
 from cloudless.coordinator.resources.autoscaler.controller import AutoscalerLoop
+from cloudless.coordinator.resources.certificate.controller import CertificateController
 from cloudless.coordinator.resources.object.cleanup import Cleanup
 from cloudless.coordinator.resources.object.expiry import Expiry
 from cloudless.coordinator.resources.repair.controller import RepairController
@@ -217,6 +218,7 @@ class Coordinator:
         self._run(rotation.run(), "ca-rotation")
         self._run(self._fail_with_store(), "store-watchdog")
         self._run(AutoscalerLoop(backend).run(), "autoscalers")
+        self._run(CertificateController(backend).run(), "certificates")
         self._run(Cleanup(store).run(), "object-cleanup")
         self._run(Expiry(store).run(), "object-expiry")
         self._run(RepairController(store, config.repair).run(), "repair")

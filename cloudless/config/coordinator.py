@@ -6,6 +6,7 @@ import dataclasses
 from pathlib import Path
 
 from cloudless import kinds
+from cloudless.config.acme import AcmeConfig
 from cloudless.config.fields import setting
 from cloudless.config.observe import LogConfig, MetricsConfig, TracingConfig
 from cloudless.config.oidc import OidcConfig
@@ -57,6 +58,9 @@ class IdentityConfig:
     token_ttl_ms: int = setting(24 * 3_600_000, "Default lifetime of a join token.")
     service_account_token_ttl_ms: int = setting(
         3_600_000, "Lifetime of a replica's service account token; the agent renews it after half of that."
+    )
+    private_domains: tuple[str, ...] = setting(
+        (), "Public domains in which the fabric's CA may also certify the hosts of ingresses.", kinds.DOMAINS
     )
 
 
@@ -263,3 +267,4 @@ class CoordinatorConfig:
     master_key: MasterKeyConfig = MasterKeyConfig()
     oidc: OidcConfig = OidcConfig()
     repair: RepairConfig = RepairConfig()
+    acme: AcmeConfig = AcmeConfig()

@@ -19,6 +19,7 @@ from pathlib import Path
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from cloudless.clock import Clock
@@ -43,7 +44,7 @@ from cloudless.identity.certificates import (
 )
 from cloudless.identity.credentials import Credentials
 from cloudless.identity.files import PRIVATE_DIRECTORY, make_private_directory, sync_directory, write_private
-from cloudless.identity.keys import PrivateKey, key_pem, load_key_pem, new_private_key
+from cloudless.identity.keys import PrivateKey, key_pem, load_key_pem, new_private_key, public_key_sha256
 from cloudless.identity.spiffe import COORDINATOR, SpiffeId, is_trust_domain
 
 _YEAR_MS = 365 * 24 * 3_600_000
@@ -339,6 +340,11 @@ class CertificateAuthority:
         usages = [ExtendedKeyUsageOID.SERVER_AUTH]
         return self._sign(csr_der, requester, ttl_ms, subject="Cloudless S3 gateway", names=names, usages=usages)
 
+    def sign_host(self, key: ec.EllipticCurvePublicKey, host: str, ttl_ms: int) -> IssuedCertificate:
+        """As `sign_server`, for one DNS name of an ingress and a key that the coordinator made."""
+        usages = [ExtendedKeyUsageOID.SERVER_AUTH]
+        return self._certify(key, ttl_ms, subject="Cloudless ingress", names=[x509.DNSName(host)], usages=usages)
+
     def _sign(
         self,
         csr_der: bytes,
@@ -356,6 +362,17 @@ class CertificateAuthority:
             raise InvalidArgument(
                 f"the certificate request is for {info.spiffe_id}, not for {expected}", reason="CsrIdMismatch"
             )
+        return self._certify(key, ttl_ms, subject=subject, names=names, usages=usages)
+
+    def _certify(
+        self,
+        key: ec.EllipticCurvePublicKey,
+        ttl_ms: int,
+        *,
+        subject: str,
+        names: list[x509.GeneralName],
+        usages: list[x509.ObjectIdentifier],
+    ) -> IssuedCertificate:
         issuing, now_ms = self._issuing, self._clock.now_ms()
         issuing_begins_at_ms, issuing_expires_at_ms = begins_at_ms(issuing), ends_at_ms(issuing)
         if now_ms >= issuing_expires_at_ms:
@@ -397,7 +414,7 @@ class CertificateAuthority:
             chain_pem=to_pem(leaf) + to_pem(issuing) + self._cross_pem,
             serial=f"{serial:x}",
             expires_at_ms=expires_at_ms,
-            public_key_sha256=info.public_key_sha256,
+            public_key_sha256=public_key_sha256(key),
         )
 
 

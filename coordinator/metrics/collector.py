@@ -23,7 +23,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.views import node_reserved, workload_status
 from cloudless.coordinator.core.workloads import resources
 from cloudless.coordinator.core.workloads.runs import RUN_TYPES
-from cloudless.coordinator.metrics import volume_snapshots
+from cloudless.coordinator.metrics import certificates, volume_snapshots
 from cloudless.coordinator.sessions.connected_nodes import LiveNode
 from cloudless.coordinator.store.store import Store
 from cloudless.core.model import Node, NodeState, ReplicaPhase, WorkloadPhase
@@ -76,6 +76,7 @@ _GAUGES: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
         ("namespace", "volume", "amount"),
     ),
     **volume_snapshots.GAUGES,
+    **certificates.GAUGES,
 }
 
 
@@ -117,6 +118,8 @@ async def count(store: Store[State], live: Callable[[str], LiveNode | None]) -> 
         await _count_workloads(sheet, state)
         _count_volumes(sheet, state)
         for name, value, labels in volume_snapshots.samples(state, now_ms=store.now_ms(), named_max=NAMED_MAX):
+            sheet.put(name, value, *labels)
+        for name, value, labels in certificates.samples(state, now_ms=store.now_ms(), named_max=NAMED_MAX):
             sheet.put(name, value, *labels)
         sheet.put("cloudless_policies", len(state.table(Policy)))
         families = tuple(sheet.families.values())

@@ -1,0 +1,112 @@
+"""Pebble, the ACME test server, with real validation. It and its DNS server listen on loopback only."""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import json
+import shutil
+import ssl
+import subprocess
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from cloudless.clock import SystemClock
+from cloudless.identity.ca import CertificateAuthority
+from cloudless.identity.keys import key_pem, new_private_key
+from cloudless.testing.addresses import free_port
+from cloudless.testing.missing import missing
+
+
+@dataclass(frozen=True)
+class Pebble:
+    """It validates at `http_port` of a name's address, which is 127.0.0.1 unless `point` changes it."""
+
+    directory: Path
+    port: int
+    http_port: int
+    management_port: int
+    dns_management_port: int
+
+    @property
+    def settings(self) -> dict[str, Any]:
+        """For a coordinator."""
+        return {
+            "acme__directory_url": f"https://localhost:{self.port}/dir",
+            "acme__agree_to_terms": True,
+            "acme__ca_file": self.directory / "ca" / "root.pem",
+        }
+
+    def point(self, host: str, address: str) -> None:
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.dns_management_port, timeout=60)) as dns:
+            for path, body in (("/clear-a", {}), ("/add-a", {"addresses": [address]})):
+                dns.request("POST", path, json.dumps({"host": host, **body}))
+                dns.getresponse().read()
+
+    def root_pem(self) -> str:
+        """The root of the certificates that it issues."""
+        context = ssl.create_default_context(cafile=self.directory / "ca" / "root.pem")
+        connection = http.client.HTTPSConnection("localhost", self.management_port, timeout=60, context=context)
+        with contextlib.closing(connection):
+            connection.request("GET", "/roots/0")
+            return connection.getresponse().read().decode()
+
+    def logged(self, text: str) -> int:
+        return (self.directory / "pebble.log").read_text().count(text)
+
+    @property
+    def orders(self) -> int:
+        return self.logged("Added order ")
+
+
+@contextlib.contextmanager
+def running_pebble(directory: Path, *, lifetime_s: int = 90 * 86_400, **config: Any) -> Iterator[Pebble]:
+    """`config`: more fields of Pebble's configuration."""
+    programs = [shutil.which(name) for name in ("pebble", "pebble-challtestsrv")]
+    if programs[0] is None or programs[1] is None:
+        missing("pebble is not installed (apt-get install pebble)")
+    pebble, dns = Pebble(directory, free_port(), free_port(), free_port(), free_port()), f"127.0.0.1:{free_port()}"
+    authority, key = CertificateAuthority.create(directory / "ca", "pebble.example", SystemClock()), new_private_key()
+    (directory / "tls.crt").write_bytes(authority.sign_host(key.public_key(), "localhost", 86_400_000).chain_pem)
+    (directory / "tls.key").write_bytes(key_pem(key))
+    config = {
+        "listenAddress": f"127.0.0.1:{pebble.port}",
+        "managementListenAddress": f"127.0.0.1:{pebble.management_port}",
+        "certificate": str(directory / "tls.crt"),
+        "privateKey": str(directory / "tls.key"),
+        "httpPort": pebble.http_port,
+        "tlsPort": free_port(),
+        "certificateValidityPeriod": lifetime_s,
+        **config,
+    }
+    (directory / "pebble.json").write_text(json.dumps({"pebble": config}))
+    only_dns = ("-http01", "", "-https01", "", "-tlsalpn01", "", "-defaultIPv6", "")
+    commands = (
+        [programs[1], "-dns01", dns, "-management", f"127.0.0.1:{pebble.dns_management_port}", *only_dns],
+        [programs[0], "-config", str(directory / "pebble.json"), "-dnsserver", dns],
+    )
+    # By default it sleeps, refuses nonces and reuses authorizations, all at random.
+    environment = {"PEBBLE_VA_NOSLEEP": "1", "PEBBLE_WFE_NONCEREJECT": "0", "PEBBLE_AUTHZREUSE": "0"}
+    with contextlib.ExitStack() as stack:
+        log = stack.enter_context((directory / "pebble.log").open("ab"))
+        for command in commands:
+            process = stack.enter_context(subprocess.Popen(command, env=environment, stdout=log, stderr=log))
+            stack.callback(process.kill)
+        _wait_until_ready(pebble)
+        yield pebble
+
+
+def _wait_until_ready(pebble: Pebble) -> None:
+    deadline = time.monotonic() + 60
+    while True:
+        with contextlib.suppress(ConnectionError):
+            pebble.point("ready.example.org", "127.0.0.1")
+            pebble.root_pem()
+            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", pebble.port, timeout=60)) as connection:
+                connection.connect()
+            return
+        assert time.monotonic() < deadline, (pebble.directory / "pebble.log").read_text()
+        time.sleep(0.05)

@@ -1,0 +1,34 @@
+"""The leader's metrics about the certificates of ingresses."""
+
+from __future__ import annotations
+
+import heapq
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.resources.certificate.serving import status_of
+from cloudless.core.certificate import EXPIRED, FAILED, PENDING, READY, HostCertificate
+
+_HOST: Final = ("namespace", "ingress", "host", "issuer")
+GAUGES: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
+    "cloudless_ingress_certificates": ("Hosts of ingresses by the state of their certificate.", ("state",)),
+    "cloudless_ingress_certificate_remaining_seconds": ("Time until a host's certificate expires.", _HOST),
+    "cloudless_ingress_certificate_lifetime_seconds": ("Whole lifetime of a host's certificate.", _HOST),
+}
+
+
+def samples(state: State, *, now_ms: int, named_max: int) -> Iterator[tuple[str, float, tuple[str, ...]]]:
+    """Name, value and labels. Of more than `named_max` hosts, those that expire first have their own series."""
+    records = [each for each in state.table(HostCertificate).values() if each.namespace]
+    states = Counter(status_of(state, each.namespace, each.host, now_ms=now_ms).state for each in records)
+    yield from (("cloudless_ingress_certificates", states[word], (word,)) for word in (PENDING, FAILED, READY, EXPIRED))
+    lives = (
+        (stored.expires_at_ms, stored.not_before_ms, (each.namespace, each.ingress, each.host, stored.issuer))
+        for each in records
+        if (stored := each.stored) is not None
+    )
+    for end_ms, begin_ms, labels in heapq.nsmallest(named_max, lives):
+        yield "cloudless_ingress_certificate_remaining_seconds", (end_ms - now_ms) / 1000, labels
+        yield "cloudless_ingress_certificate_lifetime_seconds", (end_ms - begin_ms) / 1000, labels

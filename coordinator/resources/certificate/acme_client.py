@@ -1,0 +1,230 @@
+"""The steps of an ACME order (RFC 8555) for one host, with certbot's `acme` library. Every call blocks.
+
+A step reads the order's state from the CA and keeps nothing, so it may be repeated, also by another coordinator.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import email.utils
+import re
+import threading
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+from urllib.parse import urlsplit
+
+import josepy
+import requests
+from acme import challenges, client, crypto_util, errors, messages
+
+from cloudless.clock import Clock
+from cloudless.config.acme import AcmeConfig
+from cloudless.identity.keys import load_key_pem
+
+TIMEOUT_S: Final = 20
+_NONCE_ATTEMPTS: Final = 5
+_TEXT_MAX: Final = 600
+_URL_MAX: Final = 2048
+_RATE_LIMIT_MS: Final = 3_600_000  # where the CA names no time
+_TOKEN: Final = re.compile(r"[A-Za-z0-9_-]{22,128}")
+_REMEDIES: Final = {
+    "rateLimited": "wait for the next attempt; an earlier one would be refused too",
+    "dns": "point the name's A or AAAA records at the ingress nodes",
+    "caa": "allow this CA in the domain's CAA records",
+    "invalidContact": "correct acme.contact",
+    "unsupportedContact": "correct acme.contact",
+    "externalAccountRequired": "set acme.eab_key_id and acme.eab_key_file to the values from the CA",
+    "rejectedIdentifier": "use a name that this CA certifies, or a secret",
+}
+_REACH: Final = "point every A and AAAA record of the name at an ingress node, and open its port 80 to the internet"
+
+
+class AcmeFailure(Exception):
+    """`order_lost`: the order cannot succeed any more. `retry_after_ms`: the delay that the CA asked for."""
+
+    def __init__(self, message: str, remedy: str, *, order_lost: bool = False, retry_after_ms: int = 0) -> None:
+        self.message = "".join(c if c.isprintable() else " " for c in message[:_TEXT_MAX])
+        super().__init__(self.message)
+        self.remedy = remedy
+        self.order_lost = order_lost
+        self.retry_after_ms = retry_after_ms
+
+
+@dataclass(frozen=True, slots=True)
+class NewOrder:
+    url: str
+    token: str = ""  # empty: the account has proved the name recently
+    key_authorization: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Progress:
+    chain_pem: bytes = b""  # empty: ask again
+    retry_after_ms: int = 0
+
+
+class _Network(client.ClientNetwork):
+    retry_after = ""  # the header of the last response
+
+    def remember(self, response: requests.Response, **_: Any) -> None:
+        self.retry_after = response.headers.get("Retry-After", "")
+
+    def post(self, *args: Any, **kwargs: Any) -> requests.Response:
+        """The library repeats a request with a refused nonce only once, and a busy CA may refuse more."""
+        for _ in range(_NONCE_ATTEMPTS - 1):
+            try:
+                return super().post(*args, **kwargs)
+            except messages.Error as error:
+                if error.code != "badNonce":
+                    raise
+        return super().post(*args, **kwargs)
+
+
+class AcmeClient:
+    """One account. Several threads may use it; each call has its own connection and nonces."""
+
+    def __init__(self, config: AcmeConfig, account_key_pem: bytes, clock: Clock) -> None:
+        self._config = config
+        self._clock = clock
+        self._key = josepy.JWKEC(key=load_key_pem(account_key_pem))
+        self._account: messages.RegistrationResource | None = None
+        self._registering = threading.Lock()
+
+    def order(self, host: str, key_pem: bytes) -> NewOrder:
+        """Raises AcmeFailure."""
+        with self._session() as (acme, _):
+            order = acme.new_order(crypto_util.make_csr(key_pem, [host]))
+            if not order.uri or len(order.uri) > _URL_MAX:
+                raise AcmeFailure("the CA gave the order no usable URL", "check acme.directory_url")
+            for authorization in order.authorizations:
+                if authorization.body.status != messages.STATUS_VALID:
+                    challenge = _http_challenge(authorization.body).chall
+                    token = challenge.encode("token")
+                    if not _TOKEN.fullmatch(token):
+                        raise AcmeFailure("the CA's challenge has a malformed token", "check acme.directory_url")
+                    return NewOrder(order.uri, token, challenge.validation(self._key))
+            return NewOrder(order.uri)
+
+    def advance(self, url: str, host: str, key_pem: bytes) -> Progress:
+        """Asks for validation, finalises the order or fetches its certificate, whichever is next. Call it only while
+        the challenge is served. Raises AcmeFailure."""
+        with self._session() as (acme, network):
+
+            def read(url: str) -> requests.Response:
+                return network.post(url, None, new_nonce_url=acme.directory["newNonce"])
+
+            order = messages.Order.from_json(read(url).json())
+            if order.status == messages.STATUS_READY:
+                csr_pem = crypto_util.make_csr(key_pem, [host])
+                order = acme.begin_finalization(messages.OrderResource(body=order, uri=url, csr_pem=csr_pem)).body
+            if order.status == messages.STATUS_VALID:
+                return Progress(read(order.certificate).content)
+            if order.status in (messages.STATUS_PENDING, messages.STATUS_INVALID):
+                for each in order.authorizations:
+                    self._validate(acme, messages.Authorization.from_json(read(each).json()), order)
+            if order.status == messages.STATUS_INVALID:
+                detail = _describe(order.error) if order.error else "it expired"
+                raise AcmeFailure(f"the CA gave up the order: {detail}", "a new order follows", order_lost=True)
+            return Progress(retry_after_ms=self._delay_ms(network.retry_after))
+
+    def _validate(self, acme: client.ClientV2, authorization: messages.Authorization, order: messages.Order) -> None:
+        for each in authorization.challenges:
+            if each.error is not None and authorization.status == messages.STATUS_INVALID:
+                what = f"the CA could not validate the name: {_describe(each.error)}"
+                raise AcmeFailure(what, _REMEDIES.get(each.error.code, _REACH), order_lost=True)
+        if authorization.status == order.status == messages.STATUS_PENDING:
+            challenge = _http_challenge(authorization)
+            if challenge.status == messages.STATUS_PENDING:
+                acme.answer_challenge(challenge, challenge.chall.response(self._key))
+
+    @contextlib.contextmanager
+    def _session(self) -> Iterator[tuple[client.ClientV2, _Network]]:
+        config = self._config
+        verify: Any = True if config.ca_file == Path() else str(config.ca_file)
+        network = _Network(self._key, alg=josepy.ES256, verify_ssl=verify, user_agent="cloudless", timeout=TIMEOUT_S)
+        network.session.hooks["response"].append(network.remember)
+        # A proxy from the environment cannot reach this host's loopback.
+        network.session.trust_env = urlsplit(config.directory_url).hostname not in ("localhost", "127.0.0.1", "::1")
+        try:
+            acme = client.ClientV2(client.ClientV2.get_directory(config.directory_url, network), network)
+            with self._registering:
+                network.account = self._account = self._account or self._register(acme)
+            yield acme, network
+        except AcmeFailure:
+            raise
+        except messages.Error as error:
+            raise self._refusal(error, self._delay_ms(network.retry_after)) from None
+        except requests.exceptions.SSLError as error:
+            raise AcmeFailure(f"TLS to the CA failed: {error}", "set acme.ca_file to the CA's root") from None
+        except OSError as error:  # those of `requests` included
+            remedy = "check acme.directory_url, acme.ca_file and the leading coordinator's network"
+            raise AcmeFailure(f"cannot reach the CA: {error}", remedy) from None
+        except (errors.Error, josepy.Error, ValueError, KeyError, TypeError, AttributeError) as error:
+            what, delay_ms = f"unexpected answer from the CA: {error!r}", self._delay_ms(network.retry_after)
+            raise AcmeFailure(what, "check acme.directory_url and the CA's status", retry_after_ms=delay_ms) from None
+        finally:
+            network.session.close()
+
+    def _register(self, acme: client.ClientV2) -> messages.RegistrationResource:
+        """Looks the account up first, because a key for external account binding may work only once."""
+        contact = (f"mailto:{self._config.contact}",) if self._config.contact else ()
+        try:
+            account = acme.query_registration(messages.RegistrationResource(body=messages.NewRegistration()))
+        except messages.Error as error:
+            if error.code != "accountDoesNotExist":
+                raise
+            return acme.new_account(
+                messages.NewRegistration.from_data(
+                    email=self._config.contact or None,
+                    terms_of_service_agreed=self._config.agree_to_terms,
+                    external_account_binding=self._binding(acme),
+                )
+            )
+        if contact and tuple(account.body.contact) != contact:
+            acme.update_registration(account, messages.Registration(contact=contact))
+        return account
+
+    def _binding(self, acme: client.ClientV2) -> dict[str, Any] | None:
+        config = self._config
+        if not config.eab_key_id:
+            return None
+        try:
+            key = config.eab_key_file.read_text().strip()
+            return messages.ExternalAccountBinding.from_data(
+                self._key.public_key(), config.eab_key_id, key, acme.directory
+            )
+        except (OSError, ValueError):
+            raise AcmeFailure("acme.eab_key_file is unreadable", "put the CA's base64url HMAC key there") from None
+
+    def _refusal(self, error: messages.Error, delay_ms: int) -> AcmeFailure:
+        if error.code == "accountDoesNotExist":
+            self._account = None
+        return AcmeFailure(
+            f"the CA refused the request: {_describe(error)}",
+            _REMEDIES.get(error.code or "", "check the acme settings and the CA's status"),
+            order_lost=error.code not in ("rateLimited", "serverInternal", "badNonce", "orderNotReady"),
+            retry_after_ms=delay_ms or (_RATE_LIMIT_MS if error.code == "rateLimited" else 0),
+        )
+
+    def _delay_ms(self, retry_after: str) -> int:
+        """The header holds seconds or a date."""
+        try:
+            if retry_after.isdigit():
+                return int(retry_after) * 1000
+            return max(0, int(email.utils.parsedate_to_datetime(retry_after).timestamp() * 1000) - self._clock.now_ms())
+        except (ValueError, OverflowError):
+            return 0
+
+
+def _http_challenge(authorization: messages.Authorization) -> messages.ChallengeBody:
+    found: messages.ChallengeBody
+    for found in authorization.challenges:
+        if isinstance(found.chall, challenges.HTTP01):
+            return found
+    raise AcmeFailure("the CA offers no HTTP-01 challenge for the name", "use a secret", order_lost=True)
+
+
+def _describe(error: messages.Error) -> str:
+    return f"{error.detail or error.description} ({error.code or error.typ})"

@@ -1,0 +1,68 @@
+"""Which names the fabric's CA may certify for an ingress. Pure.
+
+Members and HTTP clients trust that CA for coordinators and S3 gateways, and browsers that import it trust it for every
+name. A tenant chooses the host of an ingress, so it gets neither those names nor public ones.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from urllib.parse import urlsplit
+
+from cloudless.coordinator.core.state import State
+from cloudless.core.host_names import parse_address
+from cloudless.core.storage_node import StorageNode
+from cloudless.resources.ingress.hosts import is_private, overlap
+
+
+@dataclass(frozen=True, slots=True)
+class FabricNames:
+    coordinators: frozenset[str] = frozenset()  # may include wildcards
+    gateways: frozenset[str] = frozenset()  # with the names of buckets below them
+    private_domains: tuple[str, ...] = ()
+
+    @classmethod
+    def of(cls, state: State, *, own: Iterable[str], private_domains: Iterable[str]) -> FabricNames:
+        """`own`: the names in this coordinator's certificate."""
+        addresses = (
+            address
+            for each in state.coordinators.values()
+            for address in (*each.api_addresses, *each.enroll_addresses, each.member_address)
+        )
+        hosts = (address.rpartition(":")[0] for address in addresses)
+        endpoints = (url for node in state.table(StorageNode).values() for url in node.s3_endpoints)
+        # Every gateway has `*.localhost` too, but nobody can intercept another machine's loopback.
+        gateways = _canonical(map(_host_of, endpoints)) - {"localhost"}
+        return cls(_canonical((*own, *hosts)), gateways, tuple(sorted(_canonical(private_domains))))
+
+    def refusal(self, host: str) -> tuple[str, str] | None:
+        """Why the CA does not certify the host, and the remedy."""
+        other = "use another name, or a certificate from ACME or a secret"
+        if parse_address(host) is not None:
+            return "the fabric's CA does not certify IP addresses for ingresses", other
+        if any(overlap(host, name) for name in self.coordinators):
+            return "the fabric's CA does not certify a name of a coordinator for an ingress", other
+        if any(overlap(host, name) or _is_within(host, name) for name in self.gateways):
+            return "the fabric's CA does not certify a name of an S3 gateway for an ingress", other
+        if not is_private(host) and not any(_is_within(host, domain) for domain in self.private_domains):
+            return (
+                "the fabric's CA certifies only private names, such as those in .internal",
+                "add its domain to identity.private_domains on every coordinator, or use ACME or a secret",
+            )
+        return None
+
+
+def _is_within(host: str, domain: str) -> bool:
+    return host == domain or host.endswith(f".{domain}")
+
+
+def _canonical(names: Iterable[str]) -> frozenset[str]:
+    return frozenset(name.lower().rstrip(".") for name in names if name)
+
+
+def _host_of(url: str) -> str:
+    try:
+        return urlsplit(url).hostname or ""
+    except ValueError:  # a node reported it
+        return ""
