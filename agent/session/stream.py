@@ -11,12 +11,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, Protocol, TypeAlias
 
 import structlog
 
 from cloudless.agent import metrics
+from cloudless.agent.session.catalogue_position import CataloguePosition
 from cloudless.agent.state.config_maps import ReceivedConfigMaps
 from cloudless.agent.state.signed_assignments import REFUSED, Granted, Grants, Renewal
 from cloudless.agent.state.status import Observation, ReportBook
@@ -110,6 +111,7 @@ class LinkServices:
     volumes: VolumeReports | None = None
     learn_authority_step: Callable[[int], None] = lambda step: None
     learn_storage_role: Callable[[bool, bool], None] = lambda wanted, gateway: None
+    catalogue_position: CataloguePosition = field(default_factory=CataloguePosition)
 
 
 class Link:
@@ -138,6 +140,7 @@ class Link:
         self._notes: asyncio.Queue[pb.ConnectRequest] = asyncio.Queue(maxsize=_NOTES_WAITING)
         self._greeted_with = types_pb2.DeviceInfo()
         self._assignments: asyncio.Queue[pb.ConnectResponse] = asyncio.Queue(maxsize=16)
+        self._identity = object()  # outlives this link in `CataloguePosition`, without keeping its connection open
         self._catalogue: list[pb.Catalogue] = []  # parts, until the last one is there
         self._certificates: tuple[bytes, ...] = ()  # of the coordinator that signs on this stream
         self._config_maps = ReceivedConfigMaps()
@@ -166,6 +169,7 @@ class Link:
             catalogue=services.learn_catalogue is not None,
             adaptive_heartbeat=True,
         )
+        services.catalogue_position.offer(hello, self._identity)
         self._greeted_with = to_proto(services.device(), types_pb2.DeviceInfo)
         hello.device.CopyFrom(self._greeted_with)
         await self._send(pb.ConnectRequest(hello=hello))
@@ -186,6 +190,7 @@ class Link:
 
     async def run(self) -> None:
         """Returns when the coordinator ends the stream; raises Unavailable when it breaks or falls silent."""
+        self._services.catalogue_position.running += 1
         try:
             await self._serve()
         except BaseException as error:
@@ -194,6 +199,7 @@ class Link:
             error.__traceback__ = None
             raise
         finally:
+            self._services.catalogue_position.running -= 1
             await self.close()
 
     async def _serve(self) -> None:
@@ -452,6 +458,7 @@ class Link:
                     if not message.catalogue.more:
                         parts, self._catalogue = self._catalogue, []
                         self._services.learn_catalogue(parts)
+                        self._services.catalogue_position.took(parts[-1], self._identity)
                 case "open_channel":
                     self._services.open_channel(message.open_channel, self.stream)
                 case "coordinators":

@@ -62,6 +62,7 @@ class Follower:
         self._node_removed = node_removed
         self._tell_observer = coordinators_changed
         self._to_call: dict[Callable[[], None], None] = {}  # what sessions have still to be told, in this order
+        self._to_call_last: dict[Callable[[], None], None] = {}  # news for all nodes, behind each one's own
         self._call_due = asyncio.Event()
 
     async def run(self) -> None:
@@ -131,11 +132,11 @@ class Follower:
     def _nodes_changed(self, state: State, changed: Sequence[str] | None = None) -> None:
         """Tells every node who came into the overlay network, moved or went."""
         if self._maps.follow(state.nodes, changed):
-            self._to_each([session.network_changed for session in self._sessions.values()])
+            self._to_all([session.network_changed for session in self._sessions.values()])
 
     def _coordinators_changed(self) -> None:
         self._tell_observer()
-        self._to_each([session.coordinators_changed for session in self._sessions.values()])
+        self._to_all([session.coordinators_changed for session in self._sessions.values()])
 
     async def keep_catalogue(self) -> None:
         """Tells sessions where services lead now. Ends by cancellation."""
@@ -145,7 +146,7 @@ class Follower:
             return snapshot.state, snapshot.index
 
         await self._catalogue.run(
-            present, lambda: self._to_each([session.catalogue_changed for session in self._sessions.values()])
+            present, lambda: self._to_all([session.catalogue_changed for session in self._sessions.values()])
         )
 
     def _to_each(self, calls: Sequence[Callable[[], None]]) -> None:
@@ -158,15 +159,24 @@ class Follower:
         for call in calls:
             call()
 
+    def _to_all(self, calls: Sequence[Callable[[], None]]) -> None:
+        """As `_to_each`, for what takes seconds to tell thousands of nodes: no assignment waits for that."""
+        if self._to_call_last or len(calls) > _CALLS_PER_TURN:
+            self._to_call_last.update(dict.fromkeys(calls))
+            self._call_due.set()
+        else:
+            self._to_each(calls)
+
     async def call_in_turns(self) -> None:
         """Makes the calls that were put off. Ends by cancellation."""
         while True:
             await self._call_due.wait()
             self._call_due.clear()
-            while self._to_call:
-                for call in list(itertools.islice(self._to_call, _CALLS_PER_TURN)):
-                    del self._to_call[call]
-                    call()
+            while self._to_call or self._to_call_last:
+                for waiting in (self._to_call, self._to_call_last):
+                    for call in list(itertools.islice(waiting, _CALLS_PER_TURN)):
+                        del waiting[call]
+                        call()
                 await asyncio.sleep(_BETWEEN_CALLS_S)
 
 

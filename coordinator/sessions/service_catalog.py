@@ -7,6 +7,7 @@ does not send a thousand messages to each node.
 from __future__ import annotations
 
 import asyncio
+import hashlib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import takewhile
 from typing import Final, TypeAlias
@@ -30,6 +31,9 @@ SERVICES = Gauge("cloudless_services", "Services in the catalog that this coordi
 GATHER_S: Final = 0.05
 PART_BYTES: Final = 2**20  # of one message; the transport takes four times as much
 GONE_KEPT: Final = 1000  # of what is no more, told to those who were away meanwhile
+DIGESTS_KEPT: Final = 4096  # of earlier versions, from which a node that connects is sent only the changes
+_DIGEST_BYTES: Final = 16
+_ANSWERS_KEPT: Final = 16
 
 Key: TypeAlias = ServiceKey | str | tuple[str, str, str]  # a service; a node by its id; `policies.KIND` and a policy
 Entry: TypeAlias = service_pb2.CatalogueService | service_pb2.CatalogueNode | service_pb2.CataloguePolicy
@@ -51,6 +55,20 @@ class Catalogue:
         self._policies: Mapping[ServiceKey, NetworkPolicy] = {}  # as the entries have them
         self._vocabulary: policies.Vocabulary | None = None
         self._announced = 0  # the version that all sessions were told of
+        self._sum = 0  # of the entries' hashes: the same on every coordinator, whatever the order of the changes was
+        self._digest = b""
+        self._versions: dict[bytes, int] = {}  # by digest, the newest last
+        self._answers: dict[int, list[session_pb2.Catalogue]] = {}  # of `since`, by the version that a node has
+
+    def version_of(self, digest: bytes, revision: int, *, state: State, index: int) -> int:
+        """The version of a node that has this catalog, from any coordinator; 0: it needs all of it."""
+        if not digest or revision > index:
+            return 0
+        if not self.version or self._index < revision:  # the node would ignore changes of an earlier revision
+            dirty, self._dirty = self._dirty, set()
+            self._refresh(state, index, dirty if self.version else {*state.table(Service), *state.nodes})
+            self._due.set()
+        return self._versions.get(digest, 0)
 
     def note(self, before: State, after: State, changes: Iterable[Change]) -> None:
         """Takes note of what a batch of the log changed."""
@@ -104,6 +122,7 @@ class Catalogue:
             entry = _entry(state, key, selection, self._vocabulary)
             if entry == self._entries.get(key):
                 continue
+            self._sum += _hash(entry) - _hash(self._entries.get(key))
             if entry is None:
                 del self._entries[key]
             else:
@@ -111,19 +130,36 @@ class Catalogue:
             self._changed.pop(key, None)
             self._changed[key] = version  # the newest last
             changed = True
+        if changed or index != self._index:
+            self._answers.clear()
         self._index = index
         if changed:
             self.version = version
+            self._note_digest()
             self._forget()
             SERVICES.set(len(state.table(Service)))
+
+    def _note_digest(self) -> None:
+        self._digest = hashlib.sha256(f"{self._network} {self._sum}".encode()).digest()[:_DIGEST_BYTES]
+        self._versions.pop(self._digest, None)
+        self._versions[self._digest] = self.version
+        if len(self._versions) > DIGESTS_KEPT:
+            del self._versions[next(iter(self._versions))]
 
     def _forget(self) -> None:
         gone = [key for key in self._changed if key not in self._entries]
         for key in gone[: max(0, len(gone) - GONE_KEPT)]:
             self._forgotten = self._changed.pop(key)
 
-    def since(self, version: int) -> Iterator[session_pb2.Catalogue]:
-        """The messages that bring a node from a version (0: none) to the present one."""
+    def since(self, version: int) -> Sequence[session_pb2.Catalogue]:
+        """The messages that bring a node from a version (0: none) to the present one. Shared between sessions."""
+        if version not in self._answers:
+            if len(self._answers) >= _ANSWERS_KEPT:
+                self._answers.clear()
+            self._answers[version] = list(self._messages(version))
+        return self._answers[version]
+
+    def _messages(self, version: int) -> Iterator[session_pb2.Catalogue]:
         full = version <= self._forgotten
         keys = list(takewhile(lambda key: full or self._changed[key] > version, reversed(self._changed)))
         present = [self._entries[key] for key in keys if key in self._entries]
@@ -139,6 +175,7 @@ class Catalogue:
                 nodes=[entry for entry in part if isinstance(entry, service_pb2.CatalogueNode)],
                 policies=[entry for entry in part if isinstance(entry, service_pb2.CataloguePolicy)],
                 isolated=True,
+                digest=self._digest,
             )
             for key in gone if number == len(parts) else ():
                 if isinstance(key, str):
@@ -148,6 +185,13 @@ class Catalogue:
                 else:
                     message.removed.add(namespace=key[0], name=key[1])
             yield message
+
+
+def _hash(entry: Entry | None) -> int:
+    if entry is None:
+        return 0
+    data = entry.DESCRIPTOR.name.encode() + entry.SerializeToString(deterministic=True)
+    return int.from_bytes(hashlib.sha256(data).digest()[:_DIGEST_BYTES], "big")
 
 
 def _entry(state: State, key: Key, selection: Selection, vocabulary: policies.Vocabulary | None) -> Entry | None:

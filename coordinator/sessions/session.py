@@ -137,6 +137,7 @@ class AgentSession:
             self._granting = Granting(signer, node_id, clock)
         self._catalogue = catalogue if hello.catalogue else None  # None: it was not asked for
         self._catalogue_version = 0  # that the node has
+        self._catalogue_offered = (hello.catalogue_digest, hello.catalogue_revision)  # until it is looked up
         self._current = asyncio.Event()  # the state here is as new as any that the node has been shown
         self._maps = maps
         self._call = call  # asks a node to begin a session of the overlay with this one
@@ -440,9 +441,13 @@ class AgentSession:
         log.debug("session.assigned", node=self.node_id, revision=snapshot.index, replicas=len(assignments))
 
     async def _send_catalogue(self, catalogue: Catalogue) -> None:
+        if self._catalogue_offered[0]:
+            offered, self._catalogue_offered = self._catalogue_offered, (b"", 0)
+            snapshot = self._store.snapshot
+            self._catalogue_version = catalogue.version_of(*offered, state=snapshot.state, index=snapshot.index)
         version = catalogue.version
         if version != self._catalogue_version:
-            for message in list(catalogue.since(self._catalogue_version)):
+            for message in catalogue.since(self._catalogue_version):
                 await self._send(catalogue=message)
             self._catalogue_version = version
 

@@ -1,13 +1,14 @@
 """One coordinator and thousands of agents over real gRPC streams with mutual TLS on loopback.
 
-The coordinator is a process of its own; the agents are one more (`testing.agent_load`), which has real certificates,
-one connection each, and sends a heartbeat every second, or as often as is said. Shown for each number of agents: how
-long it takes until all are ready, the coordinator's CPU (of one core) and resident memory at rest, bytes on the wire
-for each node and second, the slowest answer to a heartbeat, the P50 and P99 of a write through gRPC meanwhile, how long
-it takes to place one replica on each node, and nodes that were called unreachable though their agents run. It goes on
-to twice the number asked for, to say where it breaks: heartbeats late by more than a second, or nodes lost.
+The coordinator is a process of its own, with default settings. The agents (`testing.load.agents`) share one more; each
+has a real certificate and a connection, takes part in the overlay, follows the service catalog and reconnects with the
+backoff of a real agent. Shown for each number of agents: how long it takes until all are ready, the coordinator's CPU
+(of one core) and resident memory at rest, bytes on the wire for each node and second, the slowest answer to a
+heartbeat, the P50 and P99 of a write through gRPC meanwhile, how long it takes to place one replica on each node, and
+nodes that were called unreachable though their agents run. The largest number is then held for `--hold` seconds, and
+the coordinator is killed and started again after a third of them.
 
-    .venv/bin/python test/bench/bench_agents.py [--agents 5000] [--seconds 10] [--heartbeat 1s]
+    .venv/bin/python test/bench/bench_agents.py [--agents 5000] [--sizes 1000,5000,10000] [--hold 300]
 """
 
 from __future__ import annotations
@@ -15,10 +16,10 @@ from __future__ import annotations
 import argparse
 import asyncio
 import json
+import random
 import resource
 import shutil
 import signal
-import subprocess
 import tempfile
 import time
 import urllib.request
@@ -29,6 +30,7 @@ import grpc.aio
 import uvloop
 
 from cloudless import contexts
+from cloudless.agent.session.client import CONNECT_TIMEOUT_S, RETRY_DELAY_S_MAX, RETRY_DELAY_S_MIN
 from cloudless.api.v1 import control_pb2, control_pb2_grpc, types_pb2
 from cloudless.dev.bench import cpu_s, start_coordinator
 from cloudless.identity.channel import channel_options, open_channel
@@ -36,13 +38,12 @@ from cloudless.identity.credentials import Credentials
 from cloudless.identity.csr import make_csr
 from cloudless.identity.keys import key_pem, new_private_key
 from cloudless.identity.spiffe import NODE, SpiffeId
-from cloudless.testing.load.agents import LoadAgent
+from cloudless.testing.load.agents import LoadAgent, Network
 from cloudless.testing.load.grpc_calls import UnaryLoad, latencies_of
 
 OUT = Path(__file__).parents[2] / "build" / "bench" / "agents.json"
 AT_ONCE = 64
 ENROL_AT_ONCE = 8  # the listener for strangers takes few at once
-LATE_S = 1.0
 RSS_MIB_MAX = 2048  # of a small server with 4 GiB
 WRITES_PER_S = 100
 Row = dict[str, Any]
@@ -96,6 +97,25 @@ def device() -> types_pb2.DeviceInfo:
     return made
 
 
+class Coordinator:
+    """The process, which keeps its API port through a restart."""
+
+    def __init__(self, directory: Path, settings: dict[str, str]) -> None:
+        self.directory, self.settings = directory, settings
+        self.start()
+
+    def start(self) -> None:
+        self.process, self.data = start_coordinator(self.directory, metrics="127.0.0.1:0", settings=self.settings)
+        self.listening = json.loads((self.data / "listen.json").read_text())
+        self.settings["listen-api"] = self.listening["api"]
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+        (self.data / "listen.json").unlink()
+        shutil.copy(self.directory / "coordinator.log", OUT.with_name("agents-before-restart.log"))
+
+
 class Bench:
     """One coordinator, and the agents that were connected to it so far."""
 
@@ -105,6 +125,7 @@ class Bench:
         self.address = address
         self.admin = admin
         self.agents: list[LoadAgent] = []
+        self.credentials: dict[str, Credentials] = {}
         self.changed = asyncio.Event()
 
     async def enrol(self, enroll: str, count: int) -> list[Credentials]:
@@ -139,11 +160,75 @@ class Bench:
 
         async def one(mine: Credentials) -> LoadAgent:
             name = mine.spiffe_id.name
+            self.credentials[name] = mine
+            network = Network(f"198.18.{len(self.credentials) // 250}.{len(self.credentials) % 250 + 1}")
             async with turns:
-                return await LoadAgent.connect(name, self.address, mine, info, on_word=self.changed.set)
+                agent = await LoadAgent.connect(
+                    name, self.address, mine, info, on_word=self.changed.set, network=network
+                )
+                while not (agent.network.subnet or agent.lost):  # a device is a part of the overlay then
+                    await asyncio.sleep(0.05)
+                return agent
 
         self.agents += await asyncio.gather(*(one(mine) for mine in credentials))
         await self.until(lambda: all(agent.connected or agent.lost for agent in self.agents), 120)
+
+    async def reconnect(self, number: int) -> None:
+        """One agent whose session broke, as `agent.session.client` does it. All of them begin at once."""
+        before, rng, failures = self.agents[number], random.Random(number), 1
+        while True:
+            agent = None
+            try:
+                async with asyncio.timeout(CONNECT_TIMEOUT_S):
+                    agent = await LoadAgent.connect(
+                        before.name, self.address, self.credentials[before.name], device(), after=before
+                    )
+                    while not (agent.connected or agent.lost):
+                        await asyncio.sleep(0.5)
+            except (OSError, TimeoutError):
+                pass
+            if agent is not None and agent.connected:
+                self.agents[number] = agent
+                return
+            if agent is not None:
+                agent.close()
+            failures += 1
+            await asyncio.sleep(min(RETRY_DELAY_S_MIN * 2**failures, RETRY_DELAY_S_MAX) * rng.uniform(0.5, 1))
+
+    async def status(self) -> Any:
+        async with open_channel(self.address, self.admin) as channel:
+            stub = control_pb2_grpc.ClusterServiceStub(channel)
+            return await stub.GetStatus(control_pb2.GetStatusRequest(), wait_for_ready=True)
+
+    async def hold(self, coordinator: Coordinator, seconds: float) -> Row:
+        """With a replica on each node, through kill -9 of the coordinator."""
+        await self.replica_on_each(keep=True)
+        began, unreachable = time.perf_counter(), unreachable_so_far(self.metrics)
+        await asyncio.sleep(seconds / 3)
+        lost = unreachable_so_far(self.metrics) - unreachable
+        ended = sum(bool(agent.lost) for agent in self.agents)
+        killed = time.perf_counter()
+        coordinator.kill()
+        await self.until(lambda: all(agent.lost for agent in self.agents), 60)
+        returning = asyncio.gather(*map(self.reconnect, range(len(self.agents))))
+        await asyncio.to_thread(coordinator.start)
+        self.pid, self.metrics = coordinator.process.pid, coordinator.listening["metrics"]
+        started = time.perf_counter()
+        await asyncio.wait_for(returning, 300)
+        back = time.perf_counter()
+        await asyncio.sleep(max(began + seconds - time.perf_counter() - 10, 10))
+        rest, status = await self.at_rest(10), await self.status()
+        return {
+            "held_s": round(time.perf_counter() - began),
+            "start_s": round(started - killed, 1),
+            "all_back_s": round(back - started, 1),
+            **rest,
+            "heartbeat_interval_ms": status.heartbeat_interval_ms,
+            "nodes_ready": status.nodes_ready,
+            "replicas_ready": status.replicas_ready,
+            "false_loss": lost + unreachable_so_far(self.metrics),
+            "sessions_ended": ended + sum(bool(agent.lost) for agent in self.agents),
+        }
 
     async def until(self, condition: Any, seconds: float) -> None:
         async with asyncio.timeout(seconds):
@@ -223,9 +308,9 @@ class Bench:
             "write_p99_ms": round(ordered[int(len(ordered) * 0.99)] * 1000, 2),
         }
 
-    async def replica_on_each(self) -> float:
+    async def replica_on_each(self, *, keep: bool = False) -> float:
         """Seconds until one replica on each node is asked for, placed, told, reported and ready."""
-        name = f"everywhere-{len(self.agents)}"
+        name = "kept" if keep else f"everywhere-{len(self.agents)}"
         message = control_pb2.CreateWorkloadRequest()
         message.metadata.name = name
         message.spec.replicas = len(self.agents)
@@ -240,15 +325,16 @@ class Bench:
                 view = (await stub.GetWorkload(control_pb2.GetWorkloadRequest(name=name))).workload
                 if view.status.ready >= len(self.agents):
                     took = time.perf_counter() - began
-                    await stub.DeleteWorkload(control_pb2.DeleteWorkloadRequest(name=name))
+                    if not keep:
+                        await stub.DeleteWorkload(control_pb2.DeleteWorkloadRequest(name=name))
                     return took
                 await asyncio.sleep(0.1)
 
 
 async def measure(
-    process: subprocess.Popen[bytes], data: Path, sizes: list[int], seconds: float, *, asked: int
+    coordinator: Coordinator, sizes: list[int], seconds: float, *, asked: int, hold_s: float
 ) -> list[Row]:
-    listening = json.loads((data / "listen.json").read_text())
+    process, data, listening = coordinator.process, coordinator.data, coordinator.listening
     address = listening["metrics"]
     bench = Bench(process.pid, listening["api"], address, contexts.load(data / "admin.yaml").get().credentials())
     rows: list[Row] = []
@@ -285,6 +371,7 @@ async def measure(
                 "replica_each_s": round(placed, 1),
                 "ack_max_in_all_ms": round(slowest * 1000, 1),
                 "turn_max_in_all_ms": longest_turn_ms(late, lateness(address)),
+                "heartbeat_interval_ms": (await bench.status()).heartbeat_interval_ms,
                 "false_loss": lost,
                 "sessions_ended": sum(bool(agent.lost) for agent in bench.agents),
             }
@@ -301,6 +388,9 @@ async def measure(
                 print(f"it breaks at {size:,}: {broken}; the machine was {row['machine_busy_percent']} % busy at rest")
                 if size >= asked:
                     break
+        if hold_s:
+            held = rows[-1]["through_restart"] = await bench.hold(coordinator, hold_s)
+            print("through a restart:", ", ".join(f"{name} {value}" for name, value in held.items()))
     except (grpc.aio.AioRpcError, TimeoutError) as error:
         said = error.details() if isinstance(error, grpc.aio.AioRpcError) else "not all were ready in time"
         print(f"it breaks at {size:,}: {said}")
@@ -317,7 +407,9 @@ def held_against(row: Row) -> str:
         found.append(f"{row['false_loss']} times a node was called unreachable though its agent ran")
     if row["sessions_ended"]:
         found.append(f"{row['sessions_ended']} sessions ended")
-    if row["ack_max_in_all_ms"] > LATE_S * 1000:
+    if (held := row.get("through_restart")) and (held["false_loss"] or held["sessions_ended"]):
+        found.append(f"after the restart {held['false_loss']} false losses, {held['sessions_ended']} ended sessions")
+    if row["ack_max_in_all_ms"] > row["heartbeat_interval_ms"]:
         found.append(f"a heartbeat was answered after {row['ack_max_in_all_ms']:.0f} ms")
     if row["rss_mib"] > RSS_MIB_MAX:
         found.append(f"{row['rss_mib']:,} MiB")
@@ -328,7 +420,7 @@ def verdict(rows: list[Row], asked: int) -> str:
     """Whether so many agents were held, in one line."""
     row = next((row for row in rows if row["agents"] == asked), None)
     against = "it broke before" if row is None else held_against(row)
-    bar = f"{asked:,} agents: no false loss, heartbeats answered within {LATE_S:g} s, under {RSS_MIB_MAX:,} MiB"
+    bar = f"{asked:,} agents: no false loss, heartbeats answered within their interval, under {RSS_MIB_MAX:,} MiB"
     return f"{bar}: {f'NOT met ({against})' if against else 'met'}"
 
 
@@ -337,7 +429,8 @@ def main() -> None:
     parser.add_argument("--agents", type=int, default=5000)
     parser.add_argument("--sizes", help="numbers of agents, with commas, instead of what follows from --agents")
     parser.add_argument("--seconds", type=float, default=10.0, help="per measurement")
-    parser.add_argument("--heartbeat", default="1s", help="how often each agent sends one")
+    parser.add_argument("--heartbeat", help="a fixed interval instead of the adaptive one, such as 1s")
+    parser.add_argument("--hold", type=float, default=300.0, help="seconds to hold the largest number; 0: no restart")
     parser.add_argument("--directory", type=Path, default=OUT.parent)
     options = parser.parse_args()
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -345,17 +438,16 @@ def main() -> None:
     for folder in (options.directory, OUT.parent):
         folder.mkdir(parents=True, exist_ok=True)
     directory = Path(tempfile.mkdtemp(prefix="agents-", dir=options.directory))
-    sizes = sorted({size for size in (100, 1000, 3000) if size < options.agents} | {options.agents, 2 * options.agents})
+    sizes = sorted({size for size in (100, 1000) if size < options.agents} | {options.agents})
     if options.sizes:
         sizes = sorted(int(size) for size in options.sizes.split(","))
-    process, data = start_coordinator(
-        directory, metrics="127.0.0.1:0", settings={"session-heartbeat-interval": options.heartbeat}
-    )
+    fixed = {"session-heartbeat-interval": options.heartbeat, "session-heartbeat-rate-max": "0"}
+    coordinator = Coordinator(directory, fixed if options.heartbeat else {})
     try:
-        rows = uvloop.run(measure(process, data, sizes, options.seconds, asked=options.agents))
+        rows = uvloop.run(measure(coordinator, sizes, options.seconds, asked=options.agents, hold_s=options.hold))
     finally:
-        process.send_signal(signal.SIGTERM)
-        process.wait(30)
+        coordinator.process.send_signal(signal.SIGTERM)
+        coordinator.process.wait(60)
         shutil.copy(directory / "coordinator.log", OUT.with_name("agents.log"))
         shutil.rmtree(directory)
     bar = verdict(rows, max(size for size in sizes if size <= options.agents))

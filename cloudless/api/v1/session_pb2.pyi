@@ -83,7 +83,7 @@ class ConnectResponse(_message.Message):
     def __init__(self, welcome: _Optional[_Union[Welcome, _Mapping]] = ..., assignments: _Optional[_Union[AssignmentSet, _Mapping]] = ..., heartbeat_ack: _Optional[_Union[HeartbeatAck, _Mapping]] = ..., open_channel: _Optional[_Union[OpenChannel, _Mapping]] = ..., report_ack: _Optional[_Union[ReportAck, _Mapping]] = ..., coordinators: _Optional[_Union[CoordinatorList, _Mapping]] = ..., signed_assignments: _Optional[_Union[SignedAssignments, _Mapping]] = ..., lease_renewal: _Optional[_Union[SignedLease, _Mapping]] = ..., catalogue: _Optional[_Union[Catalogue, _Mapping]] = ..., network: _Optional[_Union[NetworkMap, _Mapping]] = ..., config_map_part: _Optional[_Union[ConfigMapContent, _Mapping]] = ..., ingress: _Optional[_Union[_ingress_table_pb2.IngressTable, _Mapping]] = ..., traceparents: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class Catalogue(_message.Message):
-    __slots__ = ("revision", "full", "more", "network", "services", "removed", "nodes", "isolated", "policies", "removed_policies")
+    __slots__ = ("revision", "full", "more", "network", "services", "removed", "nodes", "isolated", "policies", "removed_policies", "digest")
     REVISION_FIELD_NUMBER: _ClassVar[int]
     FULL_FIELD_NUMBER: _ClassVar[int]
     MORE_FIELD_NUMBER: _ClassVar[int]
@@ -94,6 +94,7 @@ class Catalogue(_message.Message):
     ISOLATED_FIELD_NUMBER: _ClassVar[int]
     POLICIES_FIELD_NUMBER: _ClassVar[int]
     REMOVED_POLICIES_FIELD_NUMBER: _ClassVar[int]
+    DIGEST_FIELD_NUMBER: _ClassVar[int]
     revision: int
     full: bool
     more: bool
@@ -104,7 +105,8 @@ class Catalogue(_message.Message):
     isolated: bool
     policies: _containers.RepeatedCompositeFieldContainer[_service_pb2.CataloguePolicy]
     removed_policies: _containers.RepeatedCompositeFieldContainer[ServiceName]
-    def __init__(self, revision: _Optional[int] = ..., full: bool = ..., more: bool = ..., network: _Optional[str] = ..., services: _Optional[_Iterable[_Union[_service_pb2.CatalogueService, _Mapping]]] = ..., removed: _Optional[_Iterable[_Union[ServiceName, _Mapping]]] = ..., nodes: _Optional[_Iterable[_Union[_service_pb2.CatalogueNode, _Mapping]]] = ..., isolated: bool = ..., policies: _Optional[_Iterable[_Union[_service_pb2.CataloguePolicy, _Mapping]]] = ..., removed_policies: _Optional[_Iterable[_Union[ServiceName, _Mapping]]] = ...) -> None: ...
+    digest: bytes
+    def __init__(self, revision: _Optional[int] = ..., full: bool = ..., more: bool = ..., network: _Optional[str] = ..., services: _Optional[_Iterable[_Union[_service_pb2.CatalogueService, _Mapping]]] = ..., removed: _Optional[_Iterable[_Union[ServiceName, _Mapping]]] = ..., nodes: _Optional[_Iterable[_Union[_service_pb2.CatalogueNode, _Mapping]]] = ..., isolated: bool = ..., policies: _Optional[_Iterable[_Union[_service_pb2.CataloguePolicy, _Mapping]]] = ..., removed_policies: _Optional[_Iterable[_Union[ServiceName, _Mapping]]] = ..., digest: _Optional[bytes] = ...) -> None: ...
 
 class ServiceName(_message.Message):
     __slots__ = ("namespace", "name")
@@ -175,7 +177,7 @@ class CoordinatorList(_message.Message):
     def __init__(self, addresses: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ("boot_id", "instance_id", "device", "wall_clock_ms", "assignments_revision", "only_with_leader", "signed_assignments", "journal_refused", "catalogue", "ingress", "ingress_running", "adaptive_heartbeat")
+    __slots__ = ("boot_id", "instance_id", "device", "wall_clock_ms", "assignments_revision", "only_with_leader", "signed_assignments", "journal_refused", "catalogue", "ingress", "ingress_running", "adaptive_heartbeat", "catalogue_digest", "catalogue_revision")
     BOOT_ID_FIELD_NUMBER: _ClassVar[int]
     INSTANCE_ID_FIELD_NUMBER: _ClassVar[int]
     DEVICE_FIELD_NUMBER: _ClassVar[int]
@@ -188,6 +190,8 @@ class Hello(_message.Message):
     INGRESS_FIELD_NUMBER: _ClassVar[int]
     INGRESS_RUNNING_FIELD_NUMBER: _ClassVar[int]
     ADAPTIVE_HEARTBEAT_FIELD_NUMBER: _ClassVar[int]
+    CATALOGUE_DIGEST_FIELD_NUMBER: _ClassVar[int]
+    CATALOGUE_REVISION_FIELD_NUMBER: _ClassVar[int]
     boot_id: str
     instance_id: str
     device: _types_pb2.DeviceInfo
@@ -200,7 +204,9 @@ class Hello(_message.Message):
     ingress: bool
     ingress_running: bool
     adaptive_heartbeat: bool
-    def __init__(self, boot_id: _Optional[str] = ..., instance_id: _Optional[str] = ..., device: _Optional[_Union[_types_pb2.DeviceInfo, _Mapping]] = ..., wall_clock_ms: _Optional[int] = ..., assignments_revision: _Optional[int] = ..., only_with_leader: bool = ..., signed_assignments: bool = ..., journal_refused: _Optional[str] = ..., catalogue: bool = ..., ingress: bool = ..., ingress_running: bool = ..., adaptive_heartbeat: bool = ...) -> None: ...
+    catalogue_digest: bytes
+    catalogue_revision: int
+    def __init__(self, boot_id: _Optional[str] = ..., instance_id: _Optional[str] = ..., device: _Optional[_Union[_types_pb2.DeviceInfo, _Mapping]] = ..., wall_clock_ms: _Optional[int] = ..., assignments_revision: _Optional[int] = ..., only_with_leader: bool = ..., signed_assignments: bool = ..., journal_refused: _Optional[str] = ..., catalogue: bool = ..., ingress: bool = ..., ingress_running: bool = ..., adaptive_heartbeat: bool = ..., catalogue_digest: _Optional[bytes] = ..., catalogue_revision: _Optional[int] = ...) -> None: ...
 
 class Welcome(_message.Message):
     __slots__ = ("coordinator_id", "heartbeat_interval_ms", "wall_clock_ms", "coordinators", "leaderless", "next_heartbeat_ms")

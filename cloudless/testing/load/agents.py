@@ -2,13 +2,16 @@
 
 They serve to benchmark coordinators. Each agent opens its own connection, sends hello and periodic heartbeats, reports
 assigned replicas as ready and stopped ones as gone at once, and counts the messages that it receives. Like a real agent
-it requests signed assignments, so signing is part of the measurement, but it verifies no signature. An agent that is
-rejected or disconnected reports that and does not reconnect.
+it requests signed assignments, so signing is part of the measurement, but it verifies no signature. With `Network` it
+also takes part in the overlay and follows the service catalog. An agent that is rejected or disconnected reports that;
+`connect(after=...)` opens its next session.
 """
 
 from __future__ import annotations
 
 import asyncio
+import bisect
+import functools
 import random
 import socket
 import ssl
@@ -16,6 +19,8 @@ import struct
 import time
 import zlib
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from ipaddress import IPv4Network
 from typing import Final, cast
 
 from cloudless.api.v1 import session_pb2, types_pb2
@@ -31,6 +36,7 @@ _END_HEADERS: Final = 4
 _WINDOW: Final = 2**31 - 1
 _STREAM: Final = 1
 _TCP_INFO_BYTES: Final = 120  # where `tcpi_bytes_acked` and those behind it stand in Linux's struct tcp_info
+_SHARED_BYTES_MIN: Final = 2048
 _HEADERS_BYTES: Final = 14 + 20 + 32
 
 
@@ -46,6 +52,23 @@ def _wall_clock_ms() -> int:
     return time.time_ns() // 1_000_000
 
 
+@dataclass
+class Network:
+    """What one agent knows of the overlay and the catalog. It outlasts a session."""
+
+    address: str
+    subnet: str = ""
+    map_digest: bytes = b""
+    catalogue_digest: bytes = b""
+    catalogue_revision: int = 0
+
+
+@functools.lru_cache(maxsize=64)
+def _parsed(data: bytes) -> session_pb2.ConnectResponse:
+    """Thousands of agents get the same large messages; real ones would parse them on thousands of machines."""
+    return session_pb2.ConnectResponse.FromString(data)
+
+
 class LoadAgent(asyncio.Protocol):
     """Made by `connect`. `connected` becomes true with the Welcome; `lost` says why the session ended."""
 
@@ -59,12 +82,15 @@ class LoadAgent(asyncio.Protocol):
         self.signed_sets = 0
         self.renewals = 0
         self.slowest_ack_s = 0.0
+        self.network: Network | None = None
         self._authority = authority
         self._device = device
         self._on_word = on_word
         self._interval_s = 1.0
+        self._next_ms = 0  # the longer interval that the coordinator asks for
         self._sent_at: dict[int, float] = {}
         self._reports = 0
+        self._addresses: dict[str, str] = {}  # by replica
         self._buffer = bytearray()
         self._message = bytearray()
         self._transport: asyncio.Transport
@@ -79,14 +105,20 @@ class LoadAgent(asyncio.Protocol):
         device: types_pb2.DeviceInfo,
         *,
         on_word: Callable[[], None] = lambda: None,
+        network: Network | None = None,
+        after: LoadAgent | None = None,
     ) -> LoadAgent:
         """`on_word` is called when the agent is connected or lost, and when its assignments change or are renewed."""
         host, _, port = address.rpartition(":")
         context = MutualTls.of(credentials).dialling
         context.set_alpn_protocols(["h2"])
         authority = server_name(credentials.trust_domain)
-        _, made = await asyncio.get_running_loop().create_connection(
-            lambda: cls(name, authority, device, on_word), host, int(port), ssl=context, server_hostname=authority
+        made = cls(name, authority, device, on_word)
+        made.network = network
+        if after is not None:
+            made.network, made.assigned, made._addresses = after.network, after.assigned, after._addresses
+        await asyncio.get_running_loop().create_connection(
+            lambda: made, host, int(port), ssl=context, server_hostname=authority
         )
         return made
 
@@ -117,7 +149,12 @@ class LoadAgent(asyncio.Protocol):
         hello = session_pb2.Hello(
             boot_id=f"boot-{self.name}", instance_id="1", wall_clock_ms=_wall_clock_ms(), signed_assignments=True
         )
+        hello.adaptive_heartbeat = True
         hello.device.CopyFrom(self._device)
+        if self.network is not None:
+            hello.catalogue = True
+            hello.catalogue_digest = self.network.catalogue_digest
+            hello.catalogue_revision = self.network.catalogue_revision
         self._transport.write(
             _PREFACE
             + _frame(_SETTINGS, 0, 0, settings)
@@ -177,7 +214,8 @@ class LoadAgent(asyncio.Protocol):
             length = int.from_bytes(self._message[1:5], "big")
             if len(self._message) < 5 + length:
                 return
-            answer = session_pb2.ConnectResponse.FromString(bytes(self._message[5 : 5 + length]))
+            data = bytes(self._message[5 : 5 + length])
+            answer = _parsed(data) if length > _SHARED_BYTES_MIN else session_pb2.ConnectResponse.FromString(data)
             del self._message[: 5 + length]
             self._on_answer(answer)
 
@@ -188,7 +226,12 @@ class LoadAgent(asyncio.Protocol):
             case "welcome":
                 self.connected = True
                 self._interval_s = answer.welcome.heartbeat_interval_ms / 1000 or 1.0
-                self._report(session_pb2.ReplicaReport(full=True))
+                self._next_ms = answer.welcome.next_heartbeat_ms
+                running = [self._running(replica_id) for replica_id in sorted(self.assigned)]
+                self._report(session_pb2.ReplicaReport(full=True, replicas=running))
+                if (network := self.network) is not None:
+                    told = session_pb2.NodeEndpoints(port=7946, addresses=[network.address], known=network.map_digest)
+                    self._transport.write(self._data(session_pb2.ConnectRequest(endpoints=told)))
                 # Spread over the interval, as agents that started whenever they did.
                 delay_s = random.Random(self.name).random() * self._interval_s
                 self._timer = asyncio.get_running_loop().call_later(delay_s, self._beat)
@@ -196,6 +239,7 @@ class LoadAgent(asyncio.Protocol):
             case "heartbeat_ack":
                 sent_at = self._sent_at.pop(answer.heartbeat_ack.sequence, None)
                 self.acknowledged += 1
+                self._next_ms = answer.heartbeat_ack.next_heartbeat_ms
                 if sent_at is not None:
                     self.slowest_ack_s = max(self.slowest_ack_s, time.perf_counter() - sent_at)
             case "assignments":  # of a coordinator of an earlier version
@@ -207,15 +251,31 @@ class LoadAgent(asyncio.Protocol):
             case "lease_renewal":
                 self.renewals += 1
                 self._on_word()
+            case "network" if self.network is not None:
+                self.network.map_digest = answer.network.digest
+                if answer.network.full:
+                    peers = answer.network.peers  # sorted by id
+                    own = peers[bisect.bisect_left(peers, self.name, key=lambda peer: peer.node_id)]
+                    self.network.subnet = own.subnets[0]
+            case "catalogue" if self.network is not None and not answer.catalogue.more:
+                self.network.catalogue_digest = answer.catalogue.digest
+                self.network.catalogue_revision = answer.catalogue.revision
+
+    def _running(self, replica_id: str) -> session_pb2.ReplicaObservation:
+        if self.network is not None and self.network.subnet and replica_id not in self._addresses:
+            self._addresses[replica_id] = str(IPv4Network(self.network.subnet)[2 + len(self._addresses) % 250])
+        status = types_pb2.ReplicaStatus(
+            phase=types_pb2.REPLICA_PHASE_READY, runtime="fake", address=self._addresses.get(replica_id, "")
+        )
+        return session_pb2.ReplicaObservation(replica_id=replica_id, status=status)
 
     def _obey(self, wanted: Sequence[session_pb2.Assignment]) -> None:
         report = session_pb2.ReplicaReport()
         for assignment in wanted:
-            status = types_pb2.ReplicaStatus(phase=types_pb2.REPLICA_PHASE_READY, runtime="fake")
             if assignment.stopping:
                 report.replicas.add(replica_id=assignment.replica_id, gone=True)
             elif assignment.replica_id not in self.assigned:
-                report.replicas.add(replica_id=assignment.replica_id, status=status)
+                report.replicas.append(self._running(assignment.replica_id))
         self.assigned = frozenset(a.replica_id for a in wanted if not a.stopping)
         if report.replicas:
             self._report(report)
@@ -228,11 +288,11 @@ class LoadAgent(asyncio.Protocol):
 
     def _beat(self) -> None:
         self.heartbeats += 1
-        beat = session_pb2.Heartbeat(sequence=self.heartbeats, wall_clock_ms=_wall_clock_ms())
+        beat = session_pb2.Heartbeat(sequence=self.heartbeats, wall_clock_ms=_wall_clock_ms(), next_ms=self._next_ms)
         # Something else in each, as devices that do something have it.
         busy = (zlib.crc32(self.name.encode()) + 37 * self.heartbeats) % 200
         beat.usage.cpu_millis, beat.usage.memory_bytes, beat.usage.rtt_us = 100 + busy, 2**28 + (busy << 16), 900 + busy
         beat.usage.battery_percent, beat.usage.power_source = -1, "mains"
         self._sent_at[self.heartbeats] = time.perf_counter()
         self._transport.write(self._data(session_pb2.ConnectRequest(heartbeat=beat)))
-        self._timer = asyncio.get_running_loop().call_later(self._interval_s, self._beat)
+        self._timer = asyncio.get_running_loop().call_later(self._next_ms / 1000 or self._interval_s, self._beat)

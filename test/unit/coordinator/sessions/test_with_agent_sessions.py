@@ -1,23 +1,29 @@
-"""Real agent sessions with the hubs of two coordinators, on virtual time: intervals, and the detection that follows."""
+"""Real agent sessions with the hubs of two coordinators, on virtual time: heartbeat intervals, the failure detection
+that follows them, and resuming the service catalog."""
 
 import asyncio
 import contextlib
 import dataclasses
+import random
 from collections import Counter
 from pathlib import Path
 
 import pytest
 
+from cloudless.agent.network.catalogue import CatalogueCopy
 from cloudless.agent.session.client import Session
 from cloudless.agent.session.stream import LinkServices
 from cloudless.agent.state.status import ReportBook
 from cloudless.config import SessionConfig
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.health.heartbeat_interval import Cause, Load, fabric_interval, node_interval_ms
+from cloudless.coordinator.resources.service.state import DeleteService, PutService
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.model import DeviceInfo, JoinToken, NodeState, NodeUsage
+from cloudless.core.service import Service, ServiceSpec
+from cloudless.core.spec import Metadata
 from cloudless.testing.fakes.disk import SimDisk
 from cloudless.testing.fakes.peers import LocalPeers, MemberView
 from cloudless.testing.fakes.streams import pair
@@ -33,6 +39,7 @@ class Device:
         self.fabric, self.name, self.hub, self.usage = fabric, name, hub, usage
         self.edit = lambda message: True
         self.sent = Counter()
+        self.catalogue, self.full_catalogues = CatalogueCopy(Path("/unused"), fabric="f"), 0
         self.reports, self.ready, self.revision = ReportBook(), asyncio.Event(), 0
         services = LinkServices(
             node=self,
@@ -43,6 +50,7 @@ class Device:
             usage=lambda: self.usage,
             open_channel=lambda order, stream: None,
             learn_coordinators=lambda addresses: None,
+            learn_catalogue=self._learn,
         )
         session = Session(self._connect, services, addresses=lambda: ("any",), jitter=lambda: 0.5)
         self.task = asyncio.ensure_future(session.run())
@@ -50,8 +58,17 @@ class Device:
     async def assign(self, revision, assignments):
         return True
 
+    def _learn(self, parts):
+        self.full_catalogues += parts[0].full
+        self.catalogue.take(parts)
+
+    def move_to(self, hub):
+        self.hub = hub
+        self.stream.break_off()
+
     async def _connect(self, address):
         near, far = pair()
+        self.stream = near
         serving = asyncio.ensure_future(self.fabric.hubs[self.hub].serve(self.name, far))
         serving.add_done_callback(lambda task: task.cancelled() or task.exception() or far.break_off())
         send = near.send
@@ -95,20 +112,33 @@ class Fabric:
             run_blocking=disk.run_blocking,
             seconds=disk.seconds,
         )
-        self.hubs, self.devices = {}, []
+        self.hubs, self.devices, self.config = {}, [], config
         await self.store.propose(
             c.CreateToken(JoinToken(id="t", node_pattern="*", max_uses=100, expires_at_ms=2**60)), actor="user/admin"
         )
         for number in range(nodes):
             await self.store.propose(c.EnrollNode("t", f"n{number}", "k", "s1", 2**60), actor="user/admin")
-        views = {name: MemberView(self.store, leader_id="c1") for name in ("c1", "c2")}
-        for name, view in views.items():
-            peers = LocalPeers(name, self.hubs)
-            self.hubs[name] = SessionHub(view, self.clock, config, (), coordinator_id=name, peers=peers)
+        views = {name: self._new_hub(name) for name in ("c1", "c2")}
         views["c1"].lead(self.store.term)
         for hub in self.hubs.values():
             await hub.start()
         return self
+
+    def _new_hub(self, name):
+        view, peers = MemberView(self.store, leader_id="c1"), LocalPeers(name, self.hubs)
+        self.hubs[name] = SessionHub(view, self.clock, self.config, (), coordinator_id=name, peers=peers)
+        return view
+
+    async def restart_follower(self):
+        await self.hubs["c2"].close()
+        self._new_hub("c2")
+        await self.hubs["c2"].start()
+
+    async def toggle_service(self, name):
+        there = ("default", name) in self.store.snapshot.state.table(Service)
+        spec = ServiceSpec(selector={"app": name}, headless=True)
+        command = DeleteService("default", name) if there else PutService(Metadata(name, "default"), spec)
+        await self.store.propose(command, actor="user/admin")
 
     def add(self, usage=MAINS, hub="c1"):
         self.devices.append(Device(self, f"n{len(self.devices)}", hub, usage))
@@ -237,3 +267,44 @@ def test_the_fabrics_interval_with_default_settings(nodes, halvings, expected):
 def test_heartbeats_come_often_enough_to_renew_a_short_lease(renewal_ms, expected):
     found = node_interval_ms(configured_ms=1000, fabric_ms=8000, battery_ms=5000, usage=BATTERY, renewal_ms=renewal_ms)
     assert found == expected
+
+
+def test_a_node_that_connects_again_is_sent_only_the_changes_of_the_catalog():
+    async def story(fabric):
+        await fabric.toggle_service("a")
+        device = fabric.add()
+        await asyncio.sleep(40)
+        device.move_to("c2")
+        await fabric.toggle_service("b")
+        await asyncio.sleep(40)
+        await fabric.restart_follower()
+        await asyncio.sleep(40)
+        await fabric.toggle_service("a")
+        await asyncio.sleep(1)
+        assert device.sent["hello"] >= 3
+        assert list(device.catalogue.services) == [("default", "b")]
+        assert device.full_catalogues == 1
+
+    play(story)
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_a_resumed_catalog_is_right_whatever_changed_while_the_node_moved(seed):
+    async def story(fabric):
+        rng, device = random.Random(seed), fabric.add()
+        await asyncio.sleep(40)
+        for _ in range(25):
+            for _ in range(rng.randrange(1, 8)):
+                step = rng.choices(("toggle", "move", "restart"), (6, 2, 1))[0]
+                if step == "toggle":
+                    await fabric.toggle_service(rng.choice("abc"))
+                elif step == "move":
+                    device.move_to(rng.choice(("c1", "c2")))
+                else:
+                    await fabric.restart_follower()
+                await asyncio.sleep(rng.choice((0, 0.01, 0.04, 0.3)))
+            await asyncio.sleep(40)
+            assert set(device.catalogue.services) == set(fabric.store.snapshot.state.table(Service))
+        assert device.full_catalogues < device.sent["hello"] / 2
+
+    play(story)
