@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 from cloudless.coordinator.core.state import State
 from cloudless.core.host_names import parse_address
 from cloudless.core.storage_node import StorageNode
-from cloudless.resources.ingress.hosts import is_private, overlap
+from cloudless.resources.ingress.hosts import is_private, wildcard_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,9 +41,9 @@ class FabricNames:
         other = "use another name, or a certificate from ACME or a secret"
         if parse_address(host) is not None:
             return "the fabric's CA does not certify IP addresses for ingresses", other
-        if any(overlap(host, name) for name in self.coordinators):
+        if any(_overlap(host, name) for name in self.coordinators):
             return "the fabric's CA does not certify a name of a coordinator for an ingress", other
-        if any(overlap(host, name) or _is_within(host, name) for name in self.gateways):
+        if any(_overlap(host, name) or _is_within(host, name) for name in self.gateways):
             return "the fabric's CA does not certify a name of an S3 gateway for an ingress", other
         if not is_private(host) and not any(_is_within(host, domain) for domain in self.private_domains):
             return (
@@ -51,6 +51,10 @@ class FabricNames:
                 "add its domain to identity.private_domains on every coordinator, or use ACME or a secret",
             )
         return None
+
+
+def _overlap(one: str, other: str) -> bool:
+    return one == other or wildcard_of(one) == other or wildcard_of(other) == one
 
 
 def _is_within(host: str, domain: str) -> bool:
