@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import weakref
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 import grpc
@@ -119,7 +119,8 @@ class AsyncTransport(Router):
 
 
 class OpenStream:
-    """A streaming call, which fails over as `Transport.stream` does. A list of requests is sent only once."""
+    """A streaming call, which fails over as `Transport.stream` does. Requests in a list or from an
+    asynchronous iterator are sent only once."""
 
     def __init__(
         self, transport: AsyncTransport, service: str, method: str, request: Any, *, timeout_ms: int | None
@@ -138,7 +139,7 @@ class OpenStream:
 
     async def receive(self) -> Any | None:
         """The next message; None at the end."""
-        once = isinstance(self._request, list)
+        once = isinstance(self._request, list | AsyncIterator)
         while True:
             used = self._transport._credentials
             if self._call is None:
@@ -174,5 +175,9 @@ class OpenStream:
 
     async def _write(self) -> None:
         with contextlib.suppress(grpc.RpcError, asyncio.InvalidStateError):  # the reader gets the call's status
-            for request in self._request:
-                await write_to(self._call, request)
+            if isinstance(self._request, list):
+                for request in self._request:
+                    await write_to(self._call, request)
+            else:
+                async for request in self._request:
+                    await write_to(self._call, request)

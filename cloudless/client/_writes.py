@@ -62,8 +62,8 @@ def read(manifests: Sequence[Manifests], namespace: str) -> list[Document]:
 
 
 def apply(documents: Sequence[Document], *, dry_run: bool) -> Steps[list[Applied]]:
-    yield from _check_coordinators(documents)
-    calls = list(_calls(documents, dry_run=dry_run))
+    yield from check_coordinators(documents)
+    calls = list(write_calls(documents, dry_run=dry_run))
     for _, each in calls:  # before the first write
         check_request_size(each.request)
     applied: list[Applied] = []
@@ -96,7 +96,7 @@ def put(collection: Collection[T], resource: T) -> Steps[T]:
 
 
 def put_document(collection: Collection[T], document: Document, *, revision: int = 0) -> Steps[T]:
-    yield from _check_coordinators([document])
+    yield from check_coordinators([document])
     write = _put_call(document, verb="Update" if document.kind is WORKLOAD else "Put")
     if revision:
         write.request.expected_revision = revision
@@ -121,13 +121,13 @@ def _content(manifests: Manifests, number: int) -> tuple[str, str | bytes]:
         raise InvalidArgument(f"cannot read {path}: {error.strerror}", remedy="give the path of a file") from None
 
 
-def _check_coordinators(documents: Sequence[Document]) -> Steps[None]:
+def check_coordinators(documents: Sequence[Document]) -> Steps[None]:
     if any(document.schema() for document in documents):
         members = (yield call("ListCoordinators")).coordinators
         check_schemas(members, documents, consequence=_NOTHING, program="client library")
 
 
-def _calls(documents: Sequence[Document], *, dry_run: bool) -> Iterator[tuple[str, Call]]:
+def write_calls(documents: Sequence[Document], *, dry_run: bool) -> Iterator[tuple[str, Call]]:
     for kind, group in groupby(documents, key=lambda document: document.kind):
         if kind is WORKLOAD:
             rpc = rpcs()["ApplyWorkloads"]

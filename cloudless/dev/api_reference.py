@@ -19,10 +19,11 @@ from google.protobuf.descriptor_pb2 import FileDescriptorSet
 
 from cloudless import __version__
 from cloudless.coordinator.rpc.access import API, Rule, Scope
-from cloudless.coordinator.rpc.gateway.inline_json import is_inline, name_of
-from cloudless.coordinator.rpc.gateway.routes import ROUTES, Route
-from cloudless.coordinator.rpc.gateway.transcoding import found
+from cloudless.coordinator.rpc.gateway.routes import ROUTES
 from cloudless.coordinator.rpc.registry import METHODS
+from cloudless.transcoding.inline_json import is_inline, name_of
+from cloudless.transcoding.messages import found
+from cloudless.transcoding.routes import Route
 
 _ABOUT: Final = """\
 The Cloudless API over HTTP and JSON. Each coordinator serves it at `listen.http` and requires a client certificate.

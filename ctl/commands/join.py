@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import io
-import shlex
 import sys
 from typing import Annotated, Final
 
@@ -17,8 +16,8 @@ from cloudless.ctl.commands.token import Labels, Region, Zone, make
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import instant
 from cloudless.ctl.terminal import terminal
+from cloudless.join_line import line_for
 
-_FOLDER: Final = "cloudless"
 _BORDER_MODULES: Final = 2  # the standard asks for 4; readers manage with less, and terminals are small
 
 
@@ -68,14 +67,6 @@ def join(
     app.print(line)
     if sys.stdout.isatty():
         app.note(qr_code(line, columns=terminal.size()[0]))
-
-
-def line_for(jwt: str, *, node: str = "", archive: str = "") -> str:
-    """The line for a POSIX shell. `printf` is part of the shell, so that the token is no program's argument."""
-    fetch = f"mkdir -p {_FOLDER} && curl -fsSL {shlex.quote(archive)} | tar -xz --strip-components=1 -C {_FOLDER} && "
-    install = [f"{_FOLDER}/deployments/install", "--role", "agent", *(["--name", node] if node else [])]
-    pipe = f"printf %s {shlex.quote(jwt)} | {shlex.join([*install, '--join-token-file', '-'])}"
-    return f" {fetch if archive else ''}{pipe}"
 
 
 def qr_code(text: str, *, columns: int) -> str:

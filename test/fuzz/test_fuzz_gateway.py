@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 
 from cloudless.api.v1 import control_pb2, discovery_pb2, policy_pb2, secret_pb2
 from cloudless.coordinator.rpc.gateway.routes import find
-from cloudless.coordinator.rpc.gateway.transcoding import fill, to_json
 from cloudless.errors import InvalidArgument
+from cloudless.transcoding.messages import fill, to_json
 
 FUZZ = settings(max_examples=200, deadline=None, suppress_health_check=list(HealthCheck))
 MESSAGES = (

@@ -12,12 +12,12 @@ from aiohttp.http_exceptions import HttpProcessingError
 from google.protobuf.message import Message
 
 from cloudless.coordinator.rpc import request_timeout
-from cloudless.coordinator.rpc.gateway.context import TOO_LARGE
 from cloudless.coordinator.rpc.gateway.manifests import YAML, fill_manifests
-from cloudless.coordinator.rpc.gateway.transcoding import fill
 from cloudless.errors import InvalidArgument, ResourceExhausted
 from cloudless.identity.channel import MAX_MESSAGE_BYTES
 from cloudless.request_size import WORKLOAD_BYTES_MAX, check_request_size
+from cloudless.transcoding.messages import fill
+from cloudless.transcoding.statuses import TOO_LARGE
 
 WITHOUT_BODY: Final = ("GET", "HEAD", "DELETE")
 LARGE_BYTES: Final = 32 * 1024

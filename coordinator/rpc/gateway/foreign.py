@@ -27,13 +27,14 @@ from google.protobuf.message import Message
 from cloudless.coordinator.rpc.access import API
 from cloudless.coordinator.rpc.authentication import Authentication
 from cloudless.coordinator.rpc.gateway import bodies
-from cloudless.coordinator.rpc.gateway.context import HTTP_STATUS_OF, REFUSAL_HEADERS, TOO_LARGE, HttpContext
+from cloudless.coordinator.rpc.gateway.context import HttpContext
 from cloudless.coordinator.rpc.pipeline import Pipeline
 from cloudless.coordinator.rpc.registry import METHODS
 from cloudless.errors import CloudlessError, Internal, InvalidArgument, NotFound, Unauthenticated, from_code
 from cloudless.identity.bearer import AUTHORIZATION_METADATA
 from cloudless.identity.channel import MAX_MESSAGE_BYTES, REQUEST_ID_METADATA
 from cloudless.request_size import check_request_size
+from cloudless.transcoding.statuses import REFUSAL_HEADERS, status_of
 
 log = structlog.get_logger(__name__)
 
@@ -172,10 +173,6 @@ def _object(body: bytes) -> dict[str, Any]:
     if tree is not None and not isinstance(tree, dict):
         raise InvalidArgument("the body is not a JSON object", reason="BadJson")
     return tree or {}
-
-
-def status_of(error: CloudlessError) -> int:
-    return 413 if error.reason == TOO_LARGE else HTTP_STATUS_OF[error.grpc_status]
 
 
 class ForeignGateway:

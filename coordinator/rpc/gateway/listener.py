@@ -27,11 +27,10 @@ from cloudless.coordinator.rpc.access import LOGIN
 from cloudless.coordinator.rpc.authentication import Authentication
 from cloudless.coordinator.rpc.call import Unread
 from cloudless.coordinator.rpc.gateway.bodies import LARGE_BYTES, WITHOUT_BODY, Bodies
-from cloudless.coordinator.rpc.gateway.context import HTTP_STATUS_OF, REFUSAL_HEADERS, HttpContext
+from cloudless.coordinator.rpc.gateway.context import HttpContext
 from cloudless.coordinator.rpc.gateway.foreign import ForeignGateway, api_at
 from cloudless.coordinator.rpc.gateway.manifests import YAML, warning_headers
 from cloudless.coordinator.rpc.gateway.routes import find
-from cloudless.coordinator.rpc.gateway.transcoding import fill, to_json
 from cloudless.coordinator.rpc.pipeline import Pipeline
 from cloudless.coordinator.rpc.probation import Probation
 from cloudless.coordinator.rpc.registry import METHODS
@@ -41,6 +40,8 @@ from cloudless.identity.bearer import AUTHORIZATION_METADATA
 from cloudless.identity.channel import IDEMPOTENCY_KEY_METADATA, REQUEST_ID_METADATA, ServerCertificate
 from cloudless.identity.tls import accepting
 from cloudless.observe import tracing
+from cloudless.transcoding.messages import fill, to_json
+from cloudless.transcoding.statuses import HTTP_STATUS_OF, REFUSAL_HEADERS, words_of
 
 log = structlog.get_logger(__name__)
 
@@ -123,7 +124,7 @@ class Gateway:
                 _refuse_expanding(request)
             answer.plain, answer.status = route.plain, route.status
             handler = self._pipeline.service(SimpleNamespace(method=route.method, invocation_metadata=()))
-            parameters = [*route.defaults.items(), *variables.items(), *request.rel_url.query.items(), *route.fixed]
+            parameters = route.parameters(variables, request.rel_url.query.items())
             message = handler.request_deserializer(b"")
             if request.body_exists or request.method not in WITHOUT_BODY:
                 message = Unread(partial(self._bodies.fill, message, parameters, request, answer.warnings))
@@ -133,7 +134,7 @@ class Gateway:
             if isinstance(error, Unauthenticated):
                 self._authentication.failures.failed(context.peer())
             self._on_refusal(context, error)
-            return _refused(HTTP_STATUS_OF[error.grpc_status], _words(error))
+            return _refused(HTTP_STATUS_OF[error.grpc_status], words_of(error))
         # In a task of its own, as gRPC does it: the pipeline ends a call by cancelling its task.
         call = asyncio.create_task((handler.unary_unary or handler.unary_stream)(message, context))
         try:
@@ -212,11 +213,6 @@ def _library() -> logging.Logger:
     return logger
 
 
-def _words(error: CloudlessError) -> dict[str, str]:
-    words = {"code": error.code, "reason": error.reason, "message": error.message, "remedy": error.remedy}
-    return {name: text for name, text in words.items() if text}
-
-
 async def _json(message: Message) -> str:
     """What is large is written in a thread: everything else goes on meanwhile."""
     return to_json(message) if message.ByteSize() <= LARGE_BYTES else await asyncio.to_thread(to_json, message)
@@ -238,7 +234,7 @@ def _wrong_method(verb: str, path: str, allowed: str) -> web.Response:
     error = InvalidArgument(
         f"there is no {verb} {path[:200]}", reason="MethodNotAllowed", remedy=f"the allowed methods are {allowed}"
     )
-    answer = _refused(405, _words(error))
+    answer = _refused(405, words_of(error))
     answer.headers["Allow"] = allowed
     return answer
 

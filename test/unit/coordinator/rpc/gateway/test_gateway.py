@@ -11,10 +11,10 @@ from cloudless.api.v1 import control_pb2, discovery_pb2, secret_pb2, types_pb2
 from cloudless.coordinator.rpc import access
 from cloudless.coordinator.rpc.gateway.manifests import fill_workloads
 from cloudless.coordinator.rpc.gateway.routes import ROUTES, find
-from cloudless.coordinator.rpc.gateway.transcoding import fill, to_json
 from cloudless.coordinator.rpc.registry import METHODS
 from cloudless.errors import InvalidArgument
 from cloudless.identity.spiffe import USER
+from cloudless.transcoding.messages import fill, to_json
 
 BOTH_WAYS = {"WorkloadService/Exec", "WorkloadService/PortForward", "WorkloadService/Copy", "ImageService/ImportImage"}
 # HTTP reaches these through Airflow's own routes.

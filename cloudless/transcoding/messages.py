@@ -19,8 +19,8 @@ from google.protobuf import json_format
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 
-from cloudless.coordinator.rpc.gateway import inline_json
 from cloudless.errors import InvalidArgument
+from cloudless.transcoding import inline_json
 
 _SHORT_FORMS: Final = ("options", "metadata")
 _BASE64: Final = re.compile(r"[A-Za-z0-9+/_-]*={0,2}")  # either alphabet

@@ -1,0 +1,19 @@
+"""The web console's server, which `cloudlessctl console` and the coordinators both run. It has no privileges: each
+request becomes calls of the public API with the user's credential. docs/contributing/console-server.md lists its routes.
+
+server       checks and routes requests
+host         the interfaces that the two programs implement
+local        the host of `cloudlessctl console`: one context, and one-time keys
+guards       Host and Origin checks, and the security headers
+sessions     the cookie and the CSRF token
+logins       login and logout
+exchange     one request of a session; JSON bodies and answers
+static       the built pages, from `pages/`
+api_table    the API's routes and access rules, from the generated `api_table.json`
+api_calls    `/v1`
+account      the session's user, permissions and namespaces
+joining      the join command and its QR code
+manifests    plans and applies pasted manifests
+objects      lists, uploads and downloads objects, through `s3`
+sockets      what the WebSockets `streams` and `terminal` share
+"""

@@ -1,0 +1,77 @@
+"""Who the user is, what they may do, and which namespaces they can see."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from typing import Any, Final
+
+from aiohttp import web
+
+from cloudless import __version__
+from cloudless.client._rpcs import rpcs
+from cloudless.console.api_table import api_table
+from cloudless.console.exchange import Exchange, answer
+from cloudless.console.host import Api
+from cloudless.errors import InvalidArgument, PermissionDenied
+from cloudless.transcoding.messages import to_json
+
+# A namespace is not a resource: it exists where something is in it.
+_LISTS: Final = {
+    "ListWorkloads": "workloads",
+    "ListWorkflows": "workflows",
+    "ListBuckets": "buckets",
+    "ListVolumes": "volumes",
+    "ListSecrets": "secrets",
+}
+_PAGES_MAX: Final = 40
+
+
+async def ask(api: Api, method: str, /, **fields: Any) -> Any:
+    return await api.call(method, rpcs()[method].request(**fields))
+
+
+async def session(exchange: Exchange) -> web.Response:
+    user, host = json.loads(to_json(await ask(exchange.api, "WhoAmI"))), exchange.host
+    return answer({"user": user, "namespace": host.namespace, "context": host.context, "version": __version__})
+
+
+async def permissions(exchange: Exchange) -> web.Response:
+    groups = api_table().alike
+    verdicts = await asyncio.gather(*(_may(exchange, group) for group in groups))
+    allowed = (name for group, verdict in zip(groups, verdicts, strict=True) if verdict for name in group)
+    return answer({"allowed": sorted(allowed)})
+
+
+async def _may(exchange: Exchange, group: tuple[str, ...]) -> bool:
+    for name in group:
+        try:
+            return bool((await ask(exchange.api, "CanI", method=name, namespace=exchange.namespace)).allowed)
+        except InvalidArgument as error:
+            if error.reason != "MethodUnknown":  # to a coordinator of an earlier release
+                raise
+    return False
+
+
+async def namespaces(exchange: Exchange) -> web.Response:
+    user = await ask(exchange.api, "WhoAmI")
+    names = {binding.namespace for binding in user.bindings}
+    if "*" in names:
+        listed = await asyncio.gather(*(_in_use(exchange.api, *each) for each in _LISTS.items()))
+        names = names.union({exchange.host.namespace}, *listed) - {"*", ""}
+    return answer({"namespaces": sorted(names)})
+
+
+async def _in_use(api: Api, method: str, field: str) -> set[str]:
+    names: set[str] = set()
+    options: dict[str, Any] = {"all_namespaces": True}
+    for _ in range(_PAGES_MAX):
+        try:
+            page = await ask(api, method, options=options)
+        except PermissionDenied:
+            break
+        names.update(each.metadata.namespace for each in getattr(page, field))
+        if not page.next_page_token:
+            break
+        options["page_token"] = page.next_page_token
+    return names

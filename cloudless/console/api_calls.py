@@ -1,0 +1,76 @@
+"""`/v1` for a session: the routes and the JSON of the coordinator's gateway."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from contextlib import aclosing
+from pathlib import Path
+from typing import Any, Final
+
+from aiohttp import web
+from yarl import URL
+
+from cloudless.client._rpcs import rpcs
+from cloudless.console.api_table import api_table
+from cloudless.console.exchange import LARGE_BYTES, Exchange, answer, read_body
+from cloudless.console.guards import DATA_HEADERS
+from cloudless.errors import CloudlessError, NotFound
+from cloudless.identity.channel import MAX_MESSAGE_BYTES
+from cloudless.transcoding.messages import fill, to_json
+from cloudless.transcoding.routes import Route, find_among
+from cloudless.transcoding.statuses import words_of
+
+PREFIX: Final = "/v1/"
+_OPENAPI: Final = "/v1/openapi.json"
+_OPENAPI_FILE: Final = Path(__file__).parents[1] / "coordinator" / "rpc" / "gateway" / "openapi.json"
+_BODY_BYTES_MAX: Final = 2 * MAX_MESSAGE_BYTES
+
+
+def request_of(verb: str, url: URL, body: bytes = b"") -> tuple[Route, Any]:
+    """The route and its request message. Raises NotFound (RouteUnknown), InvalidArgument."""
+    found = find_among(api_table().routes, url.raw_path)
+    if verb not in found:
+        raise NotFound(f"there is no {verb} {url.raw_path[:200]}", reason="RouteUnknown", remedy="see /docs")
+    route, variables = found[verb]
+    message = rpcs()[route.method].request()
+    fill(message, route.parameters(variables, url.query.items()), body)
+    return route, message
+
+
+def is_stream(route: Route) -> bool:
+    return bool(rpcs()[route.method].descriptor.server_streaming)
+
+
+async def json_of(message: Any) -> str:
+    return to_json(message) if message.ByteSize() <= LARGE_BYTES else await asyncio.to_thread(to_json, message)
+
+
+async def serve(exchange: Exchange) -> web.StreamResponse:
+    request = exchange.request
+    if (request.method, request.path) == ("GET", _OPENAPI):
+        return answer(await asyncio.to_thread(_OPENAPI_FILE.read_text, "utf-8"))
+    arguments = request.method, request.rel_url, await read_body(request, _BODY_BYTES_MAX)
+    is_large = len(arguments[2]) > LARGE_BYTES
+    route, message = await asyncio.to_thread(request_of, *arguments) if is_large else request_of(*arguments)
+    if is_stream(route):
+        return await _stream(exchange, route, message)
+    return answer(await json_of(await exchange.api.call(route.method, message)), status=route.status)
+
+
+async def _stream(exchange: Exchange, route: Route, message: Any) -> web.StreamResponse:
+    request = exchange.request
+    response = web.StreamResponse(headers={**DATA_HEADERS, "Content-Type": route.plain or "application/x-ndjson"})
+    try:
+        async with aclosing(exchange.api.stream(route.method, message)) as messages:
+            async for each in messages:
+                await response.prepare(request)
+                await response.write(each.data if route.plain else (await json_of(each)).encode() + b"\n")
+    except CloudlessError as error:
+        if not response.prepared:
+            raise
+        if not route.plain:
+            await response.write(json.dumps({"error": words_of(error)}).encode() + b"\n")
+        elif request.transport is not None:
+            request.transport.abort()  # the only way to say that this was not all
+    return response

@@ -1,0 +1,52 @@
+"""What the console needs from the program that serves it."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+from typing import Any, Protocol
+
+from aiohttp import web
+
+
+class Api(Protocol):
+    """The public API, called as one user. `method` is an RPC's name. Failures are raised as CloudlessError."""
+
+    async def call(self, method: str, request: Any) -> Any: ...
+
+    def stream(self, method: str, request: Any | AsyncIterator[Any]) -> AsyncGenerator[Any, None]:
+        """The responses of a streaming RPC. Use `contextlib.aclosing`, which ends the call."""
+        ...
+
+
+class Host(Protocol):
+    """A credential is the text that a session keeps, sealed, in its cookie. Only the host knows what it means."""
+
+    methods: Sequence[str]  # of login: "key", "token", "oidc"
+    namespace: str  # the default one
+    context: str  # its name; empty on a coordinator
+
+    def secret(self) -> bytes:
+        """Seals sessions. Hosts with the same secret accept each other's."""
+        ...
+
+    def trust_bundle(self) -> str:
+        """PEM; verifies the S3 gateways."""
+        ...
+
+    def is_named(self, name: str) -> bool:
+        """Whether a browser may address it by this host name or IP address."""
+        ...
+
+    async def log_in(self, request: web.BaseRequest, secret: str) -> str:
+        """The credential for a key or a token. Raises Unauthenticated."""
+        ...
+
+    def log_out(self, credential: str) -> None: ...
+
+    def anonymous(self, request: web.BaseRequest) -> Api:
+        """For the login RPCs."""
+        ...
+
+    async def api(self, request: web.BaseRequest, credential: str) -> Api:
+        """Raises Unauthenticated if the credential is no longer valid."""
+        ...

@@ -1,0 +1,47 @@
+"""The command that joins a machine to the fabric, as `cloudlessctl join` prints it."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from typing import Annotated
+
+import msgspec
+from aiohttp import web
+
+from cloudless.console.account import ask
+from cloudless.console.exchange import Exchange, Form, answer, read_form
+from cloudless.core.validation import validate_name
+from cloudless.errors import InvalidArgument
+from cloudless.join_line import line_for
+from cloudless.transcoding.messages import to_json
+
+
+class Join(Form, frozen=True):
+    node: str = ""
+    region: str = ""
+    zone: str = ""
+    labels: dict[str, str] = {}
+    ttl_ms: Annotated[int, msgspec.Meta(gt=0, lt=2**53)] = 15 * 60_000
+    archive: Annotated[str, msgspec.Meta(max_length=1000)] = ""
+
+
+async def join(exchange: Exchange) -> web.Response:
+    form = await read_form(exchange.request, Join)
+    for violation in validate_name(form.node, "node") if form.node else ():
+        raise InvalidArgument(violation.message, remedy=violation.remedy)
+    place = {"region": form.region, "zone": form.zone, "labels": form.labels}
+    made = await ask(exchange.api, "CreateToken", node_pattern=form.node or "*", ttl_ms=form.ttl_ms, max_uses=1, **place)
+    line = line_for(made.jwt, node=form.node, archive=form.archive)
+    picture = await asyncio.to_thread(_qr_code, line)
+    return answer({"command": line, "qrCode": picture, "token": json.loads(to_json(made.token))})
+
+
+def _qr_code(text: str) -> str:
+    """Empty if the text is too long for one."""
+    import segno
+
+    try:
+        return segno.make_qr(text, error="l", boost_error=False).svg_data_uri(scale=4, light="#fff")
+    except segno.DataOverflowError:
+        return ""

@@ -1,0 +1,91 @@
+"""Begins and ends sessions. Only these routes and the pages themselves are served without one."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+import msgspec
+from aiohttp import web
+
+from cloudless.console import sessions
+from cloudless.console.account import ask
+from cloudless.console.exchange import Exchange, Form, answer, read_form
+from cloudless.console.guards import origin_of
+from cloudless.console.host import Host
+from cloudless.errors import FailedPrecondition, InvalidArgument, Unauthenticated
+
+CALLBACK: Final = "/callback"
+_Secret = Annotated[str, msgspec.Meta(max_length=2048)]  # sealed, it must fit into a cookie
+
+
+class Login(Form, frozen=True):
+    key: _Secret = ""
+    token: _Secret = ""
+    code: str = ""
+    state: str = ""
+    iss: str | None = None
+
+
+async def methods(host: Host, _request: web.BaseRequest) -> web.Response:
+    return answer({"methods": list(host.methods)})
+
+
+async def log_in(host: Host, request: web.BaseRequest) -> web.Response:
+    form = await read_form(request, Login)
+    given = {method: text for method, text in (("key", form.key), ("token", form.token), ("oidc", form.code)) if text}
+    if len(given) != 1:
+        raise InvalidArgument("give one of key, token and code", reason="FieldRequired")
+    ((method, secret),) = given.items()
+    _check(host, method)
+    if method == "oidc":
+        credential = await _finish_oidc(host, request, form)
+    else:
+        credential = await host.log_in(request, secret.strip())
+    cookie, csrf_token = sessions.begin(host.secret(), credential)
+    response = answer({"csrfToken": csrf_token})
+    sessions.set_cookie(request, response, sessions.SESSION, cookie)
+    if method == "oidc":
+        sessions.set_cookie(request, response, sessions.LOGIN, "")
+    return response
+
+
+async def start_oidc(host: Host, request: web.BaseRequest) -> web.Response:
+    _check(host, "oidc")
+    redirect_uri = origin_of(request) + CALLBACK
+    try:
+        started = await ask(host.anonymous(request), "StartBrowserLogin", redirect_uri=redirect_uri)
+    except InvalidArgument as error:
+        remedy = f"ask an administrator to add {redirect_uri} to oidc.redirect_uris and at the provider"
+        raise InvalidArgument(error.message, reason=error.reason, remedy=remedy) from None
+    response = answer({"authorizationUrl": started.authorization_url})
+    sessions.set_cookie(request, response, sessions.LOGIN, sessions.seal(host.secret(), sessions.LOGIN, "", started.login))
+    return response
+
+
+async def _finish_oidc(host: Host, request: web.BaseRequest, form: Login) -> str:
+    login = sessions.unseal(host.secret(), sessions.LOGIN, "", sessions.cookie(request, sessions.LOGIN))
+    if login is None:
+        raise Unauthenticated("this browser began no login", reason="RedirectMismatch", remedy="log in again")
+    redirect = {"code": form.code, "state": form.state, "iss": form.iss}
+    return str((await ask(host.anonymous(request), "FinishBrowserLogin", login=login, **redirect)).result.bearer_token)
+
+
+async def log_out(exchange: Exchange) -> web.Response:
+    """Revokes the token of an OIDC login. A pasted token may have other uses, and stays valid."""
+    if "oidc" in exchange.host.methods:
+        user = await ask(exchange.api, "WhoAmI")
+        if user.actor.startswith("oidc/"):
+            await ask(exchange.api, "RevokeApiToken", id=user.token_id)
+    exchange.host.log_out(exchange.credential)
+    response = answer({})
+    sessions.set_cookie(exchange.request, response, sessions.SESSION, "")
+    return response
+
+
+def _check(host: Host, method: str) -> None:
+    if method not in host.methods:
+        raise FailedPrecondition(
+            f"this console has no login by {method}",
+            reason="LoginNotConfigured",
+            remedy=f"log in by {' or '.join(host.methods)}",
+        )

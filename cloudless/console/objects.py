@@ -1,0 +1,110 @@
+"""The object browser's routes. Bodies are streamed, and a download is always an attachment."""
+
+from __future__ import annotations
+
+import json
+import time
+from datetime import datetime
+from typing import Any, Final
+from urllib.parse import quote, unquote_plus
+
+from aiohttp import web
+
+from cloudless.console import s3, sessions
+from cloudless.console.exchange import Exchange, answer, check_encoding, check_length
+from cloudless.console.guards import DATA_HEADERS
+from cloudless.console.host import Host
+from cloudless.errors import CloudlessError, InvalidArgument, PermissionDenied, Unavailable
+
+UPLOAD_BYTES_MAX: Final = 5 * 2**30  # of one PUT in S3
+KEY_BYTES_MAX: Final = 1024
+LINK_S: Final = 60
+_PAGE_SIZE: Final = 500
+_LINK: Final = "download"
+
+
+async def listing(exchange: Exchange) -> web.Response:
+    given = exchange.request.query
+    query = {"list-type": "2", "delimiter": "/", "encoding-type": "url", "max-keys": str(_PAGE_SIZE)}
+    query |= {"prefix": given.get("prefix", "")}
+    if given.get("pageToken"):
+        query["continuation-token"] = given["pageToken"]
+    place = {"namespace": exchange.namespace, "bucket": exchange.required("bucket")}
+    async with s3.request(exchange, "GET", **place, query=query) as response:  # type: ignore[arg-type]
+        page = await s3.read_xml(response)
+    return answer(
+        {
+            "prefixes": [unquote_plus(each.text or "") for each in page.iterfind("{*}CommonPrefixes/{*}Prefix")],
+            "objects": [_entry(each) for each in page.iterfind("{*}Contents")],
+            "nextPageToken": page.findtext("{*}NextContinuationToken", ""),
+        }
+    )
+
+
+def _entry(element: Any) -> dict[str, Any]:
+    try:
+        return {
+            "key": unquote_plus(element.findtext("{*}Key", "")),
+            "size": int(element.findtext("{*}Size", "")),
+            "modifiedAtMs": int(datetime.fromisoformat(element.findtext("{*}LastModified", "")).timestamp() * 1000),
+            "etag": element.findtext("{*}ETag", "").strip('"'),
+        }
+    except ValueError:
+        raise Unavailable("the S3 gateway's listing is malformed", reason="GatewayUnreachable") from None
+
+
+async def upload(exchange: Exchange) -> web.Response:
+    request = exchange.request
+    check_encoding(request)
+    if request.content_length is None:
+        raise InvalidArgument("an upload needs the header Content-Length", reason="LengthRequired")
+    check_length(request.content_length, UPLOAD_BYTES_MAX, remedy="upload it with `cloudlessctl bucket cp`")
+    headers = {"Content-Length": str(request.content_length), "Content-Type": request.content_type}
+    body = request.content.iter_any()
+    async with s3.request(exchange, "PUT", **_object(exchange), headers=headers, body=body) as response:
+        return answer({"etag": response.headers.get("ETag", "").strip('"')})
+
+
+async def delete(exchange: Exchange) -> web.Response:
+    async with s3.request(exchange, "DELETE", **_object(exchange)):
+        return answer({})
+
+
+async def link(exchange: Exchange) -> web.Response:
+    """A navigation cannot send the CSRF token. The link stands in for it, for one object and with the same cookie."""
+    text = json.dumps([exchange.credential, time.time() + LINK_S, _object(exchange)], ensure_ascii=False)
+    ticket = sessions.seal(exchange.host.secret(), _LINK, sessions.cookie(exchange.request, sessions.SESSION), text)
+    return answer({"url": f"/console/download?ticket={ticket}"})
+
+
+async def download(host: Host, request: web.BaseRequest) -> web.StreamResponse:
+    cookie = sessions.cookie(request, sessions.SESSION)
+    text = sessions.unseal(host.secret(), _LINK, cookie, request.query.get("ticket", ""))
+    credential, expires_at_s, place = json.loads(text) if text else ("", 0, {})
+    if time.time() > expires_at_s:
+        raise PermissionDenied(
+            "the link has expired, or belongs to another login", reason="LinkExpired", remedy="download it again"
+        )
+    exchange = Exchange(request, host, credential, await host.api(request, credential))
+    name = quote(place["key"].rstrip("/").rpartition("/")[2] or "object", safe="")
+    saved = {"Content-Type": "application/octet-stream", "Content-Disposition": f"attachment; filename*=UTF-8''{name}"}
+    response = web.StreamResponse(headers={**DATA_HEADERS, **saved})
+    try:
+        async with s3.request(exchange, "GET", **place) as stored:
+            response.content_length = stored.content_length
+            await response.prepare(request)
+            async for chunk in stored.content.iter_any():
+                await response.write(chunk)
+    except CloudlessError:
+        if not response.prepared:
+            raise
+        if request.transport is not None:
+            request.transport.abort()  # the browser then reports a failed download
+    return response
+
+
+def _object(exchange: Exchange) -> dict[str, Any]:
+    key = exchange.required("key")
+    if len(key.encode()) > KEY_BYTES_MAX:
+        raise InvalidArgument(f"a key may have {KEY_BYTES_MAX} bytes", reason="KeyTooLong")
+    return {"namespace": exchange.namespace, "bucket": exchange.required("bucket"), "key": key}

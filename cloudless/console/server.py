@@ -1,0 +1,114 @@
+"""Checks each request of the console, and passes it to its route."""
+
+from __future__ import annotations
+
+import asyncio
+import importlib
+from collections.abc import Awaitable, Callable, Mapping
+from types import ModuleType
+from typing import Final
+
+import structlog
+from aiohttp import web
+
+from cloudless.console import account, api_calls, guards, joining, logins, sessions, streams, terminal
+from cloudless.console.exchange import Exchange, refusal
+from cloudless.console.host import Host
+from cloudless.console.sockets import Hello, Sockets
+from cloudless.console.static import ASSETS, Pages
+from cloudless.errors import CloudlessError, Internal, NotFound
+
+log = structlog.get_logger(__name__)
+
+PREFIX: Final = "/console/"
+_Handler = Callable[[Exchange], Awaitable[web.StreamResponse]]
+
+
+async def _module(name: str) -> ModuleType:
+    """botocore and the manifest parser take long to import, and are seldom needed."""
+    return await asyncio.to_thread(importlib.import_module, f"{__package__}.{name}")
+
+
+def _lazy(module: str, function: str) -> _Handler:
+    async def handle(exchange: Exchange) -> web.StreamResponse:
+        handler: _Handler = getattr(await _module(module), function)
+        return await handler(exchange)
+
+    return handle
+
+
+_WITH_SESSION: Final[Mapping[tuple[str, str], _Handler]] = {
+    ("GET", "session"): account.session,
+    ("GET", "permissions"): account.permissions,
+    ("GET", "namespaces"): account.namespaces,
+    ("POST", "logout"): logins.log_out,
+    ("POST", "join"): joining.join,
+    ("POST", "manifests:plan"): _lazy("manifests", "plan"),
+    ("POST", "manifests:apply"): _lazy("manifests", "apply"),
+    ("GET", "objects"): _lazy("objects", "listing"),
+    ("PUT", "object"): _lazy("objects", "upload"),
+    ("DELETE", "object"): _lazy("objects", "delete"),
+    ("POST", "object:link"): _lazy("objects", "link"),
+}
+_WITHOUT_SESSION: Final = {
+    ("GET", "login"): logins.methods,
+    ("POST", "login"): logins.log_in,
+    ("POST", "login:oidc"): logins.start_oidc,
+}
+
+
+class Console:
+    def __init__(self, host: Host, pages: Pages | None = None) -> None:
+        self._host = host
+        self._pages = pages or Pages()
+        self._sockets = Sockets(host)
+
+    def claims(self, request: web.BaseRequest) -> bool:
+        """Whether a request to a listener that also serves the API is for the console."""
+        path = request.path
+        if path.startswith(api_calls.PREFIX):
+            return sessions.CSRF_HEADER in request.headers
+        if path.startswith((PREFIX, ASSETS)):
+            return True
+        is_page = path in ("/", "/docs", *self._pages.files) or "text/html" in request.headers.get("Accept", "")
+        return is_page and request.method in ("GET", "HEAD")
+
+    async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
+        try:
+            return await self._route(request)
+        except CloudlessError as error:
+            return refusal(error)
+        except ConnectionError:  # the browser has gone
+            raise asyncio.CancelledError from None
+        except Exception as error:
+            log.error("console.unexpected_error", error=type(error).__name__, exc_info=True)
+            return refusal(Internal("internal error; the log of the console's server has it"))
+
+    async def close(self) -> None:
+        await self._sockets.close()
+
+    async def _route(self, request: web.BaseRequest) -> web.StreamResponse:
+        host, path = self._host, request.path
+        guards.check_host(request, host.is_named)
+        if not path.startswith((PREFIX, api_calls.PREFIX)) and request.method in ("GET", "HEAD"):
+            return await self._pages.serve(request)  # a link from anywhere may lead here
+        guards.check_origin(request)
+        route = request.method, path.removeprefix(PREFIX)
+        if route in _WITHOUT_SESSION:
+            return await _WITHOUT_SESSION[route](host, request)
+        # These three cannot have the header, and check the session by themselves.
+        if route == ("GET", "streams"):
+            return await self._sockets.serve(request, Hello, streams.run)
+        if route == ("GET", "terminal"):
+            return await self._sockets.serve(request, terminal.Start, terminal.run)
+        if route == ("GET", "download"):
+            download: web.StreamResponse = await (await _module("objects")).download(host, request)
+            return download
+        credential = sessions.credential_of(host.secret(), request, request.headers.get(sessions.CSRF_HEADER, ""))
+        handler = api_calls.serve if path.startswith(api_calls.PREFIX) else _WITH_SESSION.get(route)
+        if handler is None:
+            raise NotFound(f"there is no {request.method} {path[:200]}", reason="RouteUnknown")
+        response = await handler(Exchange(request, host, credential, await host.api(request, credential)))
+        if handler is logins.log_out:
+            await self._sockets.close(credential)
+        return response

@@ -1,0 +1,16 @@
+"""The shell command that installs the agent and joins a machine to the fabric."""
+
+from __future__ import annotations
+
+import shlex
+from typing import Final
+
+_FOLDER: Final = "cloudless"
+
+
+def line_for(jwt: str, *, node: str = "", archive: str = "") -> str:
+    """The line for a POSIX shell. `printf` is part of the shell, so that the token is no program's argument."""
+    fetch = f"mkdir -p {_FOLDER} && curl -fsSL {shlex.quote(archive)} | tar -xz --strip-components=1 -C {_FOLDER} && "
+    install = [f"{_FOLDER}/deployments/install", "--role", "agent", *(["--name", node] if node else [])]
+    pipe = f"printf %s {shlex.quote(jwt)} | {shlex.join([*install, '--join-token-file', '-'])}"
+    return f" {fetch if archive else ''}{pipe}"

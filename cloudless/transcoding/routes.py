@@ -1,0 +1,45 @@
+"""HTTP routes of RPCs, and the search for those of a path."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from functools import cache
+from urllib.parse import unquote
+
+
+@dataclass(frozen=True, slots=True)
+class Route:
+    """`method` as gRPC names it; `plain` is the type of an answer that is not JSON."""
+
+    verb: str
+    path: str
+    method: str
+    plain: str
+    defaults: Mapping[str, str]
+    status: int = 200
+    fixed: tuple[tuple[str, str], ...] = ()  # parameters that the route itself sets
+    alias: bool = False  # the method has another route before it
+
+    @property
+    def variables(self) -> tuple[str, ...]:
+        return tuple(re.findall(r"\{(\w+)\}", self.path))
+
+    def parameters(self, variables: Mapping[str, str], query: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:
+        """Of a request, in the order in which they are set."""
+        return [*self.defaults.items(), *variables.items(), *query, *self.fixed]
+
+
+@cache
+def _pattern(path: str) -> re.Pattern[str]:
+    return re.compile(re.sub(r"\\\{(\w+)\\\}", r"(?P<\1>[^/:]+)", re.escape(path)))
+
+
+def find_among(routes: Iterable[Route], path: str) -> dict[str, tuple[Route, dict[str, str]]]:
+    """The calls at a path (as it stands in the request line) by verb, each with its variables."""
+    found = {}
+    for route in routes:
+        if match := _pattern(route.path).fullmatch(path):
+            found[route.verb] = (route, {name: unquote(text) for name, text in match.groupdict().items()})
+    return found

@@ -1,0 +1,92 @@
+"""The coordinator as the console's host. A session's credential is a bearer token, and its calls take the same pipeline
+as any other, from the browser's address. A browser's client certificate is never passed on."""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import AsyncGenerator, AsyncIterator
+from functools import lru_cache
+from typing import Any, Final
+
+from aiohttp import web
+from cryptography import x509
+
+from cloudless.console.host import Api
+from cloudless.coordinator.rpc.access import API, DEFAULT_NAMESPACE
+from cloudless.coordinator.rpc.authentication import Authentication
+from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.rpc.gateway import inner_calls
+from cloudless.coordinator.rpc.pipeline import Pipeline
+from cloudless.coordinator.rpc.registry import METHODS
+from cloudless.coordinator.rpc.sources import peer_name
+from cloudless.api.v1 import control_pb2
+from cloudless.coordinator.rpc.gateway.context import HttpContext
+from cloudless.errors import CloudlessError
+from cloudless.identity.bearer import AUTHORIZATION_METADATA
+from cloudless.identity.channel import ServerCertificate
+
+_PATHS: Final = {method.name: path for path, method in METHODS.items() if path.startswith(API)}
+
+
+class _PipelineApi:
+    def __init__(self, pipeline: Pipeline, request: web.BaseRequest, token: str | None) -> None:
+        self._pipeline = pipeline
+        self._metadata = {} if token is None else {AUTHORIZATION_METADATA: f"Bearer {token}"}
+        self.context = HttpContext(
+            certificate=b"", metadata=self._metadata, peer=peer_name(request.get_extra_info("peername"))
+        )
+
+    async def call(self, method: str, request: Any) -> Any:
+        return await inner_calls.call(self._pipeline, _PATHS[method], request, self.context.another(self._metadata))
+
+    def stream(self, method: str, request: Any | AsyncIterator[Any]) -> AsyncGenerator[Any, None]:
+        return inner_calls.stream(self._pipeline, _PATHS[method], request, self.context.another(self._metadata))
+
+
+class CoordinatorHost:
+    namespace = DEFAULT_NAMESPACE
+    context = ""
+
+    def __init__(
+        self, backend: Backend, pipeline: Pipeline, authentication: Authentication, certificate: ServerCertificate
+    ) -> None:
+        self._backend, self._pipeline = backend, pipeline
+        self._authentication, self._certificate = authentication, certificate
+        self.methods = ("token", "oidc") if backend.config.oidc.issuer else ("token",)
+
+    def secret(self) -> bytes:
+        return self._backend.signer.derive("cloudless console sessions")
+
+    def trust_bundle(self) -> str:
+        return self._backend.authority.trust_bundle_pem.decode()
+
+    def is_named(self, name: str) -> bool:
+        try:
+            ipaddress.ip_address(name)  # no site can make an address its own
+        except ValueError:
+            return name in _dns_names(self._certificate.current.chain_pem)
+        return True
+
+    async def log_in(self, request: web.BaseRequest, secret: str) -> str:
+        await _PipelineApi(self._pipeline, request, secret).call("WhoAmI", control_pb2.WhoAmIRequest())
+        return secret
+
+    def log_out(self, credential: str) -> None:
+        """It stores no sessions."""
+
+    def anonymous(self, request: web.BaseRequest) -> Api:
+        return _PipelineApi(self._pipeline, request, None)
+
+    async def api(self, request: web.BaseRequest, credential: str) -> Api:
+        api = _PipelineApi(self._pipeline, request, credential)
+        try:
+            self._authentication.caller(api.context)  # also ends the connection's probation, before a body is read
+        except CloudlessError:  # only the pipeline refuses: it first catches up with the leader, and it records that
+            await api.call("WhoAmI", control_pb2.WhoAmIRequest())
+        return api
+
+
+@lru_cache(maxsize=2)
+def _dns_names(chain_pem: bytes) -> frozenset[str]:
+    names = x509.load_pem_x509_certificate(chain_pem).extensions.get_extension_for_class(x509.SubjectAlternativeName)
+    return frozenset(name.lower() for name in names.value.get_values_for_type(x509.DNSName))

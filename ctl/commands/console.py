@@ -1,0 +1,104 @@
+"""`console`: serves the web console on loopback, with the current context."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import html
+import os
+import signal
+import sys
+import tempfile
+import threading
+import webbrowser
+from collections.abc import Callable
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from cloudless.api.v1 import control_pb2
+from cloudless.ctl.app import App
+from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands.login.flows import has_display
+from cloudless.errors import FailedPrecondition
+
+
+@command("console")
+def console(
+    app: App,
+    *,
+    no_browser: Annotated[bool, typer.Option("--no-browser", help="Only print the URL.")] = False,
+    port: Annotated[int, typer.Option("--port", min=0, max=65535, help="Local port; 0: any.")] = 0,
+) -> None:
+    """Open the web console in a browser.
+
+    Serves the console on 127.0.0.1 with the rights of the current context, until you press Ctrl-C. The first line of
+    output is its URL, whose key logs in one browser within 15 minutes. Press Enter for another URL.
+
+    \b
+    cloudlessctl console
+    ssh -t -L 8080:127.0.0.1:8080 pi cloudlessctl console --no-browser --port 8080
+    """
+    user = app.client.call("User", "WhoAmI", control_pb2.WhoAmIRequest()).actor
+    with contextlib.ExitStack() as stack, contextlib.suppress(KeyboardInterrupt):
+        opens = not no_browser and has_display(app)
+        directory = Path(stack.enter_context(_private_directory())) if opens else None
+        asyncio.run(_serve(app, user, port, directory))
+
+
+async def _serve(app: App, user: str, port: int, directory: Path | None) -> None:
+    try:
+        from cloudless.console.local import LocalHost, serving
+    except ModuleNotFoundError as error:
+        if error.name != "aiohttp":
+            raise
+        raise FailedPrecondition(
+            "the console needs aiohttp, which is not installed",
+            reason="ConsoleUnavailable",
+            remedy=f"run: {sys.executable} -m pip install aiohttp",
+        ) from None
+    timeout_ms = app.settings.request_timeout_ms
+    context = app.context
+    host = LocalHost(context, namespace=app.namespace, clock=app.clock, timeout_ms=timeout_ms)
+    app.flush_lines()
+    async with serving(host, port=port) as origin:
+
+        def new_url() -> str:
+            return f"{origin}/#key={host.new_key()}"
+
+        url = new_url()
+        app.print(url)
+        app.note(f"Serving the console as {user} (context {context.name}). Ctrl-C stops it.")
+        if directory is not None:
+            # In a thread: some launchers return only when the browser exits.
+            threading.Thread(target=webbrowser.open, args=(redirect_file(directory, url),), daemon=True).start()
+        if sys.stdin.isatty():
+            loop = asyncio.get_running_loop()
+            _on_enter(lambda: loop.call_soon_threadsafe(lambda: app.print(new_url())))
+        await asyncio.Event().wait()
+
+
+def redirect_file(directory: Path, url: str) -> str:
+    """The URL of a file that leads to `url`. Other users can read a browser's arguments, but not this file."""
+    file = directory / "console.html"
+    link = html.escape(url)
+    file.write_text(f'<!doctype html><meta http-equiv="refresh" content="0;url={link}"><a href="{link}">Cloudless</a>')
+    return file.as_uri()
+
+
+def _private_directory() -> tempfile.TemporaryDirectory[str]:
+    """In the home directory on Ubuntu, whose browsers are snaps that see neither /tmp nor hidden directories."""
+    has_snaps = (Path.home() / "snap").is_dir() and os.access(Path.home(), os.W_OK)
+    return tempfile.TemporaryDirectory(prefix="cloudless-console-", dir=Path.home() if has_snaps else None)
+
+
+def _on_enter(action: Callable[[], object]) -> None:
+    def read() -> None:
+        with contextlib.suppress(OSError, RuntimeError):  # in the background, or after the loop has closed
+            while os.read(0, 1024):
+                action()
+
+    if hasattr(signal, "SIGTTIN"):  # a background job that reads its terminal would be suspended
+        signal.signal(signal.SIGTTIN, signal.SIG_IGN)
+    threading.Thread(target=read, daemon=True).start()
