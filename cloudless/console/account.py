@@ -22,7 +22,6 @@ _LISTS: Final = {
     "ListWorkflows": "workflows",
     "ListBuckets": "buckets",
     "ListVolumes": "volumes",
-    "ListSecrets": "secrets",
 }
 _PAGES_MAX: Final = 40
 

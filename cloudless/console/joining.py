@@ -31,7 +31,9 @@ async def join(exchange: Exchange) -> web.Response:
     for violation in validate_name(form.node, "node") if form.node else ():
         raise InvalidArgument(violation.message, remedy=violation.remedy)
     place = {"region": form.region, "zone": form.zone, "labels": form.labels}
-    made = await ask(exchange.api, "CreateToken", node_pattern=form.node or "*", ttl_ms=form.ttl_ms, max_uses=1, **place)
+    made = await ask(
+        exchange.api, "CreateToken", node_pattern=form.node or "*", ttl_ms=form.ttl_ms, max_uses=1, **place
+    )
     line = line_for(made.jwt, node=form.node, archive=form.archive)
     picture = await asyncio.to_thread(_qr_code, line)
     return answer({"command": line, "qrCode": picture, "token": json.loads(to_json(made.token))})

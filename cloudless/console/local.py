@@ -89,7 +89,9 @@ class LocalHost:
 
     async def call(self, method: str, request: Any) -> Any:
         call = rpcs()[method].call(request)
-        return await self.transport.call(call.service, method, request, write=call.write, at_most_once=call.at_most_once)
+        return await self.transport.call(
+            call.service, method, request, write=call.write, at_most_once=call.at_most_once
+        )
 
     async def stream(self, method: str, request: Any) -> AsyncGenerator[Any, None]:
         stream = OpenStream(self.transport, rpcs()[method].service, method, request, timeout_ms=None)

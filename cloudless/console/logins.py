@@ -58,7 +58,9 @@ async def start_oidc(host: Host, request: web.BaseRequest) -> web.Response:
         remedy = f"ask an administrator to add {redirect_uri} to oidc.redirect_uris and at the provider"
         raise InvalidArgument(error.message, reason=error.reason, remedy=remedy) from None
     response = answer({"authorizationUrl": started.authorization_url})
-    sessions.set_cookie(request, response, sessions.LOGIN, sessions.seal(host.secret(), sessions.LOGIN, "", started.login))
+    sessions.set_cookie(
+        request, response, sessions.LOGIN, sessions.seal(host.secret(), sessions.LOGIN, "", started.login)
+    )
     return response
 
 

@@ -164,7 +164,9 @@ def _volumes(parsed: Parsed) -> list[Any]:
 def _error_of(outcome: Any) -> CloudlessError | None:
     if not outcome.error_code:
         return None
-    return from_code(outcome.error_code, outcome.error_message, reason=outcome.error_reason, remedy=outcome.error_remedy)
+    return from_code(
+        outcome.error_code, outcome.error_message, reason=outcome.error_reason, remedy=outcome.error_remedy
+    )
 
 
 def _resource(kind: str, named: Any, changed: str, error: CloudlessError | None = None) -> dict[str, Any]:

@@ -176,11 +176,14 @@ class RpcServer:
         await asyncio.gather(self._api.stop(grace_s), self._enroll.stop(grace_s), *gateway)
 
     async def _serve_http(self, address: str) -> None:
-        from cloudless.coordinator.rpc.gateway.listener import (
-            Gateway,
-        )  # costs who does not want it neither time nor memory
+        # Imported here, so that a coordinator without this listener spends neither time nor memory on it.
+        from cloudless.console.server import Console
+        from cloudless.coordinator.rpc.gateway.console import CoordinatorHost
+        from cloudless.coordinator.rpc.gateway.listener import Gateway
 
-        self._gateway = Gateway(self._api_services, self._authentication, self._probation, self._auditing.denied_early)
+        pipeline, authentication = self._api_services, self._authentication
+        console = Console(CoordinatorHost(self._backend, pipeline, authentication, self._certificate))
+        self._gateway = Gateway(pipeline, authentication, self._probation, self._auditing.denied_early, console)
         await self._gateway.start(address, self._certificate)
         self.http_address = self._gateway.address
 

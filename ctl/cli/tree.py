@@ -33,6 +33,7 @@ TOP: Final[Mapping[str, tuple[str, str]]] = {
     "attach": ("attach:attach", "Stream a running container's output."),
     "top": ("top:top", "Show the CPU and memory usage of nodes and replicas."),
     "dashboard": ("dashboard.command:dashboard", "Monitor and manage the fabric in a terminal UI."),
+    "console": ("console:console", "Open the web console in a browser."),
     "cp": ("cp.command:cp", "Copy files to or from a replica or a volume."),
     "port-forward": ("port_forward.command:port_forward", "Forward local ports to a replica."),
     "events": ("events:events", "List events, or watch them with -w."),

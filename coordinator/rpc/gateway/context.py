@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from http import HTTPStatus
 from typing import Any
 
@@ -10,6 +10,14 @@ import grpc
 
 from cloudless.identity.channel import ERROR_TRAILER, REASON_TRAILER, REMEDY_TRAILER, REQUEST_ID_METADATA
 from cloudless.transcoding.statuses import HTTP_STATUS, TOO_LARGE
+
+
+async def _no_head() -> None:
+    pass
+
+
+async def _no_stream(_: Any) -> None:
+    raise AssertionError("use `inner_calls.stream` for a streaming RPC")
 
 
 class HttpContext:
@@ -24,25 +32,25 @@ class HttpContext:
         certificate: bytes,
         metadata: Mapping[str, str],
         peer: str,
-        begin: Callable[[], Awaitable[None]],
-        write: Callable[[Any], Awaitable[None]],
+        begin: Callable[[], Awaitable[None]] = _no_head,
+        write: Callable[[Any], Awaitable[None]] = _no_stream,
     ) -> None:
         self._certificate = certificate
         self._metadata = metadata
         self._peer = peer
         self._begin = begin
         self.write = write
+        self.requests: AsyncIterator[Any] | None = None  # of a call whose client streams
         self._code = grpc.StatusCode.OK
         self._details = ""
         self._trailers: dict[str, str | bytes] = {}
 
-    def another(self, metadata: Mapping[str, str], write: Callable[[Any], Awaitable[None]]) -> HttpContext:
-        """A further call of the same caller, whose responses go to `write` and not to the client."""
+    def another(self, metadata: Mapping[str, str]) -> HttpContext:
+        """A further call of the same caller, whose responses do not go to the client."""
+        return HttpContext(certificate=self._certificate, metadata=metadata, peer=self._peer)
 
-        async def begin() -> None:
-            pass
-
-        return HttpContext(certificate=self._certificate, metadata=metadata, peer=self._peer, begin=begin, write=write)
+    async def read(self) -> Any:
+        return grpc.aio.EOF if self.requests is None else await anext(self.requests, grpc.aio.EOF)
 
     def auth_context(self) -> Mapping[str, list[bytes]]:
         return {"x509_pem_cert": [self._certificate]} if self._certificate else {}

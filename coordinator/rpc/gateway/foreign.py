@@ -26,14 +26,13 @@ from google.protobuf.message import Message
 
 from cloudless.coordinator.rpc.access import API
 from cloudless.coordinator.rpc.authentication import Authentication
-from cloudless.coordinator.rpc.gateway import bodies
+from cloudless.coordinator.rpc.gateway import bodies, inner_calls
 from cloudless.coordinator.rpc.gateway.context import HttpContext
 from cloudless.coordinator.rpc.pipeline import Pipeline
 from cloudless.coordinator.rpc.registry import METHODS
-from cloudless.errors import CloudlessError, Internal, InvalidArgument, NotFound, Unauthenticated, from_code
+from cloudless.errors import CloudlessError, Internal, InvalidArgument, NotFound, Unauthenticated
 from cloudless.identity.bearer import AUTHORIZATION_METADATA
 from cloudless.identity.channel import MAX_MESSAGE_BYTES, REQUEST_ID_METADATA
-from cloudless.request_size import check_request_size
 from cloudless.transcoding.statuses import REFUSAL_HEADERS, status_of
 
 log = structlog.get_logger(__name__)
@@ -118,30 +117,13 @@ class Exchange:
 
     async def call(self, rpc: str, request: Message, *, token: str | None = None) -> Any:
         """The response of a unary RPC, `Service/Method`. Raises its error. `token` replaces the credentials."""
-        return await self._call(rpc, request, token, _no_stream)
+        return await inner_calls.call(self._pipeline, API + rpc, request, self._context_of(rpc, token))
 
-    async def stream(self, rpc: str, request: Message) -> AsyncGenerator[Any, None]:
+    def stream(self, rpc: str, request: Message) -> AsyncGenerator[Any, None]:
         """The responses of a streaming RPC. Use `contextlib.aclosing`, which ends the call."""
-        responses: asyncio.Queue[Any] = asyncio.Queue(1)
-        call = asyncio.create_task(self._call(rpc, request, None, responses.put))
-        getting: asyncio.Task[Any] | None = None
-        try:
-            while not call.done() or not responses.empty():
-                getting = asyncio.create_task(responses.get())
-                await asyncio.wait((call, getting), return_when=asyncio.FIRST_COMPLETED)
-                if getting.done() or not responses.empty():
-                    yield await getting
-            call.result()
-        finally:
-            if getting is not None:
-                getting.cancel()
-            call.cancel()
-            await asyncio.gather(call, return_exceptions=True)
+        return inner_calls.stream(self._pipeline, API + rpc, request, self._context_of(rpc, None))
 
-    async def _call(
-        self, rpc: str, request: Message, token: str | None, write: Callable[[Any], Awaitable[None]]
-    ) -> Any:
-        check_request_size(request)
+    def _context_of(self, rpc: str, token: str | None) -> HttpContext:
         metadata = dict(self._context.invocation_metadata())
         if token is not None:
             metadata[AUTHORIZATION_METADATA] = f"Bearer {token}"
@@ -150,18 +132,7 @@ class Exchange:
             metadata[REQUEST_ID_METADATA] = hashlib.sha256(
                 ascii((request_id, rpc, self._calls[rpc])).encode()
             ).hexdigest()
-        context = self._context.another(metadata, write)
-        handler = self._pipeline.service(SimpleNamespace(method=API + rpc, invocation_metadata=()))
-        # In a task of its own: the pipeline ends a call by cancelling its task.
-        response = await asyncio.create_task((handler.unary_unary or handler.unary_stream)(request, context))
-        if words := context.refusal():
-            code, message = words.get("code", Internal.code), words.get("message", "")
-            raise from_code(code, message, reason=words.get("reason", ""), remedy=words.get("remedy", ""))
-        return response
-
-
-async def _no_stream(_: Any) -> None:
-    raise AssertionError("use `Exchange.stream` for a streaming RPC")
+        return self._context.another(metadata)
 
 
 def _object(body: bytes) -> dict[str, Any]:

@@ -22,6 +22,7 @@ from aiohttp import web
 from aiohttp.http_exceptions import HttpProcessingError
 from google.protobuf.message import Message
 
+from cloudless.console.server import Console
 from cloudless.coordinator.rpc import addresses
 from cloudless.coordinator.rpc.access import LOGIN
 from cloudless.coordinator.rpc.authentication import Authentication
@@ -61,7 +62,9 @@ class Gateway:
         authentication: Authentication,
         probation: Probation | None = None,
         on_refusal: Callable[[HttpContext, CloudlessError], None] = lambda context, error: None,
+        console: Console | None = None,
     ) -> None:
+        self._console = console
         self._on_refusal = on_refusal  # of a request that does not reach the pipeline
         self._probation = probation or Probation()
         self._pipeline = pipeline
@@ -93,10 +96,14 @@ class Gateway:
         """Takes no new requests and gives those under way `grace_s`."""
         if self._server is not None:
             self._server.close()
+        if self._console is not None:
+            await self._console.close()
         await self._protocol.shutdown(grace_s)
         self._bodies.close()
 
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
+        if self._console is not None and self._console.claims(request) and api_at(request.rel_url.raw_path) is None:
+            return await self._console.handle(request)
         answer = _Answer(request)
         context = HttpContext(
             certificate=_certificate(request),

@@ -52,7 +52,7 @@ def by_browser(app: App, context: Context, *, port: int) -> Any:
         listener.state = started.state
         app.note(f"Open {started.authorization_url} in a browser on this machine")
         # Without a display, Python would run a text browser in the foreground, and nothing would take its redirect.
-        if started.authorization_url.startswith("http") and _has_display(app):
+        if started.authorization_url.startswith("http") and has_display(app):
             webbrowser.open(started.authorization_url)
         deadline_ms = app.clock.monotonic_ms() + started.expires_in_ms
         while not listener.received:
@@ -66,7 +66,7 @@ def by_browser(app: App, context: Context, *, port: int) -> Any:
     return _call(app, context, "FinishBrowserLogin", finish).result
 
 
-def _has_display(app: App) -> bool:
+def has_display(app: App) -> bool:
     return any(app.environment.get(name) for name in ("DISPLAY", "WAYLAND_DISPLAY", "TERM_PROGRAM"))
 
 
