@@ -24,6 +24,7 @@ SLOW = {
     "integration/test_airflow_api.py",
     "integration/test_builtin_worker.py",
     "integration/test_go_worker.py",
+    "browser/*.py",
     "chaos/*.py",
     "integration/test_agent_adoption.py",
     "integration/test_application_control.py",
@@ -206,6 +207,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if item.path in slow:
             item.add_marker(pytest.mark.slow)
+        if item.path.parent == here / "browser":
+            item.add_marker(pytest.mark.xdist_group("browser"))
     functions = {item.function for item in items if isinstance(item, pytest.Function)}
     for test in filter(hypothesis.is_hypothesis_test, functions):
         _scale_examples(test)
