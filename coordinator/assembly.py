@@ -37,7 +37,7 @@ from cloudless.coordinator.engine_factory import Prepared, Wiring
 from cloudless.coordinator.metrics import collector, endpoint
 from cloudless.coordinator.relay import RelayPort
 from cloudless.coordinator.resources.autoscaler.controller import AutoscalerLoop
-from cloudless.coordinator.resources.certificate.controller import CertificateController
+from cloudless.coordinator.resources.ingress.issuance.controller import CertificateController
 from cloudless.coordinator.resources.object.cleanup import Cleanup
 from cloudless.coordinator.resources.object.expiry import Expiry
 from cloudless.coordinator.resources.repair.controller import RepairController

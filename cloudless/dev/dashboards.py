@@ -11,6 +11,7 @@ import sys
 from pathlib import Path
 from typing import Final
 
+from cloudless.dev.ingress_panels import INGRESS_ROW
 from cloudless.dev.panels import Dashboard, Panel, build
 from cloudless.dev.promql import RATE, quantiles, rates
 from cloudless.dev.storage_dashboard import STORAGE
@@ -306,6 +307,7 @@ NETWORK: Final = Dashboard(
                 "reqps",
             ),
         ],
+        "Ingress": INGRESS_ROW,
         "Replicas": [
             Panel(
                 "Replica network setup latency",

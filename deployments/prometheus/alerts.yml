@@ -131,6 +131,17 @@ groups:
           summary: "The issuing CA of {{ $labels.instance }} expires soon"
           description: "The issuing certificate expires in {{ $value | humanizeDuration }}. Renewing it requires the root key."
           runbook_url: docs/alerts.md#cloudlessauthorityexpiring
+      - alert: CloudlessIngressCertificateExpiring
+        # Renewal begins when a third of the lifetime is left.
+        expr: >-
+          min by (namespace, ingress, host, issuer) (
+            cloudless_ingress_certificate_remaining_seconds < cloudless_ingress_certificate_lifetime_seconds / 4 < 21 * 86400)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.host }} was not renewed"
+          description: "It has {{ $value | humanizeDuration }} left. Run `cloudlessctl describe ingress {{ $labels.ingress }} -n {{ $labels.namespace }}`."
+          runbook_url: docs/alerts.md#cloudlessingresscertificateexpiring
   - name: cloudless-nodes
     rules:
       - alert: CloudlessNodeAway

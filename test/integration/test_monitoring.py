@@ -17,6 +17,7 @@ from cloudless.testing.fixtures.prometheus import program, running_prometheus
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-fabric"), pytest.mark.timeout(300)]
 
 DEPLOYMENTS = Path(__file__).parents[2] / "deployments"
+INGRESS = "cloudless_ingress_"  # this fabric has no ingress node; test_ingress_certificates.py checks these names
 ANSWERED = "max_over_time(up[5m]) == 1"  # a single scrape may take too long on a busy machine
 # Panels that show nothing while all is well, or of what this fabric lacks.
 EMPTY = {
@@ -123,7 +124,8 @@ def test_every_process_answers_and_its_metrics_are_well_formed(fabric, prometheu
 
 
 def test_every_panel_has_something_to_show(prometheus):
-    asked = [each for each in panels() if each[0] != "workflows"]
+    asked = [each for each in panels() if each[0] != "workflows" and INGRESS not in each[2]]
+    assert "Ingress certificates" not in without_data(prometheus, [each for each in panels() if INGRESS in each[2]])
     # This fabric runs no workflow, so those queries are only checked for errors.
     assert "Live runs" not in without_data(prometheus, [each for each in panels() if each[0] == "workflows"])
     assert len(asked) > 80
@@ -156,5 +158,6 @@ def test_panels_and_rules_ask_for_metrics_that_exist(prometheus):
     declared |= {rule["name"] for rule in rules if rule["type"] == "recording"}
     asked = [query for _, _, query in panels()] + [rule["query"] for rule in rules]
     names = {name for query in asked for name in re.findall(r"[\w:]*cloudless_[\w:]+", query)}
+    names = {name for name in names if not name.startswith(INGRESS)}
     assert len(names) > 50
     assert {re.sub(r"_(bucket|sum|count)$", "", name) for name in names} - declared == set()

@@ -24,6 +24,7 @@ GRAFANA = ROOT / "deployments/grafana"
         ("check", "rules", "recording.yml", "alerts.yml"),
         ("test", "rules", "rules_test.yml"),
         ("test", "rules", "rules_storage_test.yml"),
+        ("test", "rules", "rules_ingress_test.yml"),
     ],
     ids=" ".join,
 )

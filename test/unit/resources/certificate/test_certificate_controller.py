@@ -15,7 +15,7 @@ from cloudless.clock import SystemClock
 from cloudless.config.acme import AcmeConfig
 from cloudless.coordinator.core.commands import ReportNode, UpdateNode
 from cloudless.coordinator.resources.certificate import serving
-from cloudless.coordinator.resources.certificate.acme_client import AcmeClient, AcmeFailure
+from cloudless.coordinator.resources.ingress.issuance.acme_client import AcmeClient, AcmeFailure
 from cloudless.coordinator.resources.ingress.state import DeleteIngress, PutIngress
 from cloudless.coordinator.resources.secret import proposals
 from cloudless.coordinator.resources.secret.encryption import Envelope

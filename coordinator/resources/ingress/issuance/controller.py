@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import importlib
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Final, TypeVar
@@ -12,9 +13,6 @@ import structlog
 from prometheus_client import Counter
 
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.resources.certificate import decisions, key_pairs
-from cloudless.coordinator.resources.certificate.decisions import Action, Issuers, Step, Wanted
-from cloudless.coordinator.resources.certificate.names import FabricNames
 from cloudless.coordinator.resources.certificate.state import (
     PutHostCertificate,
     certificate_secret,
@@ -22,6 +20,9 @@ from cloudless.coordinator.resources.certificate.state import (
     order_secret,
     stored_secret,
 )
+from cloudless.coordinator.resources.ingress.issuance import decisions, key_pairs
+from cloudless.coordinator.resources.ingress.issuance.decisions import Action, Issuers, Step, Wanted
+from cloudless.coordinator.resources.ingress.issuance.names import FabricNames
 from cloudless.coordinator.resources.ingress.wanted import ingress_nodes, tls_hosts
 from cloudless.coordinator.resources.secret import proposals
 from cloudless.coordinator.resources.secret.encryption import Envelope
@@ -37,7 +38,7 @@ from cloudless.identity.spiffe import server_name
 from cloudless.resources.ingress.model import Ingress
 
 if TYPE_CHECKING:
-    from cloudless.coordinator.resources.certificate.acme_client import AcmeClient
+    from cloudless.coordinator.resources.ingress.issuance.acme_client import AcmeClient
 
 T = TypeVar("T")
 
@@ -69,7 +70,7 @@ class CertificateController:
         while True:
             await asyncio.sleep(LOOK_INTERVAL_S)
             state = self._backend.state
-            if store.leading and (state.table(Ingress) or state.table(HostCertificate)):
+            if store.leading and len(state.table(Ingress)) + len(state.table(HostCertificate)):
                 await _Term(self._backend).run()
 
 
@@ -206,22 +207,24 @@ class _Term:
         return self._backend.authority.sign_host(key.public_key(), host, FABRIC_TTL_MS).chain_pem, key_pem(key)
 
     async def _issue_by_acme(self, step: Step) -> None:
-        # The library and `requests` are imported only by a coordinator that orders.
-        module = await self._in_thread(_acme_module)
+        # Only a coordinator that orders imports the library, and off the event loop.
+        await self._in_thread(lambda: importlib.import_module(f"{__package__}.acme_client"))
+        from cloudless.coordinator.resources.ingress.issuance.acme_client import AcmeClient, AcmeFailure
+
         record, host = step.record, step.record.host
         try:
             try:
-                client = await self._client(module.AcmeClient)
+                client = await self._client(AcmeClient)
                 if record.order is None:
                     await self._order(client, step)
                 elif not await self._advance(client, step, record.order):
-                    raise module.AcmeFailure("the CA has not finished the order for 10 minutes", "check its status")
+                    raise AcmeFailure("the CA has not finished the order for 10 minutes", "check its status")
             except InvalidArgument as error:
                 what = f"the CA's certificate is unusable: {error.message}"
-                raise module.AcmeFailure(what, "check the clocks and the CA", order_lost=True) from None
+                raise AcmeFailure(what, "check the clocks and the CA", order_lost=True) from None
             except ResourceExhausted as error:  # no room for the secret, which must not cost an order a minute
-                raise module.AcmeFailure(error.message, error.remedy) from None
-        except module.AcmeFailure as failure:
+                raise AcmeFailure(error.message, error.remedy) from None
+        except AcmeFailure as failure:
             self._polls.pop(host, None)
             ATTEMPTS.labels(record.issuer, "failed").inc()
             log.warning("certificate.failed", host=host, cause=failure.message)
@@ -301,12 +304,6 @@ class _Term:
 
     async def _in_thread(self, work: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._threads, work)
-
-
-def _acme_module():  # type: ignore[no-untyped-def]
-    from cloudless.coordinator.resources.certificate import acme_client
-
-    return acme_client
 
 
 def _same_work(one: Step, other: Step) -> bool:

@@ -10,7 +10,7 @@ import enum
 from dataclasses import dataclass
 from typing import Final
 
-from cloudless.coordinator.resources.certificate.names import FabricNames
+from cloudless.coordinator.resources.ingress.issuance.names import FabricNames
 from cloudless.core.certificate import ACME, FABRIC, SECRET, AcmeBackoff, HostCertificate
 from cloudless.core.replacing import replace
 from cloudless.core.secret import Secret, is_expired

@@ -15,9 +15,11 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-import josepy
 import requests
 from acme import challenges, client, crypto_util, errors, messages
+from josepy.errors import Error as JoseError
+from josepy.jwa import ES256
+from josepy.jwk import JWKEC
 
 from cloudless.clock import Clock
 from cloudless.config.acme import AcmeConfig
@@ -88,7 +90,7 @@ class AcmeClient:
     def __init__(self, config: AcmeConfig, account_key_pem: bytes, clock: Clock) -> None:
         self._config = config
         self._clock = clock
-        self._key = josepy.JWKEC(key=load_key_pem(account_key_pem))
+        self._key = JWKEC(key=load_key_pem(account_key_pem))
         self._account: messages.RegistrationResource | None = None
         self._registering = threading.Lock()
 
@@ -133,7 +135,7 @@ class AcmeClient:
         for each in authorization.challenges:
             if each.error is not None and authorization.status == messages.STATUS_INVALID:
                 what = f"the CA could not validate the name: {_describe(each.error)}"
-                raise AcmeFailure(what, _REMEDIES.get(each.error.code, _REACH), order_lost=True)
+                raise AcmeFailure(what, _REMEDIES.get(each.error.code or "", _REACH), order_lost=True)
         if authorization.status == order.status == messages.STATUS_PENDING:
             challenge = _http_challenge(authorization)
             if challenge.status == messages.STATUS_PENDING:
@@ -143,7 +145,7 @@ class AcmeClient:
     def _session(self) -> Iterator[tuple[client.ClientV2, _Network]]:
         config = self._config
         verify: Any = True if config.ca_file == Path() else str(config.ca_file)
-        network = _Network(self._key, alg=josepy.ES256, verify_ssl=verify, user_agent="cloudless", timeout=TIMEOUT_S)
+        network = _Network(self._key, alg=ES256, verify_ssl=verify, user_agent="cloudless", timeout=TIMEOUT_S)
         network.session.hooks["response"].append(network.remember)
         # A proxy from the environment cannot reach this host's loopback.
         network.session.trust_env = urlsplit(config.directory_url).hostname not in ("localhost", "127.0.0.1", "::1")
@@ -161,7 +163,7 @@ class AcmeClient:
         except OSError as error:  # those of `requests` included
             remedy = "check acme.directory_url, acme.ca_file and the leading coordinator's network"
             raise AcmeFailure(f"cannot reach the CA: {error}", remedy) from None
-        except (errors.Error, josepy.Error, ValueError, KeyError, TypeError, AttributeError) as error:
+        except (errors.Error, JoseError, ValueError, KeyError, TypeError, AttributeError) as error:
             what, delay_ms = f"unexpected answer from the CA: {error!r}", self._delay_ms(network.retry_after)
             raise AcmeFailure(what, "check acme.directory_url and the CA's status", retry_after_ms=delay_ms) from None
         finally:
