@@ -38,6 +38,9 @@ class NetworkMaps:
         named = hashlib.sha256(self.replicas.encode() + self._sum.to_bytes(_DIGEST_BYTES, "big"))
         return named.digest()[:_DIGEST_BYTES]
 
+    def __contains__(self, node_id: str) -> bool:
+        return node_id in self._peers
+
     def follow(self, nodes: Mapping[str, Node], changed: Iterable[str] | None = None) -> bool:
         """Takes over what became of these nodes (None: of all). Returns whether it is news."""
         before = self.version

@@ -467,7 +467,7 @@ class AgentSession:
         if self._maps is None or self._endpoints is None or self._map_version == self._maps.version:
             return
         node = self._store.snapshot.state.nodes.get(self.node_id)
-        if node is None or node.network is None:
+        if node is None or node.network is None or self.node_id not in self._maps:
             return  # the map without this node would say that it has no subnet
         version, message = self._maps.version, self._maps.since(self._map_version)
         await self._send(network=message)

@@ -918,3 +918,20 @@ async def test_a_node_has_a_new_policy_and_a_replica_s_labels_before_its_assignm
     before = [message.catalogue for message in agent.received[:assigned]]
     assert [policy.name for each in before for policy in each.policies] == ["closed"]
     assert [member.id for each in before for node in each.nodes for member in node.members] == ["web-1"]
+
+
+@scenario
+async def test_a_node_gets_no_map_that_lags_behind_its_own_subnet(rig):
+    agent = await Agent(rig, "n1").hello()
+    await rig.until_node(NodeState.READY)
+    await rig.propose(c.ReportNetwork("n2", "10.161.0.0/16"))
+    await asyncio.sleep(0.1)
+    maps = rig.hub._maps
+    follow, maps.follow = maps.follow, lambda nodes, changed: False  # the dispatcher is behind the store
+    await rig.propose(c.ReportNetwork("n1", "10.160.0.0/16"))
+    await agent.near.send(pb.ConnectRequest(endpoints=pb.NodeEndpoints(port=7946)))
+    await asyncio.sleep(1)
+    assert agent.of("network") == []
+    follow(rig.state.nodes)
+    rig.hub._sessions["n1"].network_changed()
+    assert [peer.node_id for peer in (await agent.until("network")).peers] == ["n1", "n2"]
