@@ -156,7 +156,8 @@ async def test_put_get_delete(subject: Subject, coordinator: RunningCoordinator,
 async def test_list(subject: Subject, channel: grpc.aio.Channel) -> None:
     s = subject
     for name, group in (("ccc", "listed"), ("aaa", "listed"), ("ddd", "other"), ("bbb", "listed")):
-        await s.call(channel, s.put(_with_metadata(s.first, name=name, labels={"group": group})))
+        copy = s._parsed(s.texts[0].replace("sample.test", f"{name}.test"))  # a host and path has one ingress
+        await s.call(channel, s.put(_with_metadata(copy, name=name, labels={"group": group})))
 
     async def page(**fields: Any) -> tuple[list[str], str]:
         response = await s.call(channel, s.request("List", label_selector="group=listed", **fields))

@@ -1,0 +1,218 @@
+"""Route tables and statuses through a real coordinator, with scripted agents and the CLI."""
+
+import asyncio
+import contextlib
+import json
+
+import pytest
+
+from cloudless.api.v1 import ingress_pb2, ingress_pb2_grpc, session_pb2, session_pb2_grpc
+from cloudless.api.v1 import ingress_table_pb2 as pb
+from cloudless.coordinator.core.commands import RemoveNode, UpdateNode
+from cloudless.ctl.resources.ingress import dns
+from cloudless.resources.ingress.model import INGRESS_LABEL
+from cloudless.testing.coordinator import running_coordinator, running_coordinators
+from cloudless.testing.ctl import in_thread
+
+HEAD = "apiVersion: cloudless.dev/v1\nkind: "
+SERVICE = HEAD + "Service\nmetadata: {name: web}\nspec: {ports: [{port: 80}], backends: [{addresses: [192.0.2.9]}]}\n"
+HASH = "$2y$05$" + "a" * 53
+SETTINGS = {"session__heartbeat_interval_ms": 60_000}  # the scripted agents send none
+
+
+def ingress(rule="", more="", name="web"):
+    rules = f"[{{host: {name}.example.org, service: web, {rule}}}]"
+    return HEAD + f"Ingress\nmetadata: {{name: {name}}}\nspec: {{rules: {rules}, tls: [{{issuer: none}}], {more}}}\n"
+
+
+class Agent:
+    def __init__(self, call):
+        self.call, self.tables = call, []
+
+    async def until(self, wanted):
+        async with asyncio.timeout(60):
+            while True:
+                message = await self.call.read()
+                if message.HasField("ingress"):
+                    self.tables.append(message.ingress)
+                if wanted(message):
+                    return message
+
+    async def table(self, wanted=lambda table: True):
+        return (await self.until(lambda message: message.HasField("ingress") and wanted(message.ingress))).ingress
+
+    async def catch_up(self):
+        """Everything that was due has been sent before a heartbeat is acknowledged by a current coordinator."""
+        while True:
+            await self.call.write(session_pb2.ConnectRequest(heartbeat={"sequence": 1}))
+            if (await self.until(lambda message: message.HasField("heartbeat_ack"))).heartbeat_ack.HasField("storage"):
+                return
+
+    async def report(self, **fields):
+        await self.call.write(session_pb2.ConnectRequest(ingress=pb.IngressReport(**fields)))
+
+
+@contextlib.asynccontextmanager
+async def connected(coordinator, credentials, **hello):
+    async with coordinator.channel(credentials) as channel:
+        call = session_pb2_grpc.SessionServiceStub(channel).Connect()
+        await call.write(session_pb2.ConnectRequest(hello={"instance_id": "i", "ingress": True, **hello}))
+        yield Agent(call)
+        call.cancel()
+
+
+async def label(coordinator, node):
+    await coordinator.store.propose(UpdateNode(node, set_labels={INGRESS_LABEL: "true"}), actor="user/admin")
+
+
+@pytest.fixture
+async def coordinator(tmp_path, monkeypatch):
+    monkeypatch.setattr(dns, "addresses_of", lambda name: {"127.0.0.1"})
+    async with running_coordinator(tmp_path, **SETTINGS) as running:
+        yield running
+
+
+@pytest.fixture
+def ctl(coordinator):
+    async def run(line, stdin="", code=0):
+        done = await in_thread(coordinator.admin_context, *line.split(), stdin=stdin)
+        assert code is None or done.code == code, done
+        return done.out + done.err
+
+    return run
+
+
+@pytest.fixture
+async def vps(coordinator):
+    credentials = await coordinator.node("vps")
+    await label(coordinator, "vps")
+    async with connected(coordinator, credentials) as agent:
+        yield agent
+
+
+async def test_only_a_node_that_an_administrator_labelled_gets_tables(coordinator, ctl):
+    await ctl("apply -f -", ingress())
+    vps, old = await coordinator.node("vps"), await coordinator.node("old")
+    await label(coordinator, "old")
+    async with connected(coordinator, old, ingress=False) as agent:
+        await agent.catch_up()
+        assert not agent.tables
+    async with connected(coordinator, vps, device={"labels": {INGRESS_LABEL: "true"}}) as agent:
+        await agent.report(revision=1, addresses=[":80"])
+        await agent.catch_up()
+        assert not agent.tables
+        assert json.loads(await ctl("get ingress -o json"))["items"][0]["status"]["addresses"] == []
+        await label(coordinator, "vps")
+        assert [route.id for route in (await agent.table()).routes] == ["default/web/0"]
+        await ctl(f"label node vps {INGRESS_LABEL}-")
+        assert not (await agent.table(lambda table: not table.enabled)).routes
+    async with connected(coordinator, vps, ingress_running=True) as agent:
+        assert not (await agent.table()).enabled
+        await label(coordinator, "vps")
+        assert (await agent.table()).enabled
+        await coordinator.store.propose(RemoveNode("vps"), actor="user/admin")
+        await agent.table(lambda table: not table.enabled)
+
+
+async def test_every_coordinator_sends_tables_and_shows_reports(tmp_path):
+    async with running_coordinators(tmp_path, 2, **SETTINGS) as cluster:
+        one, other = cluster.members.values()
+        assert (await in_thread(one.admin_context, "apply", "-f", "-", stdin=ingress())).code == 0
+        credentials = await one.node("vps")
+        assert (await in_thread(one.admin_context, "label", "node", "vps", f"{INGRESS_LABEL}=true")).code == 0
+        async with connected(other, credentials) as agent:
+            assert (
+                await in_thread(one.admin_context, "apply", "-f", "-", stdin=SERVICE + "---\n" + ingress("path: /a"))
+            ).code == 0
+            table = await agent.table(lambda table: table.routes[0].path == "/a")
+            await agent.report(revision=table.revision, addresses=[":80"])
+            assert (await in_thread(one.admin_context, "wait", "ingress/web", "--for", "ready")).code == 0
+
+
+async def test_the_status_says_why_a_name_does_not_work(coordinator, ctl):
+    assert "no node is labelled for ingress" in await ctl("apply -f - --wait", ingress("port: http"))
+    credentials = await coordinator.node("vps")
+    await label(coordinator, "vps")
+    async with connected(coordinator, credentials) as vps, coordinator.channel() as channel:
+        watch = ingress_pb2_grpc.IngressServiceStub(channel).WatchIngresses(ingress_pb2.WatchIngressesRequest())
+
+        async def shown(*reasons):
+            async with asyncio.timeout(60):
+                while True:
+                    seen = await watch.read()
+                    if seen.HasField("ingress") and reasons == tuple(p.reason for p in seen.ingress.status.problems):
+                        return
+
+        await shown("NodeSilent", "ServiceMissing")
+        await vps.report(reason="PortTaken", message="port 80 is in use")
+        await shown("PortTaken", "ServiceMissing")
+        assert "default/web: node vps runs no proxy: port 80 is in use" in await ctl("doctor", code=1)
+        await vps.report(revision=(await vps.table()).revision, addresses=[":8080"])
+        await ctl("apply -f -", SERVICE.replace("backends: [{addresses: [192.0.2.9]}]", "workload: web"))
+        await shown("PortMissing")
+        assert "name one of its ports in the rule: 80" in await ctl("describe ingress web")
+        await ctl("apply -f -", ingress("path: /new"))
+        await shown("NotApplied", "NoReadyReplica")
+        assert "has not applied" in await ctl("wait ingress/web --for ready --timeout 1ms", code=None)
+        revision = (await vps.table(lambda table: table.routes[0].path == "/new")).revision
+        await vps.report(revision=revision, addresses=[":8080"], rejected=[{"id": "default/web/0", "message": "no"}])
+        await ctl("apply -f -", SERVICE)
+        await shown("RouteRejected")
+        await vps.report(revision=revision, addresses=[":8080"])
+        await shown()
+        assert "ingress/web serves web.example.org at 127.0.0.1:8080" in await ctl(
+            "apply -f - --wait", ingress("path: /new")
+        )
+        assert json.loads(await ctl("get ingress -o json"))["items"][0]["status"]["addresses"] == ["127.0.0.1:8080"]
+        assert "+    path: /b" in (await ctl("diff -f -", ingress("path: /b"), code=1)).replace("      ", "    ")
+
+
+async def test_whatever_is_wrong_with_the_secret_closes_the_route(ctl, vps):
+    await ctl("apply -f -", ingress(more="basicAuth: {secret: users}"))
+    write = "secret create generic users --from-file auth=-"
+    for line, text, reason in (
+        ("get ingress", "", "SecretMissing"),
+        (write, "al:hunter2", "SecretInvalid"),
+        (write, f"al:{HASH}", ""),
+        (write + " --audience other", f"al:{HASH}", "SecretWrongAudience"),
+        (write + " --audience web", f"al:{HASH}", ""),
+        ("delete secret users", "", "SecretMissing"),
+    ):
+        await ctl(line, text)
+        table = await vps.table(lambda table, reason=reason: [route.closed for route in table.routes] == [reason])
+        users = [(user.name, user.password_hash) for each in table.user_lists for user in each.users]
+        assert users == ([] if reason else [("al", HASH)])
+        described = await ctl("describe ingress web")
+        assert reason in described
+        assert "hunter2" not in described
+    assert all(route.closed or route.user_list for table in vps.tables for route in table.routes)
+
+
+async def test_a_route_closes_when_its_secret_expires(coordinator, ctl, vps, monkeypatch):
+    await ctl("secret create generic users --from-file auth=- --expires 1h", f"al:{HASH}")
+    await ctl("apply -f -", ingress(more="basicAuth: {secret: users}"))
+    await vps.table(lambda table: table.user_lists)
+    feed = coordinator.hub._ingress
+    at_ms = feed._built.stale_at_ms
+
+    class Clock:
+        monotonic_ms = feed._clock.monotonic_ms
+        now_ms = iter([at_ms - 1] * 2 + [at_ms] * 100).__next__
+
+    monkeypatch.setattr(feed, "_clock", Clock)
+    feed.changed(None)
+    assert (await vps.table()).routes[0].closed == "SecretExpired"
+
+
+async def test_a_policy_against_secrets_also_binds_ingresses(ctl):
+    rules = "[{name: s, effect: deny, volumes: {kinds: [secret]}}, {name: t, effect: deny, images: {tags: [latest]}}]"
+    await ctl(
+        "apply -f -",
+        HEAD + f"Policy\nmetadata: {{name: strict}}\nspec: {{match: {{namespaces: [default]}}, rules: {rules}}}",
+    )
+    await ctl("apply -f -", ingress())
+    with_tls = ingress().replace("issuer: none", "secret: tls")
+    for text in (ingress(more="basicAuth: {secret: users}"), with_tls):
+        assert "policy strict denies the use of secrets" in await ctl("apply -f -", text, code=4)
+    await ctl("apply -f - -n free", ingress(more="basicAuth: {secret: users}", name="other"))
+    assert "belongs to another namespace" in await ctl("apply -f - -n free", ingress(), code=None)
