@@ -37,11 +37,13 @@ from cloudless.coordinator.engine_factory import Prepared, Wiring
 from cloudless.coordinator.metrics import collector, endpoint
 from cloudless.coordinator.relay import RelayPort
 from cloudless.coordinator.resources.autoscaler.controller import AutoscalerLoop
+from cloudless.coordinator.resources.ingress.feed import Feed
 from cloudless.coordinator.resources.ingress.issuance.controller import CertificateController
 from cloudless.coordinator.resources.object.cleanup import Cleanup
 from cloudless.coordinator.resources.object.expiry import Expiry
 from cloudless.coordinator.resources.repair.controller import RepairController
 from cloudless.coordinator.resources.secret import key_api
+from cloudless.coordinator.resources.secret.encryption import Envelope
 from cloudless.coordinator.resources.secret.key_controller import KeyController
 from cloudless.coordinator.resources.storagenode import api as storage_api
 from cloudless.coordinator.resources.storagenode import rules as storage_rules
@@ -148,6 +150,7 @@ class Coordinator:
             signer=Signer(identity.certificate),
             services_network=config.network.services,
             storage_role=lambda node_id: storage_rules.role(store.snapshot.state, node_id),
+            ingress=Feed(store, clock, lambda: Envelope.of(self.keyring)),
         )
         backups = ScheduledBackups(config, store, lambda: join.read_identity(config.data_dir), clock)
         recorder = Recorder(store, clock, coordinator_id=config.id)

@@ -1,4 +1,4 @@
-"""Users for basic authentication, from the values of a secret. The proxy checks their hashes with crypt(3)."""
+"""Users for basic authentication, from the values of a secret."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from typing import Final
 USERS_MAX: Final = 1000
 FILE_BYTES_MAX: Final = 256 * 2**10
 PASSWORD_BYTES_MAX: Final = 256
-BCRYPT_COST_MAX: Final = 12  # the proxy computes a hash for each request
+BCRYPT_COST_MAX: Final = 12  # the proxy serves nothing while it computes a hash
 SHA_ROUNDS_MAX: Final = 100_000
 FILE_KEYS: Final = ("auth", "users")  # as ingress-nginx and Traefik call them
 
 _NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.@+-]{0,127}")
 _BCRYPT: Final = re.compile(r"\$2[aby]\$([0-9]{2})\$[./A-Za-z0-9]{53}")
 _SHA_CRYPT: Final = re.compile(r"\$([56])\$(?:rounds=([1-9][0-9]{3,8})\$)?[./A-Za-z0-9]{1,16}\$([./A-Za-z0-9]+)")
-_MD5_CRYPT: Final = re.compile(r"\$1\$[./A-Za-z0-9]{1,8}\$[./A-Za-z0-9]{22}")
+_CHEAP: Final = re.compile(r"\$(1|apr1)\$[./A-Za-z0-9]{1,8}\$[./A-Za-z0-9]{22}|\{SHA\}[+/A-Za-z0-9]{27}=")
 _ALPHABET: Final = "./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
 _ROUNDS: Final = 1000  # the fewest that the format allows
 REMEDY: Final = "write the users with `htpasswd -B`, or use the keys username and password"
@@ -33,11 +33,7 @@ def hash_problem(text: str) -> str:
         return "" if 4 <= int(found[1]) <= BCRYPT_COST_MAX else f"a bcrypt cost outside 4 to {BCRYPT_COST_MAX}"
     if (found := _SHA_CRYPT.fullmatch(text)) and len(found[3]) == (43 if found[1] == "5" else 86):
         return "" if int(found[2] or 0) <= SHA_ROUNDS_MAX else f"a hash of more than {SHA_ROUNDS_MAX} rounds"
-    if _MD5_CRYPT.fullmatch(text):
-        return ""
-    if text.startswith(("$apr1$", "{SHA}")):
-        return "an Apache MD5 or SHA-1 hash, which the proxy cannot check"
-    return "no bcrypt, SHA-256 or SHA-512 hash"
+    return "" if _CHEAP.fullmatch(text) else "no bcrypt, MD5 or SHA hash of the password"
 
 
 def parse_htpasswd(data: bytes) -> dict[str, str]:
