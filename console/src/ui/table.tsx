@@ -13,9 +13,10 @@ import {
 } from "react";
 import { Button } from "./button";
 import { SearchInput } from "./form";
-import { formatCount, NONE } from "./format";
+import { formatCount, NONE, type Numeric } from "./format";
 import { Link, navigate, useParam } from "./navigation";
 import { Empty, ErrorState, type Loadable, Loading } from "./states";
+import { Time } from "./time";
 
 export interface Column<Row> {
   /** Also the column's name in the URL. Empty: a column of actions. */
@@ -224,4 +225,9 @@ export function Table<Row>(props: TableProps<Row>) {
       <div className="table-frame">{renderContent()}</div>
     </div>
   );
+}
+
+/** A column of relative times, hidden on a phone. */
+export function timeColumn<Row>(header: string, ms: (row: Row) => Numeric): Column<Row> {
+  return { header, width: 100, hide: "phone", value: (row) => Number(ms(row)), cell: (row) => <Time ms={ms(row)} /> };
 }

@@ -1,5 +1,22 @@
-import { Switch } from "wouter";
+import { Route, Switch } from "wouter";
+import { NotFound } from "@/ui";
+import { AuditPage } from "./audit";
+import { PoliciesPage, PolicyPage } from "./policies";
+import { SecretsPage } from "./secrets";
+import { TokensPage } from "./tokens";
+import { UsersPage } from "./users";
 
 export default function Routes() {
-  return <Switch>{null}</Switch>;
+  return (
+    <Switch>
+      <Route path="/users" component={UsersPage} />
+      <Route path="/tokens" component={TokensPage} />
+      <Route path="/policies" component={PoliciesPage} />
+      <Route path="/policies/:name">{({ name }) => <PolicyPage namespace="" name={name} />}</Route>
+      <Route path="/policies/:namespace/:name">{(params) => <PolicyPage {...params} />}</Route>
+      <Route path="/secrets" component={SecretsPage} />
+      <Route path="/audit" component={AuditPage} />
+      <Route component={NotFound} />
+    </Switch>
+  );
 }

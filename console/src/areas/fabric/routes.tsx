@@ -1,5 +1,21 @@
-import { Switch } from "wouter";
+import "./fabric.css";
+import { Route, Switch } from "wouter";
+import { NotFound } from "@/ui";
+import { EventsPage } from "./events";
+import { NetworkPage } from "./network";
+import { NodePage } from "./node";
+import { NodesPage } from "./nodes";
+import { OverviewPage } from "./overview";
 
 export default function Routes() {
-  return <Switch>{null}</Switch>;
+  return (
+    <Switch>
+      <Route path="/" component={OverviewPage} />
+      <Route path="/nodes" component={NodesPage} />
+      <Route path="/nodes/:id">{({ id }) => <NodePage id={id} />}</Route>
+      <Route path="/network" component={NetworkPage} />
+      <Route path="/events" component={EventsPage} />
+      <Route component={NotFound} />
+    </Switch>
+  );
 }

@@ -1,0 +1,105 @@
+import { Plus } from "lucide-react";
+import { useState } from "react";
+import { request, type Schema, useApi, useCan, useSession } from "@/api";
+import { Button, CodeBlock, Confirm, Dialog, Link, Notice, path, SelectField, TextField, Time } from "@/ui";
+
+interface Invitation {
+  command: string;
+  qrCode: string;
+  token: Schema<"JoinToken">;
+}
+
+function parseLabels(text: string): Record<string, string> {
+  const pairs = text.split(/[\s,]+/).filter(Boolean);
+  return Object.fromEntries(
+    pairs.map((pair) => {
+      const at = pair.indexOf("=");
+      if (at < 1) throw new Error(`the label \`${pair}\` must have the form key=value`);
+      return [pair.slice(0, at), pair.slice(at + 1)];
+    }),
+  );
+}
+
+function InvitationForm({ onCreated, onClose }: { onCreated(invitation: Invitation): void; onClose(): void }) {
+  const [node, setNode] = useState("");
+  const [region, setRegion] = useState("");
+  const [zone, setZone] = useState("");
+  const [labels, setLabels] = useState("");
+  const [ttlMs, setTtlMs] = useState("900000");
+  const create = async () => {
+    const body = { node: node.trim() || undefined, region, zone, labels: parseLabels(labels), ttlMs: Number(ttlMs) };
+    onCreated(await request<Invitation>("POST", "/console/join", { body }));
+  };
+  return (
+    <Confirm title="Add a device" action="Create join command" stayOpen onConfirm={create} onClose={onClose}>
+      <TextField label="Node name" hint="Empty: the device's host name." value={node} onChange={setNode} />
+      <div className="field-row">
+        <TextField label="Region" value={region} onChange={setRegion} />
+        <TextField label="Zone" value={zone} onChange={setZone} />
+      </div>
+      <TextField label="Labels" placeholder="room=attic, gpu=true" value={labels} onChange={setLabels} />
+      <SelectField
+        label="Valid for"
+        value={ttlMs}
+        onChange={setTtlMs}
+        options={[
+          ["900000", "15 minutes"],
+          ["3600000", "1 hour"],
+          ["86400000", "1 day"],
+        ]}
+      />
+    </Confirm>
+  );
+}
+
+function InvitationDialog({ invitation, onClose }: { invitation: Invitation; onClose(): void }) {
+  const { command, qrCode, token } = invitation;
+  const tokens = useApi("ListTokens", { pageSize: 1000 }).data?.tokens;
+  const joined = tokens?.find(({ id }) => id === token.id)?.usedBy[0];
+  return (
+    <Dialog title="Add a device" wide onClose={onClose} footer={<Button onClick={onClose}>Done</Button>}>
+      <p>Run this command on the device, or scan the code to copy it there.</p>
+      <div className="invitation">
+        <CodeBlock label="join command" text={command} wrap />
+        {qrCode && <img src={qrCode} alt="QR code of the join command" />}
+      </div>
+      {joined ? (
+        <Notice tone="ok">
+          <p>
+            <Link href={path`/nodes/${joined}`}>{joined}</Link> has joined.
+          </p>
+        </Notice>
+      ) : (
+        <Notice>
+          Waiting for the device. The command is a secret: it admits one device, and expires{" "}
+          <Time ms={token.expiresAtMs} />.
+        </Notice>
+      )}
+    </Dialog>
+  );
+}
+
+export function AddDevice() {
+  const [step, setStep] = useState<"closed" | "form" | Invitation>("closed");
+  const allowed = useCan("CreateToken");
+  const admin = useCan("ListTokens");
+  const { tokenId } = useSession().user;
+  const close = () => setStep("closed");
+  if (!allowed) {
+    // Only a client certificate may create credentials.
+    return admin && tokenId ? (
+      <span className="hint">
+        To add a device, use <code>cloudlessctl console</code> or <code>cloudlessctl join</code>.
+      </span>
+    ) : null;
+  }
+  return (
+    <>
+      <Button variant="primary" icon={Plus} onClick={() => setStep("form")}>
+        Add device
+      </Button>
+      {step === "form" && <InvitationForm onCreated={setStep} onClose={close} />}
+      {typeof step === "object" && <InvitationDialog invitation={step} onClose={close} />}
+    </>
+  );
+}

@@ -1,0 +1,110 @@
+// How a node's class, state, power and load are shown.
+import {
+  BatteryCharging,
+  BatteryFull,
+  BatteryLow,
+  BatteryMedium,
+  Cloud,
+  Cpu,
+  Laptop,
+  type LucideIcon,
+  Monitor,
+  Plug,
+  Router,
+  Server,
+  Smartphone,
+} from "lucide-react";
+import { Badge, enumLabel, Meter, NONE, type Tone } from "@/ui";
+import type { Node, NodeView } from "./use-nodes";
+
+const CLASS_ICONS: Record<string, LucideIcon> = {
+  Phone: Smartphone,
+  Laptop,
+  Desktop: Monitor,
+  Server,
+  Gateway: Router,
+  VPS: Cloud,
+};
+
+export function deviceClass(node: Node): string {
+  return enumLabel(node.device?.deviceClass, "DEVICE_CLASS_").replace("Vps", "VPS");
+}
+
+export function classIcon(node: Node): LucideIcon {
+  return CLASS_ICONS[deviceClass(node)] ?? Cpu;
+}
+
+export function DeviceClass({ node }: { node: Node }) {
+  const Icon = classIcon(node);
+  return (
+    <>
+      <Icon className="muted" /> {deviceClass(node)}
+    </>
+  );
+}
+
+export function isReady(node: Node): boolean {
+  return node.state === "NODE_STATE_READY";
+}
+
+/** The one fact that matters most about a node. */
+export function nodeStatus({ node, replicas }: NodeView): [string, Tone] {
+  if (node.state === "NODE_STATE_LOST") return ["Lost", "danger"];
+  if (node.state === "NODE_STATE_UNREACHABLE") return ["Unreachable", "warn"];
+  if (!isReady(node)) return [enumLabel(node.state, "NODE_STATE_"), "info"];
+  if (node.draining) return replicas ? ["Draining", "info"] : ["Drained", "neutral"];
+  if (node.cordoned) return ["Cordoned", "neutral"];
+  if (node.device?.owner?.accepting === false) return ["Not accepting", "neutral"];
+  return ["Ready", "ok"];
+}
+
+export function NodeBadge({ view }: { view: NodeView }) {
+  const [text, tone] = nodeStatus(view);
+  return <Badge tone={tone}>{text}</Badge>;
+}
+
+export function batteryPercent({ usage }: NodeView): number | undefined {
+  return usage && usage.batteryPercent >= 0 ? usage.batteryPercent : undefined;
+}
+
+export function Power({ view }: { view: NodeView }) {
+  const percent = batteryPercent(view);
+  const mains = view.usage?.powerSource === "mains";
+  if (percent === undefined) {
+    return (
+      <span className="muted">
+        {mains ? (
+          <>
+            <Plug /> Mains
+          </>
+        ) : (
+          NONE
+        )}
+      </span>
+    );
+  }
+  const low = !mains && percent <= 20;
+  const Icon = mains ? BatteryCharging : low ? BatteryLow : percent < 70 ? BatteryMedium : BatteryFull;
+  return (
+    <span className={low ? "text-warn" : undefined}>
+      <Icon role="img" aria-label={mains ? "Charging" : "On battery"} /> {percent}%
+    </span>
+  );
+}
+
+export type Resource = "cpuMillis" | "memoryBytes" | "storageBytes";
+
+/** The share of the capacity that is in use. Undefined: the node is not connected. */
+export function utilisation({ node, usage }: NodeView, resource: Resource): number | undefined {
+  const capacity = Number(node.device?.capacity?.[resource] ?? 0);
+  return usage && capacity ? Number(usage[resource]) / capacity : undefined;
+}
+
+export function loadMeter(view: NodeView, resource: Resource, label: string) {
+  const value = utilisation(view, resource);
+  return value === undefined ? undefined : <Meter label={label} value={value} />;
+}
+
+export function availability({ reliability }: Node): string | undefined {
+  return reliability && `${reliability.availablePermille / 10}%`;
+}

@@ -1,0 +1,163 @@
+import { Box, Waypoints } from "lucide-react";
+import { type Schema, useApi, useList, useLive } from "@/api";
+import {
+  Async,
+  Badge,
+  type Column,
+  capitalize,
+  Empty,
+  enumLabel,
+  formatBytes,
+  formatCpu,
+  LinkButton,
+  Meter,
+  NONE,
+  Notice,
+  Page,
+  path,
+  plural,
+  Stat,
+  Table,
+  Tabs,
+  Time,
+} from "@/ui";
+import { EventList } from "@/ui/events";
+import { Maintenance } from "./maintenance";
+import { NodeDetails } from "./node-details";
+import { isReady, NodeBadge, type Resource } from "./node-status";
+import type { NodeView } from "./use-nodes";
+
+type Replica = Schema<"Replica">;
+
+function phase({ stopping, status }: Replica): string {
+  return stopping ? "Stopping" : enumLabel(status?.phase, "REPLICA_PHASE_");
+}
+
+const REPLICA_COLUMNS: Column<Replica>[] = [
+  { header: "Replica", value: ({ id }) => id },
+  { header: "Status", width: 120, value: phase, cell: (replica) => <Badge>{phase(replica)}</Badge> },
+  { header: "Namespace", hide: "phone", value: ({ namespace }) => namespace },
+  { header: "Workload", hide: "phone", value: ({ workload }) => workload },
+  {
+    header: "Created",
+    width: 100,
+    hide: "phone",
+    value: ({ createdAtMs }) => Number(createdAtMs),
+    cell: ({ createdAtMs }) => <Time ms={createdAtMs} />,
+  },
+];
+
+function useReplicasOn(nodeId: string) {
+  return useLive("WatchReplicas", { allNamespaces: true, nodeId, omitScores: true });
+}
+
+function Replicas({ id }: { id: string }) {
+  return (
+    <Table
+      label="replicas"
+      of={useReplicasOn(id)}
+      columns={REPLICA_COLUMNS}
+      rowKey={(replica) => replica.id}
+      href={(replica) => path`/replicas/${replica.namespace}/${replica.id}`}
+      sort="Replica"
+      empty={<Empty icon={Box} title="No replicas run on this node" />}
+    />
+  );
+}
+
+function DrainProgress({ view: { node, replicas } }: { view: NodeView }) {
+  const here = new Set(useReplicasOn(node.id).data?.map(({ id }) => id));
+  const budgets = useList("ListDisruptionBudgets", { allNamespaces: true }, (page) => page.disruptionbudgets).data;
+  if (!replicas) return <Notice tone="ok">The node runs no replicas, and takes none until it is uncordoned.</Notice>;
+  return (
+    <Notice title={`Draining: ${plural(replicas, "replica")} left`}>
+      {budgets?.map(({ metadata, status }) => {
+        const held = status?.held.filter((id) => here.has(id)) ?? [];
+        const name = `${metadata?.namespace}/${metadata?.name}`;
+        return (
+          held.length > 0 && (
+            <p key={name}>
+              Disruption budget {name} holds {held.join(", ")}: {status?.healthy} ready, and {status?.required} must
+              stay ready.
+            </p>
+          )
+        );
+      })}
+    </Notice>
+  );
+}
+
+function Load({ view, label, resource }: { view: NodeView; label: string; resource: Resource }) {
+  const format = resource === "cpuMillis" ? formatCpu : formatBytes;
+  const capacity = Number(view.node.device?.capacity?.[resource] ?? 0);
+  const used = view.usage?.[resource];
+  return (
+    <Stat
+      label={`${label} in use`}
+      value={
+        <>
+          {used === undefined ? NONE : format(used)} <small>of {format(capacity)}</small>
+        </>
+      }
+    >
+      <Meter label={`${label} in use`} value={Number(used ?? 0)} max={capacity} />
+      {format(view.reserved?.[resource])} reserved
+    </Stat>
+  );
+}
+
+function NodeContent({ view }: { view: NodeView }) {
+  const { node, usage } = view;
+  return (
+    <>
+      {!isReady(node) && (
+        <Notice tone={node.state === "NODE_STATE_LOST" ? "danger" : "warn"} title={capitalize(node.stateReason)}>
+          Became {enumLabel(node.state, "NODE_STATE_").toLowerCase()} <Time ms={node.stateSinceMs} />.
+        </Notice>
+      )}
+      {!!usage?.pressure.length && (
+        <Notice tone="warn">The node is low on {usage.pressure.join(" and ")}, and takes no new replicas.</Notice>
+      )}
+      {node.draining && <DrainProgress view={view} />}
+      <div className="stats">
+        <Load view={view} label="CPU" resource="cpuMillis" />
+        <Load view={view} label="Memory" resource="memoryBytes" />
+        <Load view={view} label="Storage" resource="storageBytes" />
+        <Stat label="Round trip" value={Number(usage?.rttUs) ? `${(Number(usage?.rttUs) / 1000).toFixed(1)} ms` : NONE}>
+          {usage ? "To its coordinator" : "Not connected"}
+        </Stat>
+      </div>
+      <Tabs
+        tabs={[
+          { id: "details", label: "Details", content: <NodeDetails view={view} /> },
+          { id: "replicas", label: "Replicas", count: view.replicas, content: <Replicas id={node.id} /> },
+          { id: "events", label: "Events", content: <EventList resource={`node/${node.id}`} /> },
+        ]}
+      />
+    </>
+  );
+}
+
+export function NodePage({ id }: { id: string }) {
+  const { data, error } = useApi("GetNode", { id }, { everyMs: 2000 });
+  const view = error ? undefined : (data?.node as NodeView | undefined);
+  return (
+    <Page
+      title={view?.node.id ?? id}
+      crumbs={[["Nodes", "/nodes"]]}
+      badge={view && <NodeBadge view={view} />}
+      actions={
+        view && (
+          <>
+            <LinkButton icon={Waypoints} href={path`/network?from=${view.node.id}`}>
+              Paths
+            </LinkButton>
+            <Maintenance view={view} />
+          </>
+        )
+      }
+    >
+      <Async of={{ data: view, error }}>{(loaded) => <NodeContent view={loaded} />}</Async>
+    </Page>
+  );
+}

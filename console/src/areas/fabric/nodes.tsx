@@ -1,0 +1,72 @@
+import { Server } from "lucide-react";
+import { type Column, Empty, Page, path, Table } from "@/ui";
+import { AddDevice } from "./add-device";
+import {
+  availability,
+  batteryPercent,
+  DeviceClass,
+  deviceClass,
+  loadMeter,
+  NodeBadge,
+  nodeStatus,
+  Power,
+  utilisation,
+} from "./node-status";
+import { type NodeView, useNodes } from "./use-nodes";
+
+const COLUMNS: Column<NodeView>[] = [
+  { header: "Name", value: ({ node }) => node.id },
+  { header: "Status", width: 128, value: (view) => nodeStatus(view)[0], cell: (view) => <NodeBadge view={view} /> },
+  {
+    header: "Class",
+    width: 108,
+    hide: "phone",
+    value: ({ node }) => deviceClass(node),
+    cell: ({ node }) => <DeviceClass node={node} />,
+  },
+  { header: "Zone", hide: "tablet", value: ({ node }) => [node.region, node.zone].filter(Boolean).join("/") },
+  { header: "Power", width: 88, value: batteryPercent, cell: (view) => <Power view={view} /> },
+  {
+    header: "CPU",
+    width: 128,
+    hide: "phone",
+    value: (view) => utilisation(view, "cpuMillis"),
+    cell: (view) => loadMeter(view, "cpuMillis", "CPU in use"),
+  },
+  {
+    header: "Memory",
+    width: 128,
+    hide: "tablet",
+    value: (view) => utilisation(view, "memoryBytes"),
+    cell: (view) => loadMeter(view, "memoryBytes", "Memory in use"),
+  },
+  { header: "Replicas", width: 84, align: "right", hide: "tablet", value: ({ replicas }) => replicas },
+  {
+    header: "Reliability",
+    width: 100,
+    align: "right",
+    hide: "phone",
+    value: ({ node }) => node.reliability?.availablePermille,
+    cell: ({ node }) => availability(node),
+  },
+];
+
+export function NodesPage() {
+  return (
+    <Page title="Nodes" description="The devices that run the fabric's workloads." actions={<AddDevice />}>
+      <Table
+        label="nodes"
+        of={useNodes()}
+        columns={COLUMNS}
+        rowKey={({ node }) => node.id}
+        href={({ node }) => path`/nodes/${node.id}`}
+        sort="Name"
+        empty={
+          <Empty icon={Server} title="No nodes">
+            Add a device, or run <code>cloudlessctl join</code>.
+          </Empty>
+        }
+      />
+    </Page>
+  );
+}
