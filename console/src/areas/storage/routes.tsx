@@ -1,5 +1,19 @@
-import { Switch } from "wouter";
+import "./storage.css";
+import { Route, Switch } from "wouter";
+import { NotFound } from "@/ui";
+import { BucketPage, BucketsPage } from "./buckets";
+import { SnapshotsPage } from "./snapshots";
+import { VolumePage, VolumesPage } from "./volumes";
 
 export default function Routes() {
-  return <Switch>{null}</Switch>;
+  return (
+    <Switch>
+      <Route path="/volumes" component={VolumesPage} />
+      <Route path="/volumes/:namespace/:name">{(params) => <VolumePage {...params} />}</Route>
+      <Route path="/snapshots" component={SnapshotsPage} />
+      <Route path="/buckets" component={BucketsPage} />
+      <Route path="/buckets/:namespace/:name">{(params) => <BucketPage {...params} />}</Route>
+      <Route component={NotFound} />
+    </Switch>
+  );
 }

@@ -1,0 +1,229 @@
+// Buckets are polled, because a watch does not report changes of their size.
+import { Archive, Lock } from "lucide-react";
+import { type Output, type Schema, useApi, useList, useNamespace, usePermissions } from "@/api";
+import {
+  Async,
+  Card,
+  type Column,
+  capitalize,
+  Empty,
+  formatBytes,
+  formatCount,
+  formatTime,
+  KeyValue,
+  Labels,
+  Loading,
+  Notice,
+  Page,
+  plural,
+  Stat,
+  Table,
+  Tabs,
+  Time,
+} from "@/ui";
+import {
+  CREATED,
+  hrefIn,
+  keyOf,
+  NAME,
+  NAMESPACE,
+  nameOf,
+  type ResourceName,
+  type Status,
+  StatusBadge,
+} from "@/ui/resource";
+import { ObjectBrowser } from "./objects";
+
+type Bucket = Schema<"Bucket">;
+type Health = Output<"GetBucketHealth">;
+
+function condition({ health, holders, replicationFactor }: Health): Status {
+  if (Number(health?.lost)) return ["danger", "Data lost"];
+  if (Number(health?.unavailable)) return ["danger", "Unavailable"];
+  return Number(health?.degraded) || holders < replicationFactor ? ["warn", "Degraded"] : ["ok", "Healthy"];
+}
+
+/** What is wrong, and what to do. Empty if nothing is. */
+function trouble({ health, holders, replicationFactor }: Health): string {
+  if (Number(health?.lost))
+    return `No node has ${formatCount(health?.lost)} of its ${plural(health?.chunks, "chunk")}.`;
+  if (Number(health?.unavailable))
+    return `${plural(health?.unavailable, "chunk")} cannot be read until a node returns.`;
+  if (holders < replicationFactor) {
+    return `Each of its ${plural(replicationFactor, "copy", "copies")} needs a storage node of its own, and the fabric has ${holders}.`;
+  }
+  return Number(health?.degraded)
+    ? `${plural(health?.degraded, "chunk")} lack a copy. Repair is ${Number(health?.pending) ? "at work" : "waiting"}.`
+    : "";
+}
+
+function Durability({ bucket }: { bucket: Bucket }) {
+  const { data } = useApi("GetBucketHealth", nameOf(bucket), { everyMs: 15_000 });
+  if (!data?.health) return null;
+  const { chunks, survives } = data.health;
+  return (
+    <>
+      <StatusBadge status={condition(data)} />{" "}
+      {Number(chunks) > 0 && survives >= 0 && (
+        <span className="muted hide-phone">survives {plural(survives, "node loss", "node losses")}</span>
+      )}
+    </>
+  );
+}
+
+const COLUMNS: Column<Bucket>[] = [
+  NAME,
+  NAMESPACE,
+  { header: "Durability", cell: (bucket) => <Durability bucket={bucket} /> },
+  { header: "Copies", value: (bucket) => bucket.spec?.replicationFactor, width: 76, align: "right", hide: "tablet" },
+  {
+    header: "Objects",
+    value: (bucket) => Number(bucket.status?.objects),
+    cell: (bucket) => formatCount(bucket.status?.objects),
+    width: 96,
+    align: "right",
+    hide: "phone",
+  },
+  {
+    header: "Size",
+    value: (bucket) => Number(bucket.status?.sizeBytes),
+    cell: (bucket) => formatBytes(bucket.status?.sizeBytes),
+    width: 96,
+    align: "right",
+  },
+  CREATED,
+];
+
+export function BucketsPage() {
+  return (
+    <Page title="Buckets">
+      <Table
+        label="buckets"
+        of={useList("ListBuckets", useNamespace().scope, (page) => page.buckets)}
+        columns={COLUMNS}
+        rowKey={keyOf}
+        href={hrefIn("buckets")}
+        sort="Name"
+        empty={
+          <Empty icon={Archive} title="No buckets">
+            A bucket stores objects on several nodes. Create one with <code>cloudlessctl bucket create</code>.
+          </Empty>
+        }
+      />
+    </Page>
+  );
+}
+
+function Figures({ bucket: { spec, status }, answer }: { bucket: Bucket; answer: Health | undefined }) {
+  const { chunks, survives = 0, survivesWithAbsent = 0 } = answer?.health ?? {};
+  const stored = Number(chunks) > 0;
+  return (
+    <div className="stats">
+      <Stat label="Objects" value={formatCount(status?.objects)}>
+        {plural(status?.versions, "earlier version")}
+      </Stat>
+      <Stat label="Size" value={formatBytes(status?.sizeBytes)}>
+        {Number(spec?.quotaBytes) ? `of ${formatBytes(spec?.quotaBytes)}` : "no quota"}
+      </Stat>
+      <Stat label="Copies" value={spec?.replicationFactor}>
+        {plural(status?.storageNodes, "storage node")}
+      </Stat>
+      <Stat
+        label="Survives"
+        value={
+          stored && survives >= 0 ? (
+            <>
+              {survives} <small>node {survives === 1 ? "loss" : "losses"}</small>
+            </>
+          ) : (
+            "–"
+          )
+        }
+      >
+        {!stored
+          ? "no chunks are stored"
+          : survivesWithAbsent > survives
+            ? `${survivesWithAbsent} once absent nodes return`
+            : plural(chunks, "chunk")}
+      </Stat>
+    </div>
+  );
+}
+
+function Details({ bucket, answer }: { bucket: Bucket; answer: Health | undefined }) {
+  const { spec, status, metadata } = bucket;
+  const health = answer?.health;
+  const endpoints = useApi("ListS3Endpoints", { namespace: metadata?.namespace }, { everyMs: 30_000 }).data?.endpoints;
+  const idle = Number(health?.degraded) ? "Waiting" : "Idle";
+  return (
+    <div className="columns">
+      <Card title="Bucket">
+        <KeyValue
+          items={[
+            ["Namespace", metadata?.namespace],
+            ["Storage class", capitalize(spec?.storageClass ?? "")],
+            ["Versioning", capitalize(spec?.versioning || "off")],
+            ["Incomplete uploads", formatCount(status?.uploads)],
+            ["S3 endpoints", endpoints?.join(", ")],
+            ["Labels", <Labels key="labels" labels={metadata?.labels} />],
+            ["Created", formatTime(bucket.createdAtMs)],
+          ]}
+        />
+      </Card>
+      <Card title="Durability">
+        <KeyValue
+          items={[
+            ["Chunks", formatCount(health?.chunks)],
+            ["Degraded", formatCount(health?.degraded)],
+            ["Unavailable", formatCount(health?.unavailable)],
+            ["Lost", formatCount(health?.lost)],
+            ["Recoded 4+2", formatCount(health?.recoded)],
+            ["Repair", Number(health?.pending) ? `Working on ${plural(health?.pending, "chunk")}` : idle],
+            ["Counted", <Time key="counted" ms={answer?.surveyedAtMs} />],
+          ]}
+        />
+        <p className="hint">Small objects are stored with the coordinators' metadata, and have no chunks.</p>
+      </Card>
+    </div>
+  );
+}
+
+function Objects({ namespace, name }: ResourceName) {
+  const allowed = usePermissions(namespace);
+  if (!allowed) return <Loading />;
+  if (allowed.has("IssueBucketKey")) return <ObjectBrowser namespace={namespace} bucket={name} />;
+  return (
+    <Card>
+      <Empty icon={Lock} title="You may not see the objects">
+        Reading a bucket's data needs the operator role.
+      </Empty>
+    </Card>
+  );
+}
+
+export function BucketPage({ namespace, name }: ResourceName) {
+  const { data, error } = useApi("GetBucket", { namespace, name });
+  const answer = useApi("GetBucketHealth", data ? { namespace, name } : null).data;
+  return (
+    <Page
+      title={name}
+      crumbs={[["Buckets", "/buckets"]]}
+      badge={answer && !error && <StatusBadge status={condition(answer)} />}
+    >
+      <Async of={{ data: data?.bucket, error }}>
+        {(bucket) => (
+          <>
+            <Figures bucket={bucket} answer={answer} />
+            {answer && trouble(answer) && <Notice tone={condition(answer)[0]}>{trouble(answer)}</Notice>}
+            <Tabs
+              tabs={[
+                { id: "objects", label: "Objects", content: <Objects namespace={namespace} name={name} /> },
+                { id: "details", label: "Details", content: <Details bucket={bucket} answer={answer} /> },
+              ]}
+            />
+          </>
+        )}
+      </Async>
+    </Page>
+  );
+}

@@ -1,0 +1,183 @@
+import { Camera, Trash2 } from "lucide-react";
+import { useMemo, useState } from "react";
+import { Can, call, type Schema, useLive, useNamespace } from "@/api";
+import {
+  Button,
+  type Column,
+  Confirm,
+  capitalize,
+  Empty,
+  enumLabel,
+  formatBytes,
+  formatCount,
+  Link,
+  type Loadable,
+  Page,
+  path,
+  Table,
+  TextField,
+  type Tone,
+} from "@/ui";
+import { CREATED, keyOf, NAMESPACE, nameOf, type ResourceName, type Status, statusColumn } from "@/ui/resource";
+
+export type Snapshot = Schema<"VolumeSnapshot">;
+
+export function progressOf(progress: Schema<"TaskProgress"> | undefined): string {
+  const { step, doneBytes, totalBytes, message } = progress ?? {};
+  const amounts = Number(totalBytes) && `${formatBytes(doneBytes)} of ${formatBytes(totalBytes)}`;
+  return [step, amounts, message].filter(Boolean).join(", ");
+}
+
+const TONES: Record<string, Tone> = { Pending: "warn", Capturing: "info", Ready: "ok", Failed: "danger" };
+
+function snapshotStatus({ status, deleting }: Snapshot): Status {
+  const phase = deleting ? "Deleting" : enumLabel(status?.phase, "SNAPSHOT_PHASE_");
+  return [TONES[phase] ?? "neutral", phase];
+}
+
+function NameAndNote({ snapshot: { metadata, status } }: { snapshot: Snapshot }) {
+  const note = status?.message || (status?.root ? "" : progressOf(status?.progress));
+  return (
+    <>
+      <span className="row-link">{metadata?.name}</span> {note && <span className="muted">{capitalize(note)}</span>}
+    </>
+  );
+}
+
+function measured(
+  header: string,
+  field: "sizeBytes" | "transferredBytes" | "files",
+  hide: "phone" | "tablet",
+): Column<Snapshot> {
+  const format = field === "files" ? formatCount : formatBytes;
+  return {
+    header,
+    value: ({ status }) => Number(status?.[field]),
+    cell: ({ status }) => (status?.root ? format(status[field]) : undefined),
+    width: 90,
+    align: "right",
+    hide,
+  };
+}
+
+const VOLUME: Column<Snapshot> = {
+  header: "Volume",
+  value: ({ spec }) => spec?.volume,
+  cell: ({ metadata, spec }) => (
+    <Link href={path`/volumes/${metadata?.namespace}/${spec?.volume}`}>{spec?.volume}</Link>
+  ),
+  width: 140,
+  hide: "phone",
+};
+
+export function SnapshotTable({ of, ofOneVolume }: { of: Loadable<Snapshot[]>; ofOneVolume?: boolean }) {
+  const [deleting, setDeleting] = useState<ResourceName>();
+  const columns = useMemo(
+    (): Column<Snapshot>[] => [
+      {
+        header: "Name",
+        value: ({ metadata }) => metadata?.name,
+        cell: (row) => <NameAndNote snapshot={row} />,
+        wrap: true,
+      },
+      ...(ofOneVolume ? [] : [{ ...NAMESPACE, hide: "tablet" as const }, VOLUME]),
+      statusColumn(snapshotStatus, 110),
+      {
+        header: "Trigger",
+        value: ({ status }) => enumLabel(status?.trigger, "SNAPSHOT_TRIGGER_"),
+        width: 90,
+        hide: "tablet",
+      },
+      measured("Size", "sizeBytes", "phone"),
+      measured("Added", "transferredBytes", "tablet"),
+      ...(ofOneVolume ? [measured("Files", "files", "tablet")] : []),
+      { ...CREATED, hide: "phone" },
+      {
+        header: "",
+        cell: (row) =>
+          !row.deleting && (
+            <Can rpc="DeleteVolumeSnapshot" namespace={row.metadata?.namespace}>
+              <Button
+                variant="ghost"
+                small
+                icon={Trash2}
+                aria-label={`Delete ${row.metadata?.name}`}
+                onClick={() => setDeleting(nameOf(row))}
+              />
+            </Can>
+          ),
+        width: 44,
+      },
+    ],
+    [ofOneVolume],
+  );
+  return (
+    <>
+      <Table
+        label="snapshots"
+        of={of}
+        columns={columns}
+        rowKey={keyOf}
+        sort="-Created"
+        filter={!ofOneVolume}
+        empty={
+          <Empty icon={Camera} title="No snapshots">
+            A snapshot keeps the files of a volume as they were at one moment.
+          </Empty>
+        }
+      />
+      {deleting && (
+        <Confirm
+          title={`Delete ${deleting.name}?`}
+          action="Delete"
+          danger
+          done="Deleting the snapshot"
+          onClose={() => setDeleting(undefined)}
+          onConfirm={() => call("DeleteVolumeSnapshot", deleting)}
+        >
+          <p>No volume can be restored from it afterwards. The volume and its other snapshots are not affected.</p>
+        </Confirm>
+      )}
+    </>
+  );
+}
+
+export function SnapshotsPage() {
+  return (
+    <Page title="Snapshots">
+      <SnapshotTable of={useLive("WatchVolumeSnapshots", useNamespace().scope)} />
+    </Page>
+  );
+}
+
+/** The name that `cloudlessctl volume snapshot` would choose. */
+function suggestedName(volume: string): string {
+  const stamp = new Date().toISOString().slice(0, 19).replace(/[-:]/g, "").replace("T", "-");
+  return `${volume.slice(0, 200).replace(/[.-]+$/, "")}.${stamp}`;
+}
+
+export function SnapshotDialog({ volume, onClose }: { volume: ResourceName; onClose(): void }) {
+  const [name, setName] = useState(() => suggestedName(volume.name));
+  return (
+    <Confirm
+      title={`Take a snapshot of ${volume.name}`}
+      action="Take snapshot"
+      done="Taking the snapshot"
+      onClose={onClose}
+      onConfirm={() =>
+        call("PutVolumeSnapshot", {
+          name,
+          metadata: { name, namespace: volume.namespace },
+          spec: { volume: volume.name },
+          expectedRevision: "0",
+        })
+      }
+    >
+      <TextField label="Name" required value={name} onChange={setName} />
+      <p className="muted">
+        Its replicas pause briefly. It holds the files as they would be after a power cut, and is kept until you delete
+        it.
+      </p>
+    </Confirm>
+  );
+}

@@ -1,0 +1,233 @@
+import { ExternalLink, Globe } from "lucide-react";
+import { type Schema, useLive, useNamespace } from "@/api";
+import {
+  Async,
+  Card,
+  type Column,
+  capitalize,
+  Empty,
+  formatBytes,
+  formatTime,
+  KeyValue,
+  Labels,
+  Link,
+  NONE,
+  Notice,
+  Page,
+  Prose,
+  path,
+  Table,
+  Time,
+} from "@/ui";
+import {
+  CREATED,
+  hrefIn,
+  keyOf,
+  NAME,
+  NAMESPACE,
+  nameOf,
+  oneOf,
+  type ResourceName,
+  type Status,
+  StatusBadge,
+  statusColumn,
+} from "@/ui/resource";
+
+type Ingress = Schema<"Ingress">;
+type Certificate = NonNullable<Ingress["status"]>["certificates"][number];
+
+interface Route {
+  namespace: string;
+  /** Host and path. */
+  text: string;
+  /** Absent for a wildcard host, and while no node serves a route without a host. */
+  url: string | undefined;
+  service: string;
+  port: string;
+}
+
+/** The scheme is ours, and the host is checked, so no manifest can make a link run a script. */
+function urlOf({ status }: Ingress, host: string, pathname: string): string | undefined {
+  const wildcard = host.replace(/^[^.]+/, "*");
+  const secure = status?.certificates.some((each) => [host, wildcard].includes(each.host) && each.state === "Ready");
+  const address = (secure ? status?.httpsAddresses : status?.addresses)?.[0];
+  const port = address?.match(/:\d+$/)?.[0] ?? "";
+  const authority = host ? host + port : address;
+  const origin = `${secure ? "https" : "http"}://${authority}`;
+  if (!authority || !/^[\w.:[\]-]+$/.test(authority) || !URL.canParse(origin)) return undefined;
+  const url = new URL(origin);
+  url.pathname = pathname;
+  return url.href;
+}
+
+function routesOf(ingress: Ingress): Route[] {
+  const { namespace } = nameOf(ingress);
+  const { rules = [], defaultBackend } = ingress.spec ?? {};
+  const fallback = defaultBackend?.service ? [{ ...defaultBackend, host: "", path: "/" }] : [];
+  return [...rules, ...fallback].map(({ host, path: pathname, service, port }) => ({
+    namespace,
+    text: (host || "*") + (pathname === "/" ? "" : pathname),
+    url: urlOf(ingress, host, pathname),
+    service,
+    port,
+  }));
+}
+
+function RouteLink({ route: { url, text } }: { route: Route }) {
+  if (!url) return <span>{text}</span>;
+  return (
+    <a href={url} target="_blank" rel="noopener noreferrer">
+      {url.replace(/\/$/, "")} <ExternalLink />
+    </a>
+  );
+}
+
+function RouteLinks({ routes }: { routes: Route[] }) {
+  const distinct = new Map(routes.map((route) => [route.text, route]));
+  if (!distinct.size) return <span className="muted">{NONE}</span>;
+  return (
+    <span className="route-links">
+      {[...distinct].map(([text, route]) => (
+        <RouteLink key={text} route={route} />
+      ))}
+    </span>
+  );
+}
+
+/** The URLs under which ingresses publish any of these services. */
+export function IngressLinks({ namespace, services }: { namespace: string; services: string[] }) {
+  const routes = useLive("WatchIngresses", { namespace }).data?.flatMap(routesOf) ?? [];
+  return <RouteLinks routes={routes.filter((route) => services.includes(route.service))} />;
+}
+
+function ingressStatus({ status }: Ingress): Status {
+  if (status?.ready) return ["ok", "Ready"];
+  return ["warn", status?.problems.find((problem) => !problem.warning)?.reason ?? "Pending"];
+}
+
+const COLUMNS: Column<Ingress>[] = [
+  NAME,
+  NAMESPACE,
+  statusColumn(ingressStatus, 160),
+  {
+    header: "URLs",
+    value: (ingress) =>
+      routesOf(ingress)
+        .map((route) => route.text)
+        .join(" "),
+    cell: (ingress) => <RouteLinks routes={routesOf(ingress).slice(0, 5)} />,
+    wrap: true,
+    hide: "phone",
+  },
+  CREATED,
+];
+
+export function IngressesPage() {
+  return (
+    <Page title="Ingresses">
+      <Table
+        label="ingresses"
+        of={useLive("WatchIngresses", useNamespace().scope)}
+        columns={COLUMNS}
+        rowKey={keyOf}
+        href={hrefIn("ingresses")}
+        sort="Name"
+        empty={
+          <Empty icon={Globe} title="No ingresses">
+            An ingress publishes services under a host name, with HTTPS.
+          </Empty>
+        }
+      />
+    </Page>
+  );
+}
+
+const ROUTES: Column<Route>[] = [
+  { header: "URL", cell: (route) => <RouteLink route={route} />, wrap: true },
+  {
+    header: "Service",
+    cell: ({ namespace, service, port }) => (
+      <Link href={path`/services/${namespace}/${service}`}>{port ? `${service}:${port}` : service}</Link>
+    ),
+    width: 150,
+  },
+];
+
+const CERTIFICATES: Column<Certificate>[] = [
+  { header: "Host", value: (certificate) => certificate.host || "*" },
+  statusColumn(({ state }) => [state === "Ready" ? "ok" : state === "Pending" ? "info" : "danger", state], 110),
+  { header: "Issuer", value: (certificate) => certificate.issuer, width: 80, hide: "phone" },
+  { header: "Expires", cell: (certificate) => <Time ms={certificate.expiresAtMs} />, width: 90, align: "right" },
+];
+
+function IngressView({ ingress }: { ingress: Ingress }) {
+  const { spec, status } = ingress;
+  const routes = routesOf(ingress);
+  return (
+    <>
+      {status?.problems.map(({ reason, host, message, remedy, warning }) => (
+        <Notice key={reason + host + message} tone={warning ? "info" : "warn"}>
+          <p>
+            <Prose text={capitalize(message)} />
+          </p>
+          {remedy && (
+            <p className="muted">
+              <Prose text={capitalize(remedy)} />
+            </p>
+          )}
+        </Notice>
+      ))}
+      <div className="columns">
+        <div className="stack">
+          <Card title="Routes" flush>
+            <Table
+              label="routes"
+              of={{ data: routes }}
+              columns={ROUTES}
+              rowKey={(route) => String(routes.indexOf(route))}
+              filter={false}
+            />
+          </Card>
+          {!!status?.certificates.length && (
+            <Card title="Certificates" flush>
+              <Table
+                label="certificates"
+                of={{ data: status.certificates }}
+                columns={CERTIFICATES}
+                rowKey={(certificate) => certificate.host}
+                filter={false}
+              />
+            </Card>
+          )}
+        </div>
+        <Card title="Ingress">
+          <KeyValue
+            items={[
+              ["Served by", status?.nodes.flatMap(({ node, serving }) => (serving ? node : [])).join(", ")],
+              ["HTTP", status?.addresses.join(", ")],
+              ["HTTPS", status?.httpsAddresses.join(", ")],
+              spec?.basicAuth?.secret && ["Basic auth", `Users of secret ${spec.basicAuth.secret}`],
+              ["Open to", spec?.allowFrom.join(", ") || "Any address"],
+              Number(spec?.maxBodySizeBytes) > 0 && ["Largest body", formatBytes(spec?.maxBodySizeBytes)],
+              ["Labels", <Labels key="labels" labels={ingress.metadata?.labels} />],
+              ["Created", formatTime(ingress.createdAtMs)],
+            ]}
+          />
+        </Card>
+      </div>
+    </>
+  );
+}
+
+export function IngressPage(wanted: ResourceName) {
+  const found = oneOf(useLive("WatchIngresses", { namespace: wanted.namespace }), "ingress", wanted);
+  return (
+    <Page
+      title={wanted.name}
+      crumbs={[["Ingresses", "/ingresses"]]}
+      badge={found.data && <StatusBadge status={ingressStatus(found.data)} />}
+    >
+      <Async of={found}>{(ingress) => <IngressView ingress={ingress} />}</Async>
+    </Page>
+  );
+}

@@ -1,0 +1,132 @@
+import { Network } from "lucide-react";
+import { useMemo } from "react";
+import { type Schema, useLive, useNamespace } from "@/api";
+import { Async, Card, type Column, Empty, formatTime, KeyValue, Labels, Link, Page, path, plural, Table } from "@/ui";
+import {
+  CREATED,
+  hrefIn,
+  keyOf,
+  linksTo,
+  NAME,
+  NAMESPACE,
+  nameOf,
+  nodeColumn,
+  oneOf,
+  type ResourceName,
+  type Status,
+  StatusBadge,
+  statusColumn,
+} from "@/ui/resource";
+import { IngressLinks } from "./ingresses";
+
+type Service = Schema<"Service">;
+type Endpoint = Schema<"ServiceEndpoint">;
+
+function serviceStatus({ spec, endpoints }: Service): Status {
+  if (spec?.externalName) return ["neutral", "External"];
+  const ready = endpoints.filter((endpoint) => !endpoint.notReady).length;
+  return ready ? ["ok", plural(ready, "endpoint")] : ["warn", "No endpoints"];
+}
+
+function addressOf({ spec, virtualIp }: Service): string {
+  return spec?.externalName || virtualIp || "Headless";
+}
+
+function portsOf({ spec, nodePorts }: Service): string {
+  const listed = spec?.ports.map(({ port, protocol, nodePort }, index) => {
+    const onNodes = nodePorts[index] || nodePort;
+    return `${port}/${protocol === "PROTOCOL_UDP" ? "UDP" : "TCP"}${onNodes ? ` (node port ${onNodes})` : ""}`;
+  });
+  return listed?.join(", ") || (spec?.allPorts ? "All" : "");
+}
+
+const COLUMNS: Column<Service>[] = [
+  NAME,
+  NAMESPACE,
+  statusColumn(serviceStatus, 140),
+  { header: "Address", value: addressOf, width: 150, hide: "phone" },
+  { header: "Ports", value: portsOf, hide: "tablet" },
+  CREATED,
+];
+
+export function ServicesPage() {
+  return (
+    <Page title="Services">
+      <Table
+        label="services"
+        of={useLive("WatchServices", useNamespace().scope)}
+        columns={COLUMNS}
+        rowKey={keyOf}
+        href={hrefIn("services")}
+        sort="Name"
+        empty={
+          <Empty icon={Network} title="No services">
+            A service gives the replicas of a workload one name and address.
+          </Empty>
+        }
+      />
+    </Page>
+  );
+}
+
+function ServiceView({ service }: { service: Service }) {
+  const { namespace, name } = nameOf(service);
+  const { spec } = service;
+  const workloads = [spec, ...(spec?.backends ?? [])].flatMap((backend) => backend?.workload || []);
+  const columns = useMemo(
+    (): Column<Endpoint>[] => [
+      {
+        header: "Replica",
+        value: (endpoint) => endpoint.replicaId,
+        cell: ({ replicaId }) =>
+          replicaId ? <Link href={path`/replicas/${namespace}/${replicaId}`}>{replicaId}</Link> : "External",
+      },
+      { header: "Address", value: (endpoint) => endpoint.address, width: 130 },
+      nodeColumn((endpoint) => endpoint.nodeId),
+    ],
+    [namespace],
+  );
+  return (
+    <div className="columns">
+      <Card title="Service">
+        <KeyValue
+          items={[
+            ["DNS name", `${name}.${namespace}.svc.cloudless`],
+            ["Address", addressOf(service)],
+            ["Ports", portsOf(service)],
+            ["URLs", <IngressLinks key="urls" namespace={namespace} services={[name]} />],
+            workloads.length
+              ? ["Workloads", linksTo("workloads", namespace, workloads)]
+              : ["Selector", <Labels key="selector" labels={spec?.selector} />],
+            ["Open to", [namespace, ...(spec?.allowFrom ?? [])].join(", ")],
+            ["Labels", <Labels key="labels" labels={service.metadata?.labels} />],
+            ["Created", formatTime(service.createdAtMs)],
+          ]}
+        />
+      </Card>
+      <Card title="Endpoints" flush>
+        <Table
+          label="endpoints"
+          of={{ data: service.endpoints }}
+          columns={columns}
+          rowKey={(endpoint) => `${endpoint.backend}/${endpoint.replicaId}/${endpoint.address}`}
+          filter={false}
+          empty={<Empty title="No replica is ready" />}
+        />
+      </Card>
+    </div>
+  );
+}
+
+export function ServicePage(wanted: ResourceName) {
+  const found = oneOf(useLive("WatchServices", { namespace: wanted.namespace }), "service", wanted);
+  return (
+    <Page
+      title={wanted.name}
+      crumbs={[["Services", "/services"]]}
+      badge={found.data && <StatusBadge status={serviceStatus(found.data)} />}
+    >
+      <Async of={found}>{(service) => <ServiceView service={service} />}</Async>
+    </Page>
+  );
+}

@@ -1,0 +1,113 @@
+// What a workload asks for, and the services and ingresses in front of it.
+import { type Schema, useLive } from "@/api";
+import { Card, CodeBlock, enumLabel, formatBytes, formatCpu, formatTime, KeyValue, Labels } from "@/ui";
+import { linksTo, nameOf } from "@/ui/resource";
+import { IngressLinks } from "./ingresses";
+import { type Container, hasRuns, sourceOf, type Workload } from "./status";
+
+export function amounts(amount: Schema<"ResourceAmounts"> | undefined): string {
+  const cpu = Number(amount?.cpuMillis ?? 0);
+  const memory = Number(amount?.memoryBytes ?? 0);
+  return [cpu && `${formatCpu(cpu)} CPU`, memory && `${formatBytes(memory)} memory`].filter(Boolean).join(", ");
+}
+
+function variable({ name, value, valueFrom: from }: Schema<"EnvVar">): string {
+  if (from?.secretKeyRef) return `${name}=<secret ${from.secretKeyRef.name}/${from.secretKeyRef.key}>`;
+  if (from?.configMapKeyRef) return `${name}=<config map ${from.configMapKeyRef.name}/${from.configMapKeyRef.key}>`;
+  const field = from?.fieldRef?.fieldPath ?? from?.resourceFieldRef?.resource;
+  return `${name}=${field ? `<${field}>` : value}`;
+}
+
+function ContainerCard({ container, title }: { container: Container; title: string }) {
+  const { command, args, ports, resources, env, volumeMounts } = container;
+  const words = [...command, ...args].map((word) => (/[\s"]/.test(word) ? JSON.stringify(word) : word));
+  const portList = ports.map((port) => `${port.containerPort}/${enumLabel(port.protocol, "PROTOCOL_").toUpperCase()}`);
+  return (
+    <Card title={`${title} ${container.name}`}>
+      <KeyValue
+        items={[
+          [container.image ? "Image" : "Program", sourceOf(container)],
+          words.length > 0 && [
+            "Command",
+            <span key="command" className="mono">
+              {words.join(" ")}
+            </span>,
+          ],
+          ["Ports", portList.join(", ")],
+          ["Requests", amounts(resources?.requests)],
+          ["Limits", amounts(resources?.limits)],
+          volumeMounts.length > 0 && [
+            "Mounts",
+            volumeMounts.map(({ mountPath, name, readOnly }) => (
+              <p key={mountPath}>
+                {mountPath}{" "}
+                <span className="muted">
+                  from {name}
+                  {readOnly && ", read-only"}
+                </span>
+              </p>
+            )),
+          ],
+        ]}
+      />
+      {env.length > 0 && (
+        <CodeBlock label={`environment of ${container.name}`} text={env.map(variable).join("\n")} wrap />
+      )}
+    </Card>
+  );
+}
+
+function selects({ spec }: Schema<"Service">, workload: Workload): boolean {
+  const labels = { ...workload.metadata?.labels, ...workload.spec?.replicaLabels };
+  return [spec, ...(spec?.backends ?? [])].some((backend) => {
+    const wanted = Object.entries(backend?.selector ?? {});
+    return wanted.length
+      ? wanted.every(([key, value]) => labels[key] === value)
+      : backend?.workload === workload.metadata?.name;
+  });
+}
+
+export function WorkloadDetails({ workload }: { workload: Workload }) {
+  const { metadata, spec } = workload;
+  const { namespace } = nameOf(workload);
+  const services = (useLive("WatchServices", { namespace }).data ?? [])
+    .filter((service) => selects(service, workload))
+    .map((service) => nameOf(service).name);
+  const volumes = spec?.volumes.flatMap(({ persistent }) => persistent?.name || []) ?? [];
+  return (
+    <div className="columns">
+      <Card title="Workload">
+        <KeyValue
+          items={[
+            ["Services", linksTo("services", namespace, services)],
+            ["URLs", <IngressLinks key="urls" namespace={namespace} services={services} />],
+            volumes.length > 0 && ["Volumes", linksTo("volumes", namespace, volumes)],
+            spec?.bucket?.name && ["Bucket", linksTo("buckets", namespace, [spec.bucket.name])],
+            !!spec?.dependsOn.length && [
+              "Depends on",
+              linksTo(
+                "workloads",
+                namespace,
+                spec.dependsOn.map((each) => each.workload),
+              ),
+            ],
+            spec?.schedule?.cron && ["Schedule", `${spec.schedule.cron} ${spec.schedule.timeZone}`],
+            !hasRuns(workload) && ["Strategy", enumLabel(spec?.rollout?.strategy, "ROLLOUT_STRATEGY_")],
+            ["Priority", spec?.priority],
+            ["Labels", <Labels key="labels" labels={metadata?.labels} />],
+            ["Annotations", <Labels key="annotations" labels={metadata?.annotations} />],
+            ["Created", formatTime(workload.createdAtMs)],
+          ]}
+        />
+      </Card>
+      <div className="stack">
+        {spec?.initContainers.map((each) => (
+          <ContainerCard key={each.name} title="Init container" container={each} />
+        ))}
+        {spec?.containers.map((each) => (
+          <ContainerCard key={each.name} title="Container" container={each} />
+        ))}
+      </div>
+    </div>
+  );
+}

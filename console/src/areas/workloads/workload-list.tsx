@@ -1,0 +1,62 @@
+import { Boxes, Plus } from "lucide-react";
+import { Can, useCan, useLive, useNamespace } from "@/api";
+import { type Column, Empty, LinkButton, Meter, Page, Table } from "@/ui";
+import { CREATED, hrefIn, keyOf, NAME, NAMESPACE, statusColumn } from "@/ui/resource";
+import { readiness, sourcesOf, typeOf, type Workload, workloadStatus } from "./status";
+
+export function Readiness({ workload }: { workload: Workload }) {
+  const [have, want] = readiness(workload) ?? [];
+  if (have === undefined) return <span className="muted">Not run yet</span>;
+  return (
+    <Meter label="Ready replicas" value={have} max={want} text={`${have}/${want}`} tone={workloadStatus(workload)[0]} />
+  );
+}
+
+export const READY: Column<Workload> = {
+  header: "Ready",
+  value: (workload) => readiness(workload)?.[0],
+  cell: (workload) => <Readiness workload={workload} />,
+  width: 130,
+  hide: "phone",
+};
+
+const COLUMNS: Column<Workload>[] = [
+  NAME,
+  NAMESPACE,
+  statusColumn(workloadStatus, 140),
+  READY,
+  { header: "Type", value: typeOf, width: 90, hide: "tablet" },
+  { header: "Image", value: (workload) => sourcesOf(workload.spec), hide: "tablet" },
+  CREATED,
+];
+
+export function WorkloadsPage() {
+  const workloads = useLive("WatchWorkloads", useNamespace().scope);
+  const hint = useCan("ApplyWorkloads") && "Deploy a manifest, a Compose file or Kubernetes YAML to start one.";
+  return (
+    <Page
+      title="Workloads"
+      actions={
+        <Can rpc="ApplyWorkloads">
+          <LinkButton href="/deploy" variant="primary" icon={Plus}>
+            Deploy
+          </LinkButton>
+        </Can>
+      }
+    >
+      <Table
+        label="workloads"
+        of={workloads}
+        columns={COLUMNS}
+        rowKey={keyOf}
+        href={hrefIn("workloads")}
+        sort="Name"
+        empty={
+          <Empty icon={Boxes} title="No workloads">
+            {hint}
+          </Empty>
+        }
+      />
+    </Page>
+  );
+}
