@@ -138,7 +138,7 @@ def _agents(directory: Path) -> list[AgentPlan]:
     battery.mkdir(parents=True, exist_ok=True)
     for name, text in {"type": "Battery", "status": "Discharging", "capacity": "64"}.items():
         (battery / name).write_text(f"{text}\n")
-    laptop = {"device-class": "laptop", "device-power-supply-dir": str(battery.parent), "owner-memory": "2Gi"}
+    laptop = {"device-class": "laptop", "power-supply-dir": str(battery.parent), "owner-memory": "2Gi"}
     return [
         AgentPlan("nas", 1, zone="cellar", settings={"device-class": "server"}, labels={GATEWAY_LABEL: "true"}),
         AgentPlan("pi", 2, zone="kitchen", settings={"device-class": "gateway", "owner-memory": "1Gi"}),
