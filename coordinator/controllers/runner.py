@@ -49,8 +49,10 @@ UNSETTLED_PLANS = 2000
 CONCURRENCY = 8  # plans of different keys whose proposals are under way at once
 _KEYS_PER_TURN = 2000
 _SHORT_S = 0.005  # of plans that take no longer one may follow the other at once
-_REST = 3.0  # so many times as long as a long plan took, no other begins
-_REST_SETTLED = 8.0  # the same, where it found nothing to do
+_REST = 3.0  # so many times as long as a long plan took, at most, a busy event loop is left to other work
+_PROBE_S = 0.001  # a sleep of this length that takes less than `_SHORT_S` shows an idle event loop
+_LONG_S = 0.02
+_REST_SETTLED = 8.0  # a key whose plan took `_LONG_S` and found nothing to do waits so many times as long
 
 
 class Key(Protocol):
@@ -100,11 +102,13 @@ class ReconcileLoop(Generic[S, K]):
         concurrency: int = CONCURRENCY,
         seconds: Callable[[], float] | None = None,
         describe: Callable[[Any], tracing.Attributes] = lambda plan: {},
+        exclusive: Callable[[Any], bool] = lambda plan: False,
     ) -> None:
         """`dirty` names the keys that a batch may concern, `all_keys` those of a state, both in the order in which
         they are looked at; `rng` gives the seeds and the jitter; `actor` is written into the log
         (`system/reconciler`); `name` labels metrics and log lines; `seconds` is the store's timer unless given;
-        `describe` says of a plan what its span shall tell."""
+        `describe` says of a plan what its span shall tell; no other plan is made until an `exclusive` one is
+        applied, because they would conflict."""
         self._store = store
         self._name = name
         self._dirty_of = dirty
@@ -115,6 +119,7 @@ class ReconcileLoop(Generic[S, K]):
         self._concurrency = concurrency
         self._seconds = seconds or store.seconds
         self._describe = describe
+        self._exclusive = exclusive
         self._term: _Term[S, K] | None = None
         self._ended: set[asyncio.Task[None]] = set()
         self._stopped = False
@@ -155,9 +160,10 @@ class _Term(Generic[S, K]):
         self._owner = owner
         self._number = owner._store.term
         self._dirty: dict[K, None] = {}  # in the order of marking
-        self._busy: set[K] = set()  # their proposals are under way
+        self._busy: set[K] = set()  # their proposals are under way, or they rest
         self._again: set[K] = set()  # busy ones that were marked meanwhile
         self._causes: dict[K, str] = {}  # of those that entries marked: the traces that these are part of
+        self._exclusive: asyncio.Task[None] | None = None  # proposes the plan that all others wait for
         self._timers: dict[K, asyncio.TimerHandle] = {}
         self._failures: dict[K, int] = {}
         self._streaks: dict[K, int] = {}
@@ -171,10 +177,11 @@ class _Term(Generic[S, K]):
             self._spawn(self._follow())
             self._spawn(self._plan_forever())
 
-    def _spawn(self, work: Any) -> None:
-        task = self._loop.create_task(work)
+    def _spawn(self, work: Any) -> asyncio.Task[None]:
+        task: asyncio.Task[None] = self._loop.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._ended)
+        return task
 
     def _ended(self, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
@@ -254,9 +261,8 @@ class _Term(Generic[S, K]):
     # What to do
 
     async def _plan_forever(self) -> None:
-        """Plans one key after the other, and lets the event loop turn between two. Long plans get a quarter of its
-        time: whatever else is to be done, heartbeats to be read among it, is done before the next one. What happens to
-        a key meanwhile (a workload of thousands gets a report for each replica) is one plan then, not many."""
+        """Plans one key after the other, and lets the event loop turn between two. After a long plan, whatever else is
+        to be done, heartbeats to be read among it, is done before the next one."""
         while True:
             await self._work.wait()
             await self._slots.acquire()
@@ -271,8 +277,28 @@ class _Term(Generic[S, K]):
             if not self._plan(key):
                 self._slots.release()
             took_s = self._owner._seconds() - began
-            rest = _REST if key in self._busy else _REST_SETTLED
-            await asyncio.sleep(rest * took_s if took_s > _SHORT_S else 0)
+            if took_s > _LONG_S and key not in self._busy:
+                self._busy.add(key)
+                self._spawn(self._rest(key, _REST_SETTLED * took_s))
+            if (proposing := self._exclusive) is not None:
+                self._exclusive = None
+                await asyncio.wait([proposing])
+            await (self._until_idle(_REST * took_s) if took_s > _SHORT_S else asyncio.sleep(0))
+
+    async def _rest(self, key: K, rest_s: float) -> None:
+        """What happens to the key meanwhile (a workload of thousands gets a report for each replica) leads to one plan,
+        not to many. Other keys do not wait."""
+        await asyncio.sleep(rest_s)
+        self._busy.discard(key)
+        self._resume(key)
+
+    async def _until_idle(self, limit_s: float) -> None:
+        seconds = self._owner._seconds
+        until_s = seconds() + limit_s
+        while (began := seconds()) < until_s:
+            await asyncio.sleep(_PROBE_S)
+            if seconds() - began < _SHORT_S:
+                return
 
     def _plan(self, key: K) -> bool:
         """Reconciles a key. True: its proposals are under way, and hold a slot."""
@@ -300,7 +326,9 @@ class _Term(Generic[S, K]):
         with tracing.span(tracer, f"reconcile {owner._name}", parent=cause, took_s=took_s) as span:
             if span.is_recording():
                 span.set_attributes({"key": str(key), "index": snapshot.index, **owner._describe(plan)})
-            self._spawn(self._propose(key, plan, snapshot))  # inherits the span as its parent
+            proposing = self._spawn(self._propose(key, plan, snapshot))  # inherits the span as its parent
+        if owner._exclusive(plan):
+            self._exclusive = proposing
         return True
 
     async def _propose(self, key: K, plan: Plan, snapshot: Snapshot[S]) -> None:

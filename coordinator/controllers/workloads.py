@@ -20,6 +20,7 @@ from cloudless.coordinator.store.store import Batch, Store
 from cloudless.core.model import NodeUsage, PlacementDecision
 
 _NODES_DESCRIBED: Final = 10
+_BATCH_MIN: Final = 16  # placements
 
 DECISIONS = Counter("cloudless_scheduling_decisions_total", "Scheduling decisions by result.", ["result"])
 _PLACED, _PENDING = DECISIONS.labels("placed"), DECISIONS.labels("pending")
@@ -68,7 +69,14 @@ def workload_loop(
         rng=rng,
         actor="system/reconciler",
         describe=_described,
+        exclusive=_is_batch,
     )
+
+
+def _is_batch(plan: workload.Plan) -> bool:
+    """Plans that are made on one state choose the same nodes, so that most of a second batch would be refused."""
+    planned = (each for command in plan.commands if isinstance(command, ApplyPlan) for each in command.replicas)
+    return sum(bool(each.placement.node_id) for each in planned) >= _BATCH_MIN
 
 
 def _described(plan: workload.Plan) -> Mapping[str, str | int]:

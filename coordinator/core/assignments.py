@@ -8,7 +8,7 @@ from cloudless.coordinator.core.config_maps import config_maps_of, nodes_using
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.policy.placement import policies_of
 from cloudless.coordinator.core.policy.signing import asks_for_signatures, signatures_of
-from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.state import State, WorkloadKey, spec_of_generation
 from cloudless.coordinator.core.volumes.attachments import current_attachments
 from cloudless.coordinator.core.volumes.inventory import nodes_holding
 from cloudless.coordinator.core.volumes.tasks import nodes_with_new_tasks
@@ -19,6 +19,7 @@ from cloudless.core.model import Assignment, Replica, SignatureDemand
 from cloudless.core.ordinals import ordinal_labels, replica_name
 from cloudless.core.policy import Policy
 from cloudless.core.references import reads_labels, secret_names
+from cloudless.core.remembered import remembered
 from cloudless.core.replacing import replace
 from cloudless.core.spec import (
     Ordinals,
@@ -46,7 +47,7 @@ def assignments_for(state: State, node_id: str) -> tuple[Assignment, ...]:
                 workload=replica.workload,
                 namespace=replica.namespace,
                 generation=replica.generation,
-                spec=replace(spec, replicas=0, rollout=Rollout(), ordinals=spec.ordinals and Ordinals()),
+                spec=_told(spec),
                 stopping=replica.stopping,
                 stop_reason=replica.stop_reason,
                 signatures=_signatures(state, replica, spec),
@@ -57,6 +58,11 @@ def assignments_for(state: State, node_id: str) -> tuple[Assignment, ...]:
             )
         )
     return tuple(assignments)
+
+
+@remembered  # the replicas of a generation then share one spec, which is compared and encoded once
+def _told(spec: WorkloadSpec) -> WorkloadSpec:
+    return replace(spec, replicas=0, rollout=Rollout(), ordinals=spec.ordinals and Ordinals())
 
 
 def _labels(state: State, replica: Replica, spec: WorkloadSpec) -> Mapping[str, str]:
@@ -109,7 +115,7 @@ def nodes_to_tell(before: State, after: State, changes: Sequence[Change]) -> tup
             old, new = before.replicas.get(change.key), after.replicas.get(change.key)
             if not _same_assignment(old, new):
                 nodes.update(replica.node_id for replica in (old, new) if replica is not None)
-        elif change.kind == "workload":
+        elif change.kind == "workload" and not same_for_nodes(before, after, (change.namespace, change.key)):
             for replica_id in after.replicas_by_workload.get((change.namespace, change.key), ()):
                 nodes.add(after.replicas[replica_id].node_id)
         elif change.kind == "policy" and _signatures_change(before, after, change):
@@ -122,6 +128,18 @@ def nodes_to_tell(before: State, after: State, changes: Sequence[Change]) -> tup
     for namespace, names in config_maps.items():
         nodes.update(nodes_using(after, namespace, names))
     return tuple(sorted(nodes - {""}))
+
+
+def same_for_nodes(before: State, after: State, key: WorkloadKey) -> bool:
+    """Whether a change of a workload leaves the assignments of its replicas as they are. Scaling it does, and so do
+    the progress of a rollout and a new generation, which no replica runs yet."""
+    old, new = before.workloads.get(key), after.workloads.get(key)
+    if old is None or new is None or old.metadata != new.metadata:
+        return False
+    specs = ((each.spec, spec_of_generation(new, each.generation)) for each in old.history)
+    if after.table(Policy):  # which may ask for signatures by any field
+        return all(now is None or now == was for was, now in specs)
+    return all(now is None or now is was or _told(now) == _told(was) for was, now in specs)
 
 
 def _signatures_change(before: State, after: State, change: Change) -> bool:

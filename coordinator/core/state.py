@@ -58,37 +58,48 @@ R = TypeVar("R")
 
 _NO_RECORDS: Final[Map[Key, Any]] = Map()
 
-_LINKS_MAX: Final = 8192  # of a chain; a longer one begins anew, so that old links can go
+_LINKS_MAX: Final = 8192  # a chain keeps at least so many, and at most twice as many
 
 
 class Touched:
-    """A link of the chain of what changed: the key of a node or a workload, and the link before it.
+    """A link of the chain of what changed: the key of a node, a workload or a replica, and the link before it.
 
     Whoever derived something from a state finds what changed since by following the links of a later one back to the
-    link that it started from. The chain begins anew from time to time; where that link is not found, everything may
-    have changed.
+    link that it started from. Old links are cut off; where that link is not found, everything may have changed.
     """
 
     __slots__ = ("before", "key", "length")
 
     def __init__(self, key: Any, before: Touched | None) -> None:
-        if before is not None and before.length >= _LINKS_MAX:
-            before = None
         self.key = key
         self.before = before
-        self.length: int = 1 if before is None else before.length + 1
+        self.length: int = 1 if before is None else before.length + 1  # those that were cut off included
+        if not self.length % _LINKS_MAX:
+            self._cut()
+
+    def _cut(self) -> None:
+        link = self
+        for _ in range(_LINKS_MAX):
+            link = link.before or link
+        link.before = None
 
 
-def touched_since(newest: Touched | None, known: Touched | None) -> list[Any] | None:
-    """The keys that changed after `known`, newest first and perhaps repeated; None where that is not known."""
+def touched_since(newest: Touched | None, known: Touched | None, *, links_max: int | None = None) -> list[Any] | None:
+    """The keys that changed after `known`, newest first and perhaps repeated; None where that is not known, or they are
+    more than `links_max`."""
+    if newest is None or known is None:
+        return None
+    distance = newest.length - known.length
+    if links_max is not None and distance > links_max:
+        return None
     keys: list[Any] = []
-    link = newest
-    while link is not known or known is None:
+    link: Touched | None = newest
+    for _ in range(distance):
         if link is None:
-            return None  # the chain began anew since, or nothing was known of where it began
+            break
         keys.append(link.key)
         link = link.before
-    return keys
+    return keys if link is known else None
 
 
 @quick_frozen
@@ -128,6 +139,7 @@ class State:
     # -- for caches of what follows from a state; says nothing about its content ---------------------------
     touched_nodes: Touched | None = field(default=None, compare=False)  # node, reservation or host ports changed
     touched_workloads: Touched | None = field(default=None, compare=False)
+    touched_replicas: Touched | None = field(default=None, compare=False)
 
     @classmethod
     def empty(cls, trust_domain: str) -> State:
@@ -240,15 +252,16 @@ class State:
 
     def with_replica(self, replica: Replica) -> State:
         before = self.replicas.get(replica.id)
-        replicas = self.replicas.set(replica.id, replica)
+        replicas, touched = self.replicas.set(replica.id, replica), Touched(replica.id, self.touched_replicas)
         if before is not None and _indexed(before) == _indexed(replica):
-            return replace(self, replicas=replicas)
+            return replace(self, replicas=replicas, touched_replicas=touched)
         cleared = self if before is None else self._unindexed(before)
-        return replace(cleared._with_index(replica), replicas=replicas)
+        return replace(cleared._with_index(replica), replicas=replicas, touched_replicas=touched)
 
     def without_replica(self, replica_id: str) -> State:
         before = self.replicas[replica_id]
-        return replace(self._unindexed(before), replicas=self.replicas.delete(replica_id))
+        touched = Touched(replica_id, self.touched_replicas)
+        return replace(self._unindexed(before), replicas=self.replicas.delete(replica_id), touched_replicas=touched)
 
     def with_token(self, token: JoinToken) -> State:
         first_ms = min(self.first_token_end_ms, token.expires_at_ms)

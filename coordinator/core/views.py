@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from cloudless.coordinator.core import run_views
 from cloudless.coordinator.core.scheduler.eligibility import eligible_nodes, matching_nodes
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.steady_replicas import SteadyIndex
 from cloudless.coordinator.core.workloads import resources
 from cloudless.coordinator.core.workloads.runs import RUN_TYPES
 from cloudless.core.model import (
@@ -21,6 +22,9 @@ from cloudless.core.model import (
 from cloudless.core.spec import ResourceAmounts, WorkloadType
 
 _RUNS = (ReplicaPhase.RUNNING, ReplicaPhase.READY)
+_ON_ITS_WAY = (ReplicaPhase.ASSIGNED, ReplicaPhase.PREPARING, ReplicaPhase.STARTING)
+
+_index = SteadyIndex()
 
 
 def workload_view(state: State, record: WorkloadRecord) -> Workload:
@@ -69,8 +73,11 @@ def workload_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
             return WorkloadStatus(WorkloadPhase.TERMINATING)
         awaited = WorkloadPhase.PROGRESSING if desired else WorkloadPhase.AVAILABLE
         return WorkloadStatus(awaited, desired, message=_rollout(record))
-    replicas = [replica for replica in state.replicas_of(*key) if not replica.stopping]
-    running = ready = pending = updated = 0
+    with _index.partition(state, key, lambda r: _is_steady(state, record, r), terms=record.generation) as found:
+        replicas = [replica for replica in found.others if not replica.stopping]
+        steady = {phase: count for phase, count in found.phases.items() if count}
+    ready = steady.get(ReplicaPhase.READY, 0)
+    running, pending, updated = ready + steady.get(ReplicaPhase.RUNNING, 0), 0, sum(steady.values())
     for replica in replicas:
         phase = replica.status.phase
         running += phase in _RUNS
@@ -82,7 +89,7 @@ def workload_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
     completed = len(finished) - len(failed)
     rollout, why = _rollout(record), _message(state, replicas)
     return WorkloadStatus(
-        phase=_phase(record, replicas, desired=desired, ready=ready + completed, updated=updated),
+        phase=_phase(record, replicas, steady, desired=desired, ready=ready + completed, updated=updated),
         desired=desired,
         ready=ready,
         running=running,
@@ -93,6 +100,15 @@ def workload_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
         failed=len(failed),
         exit_code=_exit_code(failed[0]) if failed else 0,
     )
+
+
+def _is_steady(state: State, record: WorkloadRecord, replica: Replica) -> bool:
+    """Whether the status needs only the replica's phase: no message is about it."""
+    status = replica.status
+    if replica.generation != record.generation or replica.stopping or replica.finished:
+        return False
+    quiet = status.phase is ReplicaPhase.READY or (not status.reason and status.phase is not ReplicaPhase.FAILED)
+    return quiet and _reachable(state, replica) and not _drains(state, replica)
 
 
 def _exit_code(replica: Replica) -> int:
@@ -118,23 +134,27 @@ def _drains(state: State, replica: Replica) -> bool:
 
 
 def _phase(
-    record: WorkloadRecord, replicas: Sequence[Replica], *, desired: int, ready: int, updated: int
+    record: WorkloadRecord,
+    replicas: Sequence[Replica],
+    steady: Mapping[ReplicaPhase | None, int],
+    *,
+    desired: int,
+    ready: int,
+    updated: int,
 ) -> WorkloadPhase:
+    """`steady` has the phases of the steady replicas, and `replicas` are the others."""
+    phases = {*steady, *(replica.status.phase for replica in replicas)}
     if record.deleting:
         return WorkloadPhase.TERMINATING
-    if ready >= desired and updated >= desired and updated == len(replicas):
+    if ready >= desired and updated >= desired and updated == len(replicas) + sum(steady.values()):
         return WorkloadPhase.AVAILABLE
-    if replicas and not any(r.node_id for r in replicas):
+    if replicas and not steady and not any(r.node_id for r in replicas):
         return WorkloadPhase.PENDING
-    if any(r.status.phase is ReplicaPhase.FAILED for r in replicas) and not ready:
+    if ReplicaPhase.FAILED in phases and not ready:
         return WorkloadPhase.FAILED
-    if ready and ready < desired and updated >= desired and not any(_on_its_way(r) for r in replicas):
+    if ready and ready < desired and updated >= desired and phases.isdisjoint(_ON_ITS_WAY):
         return WorkloadPhase.DEGRADED
     return WorkloadPhase.PROGRESSING
-
-
-def _on_its_way(replica: Replica) -> bool:
-    return replica.status.phase in (ReplicaPhase.ASSIGNED, ReplicaPhase.PREPARING, ReplicaPhase.STARTING)
 
 
 def _message(state: State, replicas: Sequence[Replica]) -> str:

@@ -129,6 +129,7 @@ class StateBuilder:
             subnets=Map(self._subnets),
             touched_nodes=Touched("", None),  # where the chains of this state's successors begin
             touched_workloads=Touched(("", ""), None),
+            touched_replicas=Touched("", None),
         )
         for table, records in self._records.items():
             state = state.with_table(table, records.finish(), epoch=self._epochs[table])

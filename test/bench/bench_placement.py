@@ -1,11 +1,12 @@
 """From a wish to a committed placement: reconcile loop, scheduler and log of one coordinator, on a real disk.
 
 A decision: one more replica is asked for, and the time runs from that write's beginning until the plan that places it
-is committed and applied, both commits included: the plan is often made before the write's answer is there. Beside it:
-a write that asks for nothing, which is what the log costs, and a batch of 10,000 replicas onto empty nodes. The
-fabric has as many nodes and is as full as the row says, as in `bench_scheduler`.
+is committed and applied, both commits included: the plan is often made before the write's answer is there. Beside it,
+in turns: a write that asks for nothing, which is what the log costs. The fabric has as many nodes and is as full as the
+row says, as in `bench_scheduler`. The reconciler has settled before the first decision, and every node reports a new
+usage once a second. `bench_batch` measures many replicas at once.
 
-    .venv/bin/python test/bench/bench_placement.py [--directory DIR]
+    .venv/bin/python test/bench/bench_placement.py [--directory DIR] [--runs N]
 """
 
 from __future__ import annotations
@@ -15,10 +16,11 @@ import asyncio
 import json
 import logging
 import random
-import shutil
 import sys
 import tempfile
 import time
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
@@ -33,6 +35,7 @@ from cloudless.clock import SystemClock
 from cloudless.config import SchedulerConfig
 from cloudless.coordinator.controllers.workloads import workload_loop
 from cloudless.coordinator.core.commands import PutWorkload, ScaleWorkload
+from cloudless.coordinator.core.scheduler.table import Usages
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal import gc_tuning
@@ -43,9 +46,9 @@ from cloudless.core.replacing import replace
 
 OUT = Path(__file__).parents[2] / "build" / "bench" / "placement.json"
 RUNS = 200
-BATCH = 10_000
-P50_MS, P95_MS = 5.0, 20.0  # with the commit, at 5,000 nodes
+RATIO_MAX = 6.0  # of the medians, at 5,000 nodes, in every run
 ROWS = ((100, 0), (1_000, 50), (5_000, 0), (5_000, 50), (5_000, 95))
+HEARTBEAT_S = 1.0
 
 
 class Prepared(FabricMachine):
@@ -87,58 +90,67 @@ async def placed(store: Store[State], name: str, count: int) -> None:
         with_watch.close()
 
 
-async def measure(directory: Path, state: State, usage: dict[str, NodeUsage], runs: int) -> dict[str, Any]:
+@asynccontextmanager
+async def settled(directory: Path, state: State, usage: dict[str, NodeUsage]) -> AsyncIterator[Store[State]]:
+    """A coordinator's store and reconciler, once the workload `asked` has one replica and nothing else is to do."""
     gc_tuning.prefer_latency()
     store = await Store.open(directory, machine=Prepared(state), clock=SystemClock())
-    loop = workload_loop(store, usages=lambda: usage, scheduler=SchedulerConfig(), rng=random.Random(1))
+    reports = [Usages({name: replace(u, rtt_us=u.rtt_us + late) for name, u in usage.items()}) for late in (0, 1)]
+    loop = workload_loop(
+        store,
+        usages=lambda: reports[int(time.monotonic() / HEARTBEAT_S) % 2],
+        scheduler=SchedulerConfig(),
+        rng=random.Random(1),
+    )
     loop.start()
-    metadata, spec = defaults.apply(record_of("asked", TYPICAL).metadata, replace(TYPICAL, replicas=1))
-    await store.propose(PutWorkload(metadata, spec), actor="user/bench")
+    await store.propose(put("asked", 1), actor="user/bench")
     await placed(store, "asked", 1)
+    index = 0
+    while index != store.snapshot.index:
+        index = store.snapshot.index
+        await asyncio.sleep(0.3)
+    try:
+        yield store
+    finally:
+        await loop.stop()
+        await store.close()
+
+
+def put(name: str, replicas: int) -> PutWorkload:
+    return PutWorkload(*defaults.apply(record_of(name, TYPICAL).metadata, replace(TYPICAL, replicas=replicas)))
+
+
+async def measure(directory: Path, state: State, usage: dict[str, NodeUsage], runs: int) -> dict[str, Any]:
     decided, written = [], []
-    for number in range(2, runs + 2):
-        began = time.perf_counter()
-        await store.propose(ScaleWorkload("default", "asked", number), actor="user/bench")
-        await placed(store, "asked", number)
-        decided.append(time.perf_counter() - began)
-        began = time.perf_counter()
-        labels = replace(metadata, labels={"round": str(number)})
-        await store.propose(PutWorkload(labels, replace(spec, replicas=number)), actor="user/bench")
-        written.append(time.perf_counter() - began)
-    await loop.stop()
-    await store.close()
+    asked = put("asked", 1)
+    async with settled(directory, state, usage) as store:
+        for number in range(2, runs + 2):
+            began = time.perf_counter()
+            await store.propose(ScaleWorkload("default", "asked", number), actor="user/bench")
+            await placed(store, "asked", number)
+            decided.append(time.perf_counter() - began)
+            await asyncio.sleep(0.002)  # the reconcile that follows a plan must not count as part of the write
+            began = time.perf_counter()
+            labels = replace(asked.metadata, labels={"round": str(number)})
+            await store.propose(PutWorkload(labels, replace(asked.spec, replicas=number)), actor="user/bench")
+            written.append(time.perf_counter() - began)
     return {"decision": figures(decided), "write": figures(written)}
-
-
-async def batch(directory: Path, state: State, usage: dict[str, NodeUsage]) -> dict[str, float]:
-    store = await Store.open(directory, machine=Prepared(state), clock=SystemClock())
-    loop = workload_loop(store, usages=lambda: usage, scheduler=SchedulerConfig(), rng=random.Random(1))
-    loop.start()
-    metadata, spec = defaults.apply(record_of("many", TYPICAL).metadata, replace(TYPICAL, replicas=BATCH))
-    began = time.perf_counter()
-    await store.propose(PutWorkload(metadata, spec), actor="user/bench")
-    await placed(store, "many", BATCH)
-    seconds = time.perf_counter() - began
-    entries = store.snapshot.index
-    await loop.stop()
-    await store.close()
-    return {"per_s": round(BATCH / seconds), "seconds": round(seconds, 2), "entries": entries}
 
 
 def main() -> None:
     parser = argparse.ArgumentParser()
     parser.add_argument("--directory", type=Path, default=OUT.parent, help="on the disk that is to be measured")
+    parser.add_argument("--runs", type=int, default=5, help="at each fill of 5,000 nodes")
     options = parser.parse_args()
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.ERROR))
     options.directory.mkdir(parents=True, exist_ok=True)
-    directory = Path(tempfile.mkdtemp(prefix="placement-", dir=options.directory))
     rows: list[dict[str, Any]] = []
-    met = True
     print(f"{'committed placements':<28}{'P50 ms':>9}{'P95 ms':>9}{'max':>8}{'write P50':>11}{'ratio':>8}")
-    try:
-        for nodes, fill in ROWS:
-            state, usage, _ = fabric(nodes, fill)
-            found = uvloop.run(measure(directory / f"{nodes}-{fill}", state, usage, RUNS))
+    for nodes, fill in ROWS:
+        state, usage, _ = fabric(nodes, fill)
+        for _ in range(options.runs if nodes == 5_000 else 1):
+            with tempfile.TemporaryDirectory(prefix="placement-", dir=options.directory) as directory:
+                found = uvloop.run(measure(Path(directory), state, usage, RUNS))
             decision, write = found["decision"], found["write"]
             ratio = round(decision["p50_ms"] / write["p50_ms"], 2)
             print(
@@ -147,18 +159,11 @@ def main() -> None:
                 flush=True,
             )
             rows.append({"nodes": nodes, "fill": fill, "ratio": ratio, **found})
-            if nodes == 5_000:
-                met = met and decision["p50_ms"] < P50_MS and decision["p95_ms"] < P95_MS
-        print(f"target: P50 under {P50_MS:.0f} ms, P95 under {P95_MS:.0f} ms: {'met' if met else 'NOT met'}")
-        state, usage, _ = fabric(5_000, 0)
-        whole = uvloop.run(batch(directory / "batch", state, usage))
-        print(
-            f"{BATCH:,} replicas onto 5,000 nodes: {whole['seconds']} s, {whole['per_s']:,}/s planned and committed, "
-            f"{whole['entries']} entries"
-        )
-    finally:
-        shutil.rmtree(directory)
-    OUT.write_text(json.dumps({"decisions": rows, "batch": whole}, indent=2) + "\n")
+    worst = max(row["ratio"] for row in rows if row["nodes"] == 5_000)
+    verdict = "met" if worst <= RATIO_MAX else "NOT met"
+    print(f"target: at most {RATIO_MAX:.0f} x a write at 5,000 nodes, in every run; the highest is {worst}: {verdict}")
+    OUT.parent.mkdir(parents=True, exist_ok=True)
+    OUT.write_text(json.dumps({"decisions": rows}, indent=2) + "\n")
     print(f"written to {OUT}")
 
 

@@ -13,6 +13,7 @@ import gc
 import random
 import time
 import tracemalloc
+from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
@@ -101,9 +102,8 @@ def a_node(rng: random.Random, number: int) -> Node:
 def fabric(nodes: int, fill: int) -> tuple[State, dict[str, NodeUsage], random.Random]:
     rng = random.Random(nodes + fill)
     builder = StateBuilder()
-    for number in range(FILLING):
-        builder.add_workload(record_of(f"filling-{number}", replace(service(), priority=20)))
     usage = {}
+    sizes: Counter[int] = Counter()
     for number in range(nodes):
         node = a_node(rng, number)
         builder.add_node(node)
@@ -111,10 +111,12 @@ def fabric(nodes: int, fill: int) -> tuple[State, dict[str, NodeUsage], random.R
         for half in range(2) if fill else ():
             full = rng.random() < fill / 100
             held = ResourceAmounts(2000 if full else rng.randrange(1500), 1024 * MIB if full else 256 * MIB)
+            workload = rng.randrange(FILLING)
+            sizes[workload] += 1
             builder.add_replica(
                 Replica(
                     f"f-{number}-{half}",
-                    f"filling-{rng.randrange(FILLING)}",
+                    f"filling-{workload}",
                     "default",
                     1,
                     node.id,
@@ -122,6 +124,8 @@ def fabric(nodes: int, fill: int) -> tuple[State, dict[str, NodeUsage], random.R
                     fragment=held,
                 )
             )
+    for number in range(FILLING):
+        builder.add_workload(record_of(f"filling-{number}", replace(service(replicas=sizes[number]), priority=20)))
     return builder.finish("bench"), usage, rng
 
 

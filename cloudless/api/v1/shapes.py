@@ -18,13 +18,15 @@ from typing import Any, Final, Literal, Union
 
 from google.protobuf.descriptor import EnumDescriptor
 
+from cloudless.core.model import FilterRejection
 from cloudless.core.spec import WorkloadSpec
 
 Kind = Literal["scalar", "enum", "message", "messages", "scalars", "map", "oneof"]
 
 # Of these many are equal: a workload's history, its writes, a fabric's workloads. To read one takes longer than to find
 # it by its bytes, and equal ones then share their memory and are compared at once; the same holds for writing.
-SHARED: Final = (WorkloadSpec,)
+# The replicas of a batch likewise have equal rejections.
+SHARED: Final = (WorkloadSpec, FilterRejection)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

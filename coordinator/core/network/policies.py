@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
+from cloudless.coordinator.core.assignments import same_for_nodes
 from cloudless.coordinator.core.network.address_owners import has_address
 from cloudless.coordinator.core.network.endpoints import labels_of
 from cloudless.coordinator.core.outcome import Change
@@ -84,7 +85,7 @@ def members_touched(before: State, after: State, changes: Iterable[Change]) -> f
         if change.kind == "replica":
             said = {_place(before, change.key), _place(after, change.key)}
             touched.update(node_id for node_id, _ in (said if len(said) == 2 else ()))
-        elif change.kind == "workload":
+        elif change.kind == "workload" and not same_for_nodes(before, after, (change.namespace, change.key)):
             touched.update(replica.node_id for replica in after.replicas_of(change.namespace, change.key))
     return frozenset(touched - {""})
 

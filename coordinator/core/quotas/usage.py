@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable
 from typing import Any, Final, TypeAlias
 
-from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.state import State, WorkloadKey, touched_since
 from cloudless.coordinator.core.workloads import resources, rollouts
 from cloudless.core.model import Replica, ReplicaPhase, WorkloadRecord
 from cloudless.core.replacing import replace
@@ -20,15 +20,14 @@ Use: TypeAlias = Counter[str]
 
 _OVER: Final = (ReplicaPhase.FAILED, ReplicaPhase.SUCCEEDED, ReplicaPhase.LOST)
 _OF_WORKLOADS: Final = frozenset((*model.OF_REPLICAS, model.WORKLOADS))
+_NAMESPACES_KEPT: Final = 256
 
 
 def namespace_use(state: State, namespace: str, wanted: Collection[str]) -> Use:
     """The namespace's use of at least the `wanted` resources."""
     use: Use = Counter()
     if not _OF_WORKLOADS.isdisjoint(wanted):
-        for key, record in state.workloads.items():
-            if key[0] == namespace:
-                use.update(workload_use(state, record))
+        use.update(_use_of_workloads(state, namespace))
     for contents in state.tables.values():
         kind = contents.table.kind
         if model.COUNTED.get(kind) in wanted or _also_uses(contents.table.record) in wanted:
@@ -36,6 +35,50 @@ def namespace_use(state: State, namespace: str, wanted: Collection[str]) -> Use:
                 if key[0] == namespace:
                     use.update(record_use(kind, stored))
     return use
+
+
+class _Tally:
+    """The use of a namespace's workloads in one state, from which that of a later state follows by what changed."""
+
+    def __init__(self, state: State, namespace: str) -> None:
+        self.total: Use = Counter()
+        self._namespace = namespace
+        self._uses: dict[WorkloadKey, Use] = {}
+        self._measure(state, state.workloads)
+
+    def follow(self, state: State) -> bool:
+        """False if the changes are not known."""
+        keys = touched_since(state.touched_workloads, self._touched_workloads)
+        replica_ids = touched_since(state.touched_replicas, self._touched_replicas)
+        if keys is None or replica_ids is None:
+            return False
+        replicas = (table.get(replica_id) for replica_id in replica_ids for table in (self._replicas, state.replicas))
+        self._measure(state, {*keys, *((each.namespace, each.workload) for each in replicas if each is not None)})
+        return True
+
+    def _measure(self, state: State, keys: Iterable[WorkloadKey]) -> None:
+        for key in keys:
+            if key[0] == self._namespace:
+                self.total.subtract(self._uses.pop(key, ()))
+                if (record := state.workloads.get(key)) is not None:
+                    self._uses[key] = workload_use(state, record)
+                    self.total.update(self._uses[key])
+        self._replicas = state.replicas
+        self._touched_workloads, self._touched_replicas = state.touched_workloads, state.touched_replicas
+
+
+_tallies: Final[dict[str, _Tally]] = {}  # a cache: each answer equals the sum over all workloads
+
+
+def _use_of_workloads(state: State, namespace: str) -> Use:
+    tally = _tallies.pop(namespace, None)  # another thread now makes its own
+    if tally is None or not tally.follow(state):
+        tally = _Tally(state, namespace)
+    total = +tally.total
+    if len(_tallies) >= _NAMESPACES_KEPT:
+        _tallies.clear()
+    _tallies[namespace] = tally
+    return total
 
 
 def record_use(kind: str, record: Any) -> Use:

@@ -23,7 +23,7 @@ def new_ids(taken: Container[str], *, namespace: str, name: str, seed: int) -> I
     while True:
         digest = hashlib.sha256(f"{seed}/{namespace}/{name}/{counter}".encode()).digest()
         counter += 1
-        candidate = f"{prefix}-{base64.b32encode(digest)[:_SUFFIX].decode().lower()}"
+        candidate = f"{prefix}-{base64.b32encode(digest[:5])[:_SUFFIX].decode().lower()}"
         if candidate not in taken and candidate not in given:
             given.add(candidate)
             yield candidate

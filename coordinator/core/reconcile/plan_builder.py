@@ -12,7 +12,7 @@ from cloudless.coordinator.core.disruption_budgets import Allowance
 from cloudless.coordinator.core.quotas.placement import Headroom
 from cloudless.coordinator.core.reconcile.ids import new_ids
 from cloudless.coordinator.core.reconcile.replica_groups import Census
-from cloudless.coordinator.core.scheduler.explain import compact
+from cloudless.coordinator.core.scheduler.explain import Abridger, compact
 from cloudless.coordinator.core.scheduler.plan import Board
 from cloudless.coordinator.core.scheduler.preemption import preemptions
 from cloudless.coordinator.core.scheduler.rebalance import better_place
@@ -36,6 +36,7 @@ from cloudless.core.policy import Policy
 from cloudless.core.replacing import replace
 
 ENTRIES_MAX: Final = 200  # of placements, of stops and of given-up replicas each
+EXPLAINED_MAX: Final = 10  # placements of one plan that keep their runners-up; the others keep a brief decision
 PREEMPTIONS_MAX: Final = 4  # replicas for which a plan makes room at the expense of others
 _SCHEMA_OF_PREEMPTIONS: Final = 3
 
@@ -68,6 +69,7 @@ class Draft:
         self._id_seed = id_seed
         self._ids = self._new_ids(record.metadata.name)
         self._placed: list[PlannedReplica] = []
+        self._abridger = Abridger()
         self._stops: dict[str, PlannedStop] = {}
         self._lost: list[str] = []
         self._rollout: RolloutProgress | None = None
@@ -129,6 +131,7 @@ class Draft:
             now_ms=self.now_ms,
             ignoring=ignored,
             ordinal=ordinal,
+            counted=self.census.own,
         )
         if self.waits and record.generation == self.record.generation:
             board.deny(self.waits, (FilterRejection(DEPENDENCY, self.waits),))
@@ -195,8 +198,8 @@ class Draft:
             and port_sharing.can_share(node)
             and versions.schema_of_all(self.state) >= port_sharing.SCHEMA
         )
-        planned = PlannedReplica(replica_id, generation, compact(decision), attempt, run, shares, replaces, ordinal)
-        self._placed.append(planned)
+        stored = compact(decision) if len(self._placed) < EXPLAINED_MAX else self._abridger.brief(decision)
+        self._placed.append(PlannedReplica(replica_id, generation, stored, attempt, run, shares, replaces, ordinal))
 
     def note_cramped(self, generation: int, node_ids: Iterable[str]) -> None:
         """Each of these nodes is to have a replica of this generation, which belongs nowhere else, and does not take
@@ -249,9 +252,12 @@ class Draft:
         for replica in pending:
             if self.room <= 0:
                 return
-            self.place_pending(replica, board.place())
+            self.place_pending(replica, self._decide(board))
         for attempt in attempts[: max(0, self.room)]:
-            self.place_new(board.place(), attempt, generation=generation)
+            self.place_new(self._decide(board), attempt, generation=generation)
+
+    def _decide(self, board: Board) -> PlacementDecision:
+        return board.place() if len(self._placed) < EXPLAINED_MAX else board.place(shown=1)
 
     def command(self) -> ApplyPlan:
         """The plan as an entry. One that places replicas of an older generation carries the rollout, without which

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+from bisect import insort
 from dataclasses import dataclass, field
+from operator import attrgetter
 from typing import Final
 
 from cloudless.coordinator.core.fabric_time import Steadiness
 from cloudless.coordinator.core.reconcile.offline_grace import grace_ms
+from cloudless.coordinator.core.scheduler.affinity import OwnReplicas
 from cloudless.coordinator.core.scheduler.filters import tolerates
 from cloudless.coordinator.core.state import State, spec_of_generation
+from cloudless.coordinator.core.steady_replicas import SteadyIndex
 from cloudless.coordinator.core.volumes.transfers import awaits_move
 from cloudless.core.model import Node, NodeState, Replica, ReplicaPhase, WorkloadRecord
 from cloudless.core.spec import Backoff, TaintEffect, WorkloadSpec
@@ -21,6 +25,9 @@ AHEAD_MS: Final = 60_000
 _MASS_DISCONNECT_POLL_MS: Final = 5_000
 _ATTEMPTS_MAX: Final = 32  # more would not lengthen any delay
 _DEFAULT_BACKOFF: Final = Backoff(initial_ms=1_000, max_ms=5 * 60_000, reset_ms=10 * 60_000)
+_ENDED: Final = (ReplicaPhase.FAILED, ReplicaPhase.SUCCEEDED, ReplicaPhase.LOST)
+
+_index: Final = SteadyIndex()
 
 
 @dataclass(slots=True)
@@ -44,6 +51,10 @@ class Deadlines:
         that had better be too short than too long."""
         began_ms = self.steadiness.corrected(stamp_ms, now_ms=self.now_ms)
         return unknown_ms if began_ms > self.now_ms + AHEAD_MS else began_ms
+
+    def long_past(self, stamp_ms: int, wait_ms: int) -> bool:
+        """Whether a wait from this stamp is over, and stays over while the clock runs on."""
+        return max(stamp_ms, self.steadiness.corrected(stamp_ms, now_ms=self.now_ms)) + wait_ms <= self.now_ms
 
     def anew(self, stamp_ms: int) -> int:
         """What to write in the stamp's place where a wrong clock made it, for who leads later and has seen no jump: a
@@ -75,6 +86,7 @@ class Census:
     available: set[str] = field(default_factory=set)  # ids that have served for as long as a rollout asks
     unsettled: set[str] = field(default_factory=set)  # ids of which nothing fresh is known
     moves: dict[str, Replica] = field(default_factory=dict)  # id of one that leaves for a better node: its successor
+    own: OwnReplicas | None = None  # all of them again, for the scheduler
 
     def completed(self, generation: int) -> int:
         """How many replicas of the generation have finished with exit code 0. A rollout counts them as available."""
@@ -83,8 +95,17 @@ class Census:
 
 
 def take(state: State, record: WorkloadRecord, deadlines: Deadlines) -> Census:
-    census = Census()
-    for replica in state.replicas_of(record.metadata.namespace, record.metadata.name):
+    with _index.partition(
+        state,
+        (record.metadata.namespace, record.metadata.name),
+        lambda replica: _is_steady(replica, state, record, deadlines),
+        terms=(record.generation, record.spec.rollout.min_ready_ms, deadlines.steadiness),
+        now_ms=deadlines.now_ms,
+    ) as found:
+        steady, others = list(found.steady), found.others
+        census = Census(ready=set(found.ready), available=set(found.ready))
+        census.own = OwnReplicas(record.generation, dict(found.by_node), others)
+    for replica in others:
         node = state.nodes.get(replica.node_id)
         if replica.status.phase is ReplicaPhase.LOST:
             census.given_up.append(replica)
@@ -99,14 +120,34 @@ def take(state: State, record: WorkloadRecord, deadlines: Deadlines) -> Census:
             (census.pending if current else census.outdated_pending).append(replica)
         else:
             _placed(census, replica, node, state, record, deadlines)
-    _follow_moves(census)
+    successors = [replica for replica in census.current if replica.replaces]
+    for replica in census.current:
+        insort(steady, replica, key=attrgetter("id"))
+    census.current = steady
+    _follow_moves(census, successors)
     return census
 
 
-def _follow_moves(census: Census) -> None:
+def _is_steady(replica: Replica, state: State, record: WorkloadRecord, deadlines: Deadlines) -> bool:
+    """Whether the replica is `current`, is available if it is ready, and stays so until it or its node changes."""
+    node, phase = state.nodes.get(replica.node_id), replica.status.phase
+    if node is None or replica.generation != record.generation:
+        return False
+    if replica.stopping or replica.finished or replica.replaces or phase in _ENDED:
+        return False
+    if node.state is not NodeState.READY or node.draining or owner_evicts(node):
+        return False
+    if node.taints and any(taint.effect is TaintEffect.NO_EXECUTE for taint in node.taints):
+        return False
+    if replica.assigned_at_ms < node.state_since_ms and not deadlines.long_past(node.state_since_ms, SETTLE_MS):
+        return False
+    ready = phase is ReplicaPhase.READY
+    return not ready or deadlines.long_past(replica.phase_since_ms, record.spec.rollout.min_ready_ms)
+
+
+def _follow_moves(census: Census, successors: list[Replica]) -> None:
     """One that is to be moved leaves its node for as long as its successor is there to stay; when that fails or goes
     away, it stays after all, and nothing more is needed."""
-    successors = [replica for replica in census.current if replica.replaces]
     if not successors:
         return
     staying = {replica.id for replica in census.current}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from functools import cached_property
 from heapq import heapify, heappop, heappush
 from typing import Final
 
@@ -32,10 +33,22 @@ class Serving:
     """
 
     def __init__(self, census: Census) -> None:
-        staying = {r.id for r in census.current if r.id in census.available}
-        going = (*census.outdated, *census.outdated_leaving, *census.leaving)
-        self._ids = staying | {r.id for r in going if r.id in census.ready}
-        self._only_ready = {r.id for r in census.current if r.id in census.ready} - staying
+        self._census = census
+
+    # Most plans stop nothing, and need neither set.
+
+    @cached_property
+    def _ids(self) -> set[str]:
+        going = self._going()
+        return (self._census.available - going) | (self._census.ready & going)
+
+    @cached_property
+    def _only_ready(self) -> set[str]:
+        return self._census.ready - self._census.available - self._going()
+
+    def _going(self) -> set[str]:
+        census = self._census
+        return {r.id for r in (*census.outdated, *census.outdated_leaving, *census.leaving)}
 
     def __contains__(self, replica: Replica) -> bool:
         return replica.id in self._ids

@@ -74,7 +74,7 @@ def plan_service(draft: Draft, deadlines: Deadlines, *, rebalancing: bool = True
     retried = [next_attempt(r, record) for r in census.failed if r.generation == record.generation]
     if record.spec.rollout.strategy is RolloutStrategy.RECREATE:
         missing -= len(draft.withheld)  # these still run
-    fresh = max(0, min(missing, room))
+    fresh = max(0, min(missing, room, draft.room))
     attempts = [*sorted(retried, reverse=True), *([0] * fresh)][:fresh]
     draft.place_all(_kept_pending(draft, aim.new - len(held)), attempts, ignoring=_going(census))
     release(draft, deadlines, aim, serving)
@@ -95,7 +95,8 @@ def _outdated(census: Census) -> int:
 
 
 def _available(census: Census) -> int:
-    return sum(r.id in census.available for r in (*census.current, *census.leaving))
+    """Of the present generation."""
+    return len(census.available) - sum(r.id in census.available for r in (*census.outdated, *census.outdated_leaving))
 
 
 def _gone(draft: Draft, held: list[Replica]) -> int:

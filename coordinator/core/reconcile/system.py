@@ -99,7 +99,7 @@ def _fill(draft: Draft, course: Course, targets: Sequence[str]) -> None:
     for replica in draft.census.outdated_pending:
         if replica not in held:
             draft.stop(replica, "Replaced")
-    _fill_with(draft, [node_id for node_id in targets if node_id not in newest], held, stable)
+    _fill_with(draft, [node_id for node_id in targets if stable is not None and node_id not in mine], held, stable)
 
 
 def _fill_with(

@@ -7,7 +7,7 @@ term's topology key, and updates them as it places replicas.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, Protocol
 
@@ -56,23 +56,28 @@ class Company:
     claimed: Mapping[str, frozenset[WorkloadKey]]
 
 
-def company(state: State, record: WorkloadRecord, related: Related, *, ignoring: Collection[str]) -> Company:
-    """`ignoring` are ids of replicas of the workload that are about to be replaced, and do not count."""
+@dataclass(frozen=True, slots=True)
+class OwnReplicas:
+    """A workload's replicas, most of them counted already. `steady` is how many of `generation` are on each node and
+    have neither ended nor been told to stop; `others` are all the rest."""
+
+    generation: int
+    steady: Mapping[str, int]
+    others: Sequence[Replica]
+
+
+def company(
+    state: State,
+    record: WorkloadRecord,
+    related: Related,
+    *,
+    ignoring: Collection[str],
+    counted: OwnReplicas | None = None,
+) -> Company:
+    """`ignoring` are ids of replicas of the workload that are about to be replaced, and do not count. `counted` saves
+    a scan of the workload's replicas."""
     name, placement = record.metadata.name, record.spec.placement
-    own: Counter[str] = Counter()
-    failed = set()
-    replicas, generation = state.replicas, record.generation
-    staying = []
-    for replica_id in state.replicas_by_workload.get((record.metadata.namespace, name), ()):
-        replica = replicas[replica_id]
-        if replica.status.phase is ReplicaPhase.FAILED:
-            failed.add(replica.node_id)
-        if replica.generation == generation and _stays(replica) and replica_id not in ignoring:
-            staying.append(replica.node_id)
-    own.update(staying)
-    nodes = state.nodes
-    for node_id in [node_id for node_id in own if node_id not in nodes]:
-        del own[node_id]  # those that are placed nowhere
+    own, failed = _own(state, record, ignoring, counted)
     claimed = claims(state, record)
     terms = []
     for each in placement.spread:
@@ -93,7 +98,25 @@ def company(state: State, record: WorkloadRecord, related: Related, *, ignoring:
             counts = Counter(r.node_id for r in there)
             reason = f"anti-affinity: {key[1]} keeps others out of the same {term.topology_key}"
             terms.append(Term("anti_affinity", term.topology_key, True, 1.0, False, counts, reason))
-    return Company(own, frozenset(node_id for node_id in failed if node_id in nodes), terms, claimed)
+    return Company(own, failed, terms, claimed)
+
+
+def _own(
+    state: State, record: WorkloadRecord, ignoring: Collection[str], counted: OwnReplicas | None
+) -> tuple[Counter[str], frozenset[str]]:
+    """How many replicas of the record's generation stay on each node, and the nodes where one has failed."""
+    key = (record.metadata.namespace, record.metadata.name)
+    own: Counter[str] = Counter()
+    if counted is None:
+        others = list(_replicas(state, key))
+    else:
+        others = [replica for replica in counted.others if replica.node_id in state.nodes]
+        if counted.generation == record.generation:
+            own.update(counted.steady)
+            if ignoring and (steady := set(ignoring).difference(replica.id for replica in counted.others)):
+                own -= Counter(state.replicas[replica_id].node_id for replica_id in steady)
+    own.update(r.node_id for r in others if r.generation == record.generation and _stays(r) and r.id not in ignoring)
+    return own, frozenset(r.node_id for r in others if r.status.phase is ReplicaPhase.FAILED)
 
 
 def _counted(

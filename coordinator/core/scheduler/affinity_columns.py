@@ -25,11 +25,9 @@ class Neighbours:
         facet = table.facet(DOMAIN + term.topology_key)
         self.term = term
         self._places = facet.codes
-        self._counts: Ints = np.zeros(len(facet.values), np.int64)
-        for node_id, count in term.counts.items():
-            self._counts[facet.codes[table.index[node_id]]] += count
+        self._counts: Ints = np.bincount(facet.codes, table.column_of(term.counts), len(facet.values)).astype(np.int64)
         self._total = int(self._counts.sum())
-        self._measured = np.unique(facet.codes[eligible]) if term.filter == "spread" else None
+        self._measured = np.flatnonzero(np.bincount(facet.codes[eligible])) if term.filter == "spread" else None
         self._lowest = self._count_lowest()
 
     def _count_lowest(self) -> int:

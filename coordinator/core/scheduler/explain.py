@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Mapping
 from typing import Final
 
-from cloudless.core.model import PlacementDecision
+from cloudless.core.model import FilterRejection, PlacementDecision
+from cloudless.core.quick import replace
 
 NODE_IDS_STORED: Final = 50  # ids kept with each reason in the log
+NODE_IDS_BRIEF: Final = 8  # the same in a brief decision: as many as `describe` prints
 
 _WORDS: Final[Mapping[str, str]] = {
     "ready": "not ready",
@@ -48,5 +49,20 @@ def compact(decision: PlacementDecision) -> PlacementDecision:
     """The decision as it is stored: with the first ids of each reason, and the number of all."""
     if all(len(r.node_ids) <= NODE_IDS_STORED for r in decision.rejections):
         return decision
-    kept = tuple(dataclasses.replace(r, node_ids=r.node_ids[:NODE_IDS_STORED]) for r in decision.rejections)
-    return dataclasses.replace(decision, rejections=kept)
+    kept = tuple(replace(r, node_ids=r.node_ids[:NODE_IDS_STORED]) for r in decision.rejections)
+    return replace(decision, rejections=kept)
+
+
+class Abridger:
+    """Shortens the decisions of one plan, most of which have the rejections of the one before."""
+
+    def __init__(self) -> None:
+        self._full: tuple[FilterRejection, ...] = ()
+        self._brief: tuple[FilterRejection, ...] = ()
+
+    def brief(self, decision: PlacementDecision) -> PlacementDecision:
+        """The decision with the chosen node's score alone, and fewer ids for each reason."""
+        if decision.rejections != self._full:
+            self._full = decision.rejections
+            self._brief = tuple(replace(r, node_ids=r.node_ids[:NODE_IDS_BRIEF]) for r in decision.rejections)
+        return replace(decision, candidates=decision.candidates[:1], rejections=self._brief)

@@ -10,7 +10,7 @@ import numpy as np
 
 from cloudless.coordinator.core.policy.placement import why_not_placed
 from cloudless.coordinator.core.scheduler import affinity_columns, columns, explain, filters, nominations, score
-from cloudless.coordinator.core.scheduler.affinity import Term, company
+from cloudless.coordinator.core.scheduler.affinity import OwnReplicas, Term, company
 from cloudless.coordinator.core.scheduler.affinity_columns import Neighbours
 from cloudless.coordinator.core.scheduler.preferences import node_preferences
 from cloudless.coordinator.core.scheduler.rejections import Verdict, Verdicts, judge, judge_room
@@ -58,6 +58,7 @@ class Board:
 
     With `ids_max`, each rejection names that many nodes at most (and counts all); None: every one. `ordinal`
     selects the per-replica volumes. A board does not account for volumes that its own placements would bind.
+    `counted`: see `affinity.company`.
     """
 
     def __init__(
@@ -71,6 +72,7 @@ class Board:
         ignoring: Collection[str] = (),
         ids_max: int | None = explain.NODE_IDS_STORED,
         ordinal: int | None = None,
+        counted: OwnReplicas | None = None,
     ) -> None:
         self._spec = record.spec
         self._weights = weights
@@ -78,7 +80,7 @@ class Board:
         self._fragment = resources.fragment_of(record.spec)
         self._ports = resources.host_ports_of(record.spec)
         self.table = table = table_of(state, usage)
-        around = company(state, record, relations_of(state), ignoring=ignoring)
+        around = company(state, record, relations_of(state), ignoring=ignoring, counted=counted)
         self._volumes = volume_needs(state, record, ordinal)
         imposed = filters.imposed_features(state, record)
         own = filters.static_filters(record.spec, record.metadata.namespace, features=imposed)
@@ -119,8 +121,9 @@ class Board:
         self.denied = why
         self._nowhere = PlacementDecision("", (), rejections, 0, self._now_ms, why)
 
-    def place(self) -> PlacementDecision:
-        """Puts one replica on the best node of the working copy, or says why there is none."""
+    def place(self, *, shown: int = CANDIDATES_SHOWN) -> PlacementDecision:
+        """Puts one replica on the best node of the working copy, or says why there is none. The decision has the scores
+        of the best `shown` nodes."""
         if self._nowhere is not None:
             return self._nowhere  # nothing was placed since, so nothing is different
         self._catch_up()
@@ -132,13 +135,13 @@ class Board:
             return self._nowhere
         if self._stale or (len(self._front) < CANDIDATES_SHOWN and self._cutoff is not None):
             self._refill()
-        ranked = self._front[:CANDIDATES_SHOWN]
-        shown = tuple(self._score(row) for _, row in ranked)
-        node_id = shown[0].node_id
+        ranked = self._front[:shown]
+        scores = tuple([self._score(row) for _, row in ranked])
+        node_id = scores[0].node_id
         others = f"; {obstacles}" if obstacles else ""
-        summary = f"placed on {node_id}: score {shown[0].total:.3f}, best of {self.feasible}{others}"
+        summary = f"placed on {node_id}: score {scores[0].total:.3f}, best of {self.feasible}{others}"
         self._take(ranked[0][1])
-        return PlacementDecision(node_id, shown, rejections, considered, self._now_ms, summary)
+        return PlacementDecision(node_id, scores, rejections, considered, self._now_ms, summary)
 
     def shares_ports(self, node_id: str) -> bool:
         """Whether a replica may share its host ports on that node with others of its workload."""
@@ -217,9 +220,7 @@ class Board:
 
     def _set_scores(self, own: Mapping[str, int], failed_on: Collection[str]) -> None:
         table, weights = self.table, self._weights
-        self._own: Ints = np.zeros(len(table), np.int64)
-        for node_id, count in own.items():
-            self._own[table.index[node_id]] = count
+        self._own: Ints = table.column_of(own)
         self._locality = columns.locality(table, self._spec.placement)
         self._reliability = columns.reliability(table, now_ms=self._now_ms)
         self._utilization = columns.utilization(table, self._fragment, own=self._own, wanted=self._spec.replicas)

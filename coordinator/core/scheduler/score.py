@@ -44,7 +44,7 @@ _CHEAPNESS: Final[Mapping[DeviceClass, float]] = {
 }
 COST_LABEL: Final = "cloudless.dev/cost"  # an administrator's: 1 is normal, 0 is free, more is dearer
 _COST: Final = re.compile(r"[0-9]{1,6}(\.[0-9]{1,6})?")
-_RTT_HALF_MS: Final = 50.0  # a round trip of this length makes a node half as near
+RTT_HALF_MS: Final = 50.0  # a round trip of this length makes a node half as near
 SETTLED_MINUTES: Final = 10  # a node that has been ready for this long is half way to full reliability
 
 # What share of the time a device of a class is there, for as long as little is known of it itself.
@@ -80,7 +80,7 @@ def places_known(placement: Placement, region: str, zone: str) -> tuple[float, i
 
 def nearness(usage: NodeUsage | None) -> float | None:
     """By the measured round trip; None where none was measured."""
-    return _RTT_HALF_MS / (_RTT_HALF_MS + usage.rtt_us / 1000) if usage is not None and usage.rtt_us > 0 else None
+    return RTT_HALF_MS / (RTT_HALF_MS + usage.rtt_us / 1000) if usage is not None and usage.rtt_us > 0 else None
 
 
 def locality(node: Node, usage: NodeUsage | None, placement: Placement) -> float:
@@ -151,7 +151,7 @@ def cost(node: Node, usage: NodeUsage | None) -> float:
     if source == "battery":
         level = usage.battery_percent if usage is not None and 0 < usage.battery_percent <= 100 else 50
         value *= 0.25 + 0.25 * level / 100
-    if _metered(node, usage):
+    if is_metered(node, usage):
         value *= 0.7
     stated = node.labels.get(COST_LABEL, "")
     if _COST.fullmatch(stated):
@@ -164,8 +164,8 @@ def network_penalty(node: Node, usage: NodeUsage | None) -> float:
     far = 0.0
     if usage is not None and usage.rtt_us > 0:
         rtt_ms = usage.rtt_us / 1000
-        far = rtt_ms / (rtt_ms + 4 * _RTT_HALF_MS)
-    return (0.5 if _metered(node, usage) else 0.0) + 0.5 * far
+        far = rtt_ms / (rtt_ms + 4 * RTT_HALF_MS)
+    return (0.5 if is_metered(node, usage) else 0.0) + 0.5 * far
 
 
 def utilization(
@@ -191,7 +191,7 @@ def utilization(
     return max(0.0, fill - own / max(1, wanted, own))
 
 
-def _metered(node: Node, usage: NodeUsage | None) -> bool:
+def is_metered(node: Node, usage: NodeUsage | None) -> bool:
     return node.device.metered if usage is None else usage.metered or node.device.metered
 
 

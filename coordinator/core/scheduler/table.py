@@ -10,6 +10,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from itertools import islice, zip_longest
+from operator import attrgetter
 from typing import Any, Final, TypeVar
 
 import numpy as np
@@ -33,11 +34,13 @@ Port = tuple[int, str]
 CAPACITY: Final = slice(0, len(resources.ACCOUNTED))
 READY, SINCE, KNOWN, AVAILABLE, LOSSES, FAILED, UPDATED, FIRST_READY, PRIOR = range(5, 14)
 # Rows of `NodeTable.judged`.
-COST, NETWORK, NEAR = range(3)
+COST, NETWORK, METERED, NEAR = range(4)
 
 _KEPT: Final = 4  # versions; several states are looked at in turns when forecasts are made
 _STRETCH: Final = 256
 _VALUES_SPARE: Final = 1024  # values of a facet that no node has any more, beyond the number of nodes
+# All that the columns read of a usage, beside its round trip.
+_CONDITION: Final = attrgetter("power_source", "battery_percent", "metered", "pressure")
 
 
 T = TypeVar("T")
@@ -121,6 +124,13 @@ class NodeTable:
                 found = Facet.of(map(attributes.reader(name), self.nodes))
             self._facets[name] = found
         return found
+
+    def column_of(self, counts: Mapping[str, int]) -> Ints:
+        """The counts by row; 0 for the nodes that have none."""
+        column: Ints = np.zeros(len(self.ids), np.int64)
+        rows = np.fromiter(map(self.index.__getitem__, counts), np.int64, len(counts))
+        column[rows] = np.fromiter(counts.values(), np.int64, len(counts))
+        return column
 
     def holders(self, state: State, ports: frozenset[Port]) -> dict[int, list[Port]]:
         """Which of these host ports are held, by the row of the node. `state` is the one the table is of."""
@@ -265,9 +275,8 @@ class NodeTable:
         for row in rows.tolist():
             node, usage = self.nodes[row], self.usages[row]
             near = score.nearness(usage)
-            judged.append(
-                (score.cost(node, usage), score.network_penalty(node, usage), np.nan if near is None else near)
-            )
+            link = score.network_penalty(node, usage), score.is_metered(node, usage), np.nan if near is None else near
+            judged.append((score.cost(node, usage), *link))
         self.judged = self.judged.copy()
         self.judged[:, rows] = np.array(judged, np.float64).T
 
@@ -297,14 +306,31 @@ class NodeTable:
         return table
 
     def _report(self, changed: Sequence[tuple[int, NodeUsage | None]]) -> None:
-        self.usages = list(self.usages)
+        """Every node may have reported since the last plan, but as a rule only its round trip matters here."""
+        before, self.usages = self.usages, list(self.usages)
+        timed, rtts_us, others = [], [], []
         for row, report in changed:
-            self.usages[row] = report
-        rows = np.array([row for row, _ in changed], np.int64)
-        self._judge(rows)
-        pressure = self._facets.get(attributes.PRESSURE)
-        if pressure is not None:
-            self._facets[attributes.PRESSURE] = pressure.with_rows(rows, (attributes.pressure(u) for _, u in changed))
+            self.usages[row], old = report, before[row]
+            if report is not None and old is not None and report.rtt_us > 0 and _CONDITION(report) == _CONDITION(old):
+                timed.append(row)
+                rtts_us.append(report.rtt_us)
+            else:
+                others.append(row)
+        if timed:
+            self._time(np.array(timed, np.int64), np.array(rtts_us, np.float64) / 1000)
+        if others:
+            rows = np.array(others, np.int64)
+            self._judge(rows)
+            pressure = self._facets.get(attributes.PRESSURE)
+            if pressure is not None:
+                values = (attributes.pressure(self.usages[row]) for row in others)
+                self._facets[attributes.PRESSURE] = pressure.with_rows(rows, values)
+
+    def _time(self, rows: Ints, rtts_ms: Floats) -> None:
+        """`score.nearness` and `score.network_penalty` of these rows, bit-identical."""
+        self.judged = judged = self.judged.copy()
+        judged[NEAR, rows] = score.RTT_HALF_MS / (score.RTT_HALF_MS + rtts_ms)
+        judged[NETWORK, rows] = 0.5 * judged[METERED, rows] + 0.5 * (rtts_ms / (rtts_ms + 4 * score.RTT_HALF_MS))
 
 
 def _stretches(items: Iterable[T]) -> Iterator[list[T]]:

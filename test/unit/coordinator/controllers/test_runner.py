@@ -541,3 +541,85 @@ def test_a_stale_leaders_plans_carry_its_term_and_are_given_up_quietly():
         await loop.stop()
 
     simulate(scenario)
+
+
+class Slow:
+    """A reconcile function whose plans for the key `large` take 100 ms of the loop's timer."""
+
+    def __init__(self, f, reconcile):
+        self._seconds, self._reconcile, self._spent_s = f.disk.seconds, reconcile, 0.0
+        f.disk.seconds = lambda: self._seconds() + self._spent_s
+
+    def spend(self, seconds):
+        self._spent_s += seconds
+
+    def __call__(self, state, key, now_ms, seed):
+        self.spend(0.1 if key == "large" else 0)
+        return self._reconcile(state, key, now_ms, seed)
+
+
+def test_a_long_plan_that_found_nothing_delays_only_its_own_key():
+    async def scenario(f):
+        loop = f.loop(Slow(f, lambda *_: Plan()))
+        loop.start()
+        for _ in range(10):
+            loop.mark("large")
+            loop.mark("small")
+            await asyncio.sleep(0.05)
+        assert [key for _, key, _ in f.calls] == ["large", *["small"] * 10]
+        await asyncio.sleep(60)
+        assert [key for _, key, _ in f.calls[11:]] == ["large"]
+        await loop.stop()
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize("busy", [False, True])
+def test_long_plans_pause_only_for_other_work(busy):
+    async def scenario(f):
+        slow = Slow(f, to_wanted)
+        turns = 0
+
+        async def other_work():
+            nonlocal turns
+            while True:
+                await asyncio.sleep(0.0005)
+                turns += 1
+                slow.spend(0.01 if busy else 0)
+
+        await f.put("large", WANTED - 2)
+        other = asyncio.ensure_future(other_work())
+        loop = f.loop(slow)
+        loop.start()
+        await f.until(all_wanted)
+        assert 25 <= turns <= 60 if busy else turns < 25, "0.3 s of other work between the two plans, if there is any"
+        other.cancel()
+        await loop.stop()
+
+    simulate(scenario)
+
+
+def test_no_plan_is_made_until_an_exclusive_one_is_applied():
+    async def scenario(f):
+        seen = []
+
+        def reconcile(state, key, now_ms, seed):
+            seen.append(sum(state.values.values()))
+            return to_wanted(state, key, now_ms, seed)
+
+        propose = f.store.propose
+
+        async def slowly(*arguments, **how):
+            await asyncio.sleep(1)
+            return await propose(*arguments, **how)
+
+        for name in "abc":
+            await f.put(name, 0)
+        f.store.propose = slowly
+        loop = f.loop(reconcile, exclusive=lambda plan: True)
+        loop.start()
+        await f.until(all_wanted)
+        assert seen[:6] == [0, 1, 2, 3, 4, 5]
+        await loop.stop()
+
+    simulate(scenario)
