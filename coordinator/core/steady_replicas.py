@@ -109,7 +109,8 @@ class SteadyIndex:
         `now_ms`, and must stay true of a replica while only time passes."""
         own = state.replicas_by_workload.get(key, ())
         found = self._kept.pop(key, None)  # another thread now makes its own
-        changed = found and found.changed(state, terms, now_ms, links_max=_LINKS_PER_REPLICA * len(own))
+        links_max = _LINKS_PER_REPLICA * len(own)
+        changed = None if found is None else found.changed(state, terms, now_ms, links_max=links_max)
         if found is None or changed is None:
             found, changed = Partition(state, terms, now_ms), set(own)
         found.update(state, key, changed, is_steady, now_ms)

@@ -74,7 +74,10 @@ def test_a_pending_replica_concerns_nobody(state):
 
 def test_a_workload_concerns_the_nodes_of_its_replicas(state):
     nodes = tuple(sorted({replica.node_id for replica in state.replicas.values()}))
-    assert nodes_to_tell(state, state, (Change("workload", "web", NAMESPACE),)) == nodes
+    record, changes = state.workloads[NAMESPACE, "web"], (Change("workload", "web", NAMESPACE),)
+    labelled = dataclasses.replace(record, metadata=dataclasses.replace(record.metadata, labels={"tier": "front"}))
+    assert nodes_to_tell(state, state.with_workload(labelled), changes) == nodes
+    assert nodes_to_tell(state, state, changes) == ()
     assert nodes_to_tell(state, state, (Change("node", "n1"), Change("user", "web"))) == ()
 
 
