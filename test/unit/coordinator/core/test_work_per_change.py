@@ -117,7 +117,7 @@ def test_ten_times_the_replicas_take_ten_times_the_work(monkeypatch):
     few, many = Coordinator(70), Coordinator(70)
     few.run("warm", 1)
     assert calls(many.run, "web", 1_000) <= 11 * calls(few.run, "web", 100)
-    assert len(many.state.replicas) == 1_000 and not many.state.pending
+    assert (len(many.state.replicas), len(many.state.pending)) == (1_000, 0)
 
 
 def test_scaling_concerns_only_the_node_of_the_new_replica():
