@@ -1,0 +1,288 @@
+import { Ban, RotateCw } from "lucide-react";
+import { type ReactNode, useMemo, useState } from "react";
+import { call, type Schema, useApi, useCan } from "@/api";
+import {
+  Async,
+  Button,
+  Card,
+  Checkbox,
+  type Column,
+  Confirm,
+  Link,
+  LinkButton,
+  Notice,
+  Page,
+  path,
+  plural,
+  SelectField,
+  Table,
+  Tabs,
+  TextField,
+  Time,
+  useParam,
+} from "@/ui";
+import { JsonBlock } from "@/ui/json";
+import { Diagram, progressOf, useVersion } from "./diagram";
+import { Facts } from "./facts";
+import { useRun } from "./history";
+import { ResolveButton } from "./incidents";
+import { Split, selectStep } from "./panel";
+import {
+  isLive,
+  nameOf,
+  type Run,
+  runPath,
+  StateBadge,
+  type Step,
+  stateOfRun,
+  stateOfStep,
+  Took,
+  tookMs,
+  workflowPath,
+} from "./states";
+import { StepPanel } from "./step";
+import { HistoryTable, Timeline } from "./timeline";
+
+type Version = Schema<"WorkflowVersionView">;
+
+const NOTICES_MAX = 3;
+
+function CancelDialog({ run: { namespace, id }, onClose }: { run: Run; onClose(): void }) {
+  const [reason, setReason] = useState("");
+  const cancel = () => call("CancelWorkflowRun", { namespace, id, reason });
+  return (
+    <Confirm
+      title={`Cancel run ${id}?`}
+      action="Cancel run"
+      danger
+      done="Run cancelled"
+      onConfirm={cancel}
+      onClose={onClose}
+    >
+      <p>Its jobs stop and its open tasks close. The effects of finished steps are not undone.</p>
+      <TextField label="Reason" hint="Optional." value={reason} onChange={setReason} />
+    </Confirm>
+  );
+}
+
+function RerunDialog({ run, onClose }: { run: Run; onClose(): void }) {
+  const [selected] = useParam("step");
+  const options = run.steps
+    .filter(({ scope, host }) => !scope && !host)
+    .map((step): [string, string] => [step.id, nameOf(step)]);
+  if (run.phase !== "Succeeded") options.unshift(["", "The steps that failed or did not finish"]);
+  const [from, setFrom] = useState((options.find(([id]) => id === selected) ?? options[0])?.[0] ?? "");
+  const [only, setOnly] = useState(false);
+  const rerun = () =>
+    call("RerunWorkflowRun", { namespace: run.namespace, id: run.id, steps: from ? [from] : [], only });
+  return (
+    <Confirm title={`Rerun run ${run.id}`} action="Rerun" done="Rerun started" onConfirm={rerun} onClose={onClose}>
+      <SelectField label="Start from" value={from} options={options} onChange={setFrom} />
+      <Checkbox
+        label="Also run the steps that depend on it"
+        checked={!only}
+        onChange={(checked) => setOnly(!checked)}
+      />
+    </Confirm>
+  );
+}
+
+function Actions({ run }: { run: Run }) {
+  const [dialog, setDialog] = useState("");
+  const [mayCancel, mayRerun] = [useCan("CancelWorkflowRun", run.namespace), useCan("RerunWorkflowRun", run.namespace)];
+  return (
+    <>
+      {isLive(run) && mayCancel && (
+        <Button icon={Ban} onClick={() => setDialog("cancel")}>
+          Cancel run
+        </Button>
+      )}
+      {!isLive(run) && mayRerun && (
+        <Button icon={RotateCw} onClick={() => setDialog("rerun")}>
+          Rerun
+        </Button>
+      )}
+      {dialog === "cancel" && <CancelDialog run={run} onClose={() => setDialog("")} />}
+      {dialog === "rerun" && <RerunDialog run={run} onClose={() => setDialog("")} />}
+    </>
+  );
+}
+
+/** What the run needs from a user, or why it ended badly. */
+function Notices({ run }: { run: Run }) {
+  const { namespace, id, error } = run;
+  const named = (stepId: string) => run.steps.find((step) => step.id === stepId)?.name || stepId || "the run";
+  const incidents = run.tokens.filter(({ status }) => status === "incident");
+  const tasks = run.tokens.filter(({ executor, status }) => executor === "human" && status === "waiting");
+  return (
+    <>
+      {error && (
+        <Notice
+          tone={run.phase === "Failed" ? "danger" : "neutral"}
+          title={error.step ? `${error.code} at ${named(error.step)}` : error.code}
+        >
+          <p className="pre-line">{error.message}</p>
+        </Notice>
+      )}
+      {incidents.slice(0, NOTICES_MAX).map((token) => (
+        <Notice key={token.id} tone="danger">
+          <div className="row">
+            <div className="grow">
+              <p className="strong">
+                Incident at {named(token.step)}: {token.error?.code}
+              </p>
+              <p className="pre-line">{token.error?.message}</p>
+            </div>
+            <ResolveButton incident={{ namespace, runId: id, token: token.id, error: token.error }} />
+          </div>
+        </Notice>
+      ))}
+      {incidents.length > NOTICES_MAX && (
+        <div className="row">
+          <Link href={path`/incidents?ns=${namespace}&run=${id}`}>Show all {plural(incidents.length, "incident")}</Link>
+          <ResolveButton label="Resolve all" incident={{ namespace, runId: id }} />
+        </div>
+      )}
+      {tasks.slice(0, NOTICES_MAX).map((token) => (
+        <Notice key={token.id}>
+          <div className="row">
+            <p className="grow">
+              <span className="strong">{named(token.step)}</span> waits for{" "}
+              {token.holder || token.candidates.join(", ") || "an operator"}.
+            </p>
+            <LinkButton small href={path`/tasks/${namespace}/${id}/${token.id}`}>
+              Open task
+            </LinkButton>
+          </div>
+        </Notice>
+      ))}
+      {tasks.length > NOTICES_MAX && (
+        <Link href={path`/tasks?ns=${namespace}&run=${id}&tab=all`}>Show all {plural(tasks.length, "task")}</Link>
+      )}
+    </>
+  );
+}
+
+function StepTable({ run }: { run: Run }) {
+  const columns = useMemo<Column<Step>[]>(
+    () => [
+      {
+        header: "Step",
+        value: nameOf,
+        cell: (step) => (
+          <button type="button" className="text-button" onClick={() => selectStep(step.id)}>
+            {nameOf(step)}
+          </button>
+        ),
+      },
+      {
+        header: "State",
+        value: (step) => stateOfStep(run, step),
+        cell: (step) => <StateBadge state={stateOfStep(run, step)} />,
+        width: 140,
+      },
+      { header: "Type", value: (step) => step.type, hide: "phone" },
+      { header: "Progress", value: progressOf, hide: "tablet" },
+      { header: "Error", value: (step) => step.error?.code, hide: "tablet" },
+      {
+        header: "Took",
+        value: (step) => tookMs(step, Date.now()),
+        cell: (step) => <Took of={step} />,
+        width: 80,
+        align: "right",
+      },
+    ],
+    [run],
+  );
+  return <Table label="steps" of={{ data: run.steps }} columns={columns} rowKey={(step) => step.id} />;
+}
+
+function Values({ run }: { run: Run }) {
+  const context = useApi("GetWorkflowRunContext", { namespace: run.namespace, id: run.id });
+  return (
+    <div className="columns">
+      <Card title="Input">
+        <JsonBlock label="input" value={run.input} />
+      </Card>
+      {run.phase === "Succeeded" && (
+        <Card title="Output">
+          <JsonBlock label="output" value={run.output} />
+        </Card>
+      )}
+      <Card title="Variables">
+        <Async of={context}>{({ vars }) => <JsonBlock label="variables" value={vars} />}</Async>
+      </Card>
+    </div>
+  );
+}
+
+function Details({ run, version }: { run: Run; version: Version }) {
+  const [selected] = useParam("step");
+  const step = run.steps.find(({ id }) => id === selected);
+  const beside = (view: ReactNode) => (
+    <Split>
+      {view}
+      {step && <StepPanel key={step.id} run={run} version={version} step={step} />}
+    </Split>
+  );
+  return (
+    <>
+      <Facts
+        items={[
+          ["Namespace", run.namespace],
+          ["Version", run.generation],
+          ["Started by", run.cause === "manual" ? run.actor : run.cause],
+          run.parent !== "0" && [
+            "Called by",
+            <Link key="parent" href={runPath(run.namespace, run.parent)}>
+              Run {run.parent}
+            </Link>,
+          ],
+          ["Created", <Time key="created" ms={run.createdMs} />],
+          run.dateMs !== run.createdMs && ["Date", <Time key="date" ms={run.dateMs} />],
+          ["Took", <Took key="took" of={run} />],
+          run.warnings !== "0" && ["Warnings", run.warnings],
+          run.key !== "" && ["Key", run.key],
+        ]}
+      />
+      <Notices run={run} />
+      <Tabs
+        tabs={[
+          {
+            id: "graph",
+            label: version.spec?.bpmn ? "Diagram" : "Graph",
+            content: beside(<Diagram version={version} run={run} />),
+          },
+          { id: "steps", label: "Steps", content: beside(<StepTable run={run} />) },
+          { id: "timeline", label: "Timeline", content: beside(<Timeline run={run} />) },
+          { id: "data", label: "Data", content: <Values run={run} /> },
+          { id: "history", label: "History", content: <HistoryTable run={run} /> },
+        ]}
+      />
+    </>
+  );
+}
+
+export function RunPage({ namespace, id }: { namespace: string; id: string }) {
+  const { data: run, error } = useRun(namespace, id);
+  const version = useVersion(run);
+  return (
+    <Page
+      title={run ? `${run.workflow} #${id}` : `Run ${id}`}
+      crumbs={
+        run
+          ? [
+              ["Workflows", "/workflows"],
+              [run.workflow, workflowPath(namespace, run.workflow)],
+            ]
+          : [["Runs", "/runs"]]
+      }
+      badge={run && <StateBadge state={stateOfRun(run)} />}
+      actions={run && <Actions run={run} />}
+    >
+      <Async of={{ data: version.data, error: error ?? version.error }}>
+        {(data) => run && <Details run={run} version={data} />}
+      </Async>
+    </Page>
+  );
+}

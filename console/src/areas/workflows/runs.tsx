@@ -1,0 +1,87 @@
+import { ChevronLeft, ChevronRight, CirclePlay } from "lucide-react";
+import { type Input, useApi, useNamespace } from "@/api";
+import { Button, type Column, Empty, Page, Select, setParams, Table, Time, useParam } from "@/ui";
+import { type Run, runPath, StateBadge, stateOfRun, Took, tookMs } from "./states";
+
+const PHASES = ["Queued", "Running", "Succeeded", "Failed", "Cancelled"];
+
+const COLUMNS: Column<Run>[] = [
+  { header: "Run", value: (run) => `${run.workflow} #${run.id}` },
+  { header: "State", value: stateOfRun, cell: (run) => <StateBadge state={stateOfRun(run)} />, width: 116 },
+  { header: "Namespace", value: (run) => run.namespace, width: 120, hide: "tablet" },
+  { header: "Started by", value: (run) => (run.cause === "manual" ? run.actor : run.cause), hide: "tablet" },
+  { header: "Error", value: (run) => run.error?.code, hide: "phone" },
+  {
+    header: "Took",
+    value: (run) => tookMs(run, Date.now()),
+    cell: (run) => <Took of={run} />,
+    width: 90,
+    align: "right",
+    hide: "phone",
+  },
+  {
+    header: "Created",
+    value: (run) => Number(run.createdMs),
+    cell: (run) => <Time ms={run.createdMs} />,
+    width: 92,
+    align: "right",
+  },
+];
+
+/** Moves through the pages of runs. The position is in the URL, as `param`. */
+export function Pager({ param, next }: { param: string; next: string | undefined }) {
+  const [position, setPosition] = useParam(param);
+  if (!position && !next) return null;
+  return (
+    <div className="row">
+      <Button icon={ChevronLeft} disabled={!position} onClick={() => setPosition("")}>
+        Newest
+      </Button>
+      <Button icon={ChevronRight} disabled={!next} onClick={() => setPosition(next ?? "")}>
+        Older
+      </Button>
+    </div>
+  );
+}
+
+export function RunTable({ filter }: { filter: Input<"ListWorkflowRuns"> }) {
+  const [phase] = useParam("phase");
+  const [pageToken] = useParam("before");
+  const input = { ...filter, phases: phase ? [phase] : [], pageToken, pageSize: 100 };
+  const { data, error } = useApi("ListWorkflowRuns", input, { everyMs: 2000, keepPrevious: true });
+  const toolbar = (
+    <>
+      <Select
+        label="State"
+        value={phase}
+        options={[["", "Any state"], ...PHASES]}
+        onChange={(value) => setParams({ phase: value, before: "" })}
+      />
+      <Pager param="before" next={data?.nextPageToken} />
+    </>
+  );
+  return (
+    <Table
+      label="runs"
+      of={{ data: data?.runs, error }}
+      columns={COLUMNS}
+      rowKey={(run) => run.id}
+      href={(run) => runPath(run.namespace, run.id)}
+      filter={false}
+      toolbar={toolbar}
+      empty={
+        <Empty icon={CirclePlay} title={phase ? `No ${phase.toLowerCase()} runs` : "No runs"}>
+          A run starts from its workflow's page, on a schedule, or with a message.
+        </Empty>
+      }
+    />
+  );
+}
+
+export function RunsPage() {
+  return (
+    <Page title="Runs">
+      <RunTable filter={useNamespace().scope} />
+    </Page>
+  );
+}
