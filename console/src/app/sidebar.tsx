@@ -31,7 +31,7 @@ import { useLocation } from "wouter";
 import { request, setCsrfToken } from "@/api/client";
 import { type Permission, useNamespace, useNamespaces, usePermissions, useSession } from "@/api/session";
 import { useStore } from "@/api/store";
-import { Button } from "@/ui/button";
+import { Button, LinkButton } from "@/ui/button";
 import { Select } from "@/ui/form";
 import { Link, setParams } from "@/ui/navigation";
 import { setTheme, type Theme, theme } from "@/ui/theme";
@@ -72,7 +72,6 @@ const SECTIONS: Record<string, Entry[]> = {
     ["Policies", "/policies", ShieldCheck, "ListPolicies"],
     ["Secrets", "/secrets", Lock, "ListSecrets"],
     ["Audit log", "/audit", ScrollText, "ListAuditRecords"],
-    ["API reference", "/docs", BookOpen],
   ],
 };
 
@@ -142,13 +141,22 @@ export function Sidebar() {
           </p>
           <p className="hint truncate">{context || window.location.host}</p>
         </div>
+        <LinkButton
+          variant="ghost"
+          small
+          icon={BookOpen}
+          href="/docs"
+          aria-label="API reference"
+          title="API reference"
+        />
         <Button
           variant="ghost"
+          small
           icon={themeIcon}
           aria-label={`Theme: ${current}. Switch to ${nextTheme}`}
           onClick={() => setTheme(nextTheme)}
         />
-        <Button variant="ghost" icon={LogOut} aria-label="Log out" onClick={logOut} />
+        <Button variant="ghost" small icon={LogOut} aria-label="Log out" onClick={logOut} />
       </div>
     </div>
   );

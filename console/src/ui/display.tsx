@@ -50,7 +50,10 @@ export function Meter({ label, value, max = 1, text, tone }: MeterProps) {
   const shown = tone ?? (fraction >= 0.95 ? "danger" : fraction >= 0.85 ? "warn" : "info");
   return (
     <span className={`meter tone-${shown}`}>
-      <meter aria-label={label} value={fraction} />
+      {/* biome-ignore lint/a11y/useSemanticElements: browsers do not agree on how to style a meter element */}
+      <span className="meter-bar" role="meter" aria-label={label} aria-valuenow={Math.round(fraction * 100)}>
+        <span style={{ width: `${fraction * 100}%` }} />
+      </span>
       {text !== null && <span className="meter-text">{text ?? formatPercent(fraction)}</span>}
     </span>
   );

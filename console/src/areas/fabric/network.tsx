@@ -1,5 +1,5 @@
 import { ChevronLeft, ChevronRight, Waypoints } from "lucide-react";
-import { useLive } from "@/api";
+import { type Schema, useApi, useLive } from "@/api";
 import {
   Async,
   Badge,
@@ -29,9 +29,11 @@ function roundTripMs({ found }: Path): number | undefined {
   return Number(found?.rttUs) / 1000 || undefined;
 }
 
-function columns(nodes: NodeView[]): Column<Path>[] {
+function columns(nodes: NodeView[], coordinators: Schema<"Coordinator">[]): Column<Path>[] {
   const relayName = (address: string) =>
-    nodes.find(({ node }) => node.network?.endpoints.includes(address))?.node.id ?? address;
+    nodes.find(({ node }) => node.network?.endpoints.includes(address))?.node.id ??
+    coordinators.find(({ apiAddresses }) => apiAddresses.includes(address))?.id ??
+    address;
   return [
     { header: "From", value: ({ source }) => source },
     { header: "To", value: ({ target }) => target },
@@ -68,6 +70,7 @@ function Overlay({ nodes }: { nodes: NodeView[] }) {
   const [from] = useParam("from");
   const [search] = useParam("node");
   const [pageText, setPage] = useParam("page", "1");
+  const coordinators = useApi("ListCoordinators", {}, { everyMs: false }).data?.coordinators;
   const members = nodes.filter(({ node }) => node.network?.endpoints.length);
   const matching = members.filter(({ node }) => node.id.includes(search.trim().toLowerCase()));
   const centre =
@@ -133,7 +136,7 @@ function Overlay({ nodes }: { nodes: NodeView[] }) {
       <Table
         label="paths"
         of={{ data: paths }}
-        columns={columns(nodes)}
+        columns={columns(nodes, coordinators ?? [])}
         rowKey={({ source, target }) => `${source} ${target}`}
         filter={false}
         empty={<Empty icon={Waypoints} title="No two of these nodes are ready" />}

@@ -14,7 +14,7 @@ import {
   Server,
   Smartphone,
 } from "lucide-react";
-import { Badge, enumLabel, Meter, NONE, type Tone } from "@/ui";
+import { Badge, enumLabel, NONE, type Tone } from "@/ui";
 import type { Node, NodeView } from "./use-nodes";
 
 const CLASS_ICONS: Record<string, LucideIcon> = {
@@ -94,15 +94,19 @@ export function Power({ view }: { view: NodeView }) {
 
 export type Resource = "cpuMillis" | "memoryBytes" | "storageBytes";
 
-/** The share of the capacity that is in use. Undefined: the node is not connected. */
-export function utilisation({ node, usage }: NodeView, resource: Resource): number | undefined {
-  const capacity = Number(node.device?.capacity?.[resource] ?? 0);
-  return usage && capacity ? Number(usage[resource]) / capacity : undefined;
+/** The CPU of the whole device, of which the capacity is the owner's share. */
+function deviceCpuMillis({ device }: Node): number {
+  return (Number(device?.capacity?.cpuMillis ?? 0) * 100) / (device?.owner?.sharePercent || 100);
 }
 
-export function loadMeter(view: NodeView, resource: Resource, label: string) {
-  const value = utilisation(view, resource);
-  return value === undefined ? undefined : <Meter label={label} value={value} />;
+/** The busy share of the device's CPU, with its owner's own programs. Undefined: the node is not connected. */
+export function cpuLoad({ node, usage }: NodeView): number | undefined {
+  return usage && Number(usage.cpuMillis) / (deviceCpuMillis(node) || Number.POSITIVE_INFINITY);
+}
+
+export function memoryReserved({ node, reserved }: NodeView): number | undefined {
+  const capacity = Number(node.device?.capacity?.memoryBytes ?? 0);
+  return capacity ? Number(reserved?.memoryBytes ?? 0) / capacity : undefined;
 }
 
 export function availability({ reliability }: Node): string | undefined {

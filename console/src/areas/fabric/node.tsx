@@ -90,18 +90,19 @@ function DrainProgress({ view: { node, replicas } }: { view: NodeView }) {
 function Load({ view, label, resource }: { view: NodeView; label: string; resource: Resource }) {
   const format = resource === "cpuMillis" ? formatCpu : formatBytes;
   const capacity = Number(view.node.device?.capacity?.[resource] ?? 0);
+  const reserved = Number(view.reserved?.[resource] ?? 0);
   const used = view.usage?.[resource];
   return (
     <Stat
-      label={`${label} in use`}
+      label={`${label} reserved`}
       value={
         <>
-          {used === undefined ? NONE : format(used)} <small>of {format(capacity)}</small>
+          {format(reserved)} <small>of {format(capacity)}</small>
         </>
       }
     >
-      <Meter label={`${label} in use`} value={Number(used ?? 0)} max={capacity} />
-      {format(view.reserved?.[resource])} reserved
+      <Meter label={`${label} reserved`} value={reserved} max={capacity} />
+      {used !== undefined && `Device uses ${format(used)}`}
     </Stat>
   );
 }

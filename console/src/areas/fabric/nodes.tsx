@@ -1,18 +1,26 @@
 import { Server } from "lucide-react";
-import { type Column, Empty, Page, path, Table } from "@/ui";
+import { type Column, Empty, Meter, Page, path, Table } from "@/ui";
 import { AddDevice } from "./add-device";
 import {
   availability,
   batteryPercent,
+  cpuLoad,
   DeviceClass,
   deviceClass,
-  loadMeter,
+  memoryReserved,
   NodeBadge,
   nodeStatus,
   Power,
-  utilisation,
 } from "./node-status";
 import { type NodeView, useNodes } from "./use-nodes";
+
+function meterColumn(header: string, value: (view: NodeView) => number | undefined, hide: "phone" | "tablet") {
+  const cell = (view: NodeView) => {
+    const fraction = value(view);
+    return fraction === undefined ? undefined : <Meter label={header} value={fraction} />;
+  };
+  return { header, width: 140, hide, value, cell };
+}
 
 const COLUMNS: Column<NodeView>[] = [
   { header: "Name", value: ({ node }) => node.id },
@@ -26,20 +34,8 @@ const COLUMNS: Column<NodeView>[] = [
   },
   { header: "Zone", hide: "tablet", value: ({ node }) => [node.region, node.zone].filter(Boolean).join("/") },
   { header: "Power", width: 88, value: batteryPercent, cell: (view) => <Power view={view} /> },
-  {
-    header: "CPU",
-    width: 128,
-    hide: "phone",
-    value: (view) => utilisation(view, "cpuMillis"),
-    cell: (view) => loadMeter(view, "cpuMillis", "CPU in use"),
-  },
-  {
-    header: "Memory",
-    width: 128,
-    hide: "tablet",
-    value: (view) => utilisation(view, "memoryBytes"),
-    cell: (view) => loadMeter(view, "memoryBytes", "Memory in use"),
-  },
+  meterColumn("CPU load", cpuLoad, "phone"),
+  meterColumn("Memory reserved", memoryReserved, "tablet"),
   { header: "Replicas", width: 84, align: "right", hide: "tablet", value: ({ replicas }) => replicas },
   {
     header: "Reliability",

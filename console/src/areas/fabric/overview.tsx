@@ -171,7 +171,7 @@ export function OverviewPage() {
               {nodes.data && <Capacity label="CPU reserved" nodes={nodes.data} resource="cpuMillis" />}
               {nodes.data && <Capacity label="Memory reserved" nodes={nodes.data} resource="memoryBytes" />}
             </div>
-            <div className="columns">
+            <div className="columns overview">
               <Card title="Needs attention" flush>
                 <Async of={{ data: problems, error: nodes.error ?? workloads.error }}>
                   {(found) => <Problems problems={found} />}

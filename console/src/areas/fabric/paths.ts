@@ -1,5 +1,5 @@
 // Probes the overlay's paths. A probe opens a session between two nodes, so only the pairs on the map are probed.
-import { useQueries } from "@tanstack/react-query";
+import { type Query, useQueries } from "@tanstack/react-query";
 import { call, type Schema } from "@/api";
 import type { Tone } from "@/ui";
 
@@ -47,7 +47,9 @@ export function usePaths(pairs: [string, string][]): Path[] {
       queryKey: ["path", source, target],
       queryFn: ({ signal }: { signal: AbortSignal }) => probe(source, target, signal),
       staleTime: 30_000,
-      refetchInterval: 30_000,
+      // A new session starts through a relay, and may become direct within seconds.
+      refetchInterval: ({ state }: Query<Path>) =>
+        state.data?.kind === "relayed" && state.dataUpdateCount < 4 ? 2000 : 30_000,
     })),
   });
   return pairs.map(([source, target], index) => results[index]?.data ?? { source, target, kind: "probing" });
