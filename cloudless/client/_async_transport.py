@@ -42,9 +42,15 @@ class AsyncTransport(Router):
         write: bool = False,
         timeout_ms: int | None = None,
         at_most_once: bool = False,
+        request_id: str = "",
+        age_ms: int = 0,
     ) -> Any:
-        """As `Transport.call`."""
+        """As `Transport.call`. A caller that retries a write itself gives its id, and the time since its first try."""
         retries = self._retries(method, request, write=write, timeout_ms=timeout_ms)
+        if write and request_id:
+            retries.attempts.request_id = request_id
+            if age_ms:
+                retries.attempts.continue_from(age_ms)
         while True:
             used = self._credentials
             try:

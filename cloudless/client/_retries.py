@@ -49,6 +49,11 @@ class Attempts:
         self._open = 0  # sent, and nothing heard yet
         self._lost = False  # the answer of one that may have been done
 
+    def continue_from(self, age_ms: int) -> None:
+        """The caller first sent this request so long ago, and it may have been executed."""
+        self._sent = self._clock.monotonic_ms() - age_ms, self._clock.now_ms() - age_ms
+        self._arrived = self._lost = True
+
     @property
     def in_doubt(self) -> bool:
         """Whether an earlier one may have done the write: no refusal of a later one says that it was not done."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 from contextlib import aclosing
 from pathlib import Path
 from typing import Any, Final
@@ -15,8 +16,8 @@ from cloudless.client._rpcs import rpcs
 from cloudless.console.api_table import api_table
 from cloudless.console.exchange import LARGE_BYTES, Exchange, answer, read_body
 from cloudless.console.guards import DATA_HEADERS
-from cloudless.errors import CloudlessError, NotFound
-from cloudless.identity.channel import MAX_MESSAGE_BYTES
+from cloudless.errors import CloudlessError, InvalidArgument, NotFound
+from cloudless.identity.channel import MAX_MESSAGE_BYTES, REQUEST_AGE_METADATA
 from cloudless.transcoding.messages import fill, to_json
 from cloudless.transcoding.routes import Route, find_among
 from cloudless.transcoding.statuses import words_of
@@ -25,6 +26,8 @@ PREFIX: Final = "/v1/"
 _OPENAPI: Final = "/v1/openapi.json"
 _OPENAPI_FILE: Final = Path(__file__).parents[1] / "coordinator" / "rpc" / "gateway" / "openapi.json"
 _BODY_BYTES_MAX: Final = 2 * MAX_MESSAGE_BYTES
+_REQUEST_ID: Final = re.compile(r"[!-~]{0,128}")
+_AGE: Final = re.compile(r"[0-9]{1,12}")
 
 
 def request_of(verb: str, url: URL, body: bytes = b"") -> tuple[Route, Any]:
@@ -55,7 +58,11 @@ async def serve(exchange: Exchange) -> web.StreamResponse:
     route, message = await asyncio.to_thread(request_of, *arguments) if is_large else request_of(*arguments)
     if is_stream(route):
         return await _stream(exchange, route, message)
-    return answer(await json_of(await exchange.api.call(route.method, message)), status=route.status)
+    request_id, age = request.headers.get("Idempotency-Key", ""), request.headers.get(REQUEST_AGE_METADATA, "0")
+    if not (_REQUEST_ID.fullmatch(request_id) and _AGE.fullmatch(age)):
+        raise InvalidArgument("Idempotency-Key or Cloudless-Request-Age is malformed", reason="BadRequestId")
+    response = await exchange.api.call(route.method, message, request_id=request_id, age_ms=int(age))
+    return answer(await json_of(response), status=route.status)
 
 
 async def _stream(exchange: Exchange, route: Route, message: Any) -> web.StreamResponse:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator
 from typing import Any, Protocol
 
 from aiohttp import web
@@ -11,7 +11,9 @@ from aiohttp import web
 class Api(Protocol):
     """The public API, called as one user. `method` is an RPC's name. Failures are raised as CloudlessError."""
 
-    async def call(self, method: str, request: Any) -> Any: ...
+    async def call(self, method: str, request: Any, *, request_id: str = "", age_ms: int = 0) -> Any:
+        """A page that retries a write repeats its `request_id`, with the time since its first attempt."""
+        ...
 
     def stream(self, method: str, request: Any | AsyncIterator[Any]) -> AsyncGenerator[Any, None]:
         """The responses of a streaming RPC. Use `contextlib.aclosing`, which ends the call."""
@@ -21,7 +23,7 @@ class Api(Protocol):
 class Host(Protocol):
     """A credential is the text that a session keeps, sealed, in its cookie. Only the host knows what it means."""
 
-    methods: Sequence[str]  # of login: "key", "token", "oidc"
+    methods: tuple[str, ...]  # of login: "key", "token", "oidc"
     namespace: str  # the default one
     context: str  # its name; empty on a coordinator
 

@@ -30,7 +30,7 @@ _STOP_GRACE_S: Final = 0.2
 class LocalHost:
     """Also the `Api` of all its sessions. A credential is a session's id."""
 
-    methods = ("key",)
+    methods: tuple[str, ...] = ("key",)
 
     def __init__(self, context: Context, *, namespace: str, clock: Clock, timeout_ms: int) -> None:
         self.namespace, self.context = namespace, context.name
@@ -87,11 +87,10 @@ class LocalHost:
             raise sessions.not_logged_in()
         return self
 
-    async def call(self, method: str, request: Any) -> Any:
+    async def call(self, method: str, request: Any, *, request_id: str = "", age_ms: int = 0) -> Any:
         call = rpcs()[method].call(request)
-        return await self.transport.call(
-            call.service, method, request, write=call.write, at_most_once=call.at_most_once
-        )
+        options = {"write": call.write, "at_most_once": call.at_most_once, "request_id": request_id, "age_ms": age_ms}
+        return await self.transport.call(call.service, method, request, **options)  # type: ignore[arg-type]
 
     async def stream(self, method: str, request: Any) -> AsyncGenerator[Any, None]:
         stream = OpenStream(self.transport, rpcs()[method].service, method, request, timeout_ms=None)

@@ -6,7 +6,7 @@ import asyncio
 import errno
 import json
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
@@ -24,6 +24,7 @@ from cloudless.console.api_calls import json_of
 from cloudless.console.exchange import Exchange, Form, answer, read_form
 from cloudless.console.host import Api
 from cloudless.core.labels import COMPOSE_PROJECT, COMPOSE_UNNAMED
+from cloudless.deployed import compose_projects, compose_updates, kubernetes_kinds
 from cloudless.errors import CloudlessError, PermissionDenied, Unauthenticated, from_code
 from cloudless.manifest import Parsed, Source, parse
 from cloudless.manifest.problem import Problem
@@ -37,6 +38,7 @@ _FILE: Final = "manifest"
 _NOTHING: Final = "; nothing was applied"
 _USE_THE_CLI: Final = "apply it with `cloudlessctl apply -f`"
 _SHOWN_MAX: Final = 100
+_LIST_TIMEOUT_S: Final = 600  # calls have deadlines; this frees the thread if the event loop has stopped
 # One text at a time, however many come at once.
 _PARSER: Final = ThreadPoolExecutor(1, thread_name_prefix="console-manifests")
 
@@ -91,6 +93,33 @@ def read(pasted: Pasted, namespace: str) -> tuple[Parsed, list[Problem], list[Pr
     return parsed, problems, warnings
 
 
+class _Deployed:
+    """`check` and what it calls run in a thread, because the checks are shared with the blocking CLI."""
+
+    def __init__(self, api: Api, loop: asyncio.AbstractEventLoop, warnings: list[Problem]) -> None:
+        self._api, self._loop, self._warnings = api, loop, warnings
+
+    def check(self, parsed: Parsed) -> None:
+        """Raises Conflict."""
+        compose_projects.check_projects(self, parsed.manifests, consequence=_NOTHING)
+        kubernetes_kinds.check_kinds(self, parsed.manifests, consequence=_NOTHING, applying=True)
+        compose_updates.check(self, parsed, consequence=_NOTHING)
+
+    def listed(self, kind: str, keys: Iterable[tuple[str, str]], label: str) -> Iterator[Any]:
+        for namespace in sorted({namespace for namespace, _ in keys}):
+            options = {"namespace": namespace, "label_selector": label}
+            while True:
+                asked = asyncio.run_coroutine_threadsafe(ask(self._api, f"List{kind}s", options=options), self._loop)
+                page = asked.result(_LIST_TIMEOUT_S)
+                yield from getattr(page, f"{kind.lower()}s")
+                if not page.next_page_token:
+                    break
+                options["page_token"] = page.next_page_token
+
+    def note(self, text: str) -> None:
+        self._warnings.append(_at(0, text.partition(": ")[2]))
+
+
 async def plan(exchange: Exchange) -> web.Response:
     return await _serve(exchange, dry_run=True)
 
@@ -110,6 +139,8 @@ async def _serve(exchange: Exchange, *, dry_run: bool) -> web.Response:
         if any(each.schema() for each in documents):
             members = (await ask(api, "ListCoordinators")).coordinators
             check_schemas(members, documents, consequence=_NOTHING, program="console")
+        deployed = _Deployed(api, loop, warnings)
+        await asyncio.to_thread(deployed.check, parsed)
         calls = await loop.run_in_executor(_PARSER, lambda: list(write_calls(documents, dry_run=dry_run)))
         result["resources"] = await _write(api, calls, dry_run=dry_run)
         if dry_run and not any("error" in each for each in result["resources"]):

@@ -10,7 +10,7 @@ from typing import Annotated, Any, Final
 import msgspec
 from aiohttp import WSMsgType, web
 
-from cloudless.api.v1 import control_pb2
+from cloudless.api.v1 import control_pb2, session_pb2
 from cloudless.console.exchange import Exchange, Form, decoded
 from cloudless.console.sockets import Hello
 from cloudless.errors import Unavailable
@@ -89,4 +89,4 @@ async def _output(exchange: Exchange, socket: web.WebSocketResponse, requests: a
 
 
 def _size(size: Start | Resize) -> Any:
-    return control_pb2.TerminalSize(columns=size.columns, rows=size.rows)
+    return session_pb2.TerminalSize(columns=size.columns, rows=size.rows)

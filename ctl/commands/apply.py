@@ -22,9 +22,10 @@ from cloudless.ctl.resources import manifests
 from cloudless.ctl.resources.namespace import manifests as namespaces
 from cloudless.ctl.resources.node import manifests as nodes
 from cloudless.ctl.resources.schema_check import check_coordinators
-from cloudless.ctl.resources.workload import compose_projects, compose_updates, kubernetes_kinds
 from cloudless.ctl.resources.workload import status as verdicts
 from cloudless.ctl.resources.workload import wait as waiting
+from cloudless.ctl.resources.workload.deployed import DeployedResources
+from cloudless.deployed import compose_projects, compose_updates, kubernetes_kinds
 from cloudless.errors import BY_CODE, CloudlessError, Internal
 from cloudless.request_size import check_request_size
 from cloudless.resources import KINDS, NAMESPACE, WORKLOAD
@@ -93,8 +94,9 @@ def apply(
         return 0
     server = dry_run == "server"
     check_coordinators(app, read.documents, consequence=_NOTHING)
-    compose_projects.check_projects(app, read.manifests, consequence=_NOTHING)
-    kubernetes_kinds.check_kinds(app, read.manifests, consequence=_NOTHING, applying=True)
+    deployed = DeployedResources(app)
+    compose_projects.check_projects(deployed, read.manifests, consequence=_NOTHING)
+    kubernetes_kinds.check_kinds(deployed, read.manifests, consequence=_NOTHING, applying=True)
     if read.builds:
         from cloudless.ctl.commands.image import compose_builds
 
@@ -102,8 +104,8 @@ def apply(
     batches = list(workload_batches(read.manifests, dry_run=server))
     for batch in batches:  # before the first write
         check_request_size(batch)
-    compose_updates.check(app, read, consequence=_NOTHING)
-    superseded = compose_updates.superseded(app, read)
+    compose_updates.check(deployed, read, consequence=_NOTHING)
+    superseded = compose_updates.superseded(deployed, read)
     changes = nodes.changes(app, read.nodes, consequence=_NOTHING)
     if server and any(change.is_due for change in changes):
         nodes.check_role(app)
@@ -128,7 +130,7 @@ def apply(
     published = _published(app, before) if not server else []
     failure = _report(app, [*changed, *before, *outcomes, *after], format, suffix)
     if accepted and not server:
-        compose_updates.remove(app, superseded)
+        deployed.remove(superseded)
     if wait and not suffix:
         keys = [(outcome.namespace, outcome.name) for outcome in outcomes if not outcome.error_code]
         if keys:

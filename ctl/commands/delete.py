@@ -23,9 +23,10 @@ from cloudless.ctl.resources.selection import selected
 from cloudless.ctl.resources.targets import targets
 from cloudless.ctl.resources.volume import deletion
 from cloudless.ctl.resources.volume import wait as volume_wait
-from cloudless.ctl.resources.workload import compose_projects, compose_updates, kubernetes_kinds
 from cloudless.ctl.resources.workload import wait as waiting
+from cloudless.ctl.resources.workload.deployed import DeployedResources
 from cloudless.ctl.resources.workload.resource import WORKLOAD
+from cloudless.deployed import compose_projects, compose_updates, kubernetes_kinds
 from cloudless.errors import CloudlessError, NotFound
 
 if TYPE_CHECKING:
@@ -137,9 +138,10 @@ def run(
     superseded: list[tuple[str, str]] = []
     if files:
         found = manifests.read_all(app, files, recursive=recursive, compose=compose, consequence=_NOTHING)
-        compose_projects.check_projects(app, found.manifests, consequence=_NOTHING)
-        kubernetes_kinds.check_kinds(app, found.manifests, consequence=_NOTHING)
-        superseded = compose_updates.superseded(app, found, keep_used=False)
+        deployed = DeployedResources(app)
+        compose_projects.check_projects(deployed, found.manifests, consequence=_NOTHING)
+        kubernetes_kinds.check_kinds(deployed, found.manifests, consequence=_NOTHING)
+        superseded = compose_updates.superseded(deployed, found, keep_used=False)
         spaces = found.namespaces
         things = [(resources.load(each.kind), *each.key) for each in found.every if each.kind in kinds.APPLIED]
         for each in found.nodes:  # nobody takes a device out of the fabric by tidying up after a test
@@ -152,7 +154,7 @@ def run(
     code = remove(planned.others)
     if planned.volumes:
         code = remove(planned.volumes) or code
-    compose_updates.remove(app, superseded)
+    DeployedResources(app).remove(superseded)
     for line in planned.kept_notes():
         app.note(line)
     kept = {(volume.metadata.namespace, f"volume/{volume.metadata.name}") for volume in planned.kept}

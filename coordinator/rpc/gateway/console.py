@@ -23,7 +23,7 @@ from cloudless.coordinator.rpc.registry import METHODS
 from cloudless.coordinator.rpc.sources import peer_name
 from cloudless.errors import CloudlessError
 from cloudless.identity.bearer import AUTHORIZATION_METADATA
-from cloudless.identity.channel import ServerCertificate
+from cloudless.identity.channel import REQUEST_AGE_METADATA, REQUEST_ID_METADATA, ServerCertificate
 
 _PATHS: Final = {method.name: path for path, method in METHODS.items() if path.startswith(API)}
 
@@ -36,8 +36,10 @@ class _PipelineApi:
             certificate=b"", metadata=self._metadata, peer=peer_name(request.get_extra_info("peername"))
         )
 
-    async def call(self, method: str, request: Any) -> Any:
-        return await inner_calls.call(self._pipeline, _PATHS[method], request, self.context.another(self._metadata))
+    async def call(self, method: str, request: Any, *, request_id: str = "", age_ms: int = 0) -> Any:
+        named = {REQUEST_ID_METADATA: request_id, REQUEST_AGE_METADATA: str(age_ms)} if request_id else {}
+        context = self.context.another({**self._metadata, **named})
+        return await inner_calls.call(self._pipeline, _PATHS[method], request, context)
 
     def stream(self, method: str, request: Any | AsyncIterator[Any]) -> AsyncGenerator[Any, None]:
         return inner_calls.stream(self._pipeline, _PATHS[method], request, self.context.another(self._metadata))
@@ -52,7 +54,7 @@ class CoordinatorHost:
     ) -> None:
         self._backend, self._pipeline = backend, pipeline
         self._authentication, self._certificate = authentication, certificate
-        self.methods = ("token", "oidc") if backend.config.oidc.issuer else ("token",)
+        self.methods: tuple[str, ...] = ("token", "oidc") if backend.config.oidc.issuer else ("token",)
 
     def secret(self) -> bytes:
         return self._backend.signer.derive("cloudless console sessions")

@@ -2,16 +2,11 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.core.labels import BIND_DIRECTORY, BIND_FILE, COMPOSE_PROJECT, COMPOSE_SERVICE, COMPOSE_UPLOAD
-from cloudless.ctl.app import App
-from cloudless.ctl.resources.configmap.resource import CONFIGMAP
-from cloudless.ctl.resources.volume.resource import VOLUME
-from cloudless.ctl.resources.workload.compose_projects import listed
-from cloudless.ctl.resources.workload.resource import WORKLOAD
-from cloudless.errors import Conflict, NotFound
+from cloudless.deployed import Deployed
+from cloudless.errors import Conflict
 
 if TYPE_CHECKING:
     from cloudless.core.spec import WorkloadSpec
@@ -24,7 +19,7 @@ _SAME_SOURCE: Final = {
 }
 
 
-def check(app: App, read: Parsed, *, consequence: str) -> None:
+def check(deployed: Deployed, read: Parsed, *, consequence: str) -> None:
     """Raises Conflict, which ends with `consequence`, if a service would lose its data or get another project's.
     Warns about workloads that an earlier release created."""
     ours = {each.key: each for each in read.manifests if COMPOSE_SERVICE in each.metadata.labels}
@@ -33,23 +28,23 @@ def check(app: App, read: Parsed, *, consequence: str) -> None:
     from cloudless.api.v1.convert import from_proto
     from cloudless.core.spec import WorkloadSpec
 
-    _check_volumes(app, read, consequence)
-    for there in listed(app, WORKLOAD, ours, COMPOSE_SERVICE):
+    _check_volumes(deployed, read, consequence)
+    for there in deployed.listed("Workload", ours, COMPOSE_SERVICE):
         if (mine := ours.get(_key(there))) is not None:
             stored = from_proto(there.spec, WorkloadSpec)
             _check_binds(mine, stored, consequence)
-            _note_upgrade(app, mine, stored)
+            _note_upgrade(deployed, mine, stored)
 
 
 def _key(resource: Any) -> tuple[str, str]:
     return resource.metadata.namespace, resource.metadata.name
 
 
-def _check_volumes(app: App, read: Parsed, consequence: str) -> None:
+def _check_volumes(deployed: Deployed, read: Parsed, consequence: str) -> None:
     ours = {
-        each.key: each for each in read.others if each.kind is VOLUME.kind and COMPOSE_PROJECT in each.metadata.labels
+        each.key: each for each in read.others if each.kind.name == "Volume" and COMPOSE_PROJECT in each.metadata.labels
     }
-    for there in listed(app, VOLUME, ours, COMPOSE_PROJECT):
+    for there in deployed.listed("Volume", ours, COMPOSE_PROJECT):
         mine, theirs = ours.get(_key(there)), there.metadata.labels[COMPOSE_PROJECT]
         if mine is not None and mine.metadata.labels[COMPOSE_PROJECT] != theirs:
             raise Conflict(
@@ -87,7 +82,7 @@ def _check_binds(mine: Manifest, stored: WorkloadSpec, consequence: str) -> None
             )
 
 
-def _note_upgrade(app: App, mine: Manifest, stored: WorkloadSpec) -> None:
+def _note_upgrade(deployed: Deployed, mine: Manifest, stored: WorkloadSpec) -> None:
     from cloudless.core import compose_upgrade, defaults
 
     if not compose_upgrade.is_first_translation(stored) or compose_upgrade.is_first_translation(mine.spec):
@@ -99,14 +94,16 @@ def _note_upgrade(app: App, mine: Manifest, stored: WorkloadSpec) -> None:
         path for (_, path), (own, _, _) in _mounts(mine.spec).items() if own in lasting and path in ephemeral
     )
     if compose_upgrade.as_first_translated(defaults.spec_of(mine.spec), stored):
-        app.note(f"note: {name} keeps the limits, restarts and other defaults of an earlier release until it changes")
+        deployed.note(
+            f"note: {name} keeps the limits, restarts and other defaults of an earlier release until it changes"
+        )
         if paths:
-            app.note(f"warning: its next change erases {paths} once; save the data first with `cloudlessctl cp`")
+            deployed.note(f"warning: its next change erases {paths} once; save the data first with `cloudlessctl cp`")
     elif paths:
-        app.note(f"warning: an earlier release created {name}, so this update erases {paths}; later ones keep it")
+        deployed.note(f"warning: an earlier release created {name}, so this update erases {paths}; later ones keep it")
 
 
-def superseded(app: App, read: Parsed, *, keep_used: bool = True) -> list[tuple[str, str]]:
+def superseded(deployed: Deployed, read: Parsed, *, keep_used: bool = True) -> list[tuple[str, str]]:
     """The keys of the config maps with earlier versions of the uploaded directories. With `keep_used`, not those that
     a deployed workload mounts: its replicas still run, and `rollout undo` returns to it."""
     ours = {
@@ -115,22 +112,15 @@ def superseded(app: App, read: Parsed, *, keep_used: bool = True) -> list[tuple[
     uploads = {(namespace, upload) for (namespace, _), upload in ours.items()}
     earlier = [
         _key(there)
-        for there in listed(app, CONFIGMAP, ours, COMPOSE_UPLOAD)
+        for there in deployed.listed("ConfigMap", ours, COMPOSE_UPLOAD)
         if _key(there) not in ours and (there.metadata.namespace, there.metadata.labels[COMPOSE_UPLOAD]) in uploads
     ]
     if not keep_used or not earlier:
         return earlier
     used = {
         (there.metadata.namespace, source.name)
-        for there in listed(app, WORKLOAD, earlier, COMPOSE_SERVICE)
+        for there in deployed.listed("Workload", earlier, COMPOSE_SERVICE)
         for volume in there.spec.volumes
         for source in volume.projected.config_maps
     }
     return [] if used.isdisjoint(earlier) else [key for key in earlier if key not in used]
-
-
-def remove(app: App, config_maps: list[tuple[str, str]]) -> None:
-    assert CONFIGMAP.delete is not None
-    for namespace, name in config_maps:
-        with suppress(NotFound):
-            CONFIGMAP.delete(app, namespace, name, False)

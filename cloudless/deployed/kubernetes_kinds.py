@@ -6,20 +6,18 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from cloudless.core.config_digest import KUBERNETES_KIND
-from cloudless.ctl.app import App
-from cloudless.ctl.resources.workload.compose_projects import listed
-from cloudless.ctl.resources.workload.resource import WORKLOAD
+from cloudless.deployed import Deployed
 from cloudless.errors import Conflict
 
 if TYPE_CHECKING:
     from cloudless.manifest import Manifest
 
 
-def check_kinds(app: App, workloads: Sequence[Manifest], *, consequence: str, applying: bool = False) -> None:
+def check_kinds(deployed: Deployed, workloads: Sequence[Manifest], *, consequence: str, applying: bool = False) -> None:
     """Raises Conflict, which ends with `consequence`, if a workload is stored as another Kubernetes kind. When
     `applying`, notes each workload that keeps the defaults of an earlier release."""
     ours = {each.key: each for each in workloads if KUBERNETES_KIND in each.spec.replica_annotations}
-    for there in listed(app, WORKLOAD, ours, ""):
+    for there in deployed.listed("Workload", ours, ""):
         namespace, name = there.metadata.namespace, there.metadata.name
         if (mine := ours.get((namespace, name))) is None:
             continue
@@ -34,7 +32,9 @@ def check_kinds(app: App, workloads: Sequence[Manifest], *, consequence: str, ap
                 remedy=f"rename the {kind}, or first run: cloudlessctl -n {namespace} delete workload {name}",
             )
         if applying and not theirs and _stays_as_released(mine, there):
-            app.note(f"note: workload/{name} keeps the default limits of an earlier release until its template changes")
+            deployed.note(
+                f"note: workload/{name} keeps the default limits of an earlier release until its template changes"
+            )
 
 
 def _stays_as_released(mine: Manifest, there: Any) -> bool:

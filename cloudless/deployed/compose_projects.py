@@ -2,25 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
-from functools import partial
-from typing import TYPE_CHECKING, Any
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from cloudless.core.labels import COMPOSE_PROJECT, COMPOSE_UNNAMED
-from cloudless.ctl.app import App
-from cloudless.ctl.client.client import gather
-from cloudless.ctl.resources import Query, Resource
-from cloudless.ctl.resources.workload.resource import WORKLOAD
-from cloudless.errors import CloudlessError, Conflict
+from cloudless.deployed import Deployed
+from cloudless.errors import Conflict
 
 if TYPE_CHECKING:
     from cloudless.manifest import Manifest
 
 
-def check_projects(app: App, workloads: Sequence[Manifest], *, consequence: str) -> None:
+def check_projects(deployed: Deployed, workloads: Sequence[Manifest], *, consequence: str) -> None:
     """Raises Conflict, which ends with the `consequence`, where one has the name of another Compose project's."""
     ours = {each.key: each for each in workloads if COMPOSE_PROJECT in each.metadata.labels}
-    for there in listed(app, WORKLOAD, ours, COMPOSE_PROJECT):
+    for there in deployed.listed("Workload", ours, COMPOSE_PROJECT):
         namespace, name = there.metadata.namespace, there.metadata.name
         mine = ours.get((namespace, name))
         theirs = there.metadata.labels[COMPOSE_PROJECT]
@@ -36,16 +32,6 @@ def check_projects(app: App, workloads: Sequence[Manifest], *, consequence: str)
             remedy += f"; if it is the same project, add --project-name {theirs}"
             # A project without a name may be applied from any directory, unless that would detach its volumes.
             if not any(volume.HasField("persistent") for volume in there.spec.volumes):
-                app.note(f"warning: {what}; it is taken to be the same project")
+                deployed.note(f"warning: {what}; it is taken to be the same project")
                 continue
         raise Conflict(what + consequence, reason="OtherProject", remedy=remedy)
-
-
-def listed(app: App, kind: Resource, keys: Iterable[tuple[str, str]], label: str) -> Iterator[Any]:
-    """All with this label in the namespaces of these keys. Raises CloudlessError."""
-    spaces = sorted({namespace for namespace, _ in keys})
-    asked = [partial(kind.items, app, Query(namespace, selector=label)) for namespace in spaces]
-    for answer in gather(asked) if asked else ():
-        if isinstance(answer, CloudlessError):
-            raise answer
-        yield from answer[0]

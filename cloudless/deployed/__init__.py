@@ -1,0 +1,20 @@
+"""Compares translated Compose and Kubernetes files with what is deployed, before `cloudlessctl` or the console writes.
+
+compose_projects    keeps Compose projects apart
+compose_updates     protects a project's data
+kubernetes_kinds    keeps one Kubernetes kind from replacing another
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, Protocol
+
+
+class Deployed(Protocol):
+    def listed(self, kind: str, keys: Iterable[tuple[str, str]], label: str) -> Iterable[Any]:
+        """The API's records of a kind with this label, in the namespaces of these keys. Raises CloudlessError."""
+        ...
+
+    def note(self, text: str) -> None:
+        """Shows the user a line that begins with `note: ` or `warning: `."""

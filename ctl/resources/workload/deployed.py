@@ -1,0 +1,40 @@
+"""The deployed resources, as `cloudless.deployed` reads them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from functools import partial
+from typing import Any, Final
+
+from cloudless.ctl.app import App
+from cloudless.ctl.client.client import gather
+from cloudless.ctl.resources import Query
+from cloudless.ctl.resources.configmap.resource import CONFIGMAP
+from cloudless.ctl.resources.volume.resource import VOLUME
+from cloudless.ctl.resources.workload.resource import WORKLOAD
+from cloudless.errors import CloudlessError, NotFound
+
+_RESOURCES: Final = {"Workload": WORKLOAD, "Volume": VOLUME, "ConfigMap": CONFIGMAP}
+
+
+class DeployedResources:
+    def __init__(self, app: App) -> None:
+        self._app = app
+
+    def listed(self, kind: str, keys: Iterable[tuple[str, str]], label: str) -> Iterator[Any]:
+        spaces = sorted({namespace for namespace, _ in keys})
+        asked = [partial(_RESOURCES[kind].items, self._app, Query(namespace, selector=label)) for namespace in spaces]
+        for answer in gather(asked) if asked else ():
+            if isinstance(answer, CloudlessError):
+                raise answer
+            yield from answer[0]
+
+    def note(self, text: str) -> None:
+        self._app.note(text)
+
+    def remove(self, config_maps: list[tuple[str, str]]) -> None:
+        assert CONFIGMAP.delete is not None
+        for namespace, name in config_maps:
+            with suppress(NotFound):
+                CONFIGMAP.delete(self._app, namespace, name, False)

@@ -1,0 +1,244 @@
+"""The console's server under both of its hosts, on real coordinators."""
+
+import asyncio
+import contextlib
+import json
+import ssl
+
+import aiohttp
+import pytest
+
+from cloudless import contexts
+from cloudless.clock import SystemClock
+from cloudless.console import local, streams
+from cloudless.core.model import Role
+from cloudless.identity.tls import MutualTls
+from cloudless.testing.console_client import console_client
+from cloudless.testing.coordinator import eventually, running_coordinator, running_coordinators
+
+WEB = {"metadata": {"name": "web"}, "spec": {"containers": [{"name": "main", "image": "docker.io/library/web:1"}]}}
+COMPOSE = "services:\n  web:\n    image: web:${TAG:-1}\n"
+HTTP = {"listen__http": "127.0.0.1:0"}
+
+
+def origin_of(coordinator):
+    return f"https://{coordinator.coordinator.rpc.http_address}"
+
+
+def trusting(coordinator):
+    return ssl.create_default_context(cadata=coordinator.admin.bundle_pem.decode())
+
+
+def local_host(coordinator, addresses, token="", clock=None):
+    context = contexts.Context(
+        "test", tuple(addresses), coordinator.trust_domain, bundle=coordinator.admin.bundle_pem.decode(), token=token
+    )
+    return local.LocalHost(context, namespace="default", clock=clock or SystemClock(), timeout_ms=90_000)
+
+
+@contextlib.asynccontextmanager
+async def logged_in(coordinator, host, token):
+    if host == "coordinator":
+        async with console_client(origin_of(coordinator), tls=trusting(coordinator)) as client:
+            await client.log_in(token=token)
+            yield client
+    else:
+        served = local_host(coordinator, [coordinator.api_address], token)
+        async with local.serving(served) as origin, console_client(origin) as client:
+            await client.log_in(key=served.new_key())
+            yield client
+
+
+@pytest.fixture
+async def coordinator(tmp_path):
+    async with running_coordinator(tmp_path, **HTTP) as running:
+        yield running
+
+
+@pytest.fixture(params=["coordinator", "cloudlessctl"])
+def host(request):
+    return request.param
+
+
+@pytest.fixture
+async def console(coordinator, host):
+    async with logged_in(coordinator, host, await coordinator.api_token((Role.ADMIN, "*"))) as client:
+        yield client
+
+
+async def frames(socket, until):
+    """Without keepalives, up to the first one that satisfies `until`."""
+    found = []
+    while not (found and until(found[-1])):
+        found += filter(None, [await socket.receive_json(timeout=90)])
+    return found
+
+
+async def test_a_session_needs_both_halves_its_own_origin_and_a_known_host(console, host):
+    assert "HttpOnly" in console.set_cookie
+    assert "SameSite=Strict" in console.set_cookie
+    assert ("Secure" in console.set_cookie) == (host == "coordinator")
+    assert "clt_" not in console.cookie
+    other_port = console.origin.rpartition(":")[0] + ":1"
+    for headers, status, reason in (
+        ({"Cookie": ""}, 401, "NotLoggedIn"),
+        ({"X-Cloudless-CSRF": "guess"}, 401, "NotLoggedIn"),
+        ({"Origin": other_port}, 403, "WebPage"),
+        ({"Origin": "null"}, 403, "WebPage"),
+        ({"Sec-Fetch-Site": "same-site"}, 403, "WebPage"),
+        ({"Host": "rebound.example", "Origin": "http://rebound.example"}, 403, "HostUnknown"),
+    ):
+        for verb, path, body in (("POST", "/v1/workloads", WEB), ("GET", "/console/session", None)):
+            assert (await console.json(verb, path, body, status=status, headers=headers))["reason"] == reason
+    crowded = {"Cookie": f'broken="a; b\\; {console.cookie}'}  # of another program on this host
+    assert (await console.json("GET", "/v1/workloads", headers=crowded))["workloads"] == []
+
+    with pytest.raises(aiohttp.WSServerHandshakeError, match="403"):
+        async with console.socket("/console/streams", origin=other_port):
+            pass
+    for path, more in (("/console/streams", {}), ("/console/terminal", {"replicaId": "web-1"})):
+        async with console.socket(path, csrfToken="guess", **more) as socket:
+            assert (await socket.receive_json(timeout=90))["error"]["reason"] == "NotLoggedIn"
+    assert (await console.json("GET", "/console/download?ticket=guess", status=403))["reason"] == "LinkExpired"
+
+
+async def test_pages_have_a_strict_policy_and_paths_reach_no_other_file(console):
+    async with console.http.get(console.origin + "/nodes/n1", headers={"Accept": "text/html"}) as page:
+        assert (page.status, page.content_type) == (200, "text/html")
+        policy = dict(part.split(" ", 1) for part in page.headers["Content-Security-Policy"].split("; "))
+    assert [policy[name] for name in ("script-src", "default-src", "frame-ancestors")] == ["'self'", "'none'", "'none'"]
+    assert (await console.json("GET", "/assets/..%2f..%2fserver.py", status=404))["reason"] == "RouteUnknown"
+
+
+async def test_a_viewer_reads_but_cannot_write_and_the_audit_log_names_the_user(coordinator, console, host):
+    token = await coordinator.api_token((Role.VIEWER, "shop"), by=await coordinator.user("vic", (Role.VIEWER, "shop")))
+    async with logged_in(coordinator, host, token) as viewer:
+        allowed = set((await viewer.json("GET", "/console/permissions?namespace=shop"))["allowed"])
+        assert {"ListWorkloads", "Logs"} <= allowed
+        assert not {"ScaleWorkload", "Exec", "IssueBucketKey", "PutUser"} & allowed
+        assert "ListWorkloads" not in (await viewer.json("GET", "/console/permissions?namespace=other"))["allowed"]
+        assert await viewer.json("GET", "/console/namespaces") == {"namespaces": ["shop"]}
+        await viewer.json("POST", "/v1/workloads?namespace=shop", WEB, status=403)
+        await viewer.json("POST", "/console/manifests:apply", {"text": COMPOSE, "namespace": "shop"}, status=403)
+        await viewer.json("POST", "/console/join", {}, status=403)
+        async with viewer.socket("/console/terminal", namespace="shop", replicaId="web-1") as socket:
+            assert (await socket.receive_json(timeout=90))["error"]["code"] == "permission_denied"
+    assert not coordinator.state.workloads
+    async with asyncio.timeout(90):
+        while not (denied := (await console.json("GET", "/v1/audit?action=CreateWorkload"))["records"]):
+            await asyncio.sleep(0.1)
+    assert (denied[0]["actor"], denied[0]["outcome"], denied[0]["source"]) == ("user/vic", "denied", "127.0.0.1")
+
+
+async def test_a_write_that_the_page_retries_is_applied_once(console):
+    first = await console.json("POST", "/v1/workloads", WEB, headers={"Idempotency-Key": "k1"})
+    again = {"Idempotency-Key": "k1", "Cloudless-Request-Age": "50"}
+    repeated = await console.json("POST", "/v1/workloads", WEB, headers=again)
+    assert repeated["workload"]["metadata"] == first["workload"]["metadata"]
+    await console.json("POST", "/v1/workloads", WEB, status=409, headers={"Idempotency-Key": "k2"})
+
+
+async def test_one_socket_carries_many_streams_up_to_a_limit_until_logout(console, monkeypatch):
+    monkeypatch.setattr(streams, "STREAMS_MAX", 2)
+    async with console.socket("/console/streams") as socket:
+        for number, target in enumerate(("/v1/workloads", "/v1/nothing:watch")):
+            await socket.send_json({"id": number, "open": target})
+            assert (await frames(socket, lambda frame: "end" in frame))[-1]["error"]["reason"] in (
+                "NotStream",
+                "RouteUnknown",
+            )
+        for number in (2, 3, 4):
+            await socket.send_json({"id": number, "open": "/v1/workloads:watch?namespace=shop"})
+        last = (await frames(socket, lambda frame: "end" in frame))[-1]
+        assert (last["id"], last["error"]["reason"]) == (4, "TooManyStreams")
+        await socket.send_json({"id": 2, "close": True})
+        await socket.send_json({"id": 5, "open": "/v1/nodes:watch"})
+        await frames(socket, lambda frame: frame["id"] == 5 and frame["messages"][-1]["synced"])
+        await console.json("POST", "/v1/workloads?namespace=shop", WEB)
+        last = (await frames(socket, lambda frame: "web" in json.dumps(frame)))[-1]
+        assert last["id"] == 3
+        assert await console.json("GET", "/console/namespaces") == {"namespaces": ["default", "shop"]}
+
+        async def drained():
+            return [frame async for frame in socket]
+
+        async with asyncio.timeout(90):
+            await asyncio.gather(console.json("POST", "/console/logout"), drained())
+
+
+async def test_pasted_text_is_planned_and_applied_with_its_own_variables(coordinator, console, monkeypatch):
+    monkeypatch.setenv("TAG", "of-the-server")
+    pasted = {"text": "name: shop\n" + COMPOSE + "    volumes: [data:/data]\nvolumes: {data: }\n"}
+    planned = await console.json("POST", "/console/manifests:plan", pasted)
+    assert {(each["kind"], each["changed"]) for each in planned["resources"]} >= {
+        ("Volume", "created"),
+        ("Workload", "created"),
+    }
+    assert [change["change"] for change in planned["plan"]["changes"]] == ["pending"]
+    assert not coordinator.state.workloads
+    for variables, image in (({}, "web:1"), ({"TAG": "2"}, "web:2")):
+        await console.json("POST", "/console/manifests:apply", {**pasted, "variables": variables})
+        assert coordinator.state.workloads["default", "web"].spec.containers[0].image.endswith(image)
+    other = await console.json("POST", "/console/manifests:apply", {**pasted, "project": "blog"}, status=409)
+    assert other["reason"] == "OtherProject"
+    await console.json("POST", "/console/manifests:plan", {"text": "#" * 2**20}, status=413)
+
+
+async def test_a_key_logs_in_once_and_a_session_ends_with_its_logout(coordinator):
+    class Clock(SystemClock):
+        ahead_ms = 0
+
+        def monotonic_ms(self):
+            return super().monotonic_ms() + self.ahead_ms
+
+    clock = Clock()
+    served = local_host(coordinator, [coordinator.api_address], await coordinator.api_token((Role.VIEWER, "*")), clock)
+    async with local.serving(served) as origin, console_client(origin) as client:
+        used, late = served.new_key(), served.new_key()
+        await client.log_in(key=used)
+        assert (await client.json("POST", "/console/login", {"key": used}, status=401))["reason"] == "KeyRefused"
+        clock.ahead_ms = local.KEY_TTL_MS + 1
+        await client.json("POST", "/console/login", {"key": late}, status=401)
+        await client.json("POST", "/console/logout")
+        await client.json("GET", "/v1/nodes", status=401)
+
+
+async def test_a_coordinator_never_believes_a_browsers_certificate_or_a_revoked_token(coordinator):
+    token = await coordinator.api_token((Role.VIEWER, "*"))
+    async with console_client(origin_of(coordinator), tls=MutualTls.of(coordinator.admin).dialling) as client:
+        await client.json("GET", "/v1/nodes", status=401)
+        await client.json("POST", "/console/login", {"token": token[:-4] + "AAAA"}, status=401)
+        await client.log_in(token=token)
+        await client.json("POST", "/v1/workloads", WEB, status=403)
+        user = (await client.json("GET", "/console/session"))["user"]
+        await client.json("DELETE", f"/v1/apitokens/{user['tokenId']}")
+        await client.json("GET", "/console/session", status=401)
+
+
+async def test_sessions_outlive_the_leader(tmp_path):
+    async with running_coordinators(tmp_path, **HTTP) as cluster:
+        leader = await cluster.leader()
+        survivor = next(each for each in cluster.running.values() if each is not leader)
+        token = await leader.api_token((Role.ADMIN, "*"))
+        await eventually(lambda: survivor.state.index >= leader.state.index or None, what="the token to replicate")
+        served = local_host(leader, [leader.api_address, survivor.api_address], token)
+        async with (
+            local.serving(served) as origin,
+            console_client(origin) as ctl,
+            console_client(origin_of(leader), tls=trusting(leader)) as direct,
+        ):
+            await ctl.log_in(key=served.new_key())
+            # One name for all coordinators, as behind a load balancer.
+            shared = {"Host": "localhost", "Origin": "https://localhost"}
+            async with direct.request("POST", "/console/login", json={"token": token}, headers=shared) as answer:
+                direct.csrf_token = (await answer.json())["csrfToken"]
+                direct.cookie = answer.headers["Set-Cookie"].partition(";")[0]
+            await cluster.kill(leader.config.id)
+            await ctl.json("POST", "/v1/workloads", WEB)
+            direct.origin = origin_of(survivor)
+            async with asyncio.timeout(90):
+                while True:
+                    async with direct.request("GET", "/v1/workloads/web", headers=shared) as answer:
+                        if answer.status not in (503, 504):
+                            break
+            assert answer.status == 200
