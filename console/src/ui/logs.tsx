@@ -136,6 +136,9 @@ export function LogView<Name extends LogRpc>({ rpc, input, name, toolbar }: LogV
 
   useLayoutEffect(() => {
     if (held || !scroller.current) return;
+    // Its end stays in view, however much is above it.
+    const top = Math.round(scroller.current.getBoundingClientRect().top + scrollY);
+    scroller.current.style.setProperty("--top", `${top}px`);
     scroller.current.scrollTop = scroller.current.scrollHeight;
     lastTop.current = scroller.current.scrollTop;
   });

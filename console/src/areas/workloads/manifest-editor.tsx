@@ -16,7 +16,8 @@ interface EditorProps {
 // Also in workloads.css.
 const LINE_HEIGHT = 20;
 
-const PLACEHOLDER = `# Paste or drop a manifest, a Compose file or Kubernetes YAML.
+const PLACEHOLDER = `# Paste or drop a manifest,
+# a Compose file or Kubernetes YAML.
 services:
   web:
     image: nginx:alpine

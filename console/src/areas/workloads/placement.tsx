@@ -1,6 +1,6 @@
 // Why a replica is on its node, or what would make a pending one fit.
 import { type Schema, useApi } from "@/api";
-import { Async, Card, type Column, capitalize, Notice, Prose, plural, Table, Time } from "@/ui";
+import { Async, Card, type Column, capitalize, formatBytes, Notice, Prose, plural, Table, Time } from "@/ui";
 import { ScoreChart } from "./score-chart";
 import { isPending, type Replica } from "./status";
 
@@ -53,9 +53,16 @@ function someNodes(rejection: Rejection): string {
   return shown.join(", ") + (more > 0 ? ` and ${more} more` : "");
 }
 
+const UNITS: Record<string, number> = { Ki: 2 ** 10, Mi: 2 ** 20 };
+
+/** The scheduler writes exact quantities, such as 24517348Ki. */
+function rounded(text: string): string {
+  return text.replace(/\b(\d{4,})([KM]i)\b/g, (_, count, unit) => formatBytes(count * (UNITS[unit] ?? 1)));
+}
+
 const REJECTIONS: Column<Rejection>[] = [
   { header: "Filter", value: (rejection) => rejection.filter, width: 120, hide: "phone" },
-  { header: "Reason", value: (rejection) => capitalize(rejection.reason), wrap: true },
+  { header: "Reason", value: (rejection) => rounded(capitalize(rejection.reason)), wrap: true },
   { header: "Nodes", value: countOf, cell: someNodes, wrap: true },
 ];
 

@@ -88,7 +88,7 @@ function Overview({ replica }: { replica: Replica }) {
             ["Reserved", amounts(replica.fragment)],
             [
               "In use",
-              !!usage?.length && `${formatCpu(total("cpuMillis"))} CPU, ${formatBytes(total("memoryBytes"))} memory`,
+              !!usage?.length && `CPU ${formatCpu(total("cpuMillis"))}, memory ${formatBytes(total("memoryBytes"))}`,
             ],
             replica.volumes.length > 0 && [
               "Volumes",

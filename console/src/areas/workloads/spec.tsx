@@ -8,7 +8,7 @@ import { type Container, hasRuns, sourceOf, type Workload } from "./status";
 export function amounts(amount: Schema<"ResourceAmounts"> | undefined): string {
   const cpu = Number(amount?.cpuMillis ?? 0);
   const memory = Number(amount?.memoryBytes ?? 0);
-  return [cpu && `${formatCpu(cpu)} CPU`, memory && `${formatBytes(memory)} memory`].filter(Boolean).join(", ");
+  return [cpu && `CPU ${formatCpu(cpu)}`, memory && `memory ${formatBytes(memory)}`].filter(Boolean).join(", ");
 }
 
 function variable({ name, value, valueFrom: from }: Schema<"EnvVar">): string {

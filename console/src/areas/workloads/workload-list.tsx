@@ -23,10 +23,10 @@ export const READY: Column<Workload> = {
 const COLUMNS: Column<Workload>[] = [
   NAME,
   NAMESPACE,
-  statusColumn(workloadStatus, 140),
-  READY,
   { header: "Type", value: typeOf, width: 90, hide: "tablet" },
   { header: "Image", value: (workload) => sourcesOf(workload.spec), hide: "tablet" },
+  statusColumn(workloadStatus, 140),
+  READY,
   CREATED,
 ];
 

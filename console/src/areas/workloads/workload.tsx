@@ -7,9 +7,11 @@ import {
   Empty,
   enumLabel,
   type Loadable,
+  NONE,
   Notice,
   Page,
   Prose,
+  plural,
   Stat,
   Tabs,
   Time,
@@ -46,7 +48,7 @@ function WorkloadEvents({ namespace, name }: ResourceName) {
 }
 
 function Figures({ workload, replicas }: { workload: Workload; replicas: Replica[] | undefined }) {
-  const [have, want] = readiness(workload) ?? [0, 0];
+  const [have, want] = readiness(workload) ?? [];
   const nodes = new Set(replicas?.flatMap(({ nodeId }) => nodeId || []));
   const { rollout, status, spec } = workload;
   return (
@@ -54,12 +56,16 @@ function Figures({ workload, replicas }: { workload: Workload; replicas: Replica
       <Stat
         label={hasRuns(workload) ? "Completions" : "Ready"}
         value={
-          <>
-            {have} <small>of {want}</small>
-          </>
+          have === undefined ? (
+            NONE
+          ) : (
+            <>
+              {have} <small>of {want}</small>
+            </>
+          )
         }
       >
-        {status?.pending ? `${status.pending} pending` : `on ${nodes.size} ${nodes.size === 1 ? "node" : "nodes"}`}
+        {status?.pending ? `${status.pending} pending` : nodes.size > 0 && `on ${plural(nodes.size, "node")}`}
       </Stat>
       <Stat label="Revision" value={workload.generation}>
         {rollout?.phase === "ROLLOUT_PHASE_PROGRESSING" ? (
@@ -95,7 +101,6 @@ function WorkloadView({ workload, replicas }: { workload: Workload; replicas: Lo
   const none = <Empty title="No replica is on a node" />;
   return (
     <>
-      <Figures workload={workload} replicas={replicas.data} />
       {message && !pending && (tone === "warn" || tone === "danger") && (
         <Notice tone={tone}>
           <p>
@@ -111,7 +116,12 @@ function WorkloadView({ workload, replicas }: { workload: Workload; replicas: Lo
             id: "replicas",
             label: "Replicas",
             count: replicas.data?.length,
-            content: <ReplicaTable of={replicas} without="Workload" />,
+            content: (
+              <>
+                <Figures workload={workload} replicas={replicas.data} />
+                <ReplicaTable of={replicas} without="Workload" />
+              </>
+            ),
           },
           useCan("Logs", namespace) && {
             id: "logs",
