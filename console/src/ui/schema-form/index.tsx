@@ -1,7 +1,8 @@
 // A form for a JSON Schema. The server validates the answer, so no pattern of a user ever runs in the page.
 // Import it lazily.
 import { type Schema, Validator } from "@cfworker/json-schema";
-import Form from "@rjsf/core";
+// The index of the package also imports ajv, which needs eval.
+import Form from "@rjsf/core/lib/components/Form.js";
 import type { ValidatorType } from "@rjsf/utils";
 import { type FormEvent, useEffect, useMemo, useRef, useState } from "react";
 import { ErrorNotice } from "../states";
