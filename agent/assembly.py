@@ -24,6 +24,7 @@ from cloudless.agent.images.credentials import SECRETS_AWAY
 from cloudless.agent.images.peers import Neighbours
 from cloudless.agent.images.peers import Stream as BlobStream
 from cloudless.agent.images.reference import PullSecrets
+from cloudless.agent.ingress_role import IngressRole
 from cloudless.agent.logs import retention
 from cloudless.agent.logs.recorder import LogBook
 from cloudless.agent.logs.retention import KeptLogs
@@ -81,6 +82,7 @@ class Agent:
         self._session: Session | None = None
         self._storage = StorageLauncher(config, boot_id=_boot_id())
         self._device.storage_features = self._storage.features
+        self._ingress = IngressRole(config)
 
     def reload(self) -> None:
         """Reads again what the owner allows."""
@@ -96,7 +98,7 @@ class Agent:
         config = self._config
         # Before the enrolment: a start that fails on a taken port must not cost the join token.
         serving = await metrics_server.serve(
-            config.metrics, health=lambda: not self._stopping.is_set(), prepare=self._storage.refresh_metrics
+            config.metrics, health=lambda: not self._stopping.is_set(), prepare=self._refresh_metrics
         )
         try:
             credentials, learnt = await self._until_stopped(
@@ -134,6 +136,10 @@ class Agent:
         finally:
             if serving is not None:
                 await serving.close()
+
+    async def _refresh_metrics(self) -> None:
+        await self._storage.refresh_metrics()
+        await self._ingress.refresh_metrics()
 
     async def _until_stopped(self, work: Coroutine[Any, Any, T]) -> T:
         """The result of `work`; raises CancelledError when the agent shall end before it is there."""
@@ -314,6 +320,7 @@ class Agent:
             volumes=supervisor.volumes,
             learn_authority_step=trust.learn,
             learn_storage_role=self._storage.want,
+            ingress=self._ingress,
         )
         session = self._session = Session(connect, link_services, addresses=addresses, jitter=jitter)
         network.membership.tell_with(session.endpoints_changed)
@@ -409,6 +416,9 @@ class Agent:
             pressure.run(),
             limits.run(),
             self._storage.run(storage_facts, features_changed=storage_changed),
+            self._ingress.run(
+                network, node_id=credentials.spiffe_id.name, fabric=fabric_of(credentials.first_bundle_pem)
+            ),
             StorageWatch(supervisor, router).run(),
             follow_config(supervisor.running, router),
         ]

@@ -1,8 +1,11 @@
-"""Helpers for paths that may not exist yet."""
+"""Paths that several packages share, and paths that may not exist yet."""
 
 from __future__ import annotations
 
 from pathlib import Path
+from typing import Final
+
+INGRESS_DIRECTORY: Final = "ingress"  # in the data directory of an ingress node
 
 
 def nearest_existing(path: Path) -> Path:

@@ -3,10 +3,10 @@
     python -m cloudless.agent.purge --yes --data-dir /var/lib/cloudless/agent
 
 It takes the agent's settings (flags, environment, `--config`). It removes containers, images and the containerd
-namespace, processes, networks with their bridge and nftables table, cgroups, logs and the object store's chunks. It
-keeps the identity and the journal in the data directory, and leaves net.ipv4.ip_forward unchanged. Persistent volumes
-are unmounted and kept, unless `--delete-volumes` is given. `--keep-chunks` keeps the chunks, for an agent that will be
-installed again. The agent must not be running.
+namespace, processes, networks with their bridge and nftables table, cgroups, logs, the ingress proxy and the object
+store's chunks. It keeps the identity and the journal in the data directory, and leaves net.ipv4.ip_forward unchanged.
+Persistent volumes are unmounted and kept, unless `--delete-volumes` is given. `--keep-chunks` keeps the chunks, for an
+agent that will be installed again. The agent must not be running.
 """
 
 from __future__ import annotations
@@ -18,8 +18,10 @@ import sys
 from collections.abc import Sequence
 
 from cloudless.agent.images.archive_import import empty_spool
+from cloudless.agent.ingress import proxy
 from cloudless.agent.logs import retention
 from cloudless.agent.network.bridge import ReplicaNetworks
+from cloudless.agent.paths import INGRESS_DIRECTORY
 from cloudless.agent.runtime.containerd import cgroups
 from cloudless.agent.runtime.containerd.client import Client
 from cloudless.agent.runtime.containerd.pipes import AbandonedFifos
@@ -45,6 +47,7 @@ async def remove_all(config: AgentConfig, *, delete_volumes: bool = False, keep_
     skipped: list[str] = []
     runtime = config.runtime
     folders = Folders(config.data_dir)
+    await asyncio.to_thread(proxy.remove, config.data_dir / INGRESS_DIRECTORY)
     fifos = await asyncio.to_thread(AbandonedFifos, folders.fifos)
     client = Client(runtime.containerd_address, runtime.containerd_namespace)
     try:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from ipaddress import IPv4Network
 from pathlib import Path
 from typing import Final
@@ -44,11 +44,23 @@ class CatalogueCopy:
         self.isolated = False  # whether coordinators tell of `nodes`; those of an earlier version do not
         self.network = ""  # of virtual IPs; empty: no coordinator has said anything yet
         self.changed = asyncio.Event()
+        self.followers: list[Callable[[], None]] = []  # called with each change
+        self.told = False  # whether a coordinator has sent it since the agent started
         self._path = path
         self._fabric = fabric
         self._revision = 0
         self._unsaved = asyncio.Event()
         self._urgent = asyncio.Event()  # a policy changed, which a reboot must not undo
+
+    @property
+    def revision(self) -> int:
+        return self._revision
+
+    def announce(self) -> None:
+        """Something here changed, or in the node's view of it."""
+        self.changed.set()
+        for follower in self.followers:
+            follower()
 
     def load(self) -> None:
         """Takes over what was kept, if anything. What is damaged is as good as nothing: the next session brings it."""
@@ -66,6 +78,7 @@ class CatalogueCopy:
         known comes from a session that is ending."""
         if parts and (parts[0].full or parts[0].revision >= self._revision):
             policies = dict(self.policies)
+            self.told = True
             self._put(parts)
             self._unsaved.set()
             if self.policies != policies:
@@ -106,7 +119,7 @@ class CatalogueCopy:
                     self.nodes[said.node_id] = _inhabited(from_proto(said, CatalogueNode))
                 else:
                     self.nodes.pop(said.node_id, None)
-        self.changed.set()
+        self.announce()
 
     async def keep(self) -> None:
         """Writes what changed to the disk, now and then, and once more at the end. Ends by cancellation."""

@@ -84,6 +84,7 @@ class ServiceNetwork:
         self._leads_here: frozenset[str] = frozenset()  # replicas of this node that the catalogue names
         self._left_s: dict[str, float] = {}  # when it ceased to name them, for as long as that matters
         self._looked = asyncio.Condition()
+        self._reports: ReportBook | None = None  # once all of the node's replicas are known
 
     def open(self, networks: Collection[IPv4Network]) -> None:
         """Reads what is kept, and begins to answer the replicas of these networks."""
@@ -121,6 +122,10 @@ class ServiceNetwork:
             group.create_task(self._keep_tables())
             group.create_task(self._program(lambda: reports if all_known.is_set() else None))
 
+    def current(self) -> Mapping[tuple[str, str], CatalogueService]:
+        """What `seen` will be once the kernel has it."""
+        return self._look(self._reports)
+
     async def withdrawn(self, replica_id: str) -> None:
         """Returns once no node leads new connections to a replica of this one, or it has waited long enough. At
         once for a replica that is behind no service."""
@@ -150,9 +155,10 @@ class ServiceNetwork:
 
     async def _follow(self, reports: ReportBook, all_known: asyncio.Event) -> None:
         await all_known.wait()
+        self._reports = reports
         while True:
             version = reports.version
-            self.catalogue.changed.set()
+            self.catalogue.announce()
             await reports.wait_beyond(version)
 
     async def _keep_tables(self) -> None:

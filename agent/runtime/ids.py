@@ -18,7 +18,9 @@ _SINGLE: Final = 2**23  # ids of a runtime whose replicas have one each
 CONTAINERS: Final = range(_FIRST, _FIRST + 12_000 * USERS_OF_A_NAMESPACE, USERS_OF_A_NAMESPACE)
 PROCESSES: Final = range(CONTAINERS.stop, CONTAINERS.stop + _SINGLE)
 MODULES: Final = range(PROCESSES.stop, PROCESSES.stop + _SINGLE)
-ALL: Final = range(_FIRST, MODULES.stop)
+INGRESS: Final = MODULES.stop  # the ingress proxy
+ALL: Final = range(_FIRST, INGRESS + 1)
+NOBODY: Final = 65534
 
 
 class IdBook:

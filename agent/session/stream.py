@@ -24,6 +24,7 @@ from cloudless.agent.state.status import Observation, ReportBook
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
+from cloudless.api.v1.ingress_table_pb2 import IngressReport, IngressTable
 from cloudless.clock import Clock
 from cloudless.core.model import Assignment, DeviceInfo, NodeUsage, VolumeObservation
 from cloudless.errors import Corrupt, Unauthenticated, Unavailable
@@ -87,6 +88,17 @@ class VolumeReports(Protocol):
     async def wait_beyond(self, version: int) -> None: ...
 
 
+class Ingress(Protocol):
+    """What a link needs of the node's HTTP proxy."""
+
+    @property
+    def running(self) -> bool: ...
+
+    def learn(self, parts: Sequence[IngressTable]) -> None: ...
+
+    async def next_report(self, last: IngressReport | None) -> IngressReport: ...
+
+
 @dataclass(frozen=True, slots=True)
 class LinkServices:
     """What links are made of; shared by all of a session. `open_channel` must return at once. With `grants`, signed
@@ -111,6 +123,7 @@ class LinkServices:
     volumes: VolumeReports | None = None
     learn_authority_step: Callable[[int], None] = lambda step: None
     learn_storage_role: Callable[[bool, bool], None] = lambda wanted, gateway: None
+    ingress: Ingress | None = None
     catalogue_position: CataloguePosition = field(default_factory=CataloguePosition)
 
 
@@ -142,6 +155,7 @@ class Link:
         self._assignments: asyncio.Queue[pb.ConnectResponse] = asyncio.Queue(maxsize=16)
         self._identity = object()  # outlives this link in `CataloguePosition`, without keeping its connection open
         self._catalogue: list[pb.Catalogue] = []  # parts, until the last one is there
+        self._routes: list[IngressTable] = []  # likewise
         self._certificates: tuple[bytes, ...] = ()  # of the coordinator that signs on this stream
         self._config_maps = ReceivedConfigMaps()
 
@@ -167,6 +181,8 @@ class Link:
             signed_assignments=services.grants is not None,
             journal_refused=services.journal_refused(),
             catalogue=services.learn_catalogue is not None,
+            ingress=services.ingress is not None,
+            ingress_running=services.ingress is not None and services.ingress.running,
             adaptive_heartbeat=True,
         )
         services.catalogue_position.offer(hello, self._identity)
@@ -208,6 +224,7 @@ class Link:
                 group.create_task(self._beat()),
                 group.create_task(self._report()),
                 group.create_task(self._report_volumes()),
+                group.create_task(self._report_ingress()),
                 group.create_task(self._tell_endpoints()),
                 group.create_task(self._send_notes()),
                 group.create_task(self._tell_device()),
@@ -344,6 +361,12 @@ class Link:
             observations = [to_proto(each, types_pb2.VolumeObservation) for each in volumes.reports()]
             await self._send(pb.ConnectRequest(volumes=pb.VolumeReport(volumes=observations)))
 
+    async def _report_ingress(self) -> None:
+        ingress, report = self._services.ingress, None
+        while ingress is not None:
+            report = await ingress.next_report(report)
+            await self._send(pb.ConnectRequest(ingress=report))
+
     async def _tell_device(self) -> None:
         """Whatever changes, and first of all what did since the Hello: nobody told this link while it was not yet the
         one that stands."""
@@ -459,6 +482,11 @@ class Link:
                         parts, self._catalogue = self._catalogue, []
                         self._services.learn_catalogue(parts)
                         self._services.catalogue_position.took(parts[-1], self._identity)
+                case "ingress" if self._services.ingress is not None:
+                    self._routes.append(message.ingress)
+                    if not message.ingress.more:
+                        tables, self._routes = self._routes, []
+                        self._services.ingress.learn(tables)
                 case "open_channel":
                     self._services.open_channel(message.open_channel, self.stream)
                 case "coordinators":

@@ -220,6 +220,34 @@ class StorageConfig:
 
 
 @dataclasses.dataclass(frozen=True)
+class IngressConfig:
+    """The HTTP proxy. It runs only on a node with the label ingress.cloudless.io/enabled=true."""
+
+    listen: str = setting(
+        "[::]:80", "Listen address of plain HTTP; port 0 picks a free one; empty: off.", kinds.OPTIONAL_LISTENER
+    )
+    https_listen: str = setting(
+        "[::]:443", "Listen address of HTTPS; port 0 picks a free one; empty: off.", kinds.OPTIONAL_LISTENER
+    )
+    advertise: tuple[str, ...] = setting(
+        (),
+        "HOST or HOST:PORT at which clients reach ingress.listen; empty: its address, or the one that the coordinators "
+        "see.",
+        kinds.ADVERTISED,
+    )
+    https_advertise: tuple[str, ...] = setting(
+        (),
+        "HOST or HOST:PORT at which clients reach ingress.https_listen; redirects use its port; empty: the hosts of "
+        "ingress.advertise.",
+        kinds.ADVERTISED,
+    )
+    program: str = setting("haproxy", "Name or path of HAProxy, version 2.4 or later.")
+    access_log_bytes: int = setting(
+        16 * 2**20, "The access log is rotated at this size, and one rotated file is kept.", kinds.SIZE
+    )
+
+
+@dataclasses.dataclass(frozen=True)
 class RegistriesConfig:
     """Where images are pulled from."""
 
@@ -300,3 +328,4 @@ class AgentConfig:
     log: LogConfig = LogConfig()
     metrics: AgentMetricsConfig = AgentMetricsConfig()
     tracing: TracingConfig = TracingConfig()
+    ingress: IngressConfig = IngressConfig()

@@ -1,0 +1,143 @@
+"""Writes the files of one HAProxy configuration. Pure.
+
+Text of users is never syntax here. Paths and user names are hexadecimal keys of maps, other free text is escaped byte
+by byte (`backends.word`), and `routes` has limited the rest to letters, digits and a few harmless signs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from cloudless.agent.ingress import backends, frontends, scripts
+from cloudless.agent.ingress.endpoints import Endpoints
+from cloudless.agent.ingress.listeners import Listener
+from cloudless.agent.ingress.routes import Certificate, Routing
+from cloudless.resources.ingress.model import TIMEOUT_MS_DEFAULT
+
+MAIN_FILE: Final = "haproxy.cfg"
+ADMIN_SOCKET: Final = "admin.sock"
+LOG_VARIABLE: Final = "ACCESS_LOG_FD"
+# No header and no query, which may hold credentials. The path comes last.
+_LOG_FORMAT: Final = "%trg %ci %b %f %[var(txn.host)] %ST %B %Ta %ts %si:%sp %HM %HPO"
+
+
+@dataclass(frozen=True, slots=True)
+class Setup:
+    """What a configuration needs to know of the node. `listeners`: by scheme. `jail`: a directory for sockets, which is
+    the proxy's root if it has a `user` of its own."""
+
+    listeners: Mapping[str, Listener]
+    jail: Path
+    user: int | None
+    version: tuple[int, int]
+    connections_max: int
+
+
+def files(routing: Routing, endpoints: Mapping[str, Endpoints], setup: Setup) -> dict[str, str]:
+    """By name, for the directory in which HAProxy starts. `endpoints`: by id of route."""
+    routes = routing.routes
+    lists = {users.digest(): users for users in {route.users for route in routes} if users is not None}
+    filters = setup.version >= (2, 6)
+    lua = {}
+    if filters and any(route.max_body_size_bytes for route in routes):
+        lua["body_limit.lua"] = scripts.BODY_LIMIT
+    if any(users.apache for users in lists.values()):
+        lua["passwords.lua"] = scripts.PASSWORDS
+    sections = [
+        _section("global", _global(setup, lua)),
+        _section("defaults", _defaults(setup, max([TIMEOUT_MS_DEFAULT, *(route.timeout_ms for route in routes)]))),
+        *_frontends(routing, setup, limits="body_limit.lua" in lua),
+        _section("backend accepted", ["stick-table type binary len 32 size 10k expire 10m"]),
+        _section("backend failures", ["stick-table type ipv6 size 100k expire 30s store gpc0,gpc0_rate(10s)"]),
+        _section(f"backend {frontends.UNROUTED}", ["http-request deny deny_status 404"]),
+    ]
+    for name, users in sorted(lists.items()):
+        entries = (f"user {backends.word(user)} password {backends.word(hashed)}" for user, hashed in users.crypt)
+        sections.append(_section(f"userlist {name}", entries))
+    https_port = setup.listeners["https"].public_port if "https" in setup.listeners else 0
+    for route in routes:
+        lines = backends.lines(route, endpoints.get(route.id, Endpoints()), https_port=https_port, filters=filters)
+        sections.append(_section(f"backend {route.backend}", lines))
+    apache = sorted((name, *entry) for name, users in lists.items() for entry in users.apache)
+    return {
+        MAIN_FILE: "".join(sections),
+        "users.map": "".join(f"{user.encode().hex().upper()}:{name} {hashed}\n" for name, user, hashed in apache),
+        **frontends.maps(routes, routing.challenges),
+        **_certificates(routing.certificates),
+        **lua,
+    }
+
+
+def _section(title: str, lines: Iterable[str]) -> str:
+    return "".join((title, "\n", *(f"  {line}\n" for line in lines)))
+
+
+def _global(setup: Setup, lua: Iterable[str]) -> Iterator[str]:
+    yield "expose-experimental-directives"  # normalize-uri
+    yield "noreuseport"  # or a port that another HAProxy has would be shared with it
+    yield f"maxconn {setup.connections_max}"
+    yield f"stats socket unix@{ADMIN_SOCKET} mode 600 level admin expose-fd listeners"
+    yield "stats timeout 5m"
+    yield f'log "fd@${{{LOG_VARIABLE}}}" len 2048 format raw local0 info info'
+    yield "ssl-default-bind-options ssl-min-ver TLSv1.2"
+    yield "ssl-default-bind-ciphers ECDHE+AESGCM:ECDHE+CHACHA20"
+    yield "ssl-load-extra-files none"
+    yield from (f"lua-load-per-thread {name}" for name in lua)
+    if setup.user is not None:
+        yield from (f"uid {setup.user}", f"gid {setup.user}", f"chroot {setup.jail}")
+
+
+def _defaults(setup: Setup, longest_timeout_ms: int) -> Iterator[str]:
+    yield "mode http"
+    yield "balance roundrobin"
+    yield "http-reuse safe"
+    # Together, these outlast a restart of the agent, during which the overlay drops packets.
+    yield "timeout connect 4s"
+    yield "retries 5"
+    yield "retry-on conn-failure empty-response"
+    yield "option redispatch 1"
+    yield "timeout http-request 30s"
+    yield "timeout http-keep-alive 75s"
+    yield f"timeout client {longest_timeout_ms}ms"  # it cannot be set for each route
+    yield f"timeout server {longest_timeout_ms}ms"
+    yield "timeout client-fin 30s"
+    yield "timeout tunnel 1h"
+    if setup.version >= (2, 6):
+        yield "option idle-close-on-response"  # a client may be about to use its idle connection
+
+
+def _frontends(routing: Routing, setup: Setup, *, limits: bool) -> Iterator[str]:
+    for scheme, listener in setup.listeners.items():
+        tls = ""
+        if scheme == "https":
+            default = any("" in each.hosts for each in routing.certificates)
+            tls = f" ssl crt-list certificates.list{'' if default else ' strict-sni'} alpn h2,http/1.1"
+        handover = setup.jail / f"{scheme}.sock"
+        owner = "" if setup.user is None else f" uid {setup.user}"
+        lines = [
+            *(f"bind {host}:{listener.port}{' v6only' if ':' in host else ''}{tls}" for host in listener.hosts),
+            f"bind unix@{handover} accept-proxy mode 600{owner}",
+            "log global",
+            f"log-format '{_LOG_FORMAT}'",
+            "option http-ignore-probes",
+            *frontends.rules(scheme, port=listener.public_port, challenges=bool(routing.challenges)),
+        ]
+        if limits:
+            lines.append("http-after-response set-status 413 if { var(txn.too_large) -m found }")
+        yield _section(f"frontend {scheme}", lines)
+        server = f"server next unix@{handover if setup.user is None else f'/{handover.name}'} send-proxy-v2"
+        for name, protocol in ((scheme, ""), (f"{scheme}-h2", " proto h2")):
+            silent = "http-request set-log-level silent"  # the new process logs it
+            yield _section(f"backend handover-{name}", [silent, "http-reuse never", server + protocol])
+
+
+def _certificates(certificates: Iterable[Certificate]) -> dict[str, str]:
+    """Each is presented only for its hosts, whatever it names. The first line is the default."""
+    found, lines = {}, []
+    for number, certificate in enumerate(certificates):
+        found[f"{number}.pem"] = certificate.pem
+        lines += [(bool(host), f"{number}.pem {host or 'default.invalid'}\n") for host in certificate.hosts]
+    return {**found, "certificates.list": "".join(line for _, line in sorted(lines))}

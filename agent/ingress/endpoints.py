@@ -1,0 +1,59 @@
+"""The replicas that a route's requests go to, with the readiness, weights and locality of a virtual IP. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+from cloudless.agent.core.backends import targets_of
+from cloudless.agent.core.locality import Distance
+from cloudless.agent.ingress.routes import Route
+from cloudless.core.service import CatalogueService, ServiceEndpoint, SessionAffinity
+from cloudless.resources.ingress.matching import port_index
+
+_WEIGHT_MAX: Final = 256  # HAProxy's
+
+
+@dataclass(frozen=True, slots=True)
+class Endpoints:
+    """`weights`: by address:port. `problem`: why ready replicas are left out."""
+
+    weights: Mapping[str, int] = field(default_factory=dict)
+    sticky: bool = False
+    problem: str = ""
+
+
+def endpoints_of(
+    routes: Iterable[Route],
+    services: Mapping[tuple[str, str], CatalogueService],
+    distance: Distance,
+    obstacle: Callable[[ServiceEndpoint, int], str],
+) -> dict[str, Endpoints]:
+    """By id of route. `obstacle` says why this node cannot use a port of an endpoint; empty: it can."""
+    shared: dict[tuple[str, str, str], Endpoints] = {}
+    found = {}
+    for route in routes:
+        key = (route.namespace, route.service, route.port)
+        if key not in shared:
+            service = services.get(key[:2])
+            shared[key] = Endpoints() if service is None else _of_port(service, route.port, distance, obstacle)
+        found[route.id] = shared[key]
+    return found
+
+
+def _of_port(
+    service: CatalogueService, port: str, distance: Distance, obstacle: Callable[[ServiceEndpoint, int], str]
+) -> Endpoints:
+    at = port_index(service.ports, port)
+    if at is None:
+        return Endpoints()
+    judged = [(each, obstacle(each, each.ports[at])) for each in service.endpoints if 0 < each.ports[at] < 2**16]
+    usable = dataclasses.replace(service, endpoints=tuple(each for each, problem in judged if not problem))
+    turns = Counter(targets_of(usable, at, distance))
+    most = max([_WEIGHT_MAX, *turns.values()])
+    weights = {f"{host}:{number}": max(1, count * _WEIGHT_MAX // most) for (host, number), count in turns.items()}
+    problem = next((problem for _, problem in judged if problem), "")
+    return Endpoints(weights, service.session_affinity is SessionAffinity.CLIENT_IP, problem)

@@ -1,0 +1,126 @@
+"""The frontends of the proxy: normalisation, routing and forwarded headers. Pure.
+
+A request is routed by two map lookups, whatever the number of routes. The first gives the number of its host. The
+second finds the longest key that begins `NUMBER:PATH.`, with the decoded path in hexadecimal.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+from urllib.parse import unquote_to_bytes
+
+from cloudless.agent.ingress.routes import GUARDED, Route
+from cloudless.resources.ingress.model import EXACT, PREFIX
+
+UNROUTED: Final = "unrouted"
+SCHEMES: Final = ("http", "https")
+IS_IPV6: Final = "{ src -m sub : }"  # as an address, ::1 and 6to4 addresses would match IPv4 networks
+
+_CHALLENGES: Final = "/.well-known/acme-challenge/"
+_SLASHES: Final = "regsub('[/\\\\]+',/,g)"
+_PARAMETERS: Final = "regsub(';[^/]*',,g)"
+# How else a server may read a path: it takes %2F and \ for separators, and drops ;parameters before or after it decodes.
+_READINGS: Final = (
+    f"url_dec,{_SLASHES}",
+    f"{_PARAMETERS},url_dec,{_SLASHES}",
+    f"url_dec,{_SLASHES},{_PARAMETERS},{_SLASHES}",
+)
+
+
+def maps(routes: Sequence[Route], challenges: Mapping[str, str]) -> dict[str, str]:
+    """Files by name. `routes` are in order of precedence."""
+    numbers = {"": 0}
+    paths: dict[str, str] = {}
+    for route in routes:
+        start = f"{numbers.setdefault(route.host, len(numbers))}:"
+        for key in _keys(route):
+            paths.setdefault(start + key, route.backend)
+    names = {host: number for host, number in numbers.items() if host and not host.startswith("*")}
+    wildcards = {host[2:]: number for host, number in numbers.items() if host.startswith("*")}
+    return {
+        "hosts.map": "".join(f"{host}{dot} {number}:\n" for host, number in names.items() for dot in ("", ".")),
+        "wildcards.map": "".join(f"{host}{dot} {number}:\n" for host, number in wildcards.items() for dot in ("", ".")),
+        "paths.map": "".join(f"{key} {backend}\n" for key, backend in paths.items()),
+        "challenges.map": "".join(f"{_CHALLENGES}{token} {answer}\n" for token, answer in challenges.items()),
+    }
+
+
+def _keys(route: Route) -> Iterator[str]:
+    path = unquote_to_bytes(route.path).hex().upper()
+    if route.path_type == EXACT:
+        yield f"{path}."
+    elif route.path_type == PREFIX and route.path != "/":
+        yield f"{path}."
+        yield f"{path}2F"
+    else:
+        yield path
+
+
+def rules(scheme: str, *, port: int, challenges: bool) -> Iterator[str]:
+    """The lines of a frontend. `port`: where clients reach it."""
+    # After a reload, the old process passes what still arrives on its connections to the new one.
+    yield "http-request set-var(txn.handover) bool(true) if { stopping }"
+    yield "http-request allow if { var(txn.handover) -m found }"
+    yield from _host()
+    yield from _path()
+    if challenges and scheme == "http":
+        answer = "path,map_str(challenges.map)"
+        yield f"http-request return status 200 content-type text/plain lf-string %[{answer}] if {{ {answer} -m found }}"
+    yield from _forwarded(scheme, port)
+    grpc = "{ req.hdr(content-type) -m beg application/grpc }"
+    yield f"use_backend handover-{scheme}-h2 if {{ var(txn.handover) -m found }} {grpc}"
+    yield f"use_backend handover-{scheme} if {{ var(txn.handover) -m found }}"
+    yield "use_backend %[var(txn.route)]"
+    yield f"default_backend {UNROUTED}"
+
+
+def _host() -> Iterator[str]:
+    valid = r"^([[:alnum:]_-][[:alnum:]._-]{0,253}|\[[[:xdigit:]:.]{2,45}\])(:[0-9]{0,5})?$"
+    yield f"http-request deny deny_status 400 unless {{ req.fhdr(host) -m reg '{valid}' }}"
+    yield "http-request set-var(txn.host) req.fhdr(host),field(1,:),lower"
+    yield "http-request set-var(txn.site) var(txn.host),map_str(hosts.map)"
+    wildcard = "var(txn.host),field(2,.,0),map_str(wildcards.map,0:)"
+    yield f"http-request set-var(txn.site) {wildcard} unless {{ var(txn.site) -m found }}"
+
+
+def _path() -> Iterator[str]:
+    """The replica gets the normalised path, so that it serves what was matched."""
+    yield r"http-request set-var(txn.odd) bool(true) if { path -m reg '[%;\\#]|/[./]' }"
+    odd = "{ var(txn.odd) -m found }"
+    yield "http-request set-var(txn.path) path,hex"
+    yield f"http-request deny deny_status 400 if {odd} {{ path -m sub %00 '#' }}"
+    for step in (
+        "percent-decode-unreserved strict",
+        "path-merge-slashes",
+        "path-strip-dot",
+        "path-strip-dotdot full",
+    ):
+        yield f"http-request normalize-uri {step} if {odd}"
+    yield f"http-request set-var(txn.path) path,regsub(%2F,%252F,gi),url_dec,hex if {odd}"
+    lookup = "var(txn.site),concat(,txn.path,.),map_beg(paths.map)"
+    yield f"http-request set-var(txn.route) {lookup}"
+    # No other reading may climb out of its directory, or belong to another route that is protected.
+    for reading in _READINGS:
+        yield rf"""http-request deny deny_status 400 if {odd} {{ "path,{_quoted(reading)}" -m reg '/\.\.?(/|$)' }}"""
+        yield f'http-request set-var(txn.path) "path,{_quoted(reading)},hex" if {odd}'
+        guarded = f"{{ {lookup} -m end {GUARDED} }}"
+        yield f"http-request deny deny_status 400 if {odd} {guarded} !{{ {lookup},strcmp(txn.route) eq 0 }}"
+
+
+def _quoted(expression: str) -> str:
+    return expression.replace("\\", "\\\\")
+
+
+def _forwarded(scheme: str, port: int) -> Iterator[str]:
+    """This proxy is the first: a client's own headers are removed, also in the spelling of CGI."""
+    yield "http-request del-header x-forwarded -m beg"
+    yield "http-request del-header x_forwarded -m beg"
+    yield "http-request set-header x-real-ip %[src]"
+    yield "http-request add-header x-forwarded-for %[src]"
+    yield f"http-request add-header x-forwarded-proto {scheme}"
+    yield "http-request add-header x-forwarded-host %[req.fhdr(host)]"
+    yield f"http-request add-header x-forwarded-port {port}"
+    rest = f'host="%[req.fhdr(host)]";proto={scheme}'
+    yield f"http-request set-header forwarded 'for=%[src];{rest}'"
+    yield f"""http-request set-header forwarded 'for="[%[src]]";{rest}' if {IS_IPV6}"""

@@ -1,0 +1,46 @@
+"""The addresses at which the proxy listens, and at which clients reach it."""
+
+from __future__ import annotations
+
+import socket
+from dataclasses import dataclass
+from ipaddress import ip_address
+
+from cloudless.agent.storage.listeners import join, split
+from cloudless.errors import FailedPrecondition
+
+
+@dataclass(frozen=True, slots=True)
+class Listener:
+    """`hosts`: IP addresses. `advertised`: host:port, where an empty host stands for the node's public address."""
+
+    hosts: tuple[str, ...]
+    port: int
+    advertised: tuple[str, ...]
+
+    @property
+    def public_port(self) -> int:
+        return int(self.advertised[0].rpartition(":")[2])
+
+
+def listener(address: str, advertise: tuple[str, ...], *, last_port: int) -> Listener:
+    """Of the settings. Port 0 becomes `last_port`, or else a free one. Blocks. Raises FailedPrecondition."""
+    host, port = split(address)
+    try:
+        if host in ("", "::"):  # apart, so that an IPv4 client has an IPv4 address
+            hosts = ("0.0.0.0", "::") if socket.has_dualstack_ipv6() else ("0.0.0.0",)  # noqa: S104 (as configured)
+        else:
+            hosts = (str(socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)[0][4][0]),)
+        port = port or last_port or _free_port(hosts[0])
+    except OSError as error:
+        raise FailedPrecondition(
+            f"cannot listen on {address}: {error.strerror}", reason="ProxyFailed", remedy="check the ingress settings"
+        ) from None
+    own = join("" if ip_address(hosts[0]).is_unspecified else hosts[0], port)
+    return Listener(hosts, port, tuple(join(name, stated or port) for name, stated in map(split, advertise)) or (own,))
+
+
+def _free_port(host: str) -> int:
+    with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as probe:
+        probe.bind((host, 0))
+        return int(probe.getsockname()[1])

@@ -1,0 +1,211 @@
+"""Keeps a node's proxy up with its route table and the service catalogue, restarts it, and reports."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+import structlog
+from prometheus_client import REGISTRY
+
+from cloudless.agent.core.locality import distance_from
+from cloudless.agent.ingress import access_log, metrics, proxy, tables
+from cloudless.agent.ingress.endpoints import Endpoints, endpoints_of
+from cloudless.agent.ingress.routes import Routing, checked
+from cloudless.agent.network.catalogue import CatalogueCopy
+from cloudless.agent.runtime.process import memory
+from cloudless.api.v1.ingress_table_pb2 import IngressReport, IngressTable
+from cloudless.config.agent import IngressConfig
+from cloudless.core.service import CatalogueService, ServiceEndpoint
+from cloudless.errors import CloudlessError
+
+log = structlog.get_logger(__name__)
+
+_LOOK_INTERVAL_S: Final = 0.5
+_RETRY_DELAY_S_MIN: Final = 0.5
+_RETRY_DELAY_S_MAX: Final = 10.0
+_REJECTIONS_MAX: Final = 1000  # of a report
+_STEERED_FILE: Final = "steered"  # in memory: the revision of the catalogue that the proxy's endpoints are of
+
+
+@dataclass(frozen=True, slots=True)
+class Surroundings:
+    """`services`: as this node sees them. `meshed`: whether it reaches other nodes' replicas."""
+
+    node_id: str
+    fabric: str
+    catalogue: CatalogueCopy
+    services: Callable[[], Mapping[tuple[str, str], CatalogueService]]
+    meshed: bool
+
+
+class IngressNode:
+    """Event loop only. `tell` gets each report that differs from the last."""
+
+    def __init__(
+        self, settings: IngressConfig, directory: Path, around: Surroundings, tell: Callable[[IngressReport], None]
+    ) -> None:
+        self.proxy = proxy.Proxy(settings, directory)
+        self._settings, self._directory, self._around, self._tell = settings, directory, around, tell
+        self._table: IngressTable | None = None
+        self._served_revision = 0
+        self._failure: tuple[str, str] = ("", "")  # reason and message
+        self._obstacles: dict[str, str] = {}  # by id of route
+        self._reported: IngressReport | None = None
+        self._needs_load, self._needs_steering = asyncio.Event(), asyncio.Event()
+        self._anew = False
+
+    def take(self, table: IngressTable) -> None:
+        self._table = table
+        self._needs_load.set()
+
+    async def run(self) -> None:
+        """Returns when a table has switched the proxy off, and it is removed. Cancellation leaves it running."""
+        places = (memory.find(self._directory), self._directory)
+        kept = await asyncio.to_thread(tables.load, *places, fabric=self._around.fabric)
+        self._table = self._table or kept
+        self._needs_load.set()
+        REGISTRY.register(self.proxy.metrics)
+        self._around.catalogue.followers.append(self._needs_steering.set)
+        try:
+            async with asyncio.TaskGroup() as group:
+                helpers = [group.create_task(self._follow_catalogue()), group.create_task(self._watch())]
+                await self._follow_table()
+                for helper in helpers:
+                    helper.cancel()
+        finally:
+            self._around.catalogue.followers.remove(self._needs_steering.set)
+            REGISTRY.unregister(self.proxy.metrics)
+
+    async def _follow_table(self) -> None:
+        loaded, delay_s = None, _RETRY_DELAY_S_MIN
+        while True:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(delay_s if self._failure[0] else None):
+                    await self._needs_load.wait()
+            self._needs_load.clear()
+            if (table := self._table) is None:
+                continue
+            if not table.enabled:
+                await self._remove()
+                if self._table is table:
+                    return
+                continue
+            try:
+                await self._load(table, keep=table is not loaded)
+                loaded, delay_s, self._failure = table, _RETRY_DELAY_S_MIN, ("", "")
+            except (CloudlessError, OSError) as error:
+                self._failed(error)
+                delay_s = min(2 * delay_s, _RETRY_DELAY_S_MAX)
+            self._report()
+
+    async def _load(self, table: IngressTable, *, keep: bool) -> None:
+        fabric = self._around.fabric
+        if keep:
+            await asyncio.to_thread(tables.save, table, self.proxy.memory(), fabric=fabric, secrets=True)
+        routing = await asyncio.to_thread(checked, table)
+        anew, self._anew = self._anew, False
+        try:
+            await self.proxy.load(routing, self._endpoints(routing), anew=anew)
+        finally:
+            self._needs_steering.set()
+        self._served_revision = table.revision
+        if keep:
+            try:
+                await asyncio.to_thread(tables.save, table, self._directory, fabric=fabric, secrets=False)
+            except OSError as error:  # a full disk
+                log.warning("ingress.table_not_kept", cause=error.strerror)
+
+    async def _remove(self) -> None:
+        self.proxy.generation = None
+        await asyncio.to_thread(proxy.remove, self._directory)
+        metrics.RUNNING.set(0)
+        metrics.REJECTED.set(0)
+        log.info("ingress.proxy_removed")
+
+    def _failed(self, error: CloudlessError | OSError) -> None:
+        if isinstance(error, CloudlessError):
+            failure = (error.reason, "; ".join(filter(None, (error.message, error.remedy))))
+        else:
+            failure = ("ProxyFailed", str(error) or "HAProxy does not answer")
+        metrics.FAILURES.inc()
+        if failure != self._failure:
+            log.error("ingress.proxy_failed", reason=failure[0], cause=failure[1])
+        self._failure = failure
+
+    async def _follow_catalogue(self) -> None:
+        while True:
+            await self._needs_steering.wait()
+            self._needs_steering.clear()
+            try:
+                if self.proxy.generation is None or not self._catalogue_is_current():
+                    continue
+                generation, endpoints = self.proxy.generation, self._endpoints(self.proxy.serving)
+                if not await self.proxy.steer(endpoints) and generation is self.proxy.generation:
+                    self._anew = True
+                    if not self._failure[0]:  # else a retry is due
+                        self._needs_load.set()
+            except (CloudlessError, OSError):  # it has exited, or is being replaced
+                await asyncio.sleep(_RETRY_DELAY_S_MIN)
+                self._needs_steering.set()
+                continue
+            obstacles = {route: each.problem for route, each in endpoints.items() if each.problem}
+            if obstacles != self._obstacles:
+                self._obstacles = obstacles
+                self._report()
+
+    def _catalogue_is_current(self) -> bool:
+        """The one on disk is written with a delay: after a crash of the agent, the proxy may have later endpoints."""
+        catalogue, root = self._around.catalogue, memory.find(self._directory)
+        if root is not None:
+            with contextlib.suppress(OSError, ValueError):
+                if not catalogue.told and int((root / _STEERED_FILE).read_text()) > catalogue.revision:
+                    return False
+            with contextlib.suppress(OSError):
+                (root / _STEERED_FILE).write_text(str(catalogue.revision))
+        return True
+
+    def _endpoints(self, routing: Routing) -> dict[str, Endpoints]:
+        around = self._around
+        distance = distance_from(around.node_id, around.catalogue.nodes)
+        return endpoints_of(routing.routes, around.services(), distance, self._obstacle)
+
+    def _obstacle(self, endpoint: ServiceEndpoint, port: int) -> str:
+        around = self._around
+        if not around.catalogue.admits_process(endpoint, port):
+            return f"a network policy closes port {port} to the proxy: allow the port with a rule that has no peers"
+        if not around.meshed and endpoint.node_id not in ("", around.node_id):
+            return "this node has no overlay network to reach other nodes: it needs root, containerd and mesh.listen"
+        return ""
+
+    async def _watch(self) -> None:
+        while True:
+            await asyncio.sleep(_LOOK_INTERVAL_S)
+            with contextlib.suppress(OSError):
+                await asyncio.to_thread(access_log.rotate, self._directory, bytes_max=self._settings.access_log_bytes)
+            with contextlib.suppress(OSError):
+                if await self.proxy.exited():
+                    metrics.FAILURES.inc()
+                    log.error("ingress.proxy_exited")
+                    self._needs_load.set()
+
+    def _report(self) -> None:
+        running = self.proxy.generation is not None
+        reason, message = self._failure
+        report = IngressReport(revision=self._served_revision if running else 0, reason=reason, message=message)
+        rejected = {**self._obstacles, **self.proxy.serving.rejected}
+        if running:
+            for scheme, addresses in (("http", report.addresses), ("https", report.https_addresses)):
+                addresses.extend(self.proxy.listeners[scheme].advertised if scheme in self.proxy.listeners else ())
+            report.challenge_tokens.extend(self.proxy.serving.challenges)
+        for name, why in sorted(rejected.items())[:_REJECTIONS_MAX]:
+            report.rejected.add(id=name, message=why)
+        metrics.RUNNING.set(running)
+        metrics.REJECTED.set(len(rejected))
+        if report != self._reported:
+            self._reported = report
+            self._tell(report)

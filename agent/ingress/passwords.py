@@ -1,0 +1,65 @@
+"""Decides which entries of an htpasswd list the proxy checks, and how. Pure."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import Final
+
+_NAME: Final = re.compile(r"[^\x00-\x1f\x7f:]{1,255}")
+_BCRYPT: Final = re.compile(r"\$2[aby]\$(0[4-9]|[12][0-9]|3[01])\$[./A-Za-z0-9]{53}")
+_SHA_CRYPT: Final = re.compile(r"\$[56]\$(?:rounds=([1-9][0-9]{3,8})\$)?[./A-Za-z0-9]{1,16}\$[./A-Za-z0-9]{43,86}")
+_MD5_CRYPT: Final = re.compile(r"\$1\$[./A-Za-z0-9]{1,8}\$[./A-Za-z0-9]{22}")
+_APACHE: Final = re.compile(r"\$apr1\$[./A-Za-z0-9]{1,8}\$[./A-Za-z0-9]{22}|\{SHA\}[+/A-Za-z0-9]{27}=")
+# Work is counted in iterations of bcrypt, about 60 microseconds each. A check blocks one of the proxy's threads, and
+# HAProxy hashes once for each user whenever it loads a configuration.
+_WORK_MAX: Final = 2**12
+_LIST_WORK_MAX: Final = 2**15
+_ROUNDS_PER_ITERATION: Final = 50
+_ROUNDS_DEFAULT: Final = 5_000
+
+
+@dataclass(frozen=True, slots=True)
+class Users:
+    """(name, hash) of those whom crypt(3) checks, and of those with Apache's own formats. `problem`: why some are left
+    out. Without any user, nobody is let in."""
+
+    crypt: tuple[tuple[str, str], ...] = field(default=(), repr=False)
+    apache: tuple[tuple[str, str], ...] = field(default=(), repr=False)
+    problem: str = ""
+
+    def digest(self) -> str:
+        return hashlib.sha256(repr((self.crypt, self.apache)).encode()).hexdigest()[:32]
+
+
+def users_of(entries: Iterable[tuple[str, str]]) -> Users:
+    """The first entry of a name counts, as in Apache."""
+    crypt, apache, problems, seen, total = [], [], [], set(), 0
+    for name, hashed in entries:
+        if name in seen:
+            continue
+        seen.add(name)
+        work = _work(hashed)
+        if not _NAME.fullmatch(name):
+            problems.append("a user's name is empty or too long, or has a colon or a control character")
+        elif _APACHE.fullmatch(hashed):
+            apache.append((name, hashed))
+        elif work is None:
+            problems.append(f"the password hash of user {name!r} has an unknown format: create it with htpasswd -B")
+        elif work > _WORK_MAX or total + work > _LIST_WORK_MAX:
+            problems.append(f"the password hash of user {name!r} costs too much CPU: create it with htpasswd -B -C 8")
+        else:
+            total += work
+            crypt.append((name, hashed))
+    problem = f"{len(problems)} user(s) cannot log in: {problems[0]}" if problems else ""
+    return Users(tuple(crypt), tuple(apache), problem)
+
+
+def _work(hashed: str) -> int | None:
+    if found := _BCRYPT.fullmatch(hashed):
+        return 1 << int(found[1])
+    if found := _SHA_CRYPT.fullmatch(hashed):
+        return int(found[1] or _ROUNDS_DEFAULT) // _ROUNDS_PER_ITERATION
+    return 4 if _MD5_CRYPT.fullmatch(hashed) else None

@@ -1,0 +1,191 @@
+"""Starts, finds and stops the HAProxy processes of one directory, and talks to them.
+
+Each configuration is a generation: a numbered directory, and a daemon that is no child of the agent. It binds its
+ports or inherits them from the previous generation, reads its files, and drops its privileges. The previous one then
+accepts nothing more, and exits when its last connection closes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import re
+import select
+import shutil
+import signal
+import subprocess
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from cloudless import linux
+from cloudless.agent.ingress.config import ADMIN_SOCKET, LOG_VARIABLE, MAIN_FILE
+from cloudless.agent.runtime import ids
+from cloudless.errors import FailedPrecondition
+
+VERSION_MIN: Final = (2, 4)
+_SYSTEM_PATH: Final = "/usr/local/sbin:/usr/sbin:/sbin"
+_TIMEOUT_S: Final = 120.0
+_COMMANDS_PER_LINE: Final = 25  # a line must fit HAProxy's buffer of 16 KiB
+_BLOCK_BYTES: Final = 512  # of ulimit
+# The limit on file size bounds the access log while no agent rotates it.
+_LIMITED: Final = 'trap "" XFSZ; ulimit -f "$1"; shift; exec "$@"'
+
+
+@dataclass(frozen=True, slots=True)
+class Program:
+    path: str
+    version: tuple[int, int]
+
+
+@dataclass(frozen=True, slots=True)
+class Generation:
+    directory: Path
+    pid: int
+
+
+def program(name: str) -> Program:
+    """Blocks. Raises FailedPrecondition (ProxyMissing)."""
+    path = shutil.which(name) or shutil.which(name, path=_SYSTEM_PATH)
+    remedy = "install Debian's or Ubuntu's on the node: apt-get install haproxy"
+    if path is None:
+        raise FailedPrecondition(f"{name} is not installed", reason="ProxyMissing", remedy=remedy)
+    said = ""
+    with contextlib.suppress(OSError, subprocess.TimeoutExpired):
+        said = subprocess.run([path, "-v"], capture_output=True, text=True, timeout=_TIMEOUT_S, check=False).stdout
+    found = re.search(r"version (\d+)\.(\d+)", said)
+    if found is None or (version := (int(found[1]), int(found[2]))) < VERSION_MIN:
+        raise FailedPrecondition(f"{path} is not HAProxy 2.4 or later", reason="ProxyMissing", remedy=remedy)
+    return Program(os.path.abspath(path), version)
+
+
+def write(directory: Path, files: Mapping[str, str]) -> None:
+    """Replaces a directory. Blocks."""
+    shutil.rmtree(directory, ignore_errors=True)
+    directory.mkdir(mode=0o700)
+    for name, text in files.items():
+        (directory / name).write_bytes(text.encode())
+
+
+def check(haproxy: Program, directory: Path) -> str:
+    """Why HAProxy refuses the configuration in a directory; empty: it does not. Blocks."""
+    return _run([haproxy.path, "-c", "-f", MAIN_FILE], directory, log=2)
+
+
+def launch(haproxy: Program, directory: Path, *, replaces: Generation | None, log: int, log_bytes_max: int) -> str:
+    """Starts a generation, and returns why that failed; the running one is then unaffected. `log`: the descriptor of
+    the access log. Blocks."""
+    argv = [haproxy.path, "-D", "-f", str(directory / MAIN_FILE), "-p", "pid"]
+    if replaces is not None:
+        argv += ["-x", os.path.relpath(replaces.directory / ADMIN_SOCKET, directory)]
+    if others := running(directory.parent):
+        argv += ["-sf", *map(str, others)]
+    return _run(["/bin/sh", "-c", _LIMITED, "sh", str(log_bytes_max // _BLOCK_BYTES), *argv], directory, log=log)
+
+
+def _run(argv: Sequence[str], directory: Path, *, log: int) -> str:
+    # To a file, and in its own session: a launch must finish also if the agent is killed meanwhile.
+    with (directory / "output").open("w+b") as output:
+        try:
+            status = subprocess.run(
+                argv,
+                cwd=directory,
+                env={LOG_VARIABLE: str(log)},
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+                pass_fds=[log],
+                extra_groups=[] if os.geteuid() == 0 else None,
+                start_new_session=True,
+                timeout=_TIMEOUT_S,
+                check=False,
+            ).returncode
+        except subprocess.TimeoutExpired:
+            return f"it did not start within {_TIMEOUT_S:.0f} s"
+        output.seek(0)
+        alerts = re.findall(r"^\[ALERT\].*?: (.*)", output.read().decode(errors="replace"), re.MULTILINE)
+    return "" if status == 0 else next(iter(alerts), f"it exited with status {status}")
+
+
+def generations(root: Path) -> list[Path]:
+    """Their directories, the newest first."""
+    return sorted((each for each in root.iterdir() if each.name.isdigit()), key=lambda each: -int(each.name))
+
+
+def running(root: Path) -> list[int]:
+    """The processes of all generations, the oldest generation first. Blocks."""
+    found, ours = [], re.compile(rb"\0-D\0-f\0%s/(\d+)/" % re.escape(bytes(root)))
+    for pid in filter(str.isdigit, os.listdir("/proc")):
+        with contextlib.suppress(OSError):
+            if number := ours.search(Path("/proc", pid, "cmdline").read_bytes()):
+                user = re.search(rb"^Uid:\s+(\d+)", Path("/proc", pid, "status").read_bytes(), re.MULTILINE)
+                if user is not None and int(user[1]) in (os.geteuid(), ids.INGRESS, ids.NOBODY):
+                    found.append((int(number[1]), int(pid)))
+    return [pid for _, pid in sorted(found)]
+
+
+def stop(pids: Iterable[int]) -> None:
+    """Returns when they have exited. Blocks."""
+    for pid in pids:
+        with contextlib.suppress(ProcessLookupError):
+            handle = linux.open_process(pid)
+            try:
+                linux.send_signal(handle, signal.SIGKILL)
+                poller = select.poll()
+                poller.register(handle, select.POLLIN)
+                poller.poll(_TIMEOUT_S * 1000)
+            finally:
+                os.close(handle)
+
+
+async def adopt(directory: Path) -> Generation | None:
+    """None: no process accepts requests with this configuration. Raises TimeoutError."""
+    try:
+        found = re.search(r"^Pid: (\d+)", await ask(directory, ["show info"]), re.MULTILINE)
+    except (ConnectionError, FileNotFoundError):
+        return None
+    return Generation(directory, int(found[1])) if found else None
+
+
+class Conversation:
+    """A connection to the admin socket, for one line. It keeps a replaced process alive until then."""
+
+    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self._reader, self._writer = reader, writer
+
+    @classmethod
+    async def open(cls, directory: Path) -> Conversation:
+        """Raises OSError."""
+        return cls(*await asyncio.open_unix_connection(directory / ADMIN_SOCKET))
+
+    async def ask(self, line: str) -> str:
+        """Raises OSError."""
+        try:
+            async with asyncio.timeout(_TIMEOUT_S):
+                self._writer.write(f"{line}\n".encode())
+                return (await self._reader.read()).decode(errors="replace")
+        finally:
+            self.close()
+
+    def close(self) -> None:
+        self._writer.close()
+
+
+async def ask(directory: Path, commands: Sequence[str]) -> str:
+    """The answers of a generation's process. Raises OSError."""
+    lines = (";".join(commands[at : at + _COMMANDS_PER_LINE]) for at in range(0, len(commands), _COMMANDS_PER_LINE))
+    return "".join([await (await Conversation.open(directory)).ask(line) for line in lines])
+
+
+def rows(answer: str, columns: Sequence[str]) -> list[dict[str, str]]:
+    """These columns of answers to `show stat`."""
+    found, places = [], []
+    for line in answer.splitlines():
+        if line.startswith("# "):
+            names = line[2:].split(",")
+            places = [names.index(column) for column in columns]
+        elif places and len(values := line.split(",")) > max(places):
+            found.append({column: values[place] for column, place in zip(columns, places, strict=True)})
+    return found

@@ -1,0 +1,297 @@
+"""Brings HAProxy to a set of routes, by a reload, and to their endpoints, by commands."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+import hashlib
+import json
+import os
+import resource
+import shutil
+import time
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Final
+
+import structlog
+
+from cloudless.agent.ingress import access_log, config, listeners, metrics, processes, servers
+from cloudless.agent.ingress.endpoints import Endpoints
+from cloudless.agent.ingress.listeners import Listener
+from cloudless.agent.ingress.processes import Conversation, Generation, Program
+from cloudless.agent.ingress.routes import Certificate, Route, Routing
+from cloudless.agent.runtime import ids
+from cloudless.agent.runtime.process import memory, users
+from cloudless.config.agent import IngressConfig
+from cloudless.errors import FailedPrecondition
+
+log = structlog.get_logger(__name__)
+
+PROCESSES_MAX: Final = 32  # the running one, and replaced ones that still have connections
+_NOTE_FILE: Final = "note.json"  # of a generation: its ports, and the digest of its files without endpoints
+_NOTE_VERSION: Final = 1
+_CONNECTIONS_MAX: Final = 20_000
+_SPARE_FILES: Final = 500
+_BACKENDS_ASKED_MAX: Final = 50  # one by one; beyond, all at once
+_SERVER_COLUMNS: Final = ("pxname", "svname", "status", "addr", "uweight", "scur")
+
+
+def remove(directory: Path) -> None:
+    """Stops the proxy of a directory, and deletes its routes, keys and logs. Repeatable. Blocks."""
+    if (root := memory.find(directory)) is not None:
+        while pids := processes.running(root):  # a launch may have forked meanwhile
+            processes.stop(pids)
+    memory.remove(directory)
+    shutil.rmtree(directory, ignore_errors=True)
+
+
+class Proxy:
+    """Event loop only. `steer` may be called during a `load`; calls of each must not overlap."""
+
+    def __init__(self, settings: IngressConfig, directory: Path) -> None:
+        self.listeners: Mapping[str, Listener] = {}  # by scheme
+        self.serving = Routing()  # with what HAProxy refused in `rejected`
+        self.generation: Generation | None = None
+        self.metrics = metrics.RouteMetrics()
+        self._settings = settings
+        self._directory = directory
+        self._digest = ""
+        self._ports: dict[str, int] = {}
+        self._backends: dict[str, str] = {}  # by id of route
+        self._steered: dict[str, Endpoints] = {}  # by backend; what the process has, as far as that is known
+        self._sticky: frozenset[str] = frozenset()
+        self._refused: dict[Route | Certificate, str] = {}
+        self._loading = False
+        self._switching = asyncio.Lock()
+
+    def memory(self) -> Path:
+        """The directory for what must not reach the disk. Raises FailedPrecondition, OSError."""
+        if problem := memory.problem():
+            raise FailedPrecondition(f"cannot keep keys off the disk: {problem}", reason="ProxyFailed")
+        self._directory.mkdir(mode=0o700, exist_ok=True)
+        return memory.ensure(self._directory, other_user=False)
+
+    async def exited(self) -> bool:
+        """True once after the process has ended by itself. Raises TimeoutError."""
+        generation = self.generation
+        if self._loading or generation is None or await processes.adopt(generation.directory) is not None:
+            return False
+        if self._loading or self.generation is not generation:
+            return False
+        self.generation = None
+        return True
+
+    async def load(self, routing: Routing, endpoints: Mapping[str, Endpoints], *, anew: bool = False) -> None:
+        """Returns when the proxy serves these routes, but for those that HAProxy refuses. A process that has them
+        already is kept, unless `anew`. Raises FailedPrecondition and OSError; what was served before still is."""
+        await self.exited()
+        self._loading = True
+        try:
+            await self._load(routing, endpoints, anew=anew)
+        finally:
+            self._loading = False
+
+    async def _load(self, routing: Routing, endpoints: Mapping[str, Endpoints], *, anew: bool) -> None:
+        root = self.memory()
+        haproxy = await asyncio.to_thread(processes.program, self._settings.program)
+        if self.generation is None:
+            await self._adopt(root)
+        setup = await asyncio.to_thread(self._setup, root, haproxy)
+        present = {*routing.routes, *routing.certificates} if self._refused else set()
+        self._refused = {item: why for item, why in self._refused.items() if item in present}
+        failure = await self._launch(haproxy, self._accepted(routing), endpoints, setup, anew=anew)
+        if failure and not _is_about_ports(failure):
+            accepted = self._accepted(routing)
+            if not await asyncio.to_thread(_refusal, haproxy, [], setup):
+                items = [*accepted.routes, *accepted.certificates]
+                self._refused |= await asyncio.to_thread(_culprits, haproxy, items, setup)
+            if self._accepted(routing) != accepted:
+                failure = await self._launch(haproxy, self._accepted(routing), endpoints, setup, anew=anew)
+        if failure:
+            if self.generation is None:
+                self._ports = {}
+            raise _error(failure)
+
+    async def steer(self, endpoints: Mapping[str, Endpoints]) -> bool:
+        """Gives the served routes these endpoints, by id. False: that takes a `load` anew. Raises OSError."""
+        async with self._switching:
+            if self.generation is None:
+                return True
+            directory, fits = self.generation.directory, True
+            wanted = {name: endpoints[route] for route, name in self._backends.items() if route in endpoints}
+            changed = {name: each for name, each in wanted.items() if self._steered.get(name) != each}
+            asked = changed if len(changed) <= _BACKENDS_ASKED_MAX else ["-1"]
+            answer = await processes.ask(directory, [f"show stat {name} 4 -1" for name in asked])
+            present = defaultdict(list)
+            for row in processes.rows(answer, _SERVER_COLUMNS):
+                present[row["pxname"]].append(row)
+            orders, done = [], {}
+            for name, each in changed.items():
+                self._steered.pop(name, None)
+                commands, enough = servers.commands(name, present[name], each.weights)
+                orders += commands
+                if enough and each.sticky == (name in self._sticky):
+                    done[name] = each
+                else:
+                    fits = False
+            await processes.ask(directory, orders)
+            self._steered |= done
+            return fits
+
+    async def refresh_metrics(self) -> None:
+        async with self._switching:
+            with contextlib.suppress(OSError):
+                if self.generation is not None:
+                    self.metrics.read(await processes.ask(self.generation.directory, [metrics.QUESTION]))
+
+    async def _adopt(self, root: Path) -> None:
+        for directory in processes.generations(root):
+            if (found := await processes.adopt(directory)) is not None:
+                self.generation, self._digest, self._backends = found, "", {}
+                with contextlib.suppress(OSError, ValueError, KeyError):
+                    note = json.loads((directory / _NOTE_FILE).read_bytes())
+                    if note["version"] == _NOTE_VERSION:
+                        self._digest, self._ports = note["digest"], note["ports"]
+                        self._sticky = frozenset(note["sticky"])
+                log.info("ingress.proxy_adopted", pid=found.pid)
+                return
+
+    def _setup(self, root: Path, haproxy: Program) -> config.Setup:
+        settings, found = self._settings, {}
+        hosts = tuple(listeners.split(each)[0] for each in settings.advertise)
+        for scheme, address, advertise in (
+            ("http", settings.listen, settings.advertise),
+            ("https", settings.https_listen, settings.https_advertise or hosts),
+        ):
+            if address:
+                found[scheme] = listeners.listener(address, advertise, last_port=self._ports.get(scheme, 0))
+        user = None
+        if users.is_root():
+            user = ids.INGRESS if users.are_here(range(ids.INGRESS, ids.INGRESS + 1)) else ids.NOBODY
+        (jail := root / "jail").mkdir(exist_ok=True)
+        jail.chmod(0o711)
+        files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+        return config.Setup(found, jail, user, haproxy.version, min(_CONNECTIONS_MAX, (files_max - _SPARE_FILES) // 2))
+
+    def _accepted(self, routing: Routing) -> Routing:
+        if not (refused := self._refused):
+            return routing
+        return dataclasses.replace(
+            routing,
+            routes=tuple(route.shut() if route in refused else route for route in routing.routes),
+            certificates=tuple(each for each in routing.certificates if each not in refused),
+            rejected={**routing.rejected, **{item.id: why for item, why in refused.items()}},
+        )
+
+    async def _launch(
+        self, haproxy: Program, routing: Routing, endpoints: Mapping[str, Endpoints], setup: config.Setup, *, anew: bool
+    ) -> str:
+        """Returns why it failed."""
+        began_s, root, old = time.monotonic(), setup.jail.parent, self.generation
+        digest = await asyncio.to_thread(_digest, routing, setup)
+        if old is not None and digest == self._digest and not anew:
+            if not self._backends:  # adopted
+                self._took_over(routing, setup, {})
+            self.serving = routing
+            return ""
+        earlier = processes.generations(root)
+        directory = root / str(int(earlier[0].name) + 1 if earlier else 1)
+        ports = {scheme: each.port for scheme, each in setup.listeners.items()}
+        sticky = [route.backend for route in routing.routes if route.id in endpoints and endpoints[route.id].sticky]
+        note = json.dumps({"version": _NOTE_VERSION, "digest": digest, "ports": ports, "sticky": sticky})
+
+        def start() -> str:
+            processes.write(directory, {**config.files(routing, endpoints, setup), _NOTE_FILE: note})
+            file = access_log.open_for_proxy(self._directory)
+            try:
+                limit = 2 * self._settings.access_log_bytes
+                return processes.launch(haproxy, directory, replaces=old, log=file, log_bytes_max=limit)
+            finally:
+                os.close(file)
+
+        with contextlib.ExitStack() as stack:
+            farewell = None if old is None else await Conversation.open(old.directory)
+            if farewell is not None:
+                stack.callback(farewell.close)
+            failure = await asyncio.to_thread(start)
+            if failure or (new := await processes.adopt(directory)) is None:
+                shutil.rmtree(directory, ignore_errors=True)
+                return failure or "it exited at once"
+            async with self._switching:
+                with contextlib.suppress(OSError):
+                    if farewell is not None:
+                        self.metrics.read(await farewell.ask(metrics.QUESTION))
+                self.generation, self._digest, self._ports, self._sticky = new, digest, ports, frozenset(sticky)
+                self._took_over(routing, setup, endpoints)
+        metrics.RELOADS.inc()
+        metrics.APPLY_SECONDS.observe(time.monotonic() - began_s)
+        log.info("ingress.proxy_loaded", pid=new.pid, routes=len(routing.routes), **ports)
+        await asyncio.to_thread(_tidy, root, earlier)
+        return ""
+
+    def _took_over(self, routing: Routing, setup: config.Setup, endpoints: Mapping[str, Endpoints]) -> None:
+        self.serving, self.listeners = routing, setup.listeners
+        self._backends = {route.id: route.backend for route in routing.routes if not route.closed}
+        self._steered = {name: endpoints[route] for route, name in self._backends.items() if route in endpoints}
+        self.metrics.replaced(routing.routes)
+
+
+def _digest(routing: Routing, setup: config.Setup) -> str:
+    return hashlib.sha256(json.dumps(config.files(routing, {}, setup), sort_keys=True).encode()).hexdigest()
+
+
+def _tidy(root: Path, earlier: Sequence[Path]) -> None:
+    for directory in earlier:
+        shutil.rmtree(directory, ignore_errors=True)
+    replaced = processes.running(root)[:-1]
+    if (excess := len(replaced) + 1 - PROCESSES_MAX) > 0:
+        log.warning("ingress.old_connections_closed", processes=excess)
+        processes.stop(sorted(replaced, key=_open_files)[:excess])
+
+
+def _open_files(pid: int) -> int:
+    try:
+        return len(os.listdir(f"/proc/{pid}/fd"))
+    except OSError:
+        return 0
+
+
+def _refusal(haproxy: Program, items: Sequence[Route | Certificate], setup: config.Setup) -> str:
+    routes = tuple(each for each in items if isinstance(each, Route))
+    certificates = tuple(each for each in items if isinstance(each, Certificate))
+    directory = setup.jail.parent / "trial"
+    try:
+        processes.write(directory, config.files(Routing(routes, certificates), {}, setup))
+        return processes.check(haproxy, directory)
+    finally:
+        shutil.rmtree(directory, ignore_errors=True)
+
+
+def _culprits(
+    haproxy: Program, items: Sequence[Route | Certificate], setup: config.Setup
+) -> dict[Route | Certificate, str]:
+    """Those that HAProxy refuses, found by bisection, and why. Blocks."""
+    if not items or not (failure := _refusal(haproxy, items, setup)):
+        return {}
+    if len(items) == 1:
+        return {items[0]: f"HAProxy refuses it: {failure.rpartition(' : ')[2]}"[:300]}
+    half = len(items) // 2
+    return _culprits(haproxy, items[:half], setup) | _culprits(haproxy, items[half:], setup)
+
+
+def _is_about_ports(failure: str) -> bool:
+    return "cannot bind socket" in failure
+
+
+def _error(failure: str) -> FailedPrecondition:
+    if not _is_about_ports(failure):
+        return FailedPrecondition(f"HAProxy does not start: {failure}"[:400], reason="ProxyFailed")
+    cause = failure[failure.index("cannot bind") :]
+    if "in use" in cause:
+        remedy = "stop the program that has the port, or set the agent's ingress.listen and ingress.https_listen"
+        return FailedPrecondition(f"HAProxy {cause}", reason="PortTaken", remedy=remedy)
+    remedy = "set the agent's ingress.listen and ingress.https_listen; ports below 1024 need root"
+    return FailedPrecondition(f"HAProxy {cause}", reason="ProxyFailed", remedy=remedy)

@@ -1,0 +1,142 @@
+"""Checks a route table. The coordinators have validated it, but may be of another version. Pure.
+
+A route with an option that cannot be honoured stays in its place and answers 503. If it were left out, its requests
+would go to a route with a shorter path, which may be unprotected.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from ipaddress import IPv4Network, IPv6Network, ip_network
+from typing import Final
+
+from cloudless.agent.ingress.passwords import Users, users_of
+from cloudless.api.v1 import ingress_table_pb2 as pb
+from cloudless.resources.ingress import model
+
+GUARDED: Final = ":guarded"  # ends the backend name of a route that not everybody may use
+
+_HOST: Final = re.compile(r"(?=.{0,253}\Z)((\*\.)?[a-z0-9-]+(\.[a-z0-9-]+)*)?")
+_NAME: Final = re.compile(r"[a-z0-9][a-z0-9.-]{0,252}")
+_PATH: Final = re.compile(r"/[!-~]{0,1023}")
+_REALM: Final = re.compile(r"[ !#-\[\]-~]{0,128}")
+_TOKEN: Final = re.compile(r"[A-Za-z0-9_.-]{1,512}")
+_PEM: Final = r"-----BEGIN ({kind})-----\s[A-Za-z0-9+/=\s]+-----END \1-----"
+_CERTIFICATE: Final = re.compile(_PEM.format(kind="CERTIFICATE"))
+_KEY: Final = re.compile(_PEM.format(kind="(?:RSA |EC )?PRIVATE KEY"))
+_TIMEOUT_MS_MAX: Final = 2**31 - 1  # HAProxy's
+
+
+@dataclass(frozen=True, slots=True)
+class Route:
+    """As `IngressRoute`. `users`: None: no authentication."""
+
+    id: str
+    namespace: str
+    ingress: str
+    host: str
+    path: str
+    path_type: str
+    service: str = ""
+    port: str = ""
+    h2c: bool = False
+    strip_prefix: str = ""
+    redirect_to_https: bool = False
+    max_body_size_bytes: int = 0
+    timeout_ms: int = model.TIMEOUT_MS_DEFAULT
+    users: Users | None = None
+    realm: str = ""
+    allow_from: tuple[IPv4Network | IPv6Network, ...] = ()
+    closed: bool = False
+
+    @property
+    def backend(self) -> str:
+        """The name of its HAProxy backend, which the access log shows."""
+        guarded = self.closed or self.users is not None or self.allow_from
+        digest = hashlib.sha256(f"{self.id} {self.host} {self.path} {self.path_type}".encode()).hexdigest()[:16]
+        return f"{self.namespace}:{self.ingress}:{digest}{GUARDED if guarded else ''}"
+
+    def shut(self) -> Route:
+        return Route(self.id, self.namespace, self.ingress, self.host, self.path, self.path_type, closed=True)
+
+
+@dataclass(frozen=True, slots=True)
+class Certificate:
+    id: str
+    hosts: tuple[str, ...]
+    pem: str = field(repr=False)  # the chain, then the key
+
+
+@dataclass(frozen=True, slots=True)
+class Routing:
+    """What the proxy serves. `challenges`: key authorizations by token. `rejected`: by id of route or certificate."""
+
+    routes: tuple[Route, ...] = ()
+    certificates: tuple[Certificate, ...] = ()
+    challenges: Mapping[str, str] = field(default_factory=dict)
+    rejected: Mapping[str, str] = field(default_factory=dict, compare=False)
+
+
+def checked(table: pb.IngressTable) -> Routing:
+    lists = {each.id: users_of((user.name, user.password_hash) for user in each.users) for each in table.user_lists}
+    routes: dict[str, Route] = {}
+    certificates, rejected = [], {}
+    for said in table.routes:
+        if not (_HOST.fullmatch(said.host) and _PATH.fullmatch(said.path)):
+            rejected[said.id] = "its host or path is not valid"
+            continue
+        namespace, ingress = (name if _NAME.fullmatch(name) else "invalid" for name in (said.namespace, said.ingress))
+        place = Route(said.id, namespace, ingress, said.host, said.path, said.path_type)
+        try:
+            route = place.shut() if said.closed else _with_options(place, said, lists)
+        except ValueError as error:
+            route, rejected[said.id] = place.shut(), str(error)
+        if route.users is not None and route.users.problem:
+            rejected[said.id] = route.users.problem
+        routes.setdefault(route.backend, route)
+    for each in table.certificates:
+        chain, key = [found[0] for found in _CERTIFICATE.finditer(each.chain_pem)], _KEY.search(each.key_pem)
+        if not chain or key is None:
+            rejected[each.id] = "the certificate or its key is not PEM without a passphrase"
+        elif not all(map(_HOST.fullmatch, each.hosts)):
+            rejected[each.id] = "one of its hosts is not valid"
+        elif each.hosts:
+            certificates.append(Certificate(each.id, tuple(each.hosts), "\n".join((*chain, key[0], ""))))
+    challenges = {
+        each.token: each.key_authorization
+        for each in table.challenges
+        if _TOKEN.fullmatch(each.token) and _TOKEN.fullmatch(each.key_authorization)
+    }
+    return Routing(tuple(routes.values()), tuple(certificates), challenges, rejected)
+
+
+def _with_options(place: Route, said: pb.IngressRoute, lists: Mapping[str, Users]) -> Route:
+    """Raises ValueError."""
+    known_type = said.path_type in (model.EXACT, model.PREFIX, model.STRING_PREFIX)
+    if not known_type or said.protocol not in ("", model.HTTP, model.H2C):
+        raise ValueError("this agent does not know its path type or protocol: upgrade the agent")
+    if not said.path.startswith(said.strip_prefix):
+        raise ValueError("its path does not start with the prefix to strip")
+    if said.max_body_size_bytes < 0 or not 0 <= said.timeout_ms <= _TIMEOUT_MS_MAX:
+        raise ValueError("its body size or timeout is out of range")
+    if said.user_list and (said.user_list not in lists or not _REALM.fullmatch(said.realm)):
+        raise ValueError("its users are missing, or its realm is not valid")
+    networks = tuple(ip_network(each, strict=False) for each in said.allow_from)
+    if any("%" in each for each in said.allow_from):  # Python takes any text as the zone of an IPv6 address
+        raise ValueError("a network of its allow list has a zone")
+    return Route(
+        *(place.id, place.namespace, place.ingress, place.host, place.path, place.path_type),
+        service=said.service,
+        port=said.port,
+        h2c=said.protocol == model.H2C,
+        strip_prefix=said.strip_prefix,
+        redirect_to_https=said.redirect_to_https,
+        max_body_size_bytes=said.max_body_size_bytes,
+        timeout_ms=said.timeout_ms or model.TIMEOUT_MS_DEFAULT,
+        users=lists[said.user_list] if said.user_list else None,
+        realm=said.realm if said.user_list else "",
+        allow_from=networks,
+    )

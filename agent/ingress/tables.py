@@ -1,0 +1,35 @@
+"""Keeps a node's route table, for an agent that starts while no coordinator is reachable.
+
+Keys and password hashes stay in memory (tmpfs), like the secrets of replicas. The copy on disk has only the routes:
+after a reboot, those serve plain HTTP, and routes with a password answer 503, until a coordinator sends the rest.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from pathlib import Path
+from typing import Final
+
+from google.protobuf.message import DecodeError
+
+from cloudless.agent.state.journal import frame, unframe
+from cloudless.api.v1.ingress_table_pb2 import IngressTable
+from cloudless.errors import Corrupt
+from cloudless.identity.files import write_private
+
+FILE: Final = "table"
+_VERSION: Final = 1
+
+
+def save(table: IngressTable, directory: Path, *, fabric: str, secrets: bool) -> None:
+    """Blocks. Raises OSError."""
+    kept = table if secrets else IngressTable(revision=table.revision, enabled=table.enabled, routes=table.routes)
+    write_private(directory / FILE, frame(kept.SerializeToString(), fabric=fabric, version=_VERSION))
+
+
+def load(*directories: Path | None, fabric: str) -> IngressTable | None:
+    """The first intact one. Blocks."""
+    for directory in filter(None, directories):
+        with contextlib.suppress(OSError, Corrupt, DecodeError):
+            return IngressTable.FromString(unframe((directory / FILE).read_bytes(), fabric=fabric, version=_VERSION))
+    return None

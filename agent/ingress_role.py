@@ -1,0 +1,79 @@
+"""Starts the `ingress` package when a coordinator makes this an ingress node, or it was one before the agent started."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from cloudless.agent.paths import INGRESS_DIRECTORY
+from cloudless.api.v1.ingress_table_pb2 import IngressReport, IngressTable
+from cloudless.config import AgentConfig
+
+if TYPE_CHECKING:
+    from cloudless.agent.ingress.node import IngressNode
+    from cloudless.agent.node_network import NodeNetwork
+
+
+class IngressRole:
+    """Event loop only."""
+
+    def __init__(self, config: AgentConfig) -> None:
+        self._config = config
+        self._directory = config.data_dir / INGRESS_DIRECTORY
+        self._node: IngressNode | None = None
+        self._table: IngressTable | None = None  # that no node has taken yet
+        self._wanted = asyncio.Event()
+        self._report: IngressReport | None = None
+        self._reported = asyncio.Event()  # replaced when set
+
+    @property
+    def running(self) -> bool:
+        return self._directory.exists() or self._node is not None or self._wanted.is_set()
+
+    def learn(self, parts: Sequence[IngressTable]) -> None:
+        table = IngressTable()
+        for part in parts:
+            table.MergeFrom(part)
+        table.more = False
+        if self._node is not None:
+            self._node.take(table)
+        elif table.enabled or self.running:
+            self._table = table
+            self._wanted.set()
+
+    async def next_report(self, last: IngressReport | None) -> IngressReport:
+        """The latest one, once that is not `last`."""
+        while self._report is None or self._report is last:
+            await self._reported.wait()
+        return self._report
+
+    async def refresh_metrics(self) -> None:
+        if self._node is not None:
+            await self._node.proxy.refresh_metrics()
+
+    async def run(self, network: NodeNetwork, *, node_id: str, fabric: str) -> None:
+        """Ends by cancellation, which leaves the proxy running."""
+        if self._directory.exists():
+            self._wanted.set()
+        while True:
+            await self._wanted.wait()
+            from cloudless.agent.ingress.node import IngressNode, Surroundings
+            from cloudless.agent.network.catalogue import CatalogueCopy
+
+            catalogue = network.catalogue or CatalogueCopy(self._directory / "catalogue", fabric=fabric)
+            services = catalogue.services.copy if network.services is None else network.services.current
+            meshed = network.overlay is not None and bool(self._config.mesh.listen)
+            around = Surroundings(node_id, fabric, catalogue, services, meshed)
+            self._node = IngressNode(self._config.ingress, self._directory, around, self._tell)
+            if self._table is not None:
+                self._node.take(self._table)
+            self._table = None
+            self._wanted.clear()
+            await self._node.run()
+            self._node = self._report = None
+
+    def _tell(self, report: IngressReport) -> None:
+        self._report = report
+        reported, self._reported = self._reported, asyncio.Event()
+        reported.set()

@@ -1,0 +1,150 @@
+"""The ingress part of an agent in the caller's process, with the real HAProxy on loopback. The caller plays the
+coordinator."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+import shutil
+import subprocess
+from collections.abc import AsyncIterator, Callable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from cloudless.agent.ingress import processes, proxy
+from cloudless.agent.ingress.node import IngressNode, Surroundings
+from cloudless.agent.network.catalogue import CatalogueCopy
+from cloudless.api.v1.ingress_table_pb2 import IngressReport, IngressRoute, IngressTable
+from cloudless.config.agent import IngressConfig
+from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort
+from cloudless.errors import FailedPrecondition
+from cloudless.testing.addresses import free_port
+from cloudless.testing.missing import missing
+
+NAMESPACE = "shop"
+HAPROXY = os.environ.get("TEST_HAPROXY", "haproxy")
+
+
+def require_haproxy() -> processes.Program:
+    try:
+        return processes.program(HAPROXY)
+    except FailedPrecondition as error:
+        missing(error.message)
+
+
+def route(host: str, path: str = "/", service: str = "a", **options: Any) -> IngressRoute:
+    fields = {"id": host + path, "namespace": NAMESPACE, "ingress": "web", "path_type": "Prefix", **options}
+    return IngressRoute(host=host, path=path, service=service, **fields)
+
+
+class LocalIngress:
+    def __init__(self, directory: Path, **settings: Any) -> None:
+        self.directory = directory / "ingress"
+        self.port, self.https_port = free_port(), free_port()
+        self.url = f"http://127.0.0.1:{self.port}"
+        self.settings = {
+            "listen": f"127.0.0.1:{self.port}",
+            "https_listen": f"127.0.0.1:{self.https_port}",
+            "program": HAPROXY,
+            **settings,
+        }
+        self.catalogue = CatalogueCopy(directory / "catalogue", fabric="test")
+        self.report = IngressReport()
+        self._revision = 0
+
+    def start(self) -> None:
+        """As the agent starts."""
+        around = Surroundings("here", "test", self.catalogue, self.catalogue.services.copy, meshed=True)
+        self.report = IngressReport()
+        self.node = IngressNode(IngressConfig(**self.settings), self.directory, around, self._told)
+        self.task = asyncio.create_task(self.node.run())
+
+    async def stop(self) -> None:
+        """As the agent ends."""
+        self.task.cancel()
+        with contextlib.suppress(asyncio.CancelledError):
+            await self.task
+
+    def _told(self, report: IngressReport) -> None:
+        self.report = report
+
+    @property
+    def pid(self) -> int:
+        return self.node.proxy.generation.pid if self.node.proxy.generation is not None else 0
+
+    def serve(self, name: str, *ports: int, weights: tuple[int, ...] = (), **options: Any) -> None:
+        """A service whose replicas are these ports of loopback. With `weights`, each is a backend."""
+        endpoints = tuple(
+            ServiceEndpoint(f"r{port}", "here", "", "127.0.0.1", (port,), backend=at if weights else 0)
+            for at, port in enumerate(ports)
+        )
+        self.catalogue.services[NAMESPACE, name] = CatalogueService(
+            NAMESPACE, name, ports=(ServicePort("http", 80),), endpoints=endpoints, weights=weights, **options
+        )
+        self.catalogue.announce()
+
+    def send(self, *routes: IngressRoute, **more: Any) -> None:
+        self._revision += 1
+        self.node.take(IngressTable(revision=self._revision, enabled=True, routes=routes, **more))
+
+    async def apply(self, *routes: IngressRoute, **more: Any) -> None:
+        """Returns when the proxy serves them."""
+        self.send(*routes, **more)
+        await self.until(lambda: self.report.revision == self._revision or self.report.reason)
+        assert not self.report.reason, self.report.message
+
+    async def until(self, condition: Callable[[], object]) -> None:
+        async with asyncio.timeout(60):
+            while not condition():
+                if self.task.done():
+                    self.task.result()
+                await asyncio.sleep(0.01)
+
+
+@contextlib.asynccontextmanager
+async def local_ingress(directory: Path, **settings: Any) -> AsyncIterator[LocalIngress]:
+    require_haproxy()
+    ingress = LocalIngress(directory, **settings)
+    ingress.start()
+    try:
+        yield ingress
+    finally:
+        try:
+            await ingress.stop()
+        finally:
+            proxy.remove(ingress.directory)
+
+
+@dataclass(frozen=True)
+class Answer:
+    """`echo`: what `http_echo` said; empty if the proxy answered."""
+
+    status: int
+    headers: Mapping[str, str]
+    body: bytes
+    echo: Mapping[str, Any]
+
+
+async def ask(port: int, host: str, target: str = "/", *headers: str, address: str = "127.0.0.1") -> Answer:
+    """A GET whose text no client library has tidied."""
+    reader, writer = await asyncio.open_connection(address, port)
+    with contextlib.closing(writer):
+        writer.write("\r\n".join((f"GET {target} HTTP/1.1", f"Host: {host}", "Connection: close", *headers, "", "")).encode())
+        head, _, body = (await reader.read()).partition(b"\r\n\r\n")
+    first, *lines = head.decode().split("\r\n")
+    fields = {name.lower(): value for name, _, value in (line.partition(": ") for line in lines)}
+    echo = json.loads(body) if "json" in fields.get("content-type", "") else {}
+    return Answer(int(first.split()[1]), fields, body, echo)
+
+
+async def output(*argv: str, stdin: bytes = b"") -> str:
+    """Of a client program, without this shell's proxies."""
+    if shutil.which(argv[0]) is None:
+        missing(f"{argv[0]} is not installed")
+    done = await asyncio.to_thread(
+        subprocess.run, argv, input=stdin, capture_output=True, env={"PATH": os.environ["PATH"]}, timeout=120
+    )
+    return done.stdout.decode()
