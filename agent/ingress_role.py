@@ -1,4 +1,4 @@
-"""Starts the `ingress` package when a coordinator makes this an ingress node, or it was one before the agent started."""
+"""Starts the `ingress` package when a coordinator makes this an ingress node, or it was one before a restart."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class IngressRole:
         self._config = config
         self._directory = config.data_dir / INGRESS_DIRECTORY
         self._node: IngressNode | None = None
-        self._table: IngressTable | None = None  # that no node has taken yet
+        self._table: IngressTable | None = None
         self._wanted = asyncio.Event()
         self._report: IngressReport | None = None
         self._reported = asyncio.Event()  # replaced when set
@@ -36,10 +36,10 @@ class IngressRole:
         for part in parts:
             table.MergeFrom(part)
         table.more = False
+        self._table = table
         if self._node is not None:
             self._node.take(table)
         elif table.enabled or self.running:
-            self._table = table
             self._wanted.set()
 
     async def next_report(self, last: IngressReport | None) -> IngressReport:
@@ -68,10 +68,11 @@ class IngressRole:
             self._node = IngressNode(self._config.ingress, self._directory, around, self._tell)
             if self._table is not None:
                 self._node.take(self._table)
-            self._table = None
             self._wanted.clear()
             await self._node.run()
             self._node = self._report = None
+            if self._table is not None and self._table.enabled:  # again, during the removal
+                self._wanted.set()
 
     def _tell(self, report: IngressReport) -> None:
         self._report = report

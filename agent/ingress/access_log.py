@@ -1,30 +1,55 @@
-"""The proxy's access log, a file to which its processes append."""
+"""The proxy's access log. HAProxy writes to a named pipe, and the agent moves its contents to a file in large pieces.
+
+A slow or full disk therefore never delays a request. While no agent runs, the pipe holds about 7,000 lines, and HAProxy
+drops the rest. HAProxy could not share a file with its successor, because it clears O_APPEND.
+"""
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
+import fcntl
 import os
-import shutil
 from pathlib import Path
 from typing import Final
 
 FILE: Final = "access.log"
 ROTATED_FILE: Final = "access.log.1"
+_PIPE: Final = "log.pipe"
+_PIPE_BYTES: Final = 2**20
+_GATHER_S: Final = 0.1
 
 
-def open_for_proxy(directory: Path) -> int:
-    """Raises OSError."""
-    return os.open(directory / FILE, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_NOFOLLOW, 0o600)
+def open_pipe(memory: Path) -> int:
+    """For reading and writing, so that each end keeps the contents without the other. Raises OSError."""
+    with contextlib.suppress(FileExistsError):
+        os.mkfifo(memory / _PIPE, 0o600)
+    pipe = os.open(memory / _PIPE, os.O_RDWR | os.O_NONBLOCK)
+    with contextlib.suppress(OSError):  # the user has too many pipes
+        fcntl.fcntl(pipe, fcntl.F_SETPIPE_SZ, _PIPE_BYTES)
+    return pipe
 
 
-def rotate(directory: Path, *, bytes_max: int) -> None:
-    """Copies a log that has reached its size, and truncates it: the proxy cannot open another file. Blocks. Raises
-    OSError."""
-    path = directory / FILE
-    if not path.exists() or path.stat().st_size < bytes_max:
-        return
-    with path.open("r+b") as log:
-        try:
-            with (directory / ROTATED_FILE).open("wb") as copy:
-                shutil.copyfileobj(log, copy)
-        finally:
-            log.truncate(0)
+async def keep(memory: Path, directory: Path, *, bytes_max: int) -> None:
+    """Ends by cancellation. Raises OSError."""
+    pipe, readable, loop = open_pipe(memory), asyncio.Event(), asyncio.get_running_loop()
+    try:
+        while True:
+            loop.add_reader(pipe, readable.set)
+            await readable.wait()
+            loop.remove_reader(pipe)
+            await asyncio.sleep(_GATHER_S)
+            readable.clear()
+            with contextlib.suppress(OSError):  # on a full disk, these lines are lost
+                await asyncio.to_thread(_append, directory, os.read(pipe, _PIPE_BYTES), bytes_max)
+    finally:
+        loop.remove_reader(pipe)
+        os.close(pipe)
+
+
+def _append(directory: Path, lines: bytes, bytes_max: int) -> None:
+    with (directory / FILE).open("ab") as file:
+        file.write(lines)
+        full = file.tell() >= bytes_max
+    if full:
+        (directory / FILE).replace(directory / ROTATED_FILE)

@@ -19,6 +19,7 @@ from cloudless.resources.ingress.model import TIMEOUT_MS_DEFAULT
 
 MAIN_FILE: Final = "haproxy.cfg"
 ADMIN_SOCKET: Final = "admin.sock"
+DIRECTORY_VARIABLE: Final = "GENERATION"
 LOG_VARIABLE: Final = "ACCESS_LOG_FD"
 # No header and no query, which may hold credentials. The path comes last.
 _LOG_FORMAT: Final = "%trg %ci %b %f %[var(txn.host)] %ST %B %Ta %ts %si:%sp %HM %HPO"
@@ -79,7 +80,7 @@ def _global(setup: Setup, lua: Iterable[str]) -> Iterator[str]:
     yield "expose-experimental-directives"  # normalize-uri
     yield "noreuseport"  # or a port that another HAProxy has would be shared with it
     yield f"maxconn {setup.connections_max}"
-    yield f"stats socket unix@{ADMIN_SOCKET} mode 600 level admin expose-fd listeners"
+    yield f'stats socket "unix@${{{DIRECTORY_VARIABLE}}}/{ADMIN_SOCKET}" mode 600 level admin expose-fd listeners'
     yield "stats timeout 5m"
     yield f'log "fd@${{{LOG_VARIABLE}}}" len 2048 format raw local0 info info'
     yield "ssl-default-bind-options ssl-min-ver TLSv1.2"

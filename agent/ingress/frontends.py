@@ -20,7 +20,7 @@ IS_IPV6: Final = "{ src -m sub : }"  # as an address, ::1 and 6to4 addresses wou
 _CHALLENGES: Final = "/.well-known/acme-challenge/"
 _SLASHES: Final = "regsub('[/\\\\]+',/,g)"
 _PARAMETERS: Final = "regsub(';[^/]*',,g)"
-# How else a server may read a path: it takes %2F and \ for separators, and drops ;parameters before or after it decodes.
+# How else a server may read a path: %2F and \ as separators, and ;parameters dropped before or after decoding.
 _READINGS: Final = (
     f"url_dec,{_SLASHES}",
     f"{_PARAMETERS},url_dec,{_SLASHES}",
@@ -90,6 +90,8 @@ def _path() -> Iterator[str]:
     odd = "{ var(txn.odd) -m found }"
     yield "http-request set-var(txn.path) path,hex"
     yield f"http-request deny deny_status 400 if {odd} {{ path -m sub %00 '#' }}"
+    yield f"http-request set-var(txn.query) query if {odd}"  # which the normalisers would change too
+    yield f"http-request set-pathq %[path] if {odd}"
     for step in (
         "percent-decode-unreserved strict",
         "path-merge-slashes",
@@ -97,6 +99,7 @@ def _path() -> Iterator[str]:
         "path-strip-dotdot full",
     ):
         yield f"http-request normalize-uri {step} if {odd}"
+    yield f"http-request set-pathq %[path]?%[var(txn.query)] if {odd} {{ var(txn.query) -m found }}"
     yield f"http-request set-var(txn.path) path,regsub(%2F,%252F,gi),url_dec,hex if {odd}"
     lookup = "var(txn.site),concat(,txn.path,.),map_beg(paths.map)"
     yield f"http-request set-var(txn.route) {lookup}"

@@ -71,7 +71,9 @@ class RouteMetrics:
         received = CounterMetricFamily(f"{name}_request_bytes", "Bytes of requests, by route.", labels=_LABELS)
         sent = CounterMetricFamily(f"{name}_response_bytes", "Bytes of responses, by route.", labels=_LABELS)
         latency = GaugeMetricFamily(
-            f"{name}_response_seconds", "Mean time to the response headers of a route's last 1024 requests.", labels=_LABELS
+            f"{name}_response_seconds",
+            "Mean time to the response headers of a route's last 1024 requests.",
+            labels=_LABELS,
         )
         active = GaugeMetricFamily(f"{name}_active_requests", "Requests in progress, by route.", labels=_LABELS)
         endpoints = GaugeMetricFamily(f"{name}_endpoints", "Replicas that a route uses.", labels=_LABELS)

@@ -73,10 +73,11 @@ class IngressNode:
         self._around.catalogue.followers.append(self._needs_steering.set)
         try:
             async with asyncio.TaskGroup() as group:
-                helpers = [group.create_task(self._follow_catalogue()), group.create_task(self._watch())]
+                helpers = [group.create_task(job()) for job in (self._follow_catalogue, self._watch, self._keep_log)]
                 await self._follow_table()
                 for helper in helpers:
                     helper.cancel()
+            await self._remove()
         finally:
             self._around.catalogue.followers.remove(self._needs_steering.set)
             REGISTRY.unregister(self.proxy.metrics)
@@ -91,10 +92,7 @@ class IngressNode:
             if (table := self._table) is None:
                 continue
             if not table.enabled:
-                await self._remove()
-                if self._table is table:
-                    return
-                continue
+                return
             try:
                 await self._load(table, keep=table is not loaded)
                 loaded, delay_s, self._failure = table, _RETRY_DELAY_S_MIN, ("", "")
@@ -121,7 +119,6 @@ class IngressNode:
                 log.warning("ingress.table_not_kept", cause=error.strerror)
 
     async def _remove(self) -> None:
-        self.proxy.generation = None
         await asyncio.to_thread(proxy.remove, self._directory)
         metrics.RUNNING.set(0)
         metrics.REJECTED.set(0)
@@ -182,11 +179,16 @@ class IngressNode:
             return "this node has no overlay network to reach other nodes: it needs root, containerd and mesh.listen"
         return ""
 
+    async def _keep_log(self) -> None:
+        while True:
+            with contextlib.suppress(OSError):
+                if (root := memory.find(self._directory)) is not None:
+                    await access_log.keep(root, self._directory, bytes_max=self._settings.access_log_bytes)
+            await asyncio.sleep(_LOOK_INTERVAL_S)
+
     async def _watch(self) -> None:
         while True:
             await asyncio.sleep(_LOOK_INTERVAL_S)
-            with contextlib.suppress(OSError):
-                await asyncio.to_thread(access_log.rotate, self._directory, bytes_max=self._settings.access_log_bytes)
             with contextlib.suppress(OSError):
                 if await self.proxy.exited():
                     metrics.FAILURES.inc()

@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Final
 
 from cloudless import linux
-from cloudless.agent.ingress.config import ADMIN_SOCKET, LOG_VARIABLE, MAIN_FILE
+from cloudless.agent.ingress.config import ADMIN_SOCKET, DIRECTORY_VARIABLE, LOG_VARIABLE, MAIN_FILE
 from cloudless.agent.runtime import ids
 from cloudless.errors import FailedPrecondition
 
@@ -29,9 +29,6 @@ VERSION_MIN: Final = (2, 4)
 _SYSTEM_PATH: Final = "/usr/local/sbin:/usr/sbin:/sbin"
 _TIMEOUT_S: Final = 120.0
 _COMMANDS_PER_LINE: Final = 25  # a line must fit HAProxy's buffer of 16 KiB
-_BLOCK_BYTES: Final = 512  # of ulimit
-# The limit on file size bounds the access log while no agent rotates it.
-_LIMITED: Final = 'trap "" XFSZ; ulimit -f "$1"; shift; exec "$@"'
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,15 +71,15 @@ def check(haproxy: Program, directory: Path) -> str:
     return _run([haproxy.path, "-c", "-f", MAIN_FILE], directory, log=2)
 
 
-def launch(haproxy: Program, directory: Path, *, replaces: Generation | None, log: int, log_bytes_max: int) -> str:
+def launch(haproxy: Program, directory: Path, *, replaces: Generation | None, log: int) -> str:
     """Starts a generation, and returns why that failed; the running one is then unaffected. `log`: the descriptor of
     the access log. Blocks."""
     argv = [haproxy.path, "-D", "-f", str(directory / MAIN_FILE), "-p", "pid"]
     if replaces is not None:
-        argv += ["-x", os.path.relpath(replaces.directory / ADMIN_SOCKET, directory)]
+        argv += ["-x", str(replaces.directory / ADMIN_SOCKET)]
     if others := running(directory.parent):
         argv += ["-sf", *map(str, others)]
-    return _run(["/bin/sh", "-c", _LIMITED, "sh", str(log_bytes_max // _BLOCK_BYTES), *argv], directory, log=log)
+    return _run(argv, directory, log=log)
 
 
 def _run(argv: Sequence[str], directory: Path, *, log: int) -> str:
@@ -92,12 +89,11 @@ def _run(argv: Sequence[str], directory: Path, *, log: int) -> str:
             status = subprocess.run(
                 argv,
                 cwd=directory,
-                env={LOG_VARIABLE: str(log)},
+                env={DIRECTORY_VARIABLE: str(directory), LOG_VARIABLE: str(log)},
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,
                 pass_fds=[log],
-                extra_groups=[] if os.geteuid() == 0 else None,
                 start_new_session=True,
                 timeout=_TIMEOUT_S,
                 check=False,

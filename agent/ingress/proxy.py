@@ -205,12 +205,11 @@ class Proxy:
 
         def start() -> str:
             processes.write(directory, {**config.files(routing, endpoints, setup), _NOTE_FILE: note})
-            file = access_log.open_for_proxy(self._directory)
+            pipe = access_log.open_pipe(root)
             try:
-                limit = 2 * self._settings.access_log_bytes
-                return processes.launch(haproxy, directory, replaces=old, log=file, log_bytes_max=limit)
+                return processes.launch(haproxy, directory, replaces=old, log=pipe)
             finally:
-                os.close(file)
+                os.close(pipe)
 
         with contextlib.ExitStack() as stack:
             farewell = None if old is None else await Conversation.open(old.directory)

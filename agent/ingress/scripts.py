@@ -28,7 +28,7 @@ function Limit:http_payload(txn, message)
   self.left = self.left - size
   if self.left < 0 then
     txn:set_var("txn.too_large", true)
-    txn:done()
+    return -1
   end
 end
 

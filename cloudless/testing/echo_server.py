@@ -60,7 +60,10 @@ async def grpc_echo(host: str = "127.0.0.1", port: int = 0) -> AsyncIterator[int
         async for request in requests:
             yield request
 
-    methods = {"Once": grpc.unary_unary_rpc_method_handler(once), "Stream": grpc.stream_stream_rpc_method_handler(stream)}
+    methods = {
+        "Once": grpc.unary_unary_rpc_method_handler(once),
+        "Stream": grpc.stream_stream_rpc_method_handler(stream),
+    }
     server = grpc.aio.server(handlers=[grpc.method_handlers_generic_handler("echo.Echo", methods)])
     port = server.add_insecure_port(f"{host}:{port}")
     await server.start()

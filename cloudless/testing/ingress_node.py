@@ -99,7 +99,7 @@ class LocalIngress:
     async def until(self, condition: Callable[[], object]) -> None:
         async with asyncio.timeout(60):
             while not condition():
-                if self.task.done():
+                if self.task.done() and not self.task.cancelled():
                     self.task.result()
                 await asyncio.sleep(0.01)
 
@@ -132,7 +132,9 @@ async def ask(port: int, host: str, target: str = "/", *headers: str, address: s
     """A GET whose text no client library has tidied."""
     reader, writer = await asyncio.open_connection(address, port)
     with contextlib.closing(writer):
-        writer.write("\r\n".join((f"GET {target} HTTP/1.1", f"Host: {host}", "Connection: close", *headers, "", "")).encode())
+        writer.write(
+            "\r\n".join((f"GET {target} HTTP/1.1", f"Host: {host}", "Connection: close", *headers, "", "")).encode()
+        )
         head, _, body = (await reader.read()).partition(b"\r\n\r\n")
     first, *lines = head.decode().split("\r\n")
     fields = {name.lower(): value for name, _, value in (line.partition(": ") for line in lines)}

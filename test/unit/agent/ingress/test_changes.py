@@ -49,7 +49,9 @@ async def test_no_request_fails_during_changes_and_streams_stay_open(
 
     async def load(url: str) -> None:
         while True:  # POST, which neither the client nor the proxy repeats
-            async with client.post(url, data=b"x", headers=HOST, ssl=False, server_hostname=None if "http:" in url else "x.test") as answer:
+            async with client.post(
+                url, data=b"x", headers=HOST, ssl=False, server_hostname=None if "http:" in url else "x.test"
+            ) as answer:
                 assert answer.status == 200
                 answers[(await answer.json())["name"]] += 1
 
@@ -66,7 +68,9 @@ async def test_no_request_fails_during_changes_and_streams_stay_open(
         stream = channel.stream_stream("/echo.Echo/Stream")()
         await stream.write(b"before")
         assert await stream.read() == b"before"
-        clients = [asyncio.create_task(load(url)) for url in (ingress.url, f"https://127.0.0.1:{ingress.https_port}") * 2]
+        clients = [
+            asyncio.create_task(load(url)) for url in (ingress.url, f"https://127.0.0.1:{ingress.https_port}") * 2
+        ]
         try:
             await more("a")
             for number in range(5):  # a rollout
@@ -103,15 +107,9 @@ async def test_an_idle_connection_gets_the_new_routes(ingress: LocalIngress, cli
     await ingress.apply(route("x.test"))
     async with client.post(ingress.url, headers=HOST) as answer:
         assert (await answer.json())["name"] == "a"
-    old = root_of(ingress) / "1" / "admin.sock"
-    os.link(old, kept := root_of(ingress) / "old.sock")
+    old = await processes.Conversation.open(root_of(ingress) / "1")
     await ingress.apply(route("x.test", service="b"))
-
-    def refuses() -> bool:
-        with socket.socket(socket.AF_UNIX) as probe:
-            return probe.connect_ex(str(kept)) != 0
-
-    await ingress.until(refuses)  # the old process has had its signal
+    assert "Stopping: 1" in await old.ask("show info")
     async with client.post(ingress.url, headers=HOST) as answer:
         echo = await answer.json()
     assert (echo["name"], echo["headers"]["x-forwarded-for"]) == ("b", "127.0.0.1")
@@ -134,7 +132,9 @@ async def test_a_crashed_proxy_is_restarted_and_a_withdrawn_one_is_removed(ingre
     await ingress.apply(route("x.test"))
     pid, root = ingress.pid, root_of(ingress)
     if os.geteuid() == 0:
-        status = dict(line.split(":\t") for line in Path(f"/proc/{pid}/status").read_text().splitlines() if ":\t" in line)  # noqa: ASYNC240
+        status = dict(
+            line.split(":\t") for line in Path(f"/proc/{pid}/status").read_text().splitlines() if ":\t" in line
+        )
         assert "0" not in (*status["Uid"].split(), *status["Gid"].split(), *status["Groups"].split())
         assert int(status["CapEff"], 16) == 0
         assert Path(os.readlink(f"/proc/{pid}/root")) == root / "jail"
@@ -150,7 +150,9 @@ async def test_a_crashed_proxy_is_restarted_and_a_withdrawn_one_is_removed(ingre
 
 async def test_no_secret_is_on_disk_and_a_reboot_fails_closed(ingress: LocalIngress) -> None:
     users = IngressUserList(id="u", users=[IngressUser(name="ann", password_hash=SHA1)])
-    await ingress.apply(route("x.test", "/admin", user_list="u"), route("x.test"), user_lists=[users], certificates=renewed())
+    await ingress.apply(
+        route("x.test", "/admin", user_list="u"), route("x.test"), user_lists=[users], certificates=renewed()
+    )
     stored = b"".join(each.read_bytes() for each in ingress.directory.iterdir() if each.is_file())
     assert b"x.test" in stored
     assert b"PRIVATE KEY" not in stored
@@ -230,7 +232,7 @@ async def test_metrics_outlast_a_reload_and_the_log_has_no_secrets(ingress: Loca
     await counted("unrouted_requests_total", 1)
     await counted("endpoints", 1, **labels)
     file = ingress.directory / access_log.FILE
-    await ingress.until(lambda: "/page" in file.read_text())
+    await ingress.until(lambda: file.exists() and "/page" in file.read_text())
     line = next(each for each in file.read_text().splitlines() if "/page" in each)
     assert " 127.0.0.1 shop:web:" in line
     assert " http x.test 200 " in line
@@ -238,18 +240,15 @@ async def test_metrics_outlast_a_reload_and_the_log_has_no_secrets(ingress: Loca
     assert "hunter2" not in file.read_text()
 
 
-async def test_the_log_is_bounded_also_without_an_agent(tmp_path: Path) -> None:
+async def test_the_log_is_rotated_and_outlasts_a_restart_of_the_agent(tmp_path: Path) -> None:
     async with local_ingress(tmp_path, access_log_bytes=1024) as ingress:
         await ingress.apply()
         await ingress.stop()
-        for _ in range(20):
-            assert (await ask(ingress.port, "x.test", "/" + "x" * 500)).status == 404
-        file = ingress.directory / access_log.FILE
-        await ask(ingress.port, "x.test")
-        assert file.stat().st_size == 2048
+        assert (await ask(ingress.port, "x.test", "/" + "x" * 1000)).status == 404
         ingress.start()
-        await ingress.until(lambda: file.stat().st_size < 1024)
-        assert (ingress.directory / access_log.ROTATED_FILE).stat().st_size == 2048
-        async with asyncio.timeout(60):
-            while "/again" not in file.read_text():
-                await ask(ingress.port, "x.test", "/again")
+        file, rotated = ingress.directory / access_log.FILE, ingress.directory / access_log.ROTATED_FILE
+        await ingress.until(rotated.exists)
+        assert "x" * 500 in rotated.read_text()
+        await ask(ingress.port, "x.test", "/again")
+        await ingress.until(lambda: file.exists() and "/again" in file.read_text())
+        assert file.stat().st_size < 1024

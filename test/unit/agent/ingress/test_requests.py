@@ -43,7 +43,9 @@ def basic(user: str, password: str) -> str:
 
 def certificate(name: str, hosts: list[str], *names: str) -> IngressCertificate:
     data = self_signed(*names)
-    return IngressCertificate(id=name, hosts=hosts, chain_pem=data["tls.crt"].decode(), key_pem=data["tls.key"].decode())
+    return IngressCertificate(
+        id=name, hosts=hosts, chain_pem=data["tls.crt"].decode(), key_pem=data["tls.key"].decode()
+    )
 
 
 async def test_the_rules_of_kubernetes_hold(ingress: LocalIngress) -> None:
@@ -65,7 +67,15 @@ async def test_no_spelling_of_a_path_or_host_goes_around_a_protected_route(ingre
     ):
         assert (await ask(ingress.port, "x.test", target)).status == 403, target
     for target in (
-        *("/admin%2Fx", "/%2fadmin", "/public/..%2Fadmin", "/public/..;/admin", "/admin;x/y", "/admin\\x", "/admin%5Cx"),
+        *(
+            "/admin%2Fx",
+            "/%2fadmin",
+            "/public/..%2Fadmin",
+            "/public/..;/admin",
+            "/admin;x/y",
+            "/admin\\x",
+            "/admin%5Cx",
+        ),
         *("/public/..\\admin", "/a;%2Fx/b:c", "/;x/admin", "/admin%00", "/%%361dmin", "/admin#x"),
     ):
         assert (await ask(ingress.port, "x.test", target)).status == 400, target
@@ -73,7 +83,7 @@ async def test_no_spelling_of_a_path_or_host_goes_around_a_protected_route(ingre
         assert (await ask(ingress.port, host, "/admin")).status == 400, host
     assert (await ask(ingress.port, "x.test", "/admin", "Host: other.test")).status in (400, 403)
     for target, forwarded in {
-        "/public/./x//y?q=/../%61": "/public/x/y?q=/../%61",
+        "/public/./x//y?q=/../%61&r=5%": "/public/x/y?q=/../%61&r=5%",
         "/public/group%2Fproject;v=1": "/public/group%2Fproject;v=1",
         "/.well-known/a+b%20c": "/.well-known/a+b%20c",
     }.items():
