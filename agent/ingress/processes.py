@@ -28,6 +28,8 @@ from cloudless.errors import FailedPrecondition
 VERSION_MIN: Final = (2, 4)
 _SYSTEM_PATH: Final = "/usr/local/sbin:/usr/sbin:/sbin"
 _TIMEOUT_S: Final = 120.0
+_POLL_S: Final = 0.005
+_ANSWER_BYTES_MAX: Final = 2**28
 _COMMANDS_PER_LINE: Final = 25  # a line must fit HAProxy's buffer of 16 KiB
 
 
@@ -145,34 +147,52 @@ async def adopt(directory: Path) -> Generation | None:
     return Generation(directory, int(found[1])) if found else None
 
 
-class Conversation:
-    """A connection to the admin socket, for one line. It keeps a replaced process alive until then."""
+async def ask(directory: Path, commands: Sequence[str]) -> str:
+    """The answers of a generation's process. Raises OSError."""
+    answers = []
+    for at in range(0, len(commands), _COMMANDS_PER_LINE):
+        async with asyncio.timeout(_TIMEOUT_S):
+            reader, writer = await asyncio.open_unix_connection(directory / ADMIN_SOCKET)
+            with contextlib.closing(writer):
+                writer.write(f"{';'.join(commands[at : at + _COMMANDS_PER_LINE])}\n".encode())
+                answers.append(await reader.read())
+    return b"".join(answers).decode(errors="replace")
+
+
+class Predecessor:
+    """A connection to a process that is about to be replaced. It keeps the process alive until it is closed."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader, self._writer = reader, writer
 
     @classmethod
-    async def open(cls, directory: Path) -> Conversation:
+    async def open(cls, directory: Path) -> Predecessor:
         """Raises OSError."""
-        return cls(*await asyncio.open_unix_connection(directory / ADMIN_SOCKET))
+        made = cls(*await asyncio.open_unix_connection(directory / ADMIN_SOCKET, limit=_ANSWER_BYTES_MAX))
+        try:
+            await made._ask("prompt")
+        except BaseException:
+            made.close()
+            raise
+        return made
 
-    async def ask(self, line: str) -> str:
-        """Raises OSError."""
+    async def last_answer(self, command: str) -> str:
+        """Waits until it has left all new requests to its successor. Raises OSError."""
+        async with asyncio.timeout(_TIMEOUT_S):
+            while "Stopping: 1" not in await self._ask("show info"):  # noqa: ASYNC110 (it has no other way to tell)
+                await asyncio.sleep(_POLL_S)
+        return await self._ask(command)
+
+    async def _ask(self, command: str) -> str:
+        self._writer.write(f"{command}\n".encode())
         try:
             async with asyncio.timeout(_TIMEOUT_S):
-                self._writer.write(f"{line}\n".encode())
-                return (await self._reader.read()).decode(errors="replace")
-        finally:
-            self.close()
+                return (await self._reader.readuntil(b"\n> ")).decode(errors="replace")
+        except (asyncio.IncompleteReadError, asyncio.LimitOverrunError):
+            raise ConnectionResetError("HAProxy does not answer") from None
 
     def close(self) -> None:
         self._writer.close()
-
-
-async def ask(directory: Path, commands: Sequence[str]) -> str:
-    """The answers of a generation's process. Raises OSError."""
-    lines = (";".join(commands[at : at + _COMMANDS_PER_LINE]) for at in range(0, len(commands), _COMMANDS_PER_LINE))
-    return "".join([await (await Conversation.open(directory)).ask(line) for line in lines])
 
 
 def rows(answer: str, columns: Sequence[str]) -> list[dict[str, str]]:

@@ -21,10 +21,11 @@ import structlog
 from cloudless.agent.ingress import access_log, config, listeners, metrics, processes, servers
 from cloudless.agent.ingress.endpoints import Endpoints
 from cloudless.agent.ingress.listeners import Listener
-from cloudless.agent.ingress.processes import Conversation, Generation, Program
+from cloudless.agent.ingress.processes import Generation, Predecessor, Program
 from cloudless.agent.ingress.routes import Certificate, Route, Routing
 from cloudless.agent.runtime import ids
 from cloudless.agent.runtime.process import memory, users
+from cloudless.agent.storage.listeners import split
 from cloudless.config.agent import IngressConfig
 from cloudless.errors import FailedPrecondition
 
@@ -106,7 +107,7 @@ class Proxy:
         if failure and not _is_about_ports(failure):
             accepted = self._accepted(routing)
             if not await asyncio.to_thread(_refusal, haproxy, [], setup):
-                items = [*accepted.routes, *accepted.certificates]
+                items: list[Route | Certificate] = [*accepted.routes, *accepted.certificates]
                 self._refused |= await asyncio.to_thread(_culprits, haproxy, items, setup)
             if self._accepted(routing) != accepted:
                 failure = await self._launch(haproxy, self._accepted(routing), endpoints, setup, anew=anew)
@@ -161,7 +162,7 @@ class Proxy:
 
     def _setup(self, root: Path, haproxy: Program) -> config.Setup:
         settings, found = self._settings, {}
-        hosts = tuple(listeners.split(each)[0] for each in settings.advertise)
+        hosts = tuple(split(each)[0] for each in settings.advertise)
         for scheme, address, advertise in (
             ("http", settings.listen, settings.advertise),
             ("https", settings.https_listen, settings.https_advertise or hosts),
@@ -212,7 +213,7 @@ class Proxy:
                 os.close(pipe)
 
         with contextlib.ExitStack() as stack:
-            farewell = None if old is None else await Conversation.open(old.directory)
+            farewell = None if old is None else await Predecessor.open(old.directory)
             if farewell is not None:
                 stack.callback(farewell.close)
             failure = await asyncio.to_thread(start)
@@ -222,7 +223,7 @@ class Proxy:
             async with self._switching:
                 with contextlib.suppress(OSError):
                     if farewell is not None:
-                        self.metrics.read(await farewell.ask(metrics.QUESTION))
+                        self.metrics.read(await farewell.last_answer(metrics.QUESTION))
                 self.generation, self._digest, self._ports, self._sticky = new, digest, ports, frozenset(sticky)
                 self._took_over(routing, setup, endpoints)
         metrics.RELOADS.inc()

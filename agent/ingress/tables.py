@@ -31,5 +31,7 @@ def load(*directories: Path | None, fabric: str) -> IngressTable | None:
     """The first intact one. Blocks."""
     for directory in filter(None, directories):
         with contextlib.suppress(OSError, Corrupt, DecodeError):
-            return IngressTable.FromString(unframe((directory / FILE).read_bytes(), fabric=fabric, version=_VERSION))
+            table = IngressTable()
+            table.ParseFromString(unframe((directory / FILE).read_bytes(), fabric=fabric, version=_VERSION))
+            return table
     return None

@@ -35,6 +35,7 @@ _POLL_S = 0.02
 _POLL_S_MAX = 0.1
 _CALL_S = 20.0
 _PROBE_S = 5.0  # of a call that is repeated, and may go to a frozen coordinator
+_LOOPBACK_INGRESS = {"ingress-listen": "127.0.0.1:0", "ingress-https-listen": "127.0.0.1:0"}
 _LOOPBACK_STORAGE = {"storage-listen": "127.0.0.1:0", "storage-s3-listen": "127.0.0.1:0", "storage-s3-local-port": "0"}
 
 
@@ -376,7 +377,7 @@ class LocalFabric:
             "runtime-process-address": f"127.0.{self.subnet_prefix.rpartition('.')[2]}.{plan.index}",
             "metrics-listen": "127.0.0.1:0",
             **({"mesh-listen": "0.0.0.0:0"} if self._agent_hosts is None else {}),  # they share the machine's ports
-            **(_LOOPBACK_STORAGE if self._agent_hosts is None else {}),
+            **(_LOOPBACK_STORAGE | _LOOPBACK_INGRESS if self._agent_hosts is None else {}),
             **plan.settings,
         }
         enter = [] if self._agent_hosts is None else self._agent_hosts.enter(plan.name)
