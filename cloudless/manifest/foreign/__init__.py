@@ -8,7 +8,7 @@ refused.
     kubernetes       Kubernetes kinds; `workloads` has the workload kinds, `pods` and `containers` their templates
     compose_loading  merges the files of a Compose project into one tree, with its variables replaced
     compose          converts that tree; `compose_fields` is its table, `deploying` and the other `compose_*` modules
-                     convert one topic each
+                     convert one topic each; `traefik_*` read the labels from which `compose_routes` makes ingresses
 
 May import: `core` and `manifest`.
 """
@@ -21,6 +21,7 @@ from dataclasses import dataclass, field, replace
 from cloudless.manifest.foreign import compose, kubernetes
 from cloudless.manifest.foreign.compose_loading import load_project
 from cloudless.manifest.foreign.compose_origins import located, scope_of
+from cloudless.manifest.foreign.kubernetes_values import items_below
 from cloudless.manifest.foreign.origins import in_source_terms
 from cloudless.manifest.foreign.reading import ExpansionExceeded, Translation, word
 from cloudless.manifest.loader import Mapping, Node
@@ -90,8 +91,10 @@ def _name(document: Node) -> str:
 
 def _gives_way(document: Mapping, services: set[str]) -> bool:
     """Whether this is the Service of a Compose service without ports, for which the user has written their own."""
-    spec = document.items.get("spec")
-    is_bare = word(document, "kind") == "Service" and isinstance(spec, Mapping) and "ports" not in spec.items
+    ports = items_below(document, "spec", "ports")
+    is_bare = word(document, "kind") == "Service" and all(
+        word(p, "name").startswith(compose.ROUTED_PORT) for p in ports
+    )
     return is_bare and _name(document) in services
 
 

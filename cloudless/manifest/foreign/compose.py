@@ -23,6 +23,7 @@ from cloudless.manifest.foreign.compose_networks import Attachment, Member, conn
 from cloudless.manifest.foreign.compose_origins import At
 from cloudless.manifest.foreign.compose_ports import Ports, ports_of, service_of
 from cloudless.manifest.foreign.compose_project import Project, dns_label, label_value
+from cloudless.manifest.foreign.compose_routes import routed
 from cloudless.manifest.foreign.compose_security import privileges
 from cloudless.manifest.foreign.compose_values import (
     annotate,
@@ -40,10 +41,13 @@ from cloudless.manifest.foreign.compose_values import (
 from cloudless.manifest.foreign.compose_volumes import mounted
 from cloudless.manifest.foreign.deploying import deployed
 from cloudless.manifest.foreign.reading import Reader, Translation, Writer, word
+from cloudless.manifest.foreign.traefik_routers import Labelled
 from cloudless.manifest.loader import Mapping, Node, Scalar
 
+ROUTED_PORT: Final = "route-"  # begins the name of a port that only a Traefik label states
 _SERVICE_NAME: Final = re.compile(r"[a-zA-Z0-9._-]+")
 _DNS_NAME: Final = re.compile(r"(?=.{1,253}$)[\w-]{1,63}(\.[\w-]{1,63})*", re.ASCII)
+_HASHES: Final = re.compile(r"traefik\..*\.basicauth\.users", re.IGNORECASE)  # viewers can read annotations
 _STRICTNESS: Final = ("Started", "Ready", "Completed")
 
 
@@ -61,6 +65,8 @@ class _Service:
     needs: dict[str, Need] = field(default_factory=dict)
     aliases: dict[str, At] = field(default_factory=dict)
     is_headless: bool = False
+    labels: dict[str, tuple[str, At]] = field(default_factory=dict)
+    routed: dict[int, At] = field(default_factory=dict)  # the ports that ingresses lead to
 
 
 def is_one(root: Node) -> bool:
@@ -104,11 +110,21 @@ def documents_of(project: Project, tree: Node) -> list[Mapping]:
             sharing.join(project.translation, service.workload, host.workload, service.attachment.at)
     _order(project, services, hosts)
     _check_addresses(project, services)
-    isolate(
-        project, [Member(each.name, each.workload, each.attachment, each.ports) for each in hosts.values()], external
-    )
+    members = {name: Member(each.name, each.workload, each.attachment, each.ports) for name, each in hosts.items()}
+    for name, numbers in _routes(project, services).items():
+        services[name].routed = numbers
+        members[project.workloads[name]].routed.update(numbers)
+    isolate(project, list(members.values()), external)
     made = [each.workload.node for each in hosts.values()] + [_service(project, each) for each in services.values()]
     return made + [each.node for each in project.documents.values()]
+
+
+def _routes(project: Project, services: dict[str, _Service]) -> dict[str, dict[int, At]]:
+    labelled = {
+        name: Labelled(each.labels, tuple(int(port) for port, protocol in each.ports.places if protocol == "TCP"))
+        for name, each in services.items()
+    }
+    return routed(project, labelled, {name: each.label for name, each in services.items()})
 
 
 def _enabled(defined: Reader, project: Project) -> Iterator[tuple[str, Reader]]:
@@ -207,7 +223,8 @@ def _workload(project: Project, service: _Service) -> None:
     for reader, key in ((deploy, "labels"), (source, "labels"), (source, "annotations")):
         labels |= {name: (value or "", place) for name, value, place in pairs(reader, key)}
     _label(project, service, target)
-    annotate(target, labels)
+    service.labels = labels
+    annotate(target, {key: each for key, each in labels.items() if not _HASHES.fullmatch(key)})
     if project.name and not project.is_named:
         set_entry(target, "metadata.annotations", COMPOSE_UNNAMED, "true", at)
     deployed(source, target, container, deploy)
@@ -242,6 +259,9 @@ def _service(project: Project, service: _Service) -> Mapping:
     at = service.source.at
     target = Writer(at)
     (target.node,) = service_of(service.source, service.label, service.ports, at, project.workloads[service.name])
+    for port, place in service.routed.items():
+        if (str(port), "TCP") not in service.ports.places:
+            append(target, "spec.ports", {"name": f"{ROUTED_PORT}{port}", "port": port}, place)
     _label(project, service, target)
     aliases = {name.lower(): place for name, place in service.aliases.items() if name.lower() != service.label}
     put(target, "spec.aliases", [native(name, place) for name, place in aliases.items()], at)

@@ -155,6 +155,7 @@ class Member:
     workload: Writer
     attachment: Attachment
     ports: Ports
+    routed: dict[int, At] = field(default_factory=dict)  # the ports that ingresses lead to
 
 
 def isolate(project: Project, members: list[Member], external: Mapping[str, str]) -> None:
@@ -192,6 +193,11 @@ def _policies(project: Project, member: Member, external: Mapping[str, str]) -> 
     if member.ports.published:
         rule = {"peers": [{"cidr": "0.0.0.0/0"}, {"cidr": "::/0"}], "ports": _ranges(member.ports)}
         yield named(f"{member.service}-ports", "ports"), {"ingress": {"allow": [rule]}}
+    if member.routed and not member.attachment.is_cut_off:
+        what = "the proxy is on none of the project's networks, so this route's port is open to all of them"
+        project.translation.warn(next(iter(member.routed.values())), "", what)
+        rule = {"ports": [{"protocol": "TCP", "port": port} for port in member.routed]}
+        yield named(f"{member.service}-routes", "routes"), {"ingress": {"allow": [rule]}}
 
 
 def _ranges(ports: Ports) -> list[dict[str, object]]:

@@ -120,7 +120,11 @@ def _compare_priorities(translation: Translation, routes: list[_Route]) -> None:
     for pair in combinations(routes, 2):
         loser, winner = sorted(pair, key=lambda route: _specificity(route.match))
         theirs, ours = loser.router, winner.router
-        if theirs.priority < ours.priority or _outcome(theirs) == _outcome(ours) or not _meet(loser.match, winner.match):
+        if (
+            theirs.priority < ours.priority
+            or _outcome(theirs) == _outcome(ours)
+            or not _meet(loser.match, winner.match)
+        ):
             continue
         what = f"Traefik may prefer this router to {ours.name[:60]!r}, but here the more specific host and path win"
         if any(theirs.effects.protection) and theirs.effects.protection != ours.effects.protection:

@@ -37,6 +37,7 @@ _SIZE: Final = re.compile(r"([0-9]{1,12})([kmg]?)", re.IGNORECASE)
 
 @dataclass(slots=True)
 class Annotations:
+    at: tuple[int, int]
     options: dict[str, Any] = field(default_factory=dict)  # fields of the native spec
     issued: bool = False  # cert-manager would write the TLS secrets
     https_only: bool = False
@@ -58,7 +59,7 @@ def check_class(source: Reader, key: str, name: str) -> None:
 
 
 def read_annotations(source: Reader, namespace: str) -> Annotations:
-    found = Annotations()
+    found = Annotations(source.at)
     auth: dict[str, tuple[str, str]] = {}
     for key in source.names():
         (domain, _, name), value = key.rpartition("/"), source.peek(key).strip()

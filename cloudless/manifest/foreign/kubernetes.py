@@ -12,6 +12,7 @@ from cloudless.core.labels import NAME_LENGTH_MAX
 from cloudless.manifest import schema
 from cloudless.manifest.foreign import (
     kubernetes_data,
+    kubernetes_ingress,
     kubernetes_policies,
     kubernetes_quotas,
     kubernetes_services,
@@ -167,6 +168,7 @@ _CREATED: Final[Mapping[str, Make]] = {
     "Job": workloads.job,
     "CronJob": workloads.cron_job,
     "Service": kubernetes_services.service,
+    "Ingress": kubernetes_ingress.ingress,
     "ConfigMap": kubernetes_data.config_map,
     "Secret": kubernetes_data.secret,
     "PersistentVolumeClaim": kubernetes_data.claim,

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from cloudless.manifest.foreign.field_table import Field, Table, honoured, ignored, refused, satisfied
+from cloudless.manifest.foreign.ingress_fields import INGRESS_SPEC
 from cloudless.manifest.foreign.pod_fields import (
     CLAIM_SPEC,
     METADATA,
@@ -141,7 +142,7 @@ _SERVICE: Final = table(
             "ServicePort",
             *("name", "port", "targetPort", "nodePort"),
             protocol=honoured("TCP and UDP; SCTP is refused"),
-            appProtocol=satisfied("connections are forwarded as they are"),
+            appProtocol=satisfied("an Ingress in the same files speaks HTTP/2 to kubernetes.io/h2c and grpc"),
         )
     ),
     clusterIP=honoured(f"None makes it headless; an address is ignored with a warning, because {_ALLOCATED}"),
@@ -299,9 +300,7 @@ _PERSISTENT_VOLUME: Final = table(
 
 _SERVICE_WORKLOAD: Final = "a workload of type service"
 _NO_API: Final = ignored("there is no Kubernetes API, so it grants nothing")
-_NOT_SERVED: Final = ignored(
-    "it is not served, so its hosts and paths do not answer", "publish the Service with type: LoadBalancer"
-)
+_NOT_SERVED: Final = ignored("it is not served, so its hosts and paths do not answer", "write an Ingress")
 _NO_SCRAPING: Final = ignored("no operator reads it, so nothing is scraped or alerted on")
 _USE_POLICY: Final = refused("its limits would not be enforced", "write a cloudless.dev/v1 Policy")
 _NO_EXTENSIONS: Final = refused("there is no Kubernetes API to extend")
@@ -359,6 +358,7 @@ KINDS: Final[Mapping[str, Field]] = {
             secrets=ignored("Pods may use every secret of their namespace"),
         ),
     ),
+    "Ingress": honoured("an ingress", of=_kind("Ingress", INGRESS_SPEC)),
     "NetworkPolicy": honoured("a network policy", of=_kind("NetworkPolicy", _NETWORK_POLICY)),
     "PodDisruptionBudget": honoured("a disruption budget", of=_kind("PodDisruptionBudget", _BUDGET)),
     "HorizontalPodAutoscaler": honoured("an autoscaler", of=_kind("HorizontalPodAutoscaler", _AUTOSCALER)),
@@ -375,7 +375,8 @@ KINDS: Final[Mapping[str, Field]] = {
         ),
     ),
     **dict.fromkeys(("Role", "RoleBinding", "ClusterRole", "ClusterRoleBinding"), _NO_API),
-    **dict.fromkeys(("Ingress", "IngressClass", "IngressRoute", "Gateway", "GatewayClass"), _NOT_SERVED),
+    **dict.fromkeys(("IngressRoute", "Gateway", "GatewayClass"), _NOT_SERVED),
+    "IngressClass": ignored("the fabric's own proxy serves every Ingress"),
     **dict.fromkeys(("HTTPRoute", "GRPCRoute"), _NOT_SERVED),
     **dict.fromkeys(("ServiceMonitor", "PodMonitor", "PodMonitoring", "PrometheusRule"), _NO_SCRAPING),
     "StorageClass": ignored("every volume is kept on the disk of one node"),

@@ -42,7 +42,12 @@ class _Unserved(Exception):
 def ingress(source: Reader, target: Writer, configs: ConfigMaps, namespace: str) -> bool:
     target.text("kind", "Ingress", source.at)
     stated = below(source.node, "metadata", "annotations")
-    annotated = Reader(source.translation, stated if texts_below(stated) else None, "metadata.annotations")
+    annotated = Reader(
+        source.translation,
+        stated if texts_below(stated) else None,
+        "metadata.annotations",
+        at=None if stated else source.at,
+    )
     notes = read_annotations(annotated, namespace)
     spec = source.inner("spec")
     try:
@@ -55,7 +60,9 @@ def ingress(source: Reader, target: Writer, configs: ConfigMaps, namespace: str)
         reader, key, why = unserved.args
         others = configs.ingress_hosts
         hosts = ingress_hosts(source.node)
-        if notes.protects or any(others[host] > 1 or others[wildcard_of(host) or None] > (host[:1] == "*") for host in hosts):
+        if notes.protects or any(
+            others[host] > 1 or others[wildcard_of(host) or None] > (host[:1] == "*") for host in hosts
+        ):
             reader.refuse(key, why, "change it, or remove the Ingress")
         else:
             name = text_below(source.node, "metadata", "name")[:80]
@@ -77,7 +84,10 @@ def _spec(spec: Reader, target: Writer, backends: _Backends, notes: Annotations)
         bare[host] = rule
         for entry in http.items("paths"):
             path, path_type, strip = _path(entry, notes)
-            row = {"host": native(host, rule.place("host")) if host else None, "path": native(path, entry.place("path"))}
+            row = {
+                "host": native(host, rule.place("host")) if host else None,
+                "path": native(path, entry.place("path")),
+            }
             fields = {**row, "pathType": path_type, **backends.of(entry.inner("backend")), "stripPrefix": strip or None}
             key = (host, path.rstrip("/") if path_type == PREFIX else path, path_type)
             if key in rules:
@@ -177,4 +187,8 @@ class _Backends:
         for reader in (stated, service, source):
             reader.close()
         protocol = self._notes.protocol or (H2C if speaks in _H2C else None)
-        return {"service": native(name, service.place("name")), "port": number or port_name or None, "protocol": protocol}
+        return {
+            "service": native(name, service.place("name")),
+            "port": number or port_name or None,
+            "protocol": protocol,
+        }

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from cloudless.manifest.foreign.kubernetes_values import below, is_on, text_below, texts_below
+from cloudless.manifest.foreign.kubernetes_values import below, is_on, items_below, text_below, texts_below
 from cloudless.manifest.foreign.reading import Reader
 from cloudless.manifest.loader import Mapping as MappingNode
 from cloudless.manifest.loader import Node, Scalar
@@ -26,6 +27,7 @@ class ConfigMaps:
     endpoints: dict[tuple[str, str], list[Node]] = field(default_factory=dict)  # by their Service
     namespace_labels: dict[str, Mapping[str, str]] = field(default_factory=dict)
     workload_namespaces: set[str] = field(default_factory=set)
+    ingress_hosts: Counter[str | None] = field(default_factory=Counter)  # how many Ingresses have each
     # The values that the Pod being translated takes from `data`, keyed as `core.config_digest` says.
     consumed: dict[tuple[str, str, str], str] = field(default_factory=dict)
 
@@ -40,6 +42,8 @@ class ConfigMaps:
             self.endpoints.setdefault((namespace, service_of(root)), []).append(root)
         elif kind == "Namespace":
             self.namespace_labels[name] = texts_below(root, "metadata", "labels") | {NAMESPACE_NAME_LABEL: name}
+        elif kind == "Ingress":
+            self.ingress_hosts.update(ingress_hosts(root))
         elif kind in _WORKLOADS:
             self.workload_namespaces.add(namespace)
 
@@ -65,6 +69,10 @@ def service_of(endpoints: Node) -> str:
     if text_below(endpoints, "kind") == "Endpoints":
         return text_below(endpoints, "metadata", "name")
     return text_below(endpoints, "metadata", "labels", SERVICE_NAME_LABEL)
+
+
+def ingress_hosts(ingress: Node | None) -> set[str]:
+    return {text_below(rule, "host") for rule in items_below(ingress, "spec", "rules")} or {""}
 
 
 def _values(data: Node | None) -> dict[str, Scalar]:

@@ -103,7 +103,9 @@ def _router(translation: Translation, name: str, settings: Settings, middlewares
             translation.report(place, "", UNPROTECTED, PROTECT)  # TLS options can demand client certificates
     entries = {each: entry_point(each) for each in listed(texts.get("entrypoints", ""))}
     if entries and not any(entries.values()):
-        what = f"the entry point {next(iter(entries))[:60]!r} may be private, but every ingress node would serve the route"
+        what = (
+            f"the entry point {next(iter(entries))[:60]!r} may be private, but every ingress node would serve the route"
+        )
         translation.report(settings["entrypoints"][1], "", what, "use web or websecure, with ipallowlist if necessary")
     effects = effects_of(translation, *settings.get("middlewares", ("", at)), middlewares)
     tls = texts.get("tls", "false").lower() != "false" or any(key.startswith("tls.") for key in texts)

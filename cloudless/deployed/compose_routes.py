@@ -1,0 +1,34 @@
+"""Finds the routes that a Compose project's labels no longer state. Unless they are deleted, they stay public."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from cloudless.core.labels import COMPOSE_PROJECT, COMPOSE_SERVICE
+from cloudless.deployed import Deployed
+from cloudless.errors import Internal
+
+if TYPE_CHECKING:
+    from cloudless.manifest import Parsed
+
+
+def former_routes(deployed: Deployed, read: Parsed) -> list[tuple[str, str, str]]:
+    """The kind, namespace and name of what to delete, in order: a protected route goes after those that would inherit
+    its requests. The routes of services that are not in `read`, such as those of other profiles, stay."""
+    ours = [each for each in read.documents if COMPOSE_SERVICE in each.metadata.labels]
+    services = {(e.key[0], e.metadata.labels.get(COMPOSE_PROJECT), e.metadata.labels[COMPOSE_SERVICE]) for e in ours}
+    stated = {each.key for each in ours if each.kind.name == "Ingress"}
+    try:
+        found = list(deployed.listed("Ingress", [each.key for each in ours], COMPOSE_SERVICE))
+    except Internal as error:
+        if "not found" not in error.message:
+            raise
+        return []  # an older coordinator does not know the method
+    former = []
+    for there in sorted(found, key=lambda each: each.spec.HasField("basic_auth") or bool(each.spec.allow_from)):
+        namespace, name, labels = there.metadata.namespace, there.metadata.name, there.metadata.labels
+        is_ours = (namespace, labels.get(COMPOSE_PROJECT), labels[COMPOSE_SERVICE]) in services
+        if is_ours and (namespace, name) not in stated:
+            former.append(("Ingress", namespace, name))
+            former += [("Secret", namespace, name)] if there.spec.basic_auth.secret == name else []
+    return former
