@@ -1,6 +1,7 @@
 """Compares translated Compose and Kubernetes files with what is deployed, before `cloudlessctl` or the console writes.
 
 compose_projects    keeps Compose projects apart
+compose_routes      finds the ingresses that a project no longer has
 compose_updates     protects a project's data
 kubernetes_kinds    keeps one Kubernetes kind from replacing another
 """

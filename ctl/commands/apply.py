@@ -131,6 +131,8 @@ def apply(
     failure = _report(app, [*changed, *before, *outcomes, *after], format, suffix)
     if accepted and not server:
         deployed.remove(superseded)
+    if not server:
+        deployed.remove_former_routes(read)
     if wait and not suffix:
         keys = [(outcome.namespace, outcome.name) for outcome in outcomes if not outcome.error_code]
         if keys:

@@ -101,7 +101,7 @@ def test_an_application_runs_is_updated_and_keeps_its_data(container_fabric: Loc
     ctl("plan", "-f", "-", stdin=first)
     try:
         applied = ctl("apply", "-f", "-", "--wait", "--timeout", "150s", stdin=first)
-        assert "the Ingress 'shop' is ignored: it is not served" in applied.stderr
+        assert "the Ingress 'shop' is not served: it has neither paths" in applied.stderr
         assert (
             shell("store", "/tools/hello; echo $WORD $C_form; cat /data/starts") == "one\npa$word x$(WORD)y\nstarted\n"
         )

@@ -28,7 +28,7 @@ _TUNING: Final = re.compile(
 _REROUTING: Final = re.compile(r"canary.*|(permanent|temporal)-redirect.*|ssl-passthrough|secure-backends|fastcgi-.*")
 # Of other controllers, likewise.
 _HARMLESS: Final = re.compile(
-    r".*(health|timeout|buffer|websocket|cors|affinity|sticky|static-ip|certificate-arn|managed-certificates).*"
+    r"(?!.*(auth|oidc|jwt|limit|snippet)).*(health|timeout|buffer|websocket|cors|affinity|sticky|static-ip|certificate-arn|managed-certificates).*"
     r"|target-type|target-group-attributes|listen-ports|group\..*|tags|subnets|success-codes|load-balanc.*"
     r"|preserve-?host(header)?|backends|url-map|(https-)?(forwarding-rule|target-proxy)|ssl-cert|pre-shared-cert"
 )

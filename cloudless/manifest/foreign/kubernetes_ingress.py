@@ -58,11 +58,7 @@ def ingress(source: Reader, target: Writer, configs: ConfigMaps, namespace: str)
         _spec(spec, target, _Backends(configs, namespace, notes), notes)
     except _Unserved as unserved:
         reader, key, why = unserved.args
-        others = configs.ingress_hosts
-        hosts = ingress_hosts(source.node)
-        if notes.protects or any(
-            others[host] > 1 or others[wildcard_of(host) or None] > (host[:1] == "*") for host in hosts
-        ):
+        if notes.protects or _has_heir(source, configs):
             reader.refuse(key, why, "change it, or remove the Ingress")
         else:
             name = text_below(source.node, "metadata", "name")[:80]
@@ -70,6 +66,13 @@ def ingress(source: Reader, target: Writer, configs: ConfigMaps, namespace: str)
         return False
     spec.close()
     return True
+
+
+def _has_heir(source: Reader, configs: ConfigMaps) -> bool:
+    """Whether another Ingress in the files has one of its hosts, or a less specific one."""
+    own = ingress_hosts(source.node)
+    wider = {each for host in own for each in (host, wildcard_of(host), "")}
+    return any(configs.ingress_hosts[host] > (host in own) for host in wider)
 
 
 def _spec(spec: Reader, target: Writer, backends: _Backends, notes: Annotations) -> None:

@@ -27,7 +27,7 @@ class ConfigMaps:
     endpoints: dict[tuple[str, str], list[Node]] = field(default_factory=dict)  # by their Service
     namespace_labels: dict[str, Mapping[str, str]] = field(default_factory=dict)
     workload_namespaces: set[str] = field(default_factory=set)
-    ingress_hosts: Counter[str | None] = field(default_factory=Counter)  # how many Ingresses have each
+    ingress_hosts: Counter[str] = field(default_factory=Counter)  # how many Ingresses have each
     # The values that the Pod being translated takes from `data`, keyed as `core.config_digest` says.
     consumed: dict[tuple[str, str, str], str] = field(default_factory=dict)
 

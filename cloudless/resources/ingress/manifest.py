@@ -54,8 +54,8 @@ class IngressManifest(Document):
         IngressSpec: {
             "rules": "Routes by host and path. The most specific host wins, then the longest path.",
             "default_backend": (
-                "Gets the requests for the rules' hosts that match no path. Without rules, it gets those for every "
-                "host that no ingress names."
+                "Gets the requests for the rules' hosts that match no path. It also gets those for unknown hosts, "
+                "unless another ingress does."
             ),
             "tls": "Where certificates come from. A host without an entry gets the default issuer for its name.",
             "redirect_to_https": (
@@ -71,3 +71,6 @@ class IngressManifest(Document):
 
     def violations(self) -> Iterable[Violation]:
         return validate_ingress(self.metadata, self.spec)
+
+    def schema(self) -> int:
+        return 16

@@ -15,6 +15,7 @@ from cloudless.coordinator.resources.certificate import serving
 from cloudless.coordinator.resources.ingress.users import UNREADABLE, Users
 from cloudless.coordinator.resources.secret.encryption import Envelope
 from cloudless.core.host_names import parse_network
+from cloudless.core.replacing import replace
 from cloudless.core.secret import SecretRecord
 from cloudless.errors import CloudlessError
 from cloudless.resources.ingress.hosts import tls_of
@@ -39,6 +40,17 @@ def routes_message(specs: Mapping[Key, IngressSpec]) -> list[pb.IngressRoute]:
 
 
 def _ordered(routes: list[tuple[Route, pb.IngressRoute]]) -> list[pb.IngressRoute]:
+    # A client chooses its Host header, so this must not be a way around the protection of another route.
+    guarded = {each.namespace for _, each in routes if each.user_list or each.allow_from or each.closed}
+    fallbacks = [pair for pair in routes if pair[0].fallback and pair[1].namespace not in guarded]
+    if fallbacks and all(route.host for route, _ in routes):
+        # As in Kubernetes, a default backend also gets unknown hosts. It does not claim them, so any ingress still can.
+        route, first = min(fallbacks, key=lambda pair: pair[1].id)
+        rest = pb.IngressRoute()
+        rest.CopyFrom(first)
+        rest.id, rest.host = f"{first.namespace}/{first.ingress}/default-any", ""
+        if not first.redirect_to_https:  # no certificate would fit
+            routes = [*routes, (replace(route, host=""), rest)]
     return [message for _, message in sorted(routes, key=lambda pair: precedence(pair[0]))]
 
 

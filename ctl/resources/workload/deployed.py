@@ -5,15 +5,21 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
+from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.client.client import gather
 from cloudless.ctl.resources import Query
 from cloudless.ctl.resources.configmap.resource import CONFIGMAP
 from cloudless.ctl.resources.volume.resource import VOLUME
 from cloudless.ctl.resources.workload.resource import WORKLOAD
+from cloudless.deployed.compose_routes import former_routes
 from cloudless.errors import CloudlessError, NotFound
+from cloudless.resources import registered
+
+if TYPE_CHECKING:
+    from cloudless.manifest import Parsed
 
 _RESOURCES: Final = {"Workload": WORKLOAD, "Volume": VOLUME, "ConfigMap": CONFIGMAP}
 
@@ -24,7 +30,8 @@ class DeployedResources:
 
     def listed(self, kind: str, keys: Iterable[tuple[str, str]], label: str) -> Iterator[Any]:
         spaces = sorted({namespace for namespace, _ in keys})
-        asked = [partial(_RESOURCES[kind].items, self._app, Query(namespace, selector=label)) for namespace in spaces]
+        resource = _RESOURCES.get(kind) or resources.load(registered(kind))
+        asked = [partial(resource.items, self._app, Query(namespace, selector=label)) for namespace in spaces]
         for answer in gather(asked) if asked else ():
             if isinstance(answer, CloudlessError):
                 raise answer
@@ -38,3 +45,11 @@ class DeployedResources:
         for namespace, name in config_maps:
             with suppress(NotFound):
                 CONFIGMAP.delete(self._app, namespace, name, False)
+
+    def remove_former_routes(self, read: Parsed) -> None:
+        for kind, namespace, name in former_routes(self, read):
+            delete = resources.load(registered(kind)).delete
+            assert delete is not None
+            with suppress(NotFound):
+                delete(self._app, namespace, name, False)
+                self.note(f"note: {kind.lower()}/{name} is deleted, because no label states its route any more")

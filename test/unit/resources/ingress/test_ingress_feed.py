@@ -216,3 +216,15 @@ async def test_a_policy_against_secrets_also_binds_ingresses(ctl):
         assert "policy strict denies the use of secrets" in await ctl("apply -f -", text, code=4)
     await ctl("apply -f - -n free", ingress(more="basicAuth: {secret: users}", name="other"))
     assert "belongs to another namespace" in await ctl("apply -f - -n free", ingress(), code=None)
+
+
+async def test_a_route_goes_when_its_label_does(ctl):
+    def project(*paths):
+        labels = {f"traefik.http.routers.r{n}.rule": f"PathPrefix(`{path}`)" for n, path in enumerate(paths)}
+        return json.dumps({"name": "p", "services": {"web": {"image": "web:1", "expose": [80], "labels": labels}}})
+
+    await ctl("apply -f -", ingress())
+    for paths in (["/a", "/b"], ["/b"], []):
+        await ctl("apply -f -", project(*paths))
+        items = json.loads(await ctl("get ingress -o json"))["items"]
+        assert [each["spec"]["rules"][0].get("path") for each in items] == [*paths, None]

@@ -24,7 +24,7 @@ MODULES = {
     "apps_v1": "Deployment ReplicaSet StatefulSet DaemonSet",
     "batch_v1": "Job CronJob",
     "discovery_v1": "EndpointSlice",
-    "networking_v1": "NetworkPolicy",
+    "networking_v1": "NetworkPolicy Ingress",
     "policy_v1": "PodDisruptionBudget",
     "autoscaling_v1": "HorizontalPodAutoscaler",
     "autoscaling_v2": "HorizontalPodAutoscaler",

@@ -207,7 +207,7 @@ def test_no_message_quotes_a_secret(rest):
 @pytest.mark.parametrize(
     ("kind", "version", "consequence"),
     [
-        ("Ingress", "networking.k8s.io/v1", "it is not served"),
+        ("HTTPRoute", "gateway.networking.k8s.io/v1", "it is not served"),
         ("Role", "rbac.authorization.k8s.io/v1", "grants nothing"),
     ],
 )

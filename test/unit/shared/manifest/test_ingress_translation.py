@@ -1,0 +1,280 @@
+"""Kubernetes' Ingress and Traefik's labels route as they did, and never lose a protection silently."""
+
+from __future__ import annotations
+
+import pytest
+import yaml
+
+from cloudless.coordinator.resources.ingress.table import routes_message
+from cloudless.manifest import Source, parse
+from cloudless.resources.ingress.hosts import tls_of
+from cloudless.resources.ingress.matching import match
+from cloudless.resources.ingress.model import IngressBasicAuth
+
+NGINX = "nginx.ingress.kubernetes.io/"
+HASH = "$apr1$12345678$" + "a" * 22
+USERS = f"al:{HASH}".replace("$", "$$")
+HOST = "routers.r.rule=Host(`a.test`)"
+
+
+def read(*documents, name="k.yaml"):
+    return parse([Source(name, yaml.safe_dump_all(documents, sort_keys=False))])
+
+
+def of_kind(parsed, kind="Ingress"):
+    assert parsed.problems == ()
+    return [each for each in parsed.documents if each.kind.name == kind]
+
+
+def route(parsed, host, path="/"):
+    return match(routes_message({each.key: each.spec for each in of_kind(parsed)}), host, path)
+
+
+def said(problems):
+    return "\n".join(map(str, problems))
+
+
+def backend(name="web", **port):
+    return {"service": {"name": name, "port": port or {"number": 80}}}
+
+
+def rule(host="a.example.org", path="/", path_type="Prefix", **port):
+    return {"host": host, "http": {"paths": [{"path": path, "pathType": path_type, "backend": backend(**port)}]}}
+
+
+def ingress(annotations=None, name="web", **spec):
+    metadata = {"name": name, "annotations": annotations or {}}
+    spec = {"rules": [rule()], **spec}
+    return {"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": metadata, "spec": spec}
+
+
+def compose(*labels, more=None, **fields):
+    listed = [label if label.startswith("traefik.") else f"traefik.http.{label}" for label in labels]
+    web = {"image": "web:1", "expose": [80], "labels": listed, **fields}
+    return read({"name": "p", "services": {"web": web, **(more or {})}}, name="compose.yaml")
+
+
+def test_rules_and_a_default_backend():
+    rules = [
+        rule(path="/a", path_type="Exact"),
+        rule("*.example.com", "/b", "ImplementationSpecific"),
+        {"host": "bare"},
+    ]
+    parsed = read(ingress(rules=rules, defaultBackend=backend("rest", number=81)))
+    requests = [("a.example.org", "/a"), ("a.example.org", "/a/"), ("x.example.com", "/bc"), ("bare", "/"), ("z", "/")]
+    assert [route(parsed, *each).service for each in requests] == ["web", "rest", "web", "rest", "rest"]
+    assert {each.issuer for each in tls_of(of_kind(parsed)[0].spec).values()} == {"none"}
+
+
+def test_unknown_hosts_do_not_lead_around_a_protected_route():
+    guarded = ingress({NGINX + "allowlist-source-range": "10.0.0.0/8"}, "admin", rules=[rule(path="/admin")])
+    assert route(read(guarded, ingress(defaultBackend=backend())), "unknown", "/admin") is None
+
+
+@pytest.mark.parametrize(
+    ("annotations", "issuers"),
+    [({}, ["secret", "secret", "none"]), ({"cert-manager.io/cluster-issuer": "le"}, ["acme", "secret", "none"])],
+)
+def test_tls(annotations, issuers):
+    rules = [rule(), rule("*.example.org"), rule("")]
+    (made,) = of_kind(read(ingress(annotations, rules=rules, tls=[{"hosts": ["*.example.org"], "secretName": "s"}])))
+    assert [each.issuer for each in tls_of(made.spec).values()] == issuers
+
+
+def test_annotations_that_are_honoured():
+    stated = {
+        "auth-type": "basic",
+        "auth-secret": "default/users",
+        "auth-realm": 'The "site"',
+        "whitelist-source-range": "10.0.0.0/8, 192.0.2.1",
+        "proxy-body-size": "8m",
+        "proxy-read-timeout": "300",
+        "backend-protocol": "GRPC",
+        "force-ssl-redirect": "true",
+        "proxy-buffer-size": "8k",
+    }
+    parsed = read(ingress({NGINX + key: value for key, value in stated.items()}))
+    spec = of_kind(parsed)[0].spec
+    assert (spec.basic_auth, spec.allow_from) == (IngressBasicAuth("users", "The site"), ("10.0.0.0/8", "192.0.2.1"))
+    assert (spec.max_body_size_bytes, spec.timeout_ms, spec.redirect_to_https) == (8 * 2**20, 300_000, True)
+    assert spec.rules[0].protocol == "h2c"
+    assert "proxy-buffer-size: ignored" in said(parsed.warnings)
+
+
+def test_the_service_says_what_its_port_speaks():
+    spec = {"selector": {"a": "b"}, "ports": [{"name": "api", "port": 80, "appProtocol": "kubernetes.io/h2c"}]}
+    service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": spec}
+    assert route(read(ingress(), service), "a.example.org").protocol == "h2c"
+
+
+@pytest.mark.parametrize(
+    ("path", "target", "expected"),
+    [
+        ("/app(/|$)(.*)", "/$2", ("/app", "Prefix", "/app")),
+        ("/app/(.*)", "/$1", ("/app/", "StringPrefix", "/app")),
+        ("/?(.*)", "/$1", ("/", "Prefix", "")),
+        ("/", "/", ("/", "Prefix", "")),
+    ],
+)
+def test_rewrites_that_strip_a_prefix(path, target, expected):
+    parsed = read(
+        ingress({NGINX + "rewrite-target": target}, rules=[rule(path=path, path_type="ImplementationSpecific")])
+    )
+    (made,) = of_kind(parsed)[0].spec.rules
+    assert (made.path, made.path_type, made.strip_prefix) == expected
+
+
+@pytest.mark.parametrize(
+    "annotations",
+    [
+        *({NGINX + key: "x"} for key in ("auth-url", "auth-tls-secret", "configuration-snippet", "limit-rps", "new")),
+        *({NGINX + key: "10.0.0.0/8"} for key in ("denylist-source-range", "auth-secret")),
+        {NGINX + "whitelist-source-range": ""},
+        {NGINX + "enable-modsecurity": "true"},
+        {NGINX + "satisfy": "any"},
+        {NGINX + "auth-type": "digest", NGINX + "auth-secret": "s"},
+        {NGINX + "auth-type": "basic", NGINX + "auth-secret": "other/s"},
+        {NGINX + "backend-protocol": "HTTPS", NGINX + "whitelist-source-range": "10.0.0.0/8"},
+        {"traefik.ingress.kubernetes.io/router.middlewares": "default-auth@kubernetescrd"},
+        {"traefik.ingress.kubernetes.io/router.tls.options": "mtls"},
+        {"traefik.ingress.kubernetes.io/router.entrypoints": "vpn"},
+        {"alb.ingress.kubernetes.io/auth-type": "oidc"},
+        {"alb.ingress.kubernetes.io/auth-session-timeout": "5"},
+        {"alb.ingress.kubernetes.io/scheme": "internal"},
+        {"haproxy.org/allow-list": "10.0.0.0/8"},
+        {"konghq.com/plugins": "key-auth"},
+        {"kubernetes.io/ingress.class": "nginx-internal"},
+    ],
+    ids=str,
+)
+def test_a_protection_that_cannot_be_honoured_is_refused(annotations):
+    assert said(read(ingress(annotations)).problems).startswith("k.yaml:")
+
+
+def test_an_ingress_that_cannot_work_is_skipped_unless_another_gets_its_requests():
+    broken = ingress({NGINX + "permanent-redirect": "https://b.example.org"}, "moved", rules=[rule(path="/old")])
+    alone = read(broken, ingress(rules=[rule("b.example.org")]))
+    assert [each.metadata.name for each in of_kind(alone)] == ["web"]
+    assert "'moved' is not served: permanent-redirect" in said(alone.warnings)
+    for host in ("a.example.org", "*.example.org", ""):
+        assert "permanent-redirect is not supported" in said(read(broken, ingress(rules=[rule(host)])).problems)
+
+
+@pytest.mark.parametrize(
+    ("text", "served", "unserved"),
+    [
+        ("Host(`A.test`,`b.test`)", ["a.test/x", "b.test/"], ["c.test/"]),
+        ('Host("a.test") && PathPrefix(`/api`)', ["a.test/api", "a.test/apis"], ["a.test/", "b.test/api"]),
+        ("Host(`a.test`) || Host(`b.test`) && Path(`/x`)", ["a.test/y", "b.test/x"], ["b.test/x/", "b.test/y"]),
+        ("(Host(`a.test`) || Host(`b.test`)) && (Path(`/x`) || PathPrefix(`/y`))", ["b.test/yz"], ["a.test/"]),
+        ("PathPrefix(`/a`) && PathPrefix(`/a/b`)", ["any/a/b"], ["any/a/c"]),
+        ("Host(`a.test`) && Host(`b.test`)", [], ["a.test/", "b.test/"]),
+        ("Host(``)", [], ["any/"]),
+    ],
+)
+def test_traefik_rules(text, served, unserved):
+    parsed = compose(f"routers.r.rule={text}")
+    for url in served + unserved:
+        host, slash, path = url.partition("/")
+        assert (route(parsed, host, slash + path) is not None) == (url in served), url
+
+
+def test_middlewares_and_the_service():
+    parsed = compose(
+        "routers.r.rule=Host(`a.test`) && PathPrefix(`/app`)",
+        "routers.r.middlewares=all@docker",
+        "services.s.loadBalancer.server.port=9000",
+        "services.s.loadbalancer.server.scheme=h2c",
+        "middlewares.all.chain.middlewares=auth,lan,strip,small",
+        f"middlewares.auth.basicAuth.users={USERS}",
+        "middlewares.lan.ipallowlist.sourcerange=10.0.0.0/8, ::1",
+        "middlewares.strip.stripprefix.prefixes=/other,/app",
+        "middlewares.small.buffering.maxRequestBodyBytes=2000",
+    )
+    made = route(parsed, "a.test", "/app/x")
+    assert (made.service, made.port, made.protocol, made.strip_prefix) == ("web", "9000", "h2c", "/app")
+    assert (list(made.allow_from), made.max_body_size_bytes) == (["10.0.0.0/8", "::1/128"], 2000)
+    assert made.user_list == "/".join(of_kind(parsed, "Secret")[0].key)
+    assert [port.port for port in of_kind(parsed, "Service")[0].spec.ports] == [80, 9000]
+    assert HASH not in str(of_kind(parsed, "Workload")[0].metadata)
+
+
+TWIN = ("routers.s.rule=Host(`a.test`)", "routers.s.entrypoints=websecure", "routers.s.tls.certresolver=le")
+TO_HTTPS = ("routers.r.entrypoints=web", "routers.r.middlewares=up", "middlewares.up.redirectscheme.scheme=https")
+
+
+@pytest.mark.parametrize(
+    ("labels", "issuer", "redirects"),
+    [
+        ((HOST,), "none", None),
+        (TWIN, "fabric", True),
+        ((HOST, *TWIN), "fabric", False),
+        ((HOST, *TO_HTTPS, *TWIN), "fabric", True),
+        (("routers.r.rule=HostRegexp(`.+`)", *TO_HTTPS, *TWIN), "fabric", True),
+    ],
+)
+def test_entry_points(labels, issuer, redirects):
+    (made,) = of_kind(compose(*labels))
+    assert (tls_of(made.spec)["a.test"].issuer, made.spec.redirect_to_https) == (issuer, redirects)
+    assert made.metadata.name == of_kind(compose(HOST))[0].metadata.name
+
+
+AUTH = ("routers.r.middlewares=m", f"middlewares.m.basicauth.users={USERS}")
+
+
+@pytest.mark.parametrize(
+    ("labels", "cause"),
+    [
+        *(
+            ((HOST, "routers.r.middlewares=m", f"middlewares.m.{setting}"), "cannot be honoured")
+            for setting in ("forwardauth.address=x", "plugin.a.b=c", "ratelimit.average=1", "headers.framedeny=true")
+        ),
+        *(
+            ((f"routers.r.rule=Host(`a.test`) && {more}",), "only Host, Path and PathPrefix")
+            for more in ("ClientIP(`10.0.0.0/8`)", "Method(`GET`)", "!PathPrefix(`/admin`)", "Header(`a`, `b`)")
+        ),
+        ((HOST, "routers.r.middlewares=authelia@file"), "not defined"),
+        ((HOST, "routers.r.middleware=m"), "cannot be honoured"),
+        ((HOST, "router.r.middlewares=m"), "unknown label"),
+        ((HOST, "routers.r.tls.options=mtls@file"), "cannot be honoured"),
+        ((HOST, "routers.r.entrypoints=web-internal"), "may be private"),
+        ((HOST, *AUTH, "middlewares.m.basicauth.headerfield=X-User"), "cannot be honoured"),
+        ((HOST, AUTH[0], "middlewares.m.basicauth.users="), "users are not valid"),
+        ((HOST, AUTH[0], "middlewares.m.basicauth.realm=x"), "has no users"),
+        ((HOST, AUTH[0], "middlewares.m.ipallowlist.sourcerange="), "allow list is empty"),
+        ((HOST, AUTH[0], "middlewares.m.chain.middlewares=m"), "cycle"),
+        ((HOST, *AUTH, *TWIN), "treats them differently"),
+        ((HOST, *AUTH, "routers.r.priority=99", "routers.o.rule=Host(`a.test`) && Path(`/x`)"), "avoid its protection"),
+        (("routers.r.rule=PathPrefix(`/admin`)", *AUTH, "routers.o.rule=Host(`a.test`)"), "avoid its protection"),
+        ((HOST, "routers.b.rule=Host(`a.test`) && Path(`/x`)", "routers.b.service=noop@internal"), "would go to"),
+        (("routers.r.rule=" + "(" * 99,), "nested"),
+        (("routers.r.rule=" + "||".join(f"Host(`h{n}`)" for n in range(200)),), "alternatives"),
+    ],
+)
+def test_traefik_refusals(labels, cause):
+    problems = said(compose(*labels).problems)
+    assert cause in problems
+    assert HASH not in problems
+
+
+@pytest.mark.parametrize(
+    ("label", "cause"),
+    [
+        ("traefik.enable=false", ""),
+        ("routers.r.service=api@internal", "Traefik itself"),
+        ("services.s.loadbalancer.server.scheme=https", "not https"),
+        ("services.s.loadbalancer.server.port=", "port is not known"),
+    ],
+)
+def test_routers_that_are_not_served(label, cause):
+    parsed = compose(HOST, label)
+    assert of_kind(parsed) == []
+    assert cause in said(parsed.warnings)
+
+
+def test_the_proxy_reaches_a_service_on_a_separate_network():
+    labels = [f"traefik.http.{HOST}"]
+    services = {"web": {"image": "a:1", "expose": [80], "labels": labels}, "db": {"image": "a:1", "networks": ["b"]}}
+    parsed = read({"services": services, "networks": {"b": {}}}, name="compose.yaml")
+    rules = [rule for each in of_kind(parsed, "NetworkPolicy") for rule in each.spec.ingress.allow]
+    assert [[port.port for port in rule.ports] for rule in rules if not rule.peers] == [["80"]]
