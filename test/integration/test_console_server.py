@@ -218,7 +218,7 @@ async def test_a_coordinator_never_believes_a_browsers_certificate_or_a_revoked_
 async def test_sessions_outlive_the_leader(tmp_path):
     async with running_coordinators(tmp_path, **HTTP) as cluster:
         leader = await cluster.leader()
-        survivor = next(each for each in cluster.running.values() if each is not leader)
+        survivor = next(each for each in cluster.members.values() if each is not leader)
         token = await leader.api_token((Role.ADMIN, "*"))
         await eventually(lambda: survivor.state.index >= leader.state.index or None, what="the token to replicate")
         served = local_host(leader, [leader.api_address, survivor.api_address], token)
