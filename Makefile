@@ -23,7 +23,7 @@ COORDINATORS ?= 1
 CONTAINERD ?= $(CONTAINERD_SERIES)
 export CONTAINERD_SERIES := $(CONTAINERD)
 
-.PHONY: help demo demo-down test test-hosts test-pipeline lint sim fuzz soak chaos bench docs proto clean setup-dev
+.PHONY: help demo demo-down test test-hosts test-pipeline lint sim fuzz soak chaos bench docs console proto clean setup-dev
 
 help: ## Show this list
 	@grep -hE '^[a-z-]+:.*## ' Makefile | sort | awk -F':.*## ' '{printf "  \033[1m%-10s\033[0m %s\n", $$1, $$2}'
@@ -48,7 +48,7 @@ test-hosts: setup-dev ## A node on Debian's kernel under QEMU, and the unit test
 test-pipeline: setup-dev ## examples/pipeline on a real fabric; installs its packages, some 600 MB, into an image (root)
 	@$(PY) -m pytest -q test/examples/check_pipeline.py
 
-lint: setup-dev ## ruff, mypy, import contracts, buf, generated code, documentation
+lint: setup-dev ## ruff, mypy, import contracts, buf, generated code, documentation, the console
 	@scripts/lint
 
 sim: setup-dev ## Deterministic simulation: the replicated log, the fabric and the object store [RAFT_SEEDS=n] [SEEDS=n] [SEED=x]
@@ -84,6 +84,9 @@ bench: setup-dev ## Figures beside a peer or the raw limit, as ratios [ONLY="nam
 
 docs: setup-dev ## Regenerate what is derived from the code: CLI reference, settings, examples
 	@scripts/docs
+
+console: setup-dev ## Rebuild the web console's client and pages from console/
+	@scripts/console build
 
 proto: setup-dev ## Regenerate the code of every .proto
 	@scripts/proto

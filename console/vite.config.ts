@@ -10,6 +10,7 @@ export default defineConfig({
     emptyOutDir: true,
     // The content security policy allows no fonts or scripts from data: URLs.
     assetsInlineLimit: 0,
+    license: { fileName: "third-party-licenses.txt" },
     modulePreload: { polyfill: false },
     reportCompressedSize: false,
     chunkSizeWarningLimit: 700,

@@ -144,6 +144,7 @@ def up(coordinators: int) -> int:
         f"cloudlessctl scale workload/{WORKLOAD} --replicas {2 if reason else 5}",  # processes share a device's ports
         "cloudlessctl drain desk                  # watch: cloudlessctl events -w",
         "cloudlessctl bucket create photos        # then: cloudlessctl bucket credentials --help",
+        "cloudlessctl console                     # the web console, in your browser",
         DOWN,
     ):
         print(f"  {line}")

@@ -58,6 +58,10 @@ async def _serve(app: App, user: str, port: int, directory: Path | None) -> None
             reason="ConsoleUnavailable",
             remedy=f"run: {sys.executable} -m pip install aiohttp",
         ) from None
+    from cloudless.config import LogConfig
+    from cloudless.observe import log
+
+    log.configure(LogConfig(level="error", format="text"), "cloudlessctl")
     timeout_ms = app.settings.request_timeout_ms
     context = app.context
     host = LocalHost(context, namespace=app.namespace, clock=app.clock, timeout_ms=timeout_ms)

@@ -75,7 +75,9 @@ def test_a_viewer_logs_in_with_a_token_cannot_write_and_logs_out(fabric, visits)
 def test_a_coordinator_serves_a_terminal_and_never_renders_a_stored_page(fabric, visits):
     page = log_in_with_token(fabric, visits, "operator")
     replica = fabric.wait_for(
-        lambda: [r["id"] for r in fabric.get("replicas") if (r["workload"], r["status"].get("phase")) == ("db", "Ready")],
+        lambda: [
+            r["id"] for r in fabric.get("replicas") if (r["workload"], r["status"].get("phase")) == ("db", "Ready")
+        ],
         what="the database",
         retry=(CloudlessError,),
     )[0]
@@ -126,16 +128,15 @@ def test_the_opened_file_logs_in_and_another_origin_is_refused(fabric, visits, t
         page.goto(redirect_file(tmp_path, url), wait_until="commit")
         expect(page.get_by_role("button", name="Log out")).to_be_visible()
         assert "key" not in page.url
-        csrf_token = page.evaluate("localStorage.getItem('cloudless.csrf')")
         page.goto(other)
         assert page.evaluate("localStorage.length") == 0
-        form = "(url) => document.body.appendChild(Object.assign(document.createElement('form'), url)).submit()"
-        socket = """([url, csrfToken]) => new Promise((resolve) => {
+        form = "(form) => document.body.appendChild(Object.assign(document.createElement('form'), form)).submit()"
+        socket = """(url) => new Promise((resolve) => {
           const socket = new WebSocket(url);
           socket.onopen = () => resolve("open");
           socket.onerror = () => resolve("refused");
         })"""
-        assert page.evaluate(socket, [f"ws{console[4:]}/console/streams", csrf_token]) == "refused"
+        assert page.evaluate(socket, f"ws{console[4:]}/console/streams") == "refused"
         with page.expect_response(f"{console}/v1/**") as posted:
             page.evaluate(form, {"method": "post", "action": f"{console}/v1/workloads/web:scale?replicas=9"})
         assert posted.value.status == 403

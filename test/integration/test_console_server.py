@@ -14,7 +14,7 @@ from cloudless.console import local, streams
 from cloudless.core.model import Role
 from cloudless.identity.tls import MutualTls
 from cloudless.testing.console_client import console_client
-from cloudless.testing.coordinator import eventually, running_coordinator, running_coordinators
+from cloudless.testing.coordinator import running_coordinator, running_coordinators
 
 WEB = {"metadata": {"name": "web"}, "spec": {"containers": [{"name": "main", "image": "docker.io/library/web:1"}]}}
 COMPOSE = "services:\n  web:\n    image: web:${TAG:-1}\n"
@@ -114,7 +114,7 @@ async def test_a_viewer_reads_but_cannot_write_and_the_audit_log_names_the_user(
     token = await coordinator.api_token((Role.VIEWER, "shop"), by=await coordinator.user("vic", (Role.VIEWER, "shop")))
     async with logged_in(coordinator, host, token) as viewer:
         allowed = set((await viewer.json("GET", "/console/permissions?namespace=shop"))["allowed"])
-        assert {"ListWorkloads", "Logs"} <= allowed
+        assert {"ListWorkloads", "WatchReplicas"} <= allowed
         assert not {"ScaleWorkload", "Exec", "IssueBucketKey", "PutUser"} & allowed
         assert "ListWorkloads" not in (await viewer.json("GET", "/console/permissions?namespace=other"))["allowed"]
         assert await viewer.json("GET", "/console/namespaces") == {"namespaces": ["shop"]}
@@ -220,7 +220,6 @@ async def test_sessions_outlive_the_leader(tmp_path):
         leader = await cluster.leader()
         survivor = next(each for each in cluster.members.values() if each is not leader)
         token = await leader.api_token((Role.ADMIN, "*"))
-        await eventually(lambda: survivor.state.index >= leader.state.index or None, what="the token to replicate")
         served = local_host(leader, [leader.api_address, survivor.api_address], token)
         async with (
             local.serving(served) as origin,

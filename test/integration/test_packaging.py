@@ -1,6 +1,8 @@
 """The source distribution, the wheel built from it, and the programs of an installation without extras."""
 
+import asyncio
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -12,6 +14,9 @@ from pathlib import Path
 import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
+
+from cloudless.testing.console_client import console_client
+from cloudless.testing.coordinator import running_coordinator
 
 ROOT = Path(__file__).parents[2]
 SHIPPED = ("config", "constraints", "deployments", "proto")
@@ -33,7 +38,7 @@ def sdist(tmp_path_factory) -> Path:
     """Unpacked. Built from a copy, because a build leaves files behind and reuses those of an earlier one."""
     scratch = tmp_path_factory.mktemp("sdist")
     ignored = shutil.ignore_patterns(
-        ".*venv", ".git", ".demo", ".*_cache", "build", "*.egg-info", "__pycache__", "*.so"
+        ".*venv", ".git", ".demo", ".*_cache", "build", "*.egg-info", "__pycache__", "*.so", "node_modules"
     )
     shutil.copytree(ROOT, scratch / "source", symlinks=True, ignore=ignored)
     with tarfile.open(build("sdist", scratch / "source", scratch / "dist")) as archive:
@@ -88,6 +93,38 @@ def test_the_wheel_holds_the_data_files(python):
     (package,) = python.parents[1].glob("lib/*/site-packages/cloudless")
     for name in ("profiles/apparmor/cloudless-default", "dev/web.yaml", "coordinator/rpc/gateway/openapi.json"):
         assert (package / name).read_bytes() == (ROOT / "cloudless" / name).read_bytes()
+
+
+async def test_the_console_works_from_the_wheel(python, tmp_path):
+    """Without extras, outside the checkout, and against a coordinator without an HTTP listener."""
+    pages = ROOT / "cloudless/console/pages"
+    async with running_coordinator(tmp_path, admin_context=tmp_path / "admin.yaml"):
+        arguments = ("console", "--no-browser", "--config", str(tmp_path / "admin.yaml"))
+        process = await asyncio.create_subprocess_exec(
+            *(python, "-I", "-c", "from cloudless.ctl.main import main; main()", *arguments),
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            cwd="/",
+            env={},
+        )
+        try:
+            line = (await process.stdout.readline()).decode()
+            origin, key = re.fullmatch(r"(http://127\.0\.0\.1:\d+)/#key=(\S+)\n", line).groups()
+            async with console_client(origin) as client:
+                files = {f"/{path.relative_to(pages)}": path for path in pages.rglob("*") if path.is_file()}
+                assert {"/index.html", "/third-party-licenses.txt"} <= set(files)
+                for name, path in files.items():
+                    async with client.request("GET", name) as answer:
+                        assert await answer.read() == path.read_bytes(), name
+                await client.log_in(key=key)
+                assert "/v1/nodes" in (await client.json("GET", "/v1/openapi.json"))["paths"]
+                await client.json("POST", "/console/manifests:apply", {"text": "services: {web: {image: 'web:1'}}"})
+                assert len((await client.json("GET", "/v1/workloads"))["workloads"]) == 1
+                assert (await client.json("POST", "/console/join", {}))["qrCode"].startswith("data:image/svg+xml")
+                assert (await client.json("GET", "/console/objects?bucket=none", status=404))["code"] == "not_found"
+        finally:
+            process.kill()
+            await process.wait()
 
 
 def test_the_cli_works_without_extras(python):

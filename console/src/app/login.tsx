@@ -9,6 +9,7 @@ import { Async, ErrorNotice } from "@/ui/states";
 import icon from "./icon.svg";
 
 const RETURN_KEY = "cloudless.return";
+const STATE_KEY = "cloudless.state";
 
 async function logIn(body: Record<string, string>): Promise<void> {
   setCsrfToken((await request<{ csrfToken: string }>("POST", "/console/login", { body })).csrfToken);
@@ -28,6 +29,10 @@ export async function logInFromUrl(): Promise<void> {
     if (answer.has("error")) {
       throw new ApiError({ message: "the identity provider refused the login", remedy: "try again, or use a token" });
     }
+    // Another port of this host can plant the login's cookie, but not this.
+    if (answer.get("state") !== (sessionStorage.getItem(STATE_KEY) ?? undefined)) {
+      throw new ApiError({ message: "this tab began no such login", remedy: "log in again" });
+    }
     await logIn(Object.fromEntries(["code", "state", "iss"].map((name) => [name, answer.get(name) ?? ""])));
   }
 }
@@ -35,6 +40,7 @@ export async function logInFromUrl(): Promise<void> {
 async function goToProvider(): Promise<void> {
   const answer = await request<{ authorizationUrl: string }>("POST", "/console/login:oidc", { body: {} });
   sessionStorage.setItem(RETURN_KEY, location.pathname + location.search);
+  sessionStorage.setItem(STATE_KEY, new URL(answer.authorizationUrl).searchParams.get("state") ?? "");
   location.assign(answer.authorizationUrl);
 }
 

@@ -22,12 +22,12 @@ SERVICE = "name: shop\nservices:\n  web:\n    image: web:1\n"
         SERVICE + "include: [FILE]\n",
     ],
 )
-def test_a_file_or_variable_of_the_server_is_a_problem(text, tmp_path, monkeypatch):
+def test_a_file_or_variable_of_the_server_is_not_read(text, tmp_path, monkeypatch):
     monkeypatch.setenv("CANARY", "tweet")
     (tmp_path / "file").write_text("A=tweet\n")
     text = text.replace("FILE", str(tmp_path / "file")).replace("DIRECTORY", str(tmp_path))
-    parsed, problems, _ = read(Pasted(text), "default")
-    assert problems
+    parsed, problems, warnings = read(Pasted(text), "default")
+    assert problems or (not parsed.secrets and "CANARY" in str(warnings))
     assert "tweet" not in repr((parsed, problems))
 
 
