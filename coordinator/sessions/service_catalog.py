@@ -29,6 +29,7 @@ from cloudless.resources.networkpolicy.model import NetworkPolicy
 SERVICES = Gauge("cloudless_services", "Services in the catalog that this coordinator sends to nodes.")
 
 GATHER_S: Final = 0.05
+REST_S_PER_ENDPOINT: Final = 0.0001  # a service is built and sent whole for each change, so a large one less often
 PART_BYTES: Final = 2**20  # of one message; the transport takes four times as much
 GONE_KEPT: Final = 1000  # of what is no more, told to those who were away meanwhile
 DIGESTS_KEPT: Final = 4096  # of earlier versions, from which a node that connects is sent only the changes
@@ -95,6 +96,10 @@ class Catalogue:
             if self._announced != self.version:
                 self._announced = self.version
                 on_change()
+            entries = (self._entries.get(key) for key in dirty)
+            endpoints = sum(len(each.endpoints) for each in entries if isinstance(each, service_pb2.CatalogueService))
+            if (rest_s := endpoints * REST_S_PER_ENDPOINT - GATHER_S) > 0:
+                await asyncio.sleep(rest_s)
 
     def catch_up(self, state: State, index: int, node_id: str) -> bool:
         """Brings the policies and one node's entry up to `state` at once. True: the node must get the catalog before
@@ -147,6 +152,8 @@ class Catalogue:
             del self._versions[next(iter(self._versions))]
 
     def _forget(self) -> None:
+        if len(self._changed) - len(self._entries) <= GONE_KEPT:
+            return
         gone = [key for key in self._changed if key not in self._entries]
         for key in gone[: max(0, len(gone) - GONE_KEPT)]:
             self._forgotten = self._changed.pop(key)

@@ -25,7 +25,8 @@ class Neighbours:
         facet = table.facet(DOMAIN + term.topology_key)
         self.term = term
         self._places = facet.codes
-        self._counts: Ints = np.bincount(facet.codes, table.column_of(term.counts), len(facet.values)).astype(np.int64)
+        self._counts: Ints = np.zeros(len(facet.values), np.int64)
+        np.add.at(self._counts, facet.codes[table.rows_of(term.counts)], list(term.counts.values()) or 0)
         self._total = int(self._counts.sum())
         self._measured = np.flatnonzero(np.bincount(facet.codes[eligible])) if term.filter == "spread" else None
         self._lowest = self._count_lowest()

@@ -220,7 +220,8 @@ class Board:
 
     def _set_scores(self, own: Mapping[str, int], failed_on: Collection[str]) -> None:
         table, weights = self.table, self._weights
-        self._own: Ints = table.column_of(own)
+        self._own: Ints = np.zeros(len(table), np.int64)
+        self._own[table.rows_of(own)] = list(own.values())
         self._locality = columns.locality(table, self._spec.placement)
         self._reliability = columns.reliability(table, now_ms=self._now_ms)
         self._utilization = columns.utilization(table, self._fragment, own=self._own, wanted=self._spec.replicas)

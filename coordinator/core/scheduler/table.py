@@ -8,7 +8,7 @@ sorted by node id.
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 from itertools import islice, zip_longest
 from operator import attrgetter
 from typing import Any, Final, TypeVar
@@ -125,12 +125,8 @@ class NodeTable:
             self._facets[name] = found
         return found
 
-    def column_of(self, counts: Mapping[str, int]) -> Ints:
-        """The counts by row; 0 for the nodes that have none."""
-        column: Ints = np.zeros(len(self.ids), np.int64)
-        rows = np.fromiter(map(self.index.__getitem__, counts), np.int64, len(counts))
-        column[rows] = np.fromiter(counts.values(), np.int64, len(counts))
-        return column
+    def rows_of(self, ids: Collection[str]) -> Ints:
+        return np.fromiter(map(self.index.__getitem__, ids), np.int64, len(ids))
 
     def holders(self, state: State, ports: frozenset[Port]) -> dict[int, list[Port]]:
         """Which of these host ports are held, by the row of the node. `state` is the one the table is of."""
@@ -220,7 +216,7 @@ class NodeTable:
         self._renumber()
         pressure = self._facets.get(attributes.PRESSURE)
         if pressure is not None:
-            self._facets[attributes.PRESSURE] = pressure.with_rows(self._rows(ids), [()] * len(ids))
+            self._facets[attributes.PRESSURE] = pressure.with_rows(self.rows_of(ids), [()] * len(ids))
 
     def _move(self, change: Any) -> None:
         self.used, self.facts, self.judged = change(self.used), change(self.facts), change(self.judged)
@@ -236,7 +232,7 @@ class NodeTable:
         self.index = {node_id: row for row, node_id in enumerate(self.ids)}
 
     def _reserve(self, ids: Sequence[str], reserved: Mapping[str, ResourceAmounts]) -> None:
-        rows = self._rows(ids)
+        rows = self.rows_of(ids)
         values = [_amounts(reserved.get(i, resources.NOTHING)) for i in ids]
         self.used = self.used.copy()
         self.used[:, rows] = np.array(values, np.int64).T
@@ -244,7 +240,7 @@ class NodeTable:
     def _describe(self, ids: Sequence[str], nodes: Mapping[str, Node]) -> None:
         if not ids:
             return
-        rows, found = self._rows(ids), [nodes[i] for i in ids]
+        rows, found = self.rows_of(ids), [nodes[i] for i in ids]
         self.nodes = list(self.nodes)
         for row, node in zip(rows.tolist(), found, strict=True):
             self.nodes[row] = node
@@ -279,9 +275,6 @@ class NodeTable:
             judged.append((score.cost(node, usage), *link))
         self.judged = self.judged.copy()
         self.judged[:, rows] = np.array(judged, np.float64).T
-
-    def _rows(self, ids: Sequence[str]) -> Ints:
-        return np.array([self.index[i] for i in ids], np.int64)
 
     def with_usage(self, usage: Mapping[str, NodeUsage]) -> NodeTable:
         """The table with this live use; the same one where nothing of it changed."""

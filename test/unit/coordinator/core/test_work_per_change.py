@@ -9,7 +9,7 @@ from cloudless.coordinator.core.assignments import nodes_to_tell
 from cloudless.coordinator.core.quotas.usage import namespace_use
 from cloudless.coordinator.core.reconcile import plan_builder
 from cloudless.coordinator.core.reconcile.workload import reconcile
-from cloudless.coordinator.core.scheduler import Weights, place
+from cloudless.coordinator.core.scheduler import Weights, columns, place, score
 from cloudless.coordinator.core.scheduler.explain import NODE_IDS_BRIEF
 from cloudless.coordinator.core.scheduler.table import Usages, table_of
 from cloudless.coordinator.core.schemas import SCHEMA
@@ -17,7 +17,7 @@ from cloudless.coordinator.core.views import workload_status
 from cloudless.coordinator.fsm import machine
 from cloudless.coordinator.fsm.log_entry import Entry, encode
 from cloudless.coordinator.fsm.snapshot_builder import StateBuilder
-from cloudless.core.model import Node, NodeState, NodeUsage
+from cloudless.core.model import Node, NodeReliability, NodeState, NodeUsage
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata, Placement, SpreadConstraint
 from cloudless.resources.quota.model import OF_REPLICAS
@@ -158,3 +158,15 @@ def test_each_replica_of_a_batch_keeps_its_own_score_and_every_reason():
         assert (len(full.candidates), cordoned.node_count) == (5, 20)
         shortened = replace(cordoned, node_ids=cordoned.node_ids[:NODE_IDS_BRIEF])
         assert brief == replace(full, candidates=full.candidates[:1], rejections=(shortened,))
+
+
+def test_a_reliability_that_is_used_again_ages_at_the_same_moments():
+    state = Coordinator(3).state
+    for name, age_ms in (("n0000", 5 * score.HOUR_MS - 10), ("n0001", -20)):
+        record = NodeReliability(900, 2_000, 1_000, START_MS - age_ms, START_MS - 3 * age_ms)
+        state = state.with_node(replace(state.nodes[name], reliability=record))
+    table = table_of(state, USAGE)
+    for later_ms in (0, 9, 10, 29, 30, 9, score.HOUR_MS + 19, score.HOUR_MS + 20):
+        now_ms = START_MS + later_ms
+        expected = [score.reliability(node, now_ms=now_ms) for node in table.nodes]
+        assert columns.reliability(table, now_ms=now_ms).tolist() == expected
