@@ -63,6 +63,9 @@ class Follower:
         self._tell_observer = coordinators_changed
         self._to_call: dict[Callable[[], None], None] = {}  # what sessions have still to be told, in this order
         self._to_call_last: dict[Callable[[], None], None] = {}  # news for all nodes, behind each one's own
+        self._all_told = asyncio.Event()  # pulsed whenever those calls are through
+        self._map_news: dict[str, None] = {}  # nodes that changed since they began
+        self._map_state = store.snapshot.state  # as of the last of those changes
         self._call_due = asyncio.Event()
 
     async def run(self) -> None:
@@ -130,7 +133,12 @@ class Follower:
             self._node_ready(change.key)
 
     def _nodes_changed(self, state: State, changed: Sequence[str] | None = None) -> None:
-        """Tells every node who came into the overlay network, moved or went."""
+        """Tells every node who came into the overlay network, moved or went. While one change is being told to
+        thousands, the next ones wait: all nodes then need the same message, which is made once."""
+        self._map_state = state
+        if changed is not None and self._to_call_last:
+            self._map_news.update(dict.fromkeys(changed))
+            return
         if self._maps.follow(state.nodes, changed):
             self._to_all([session.network_changed for session in self._sessions.values()])
 
@@ -145,8 +153,14 @@ class Follower:
             snapshot = self._store.snapshot
             return snapshot.state, snapshot.index
 
+        async def all_told() -> None:  # as in `_nodes_changed`
+            if self._to_call_last:
+                await self._all_told.wait()
+
         await self._catalogue.run(
-            present, lambda: self._to_all([session.catalogue_changed for session in self._sessions.values()])
+            present,
+            lambda: self._to_all([session.catalogue_changed for session in self._sessions.values()]),
+            ready=all_told,
         )
 
     def _to_each(self, calls: Sequence[Callable[[], None]]) -> None:
@@ -177,6 +191,11 @@ class Follower:
                     for call in list(itertools.islice(waiting, _CALLS_PER_TURN)):
                         del waiting[call]
                         call()
+                if not self._to_call_last:
+                    self._all_told.set()
+                    self._all_told.clear()
+                    changed, self._map_news = list(self._map_news), {}
+                    self._nodes_changed(self._map_state, changed)
                 await asyncio.sleep(_BETWEEN_CALLS_S)
 
 

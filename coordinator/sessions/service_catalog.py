@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import takewhile
 from typing import Final, TypeAlias
 
@@ -85,11 +85,20 @@ class Catalogue:
         self._dirty |= {*state.table(Service), *state.nodes, *self._entries}
         self._due.set()
 
-    async def run(self, state: Callable[[], tuple[State, int]], on_change: Callable[[], None]) -> None:
-        """Brings the entries up to `state` (and its log index) soon after something changed. Ends by cancellation."""
+    async def run(
+        self,
+        state: Callable[[], tuple[State, int]],
+        on_change: Callable[[], None],
+        *,
+        ready: Callable[[], Awaitable[None]] | None = None,
+    ) -> None:
+        """Brings the entries up to `state` (and its log index) soon after something changed, once `ready` has
+        returned. Ends by cancellation."""
         while True:
             await self._due.wait()
             await asyncio.sleep(GATHER_S)
+            if ready is not None:
+                await ready()
             self._due.clear()
             dirty, self._dirty = self._dirty, set()
             self._refresh(*state(), dirty)

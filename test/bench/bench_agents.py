@@ -166,12 +166,12 @@ class Bench:
                 agent = await LoadAgent.connect(
                     name, self.address, mine, info, on_word=self.changed.set, network=network
                 )
-                while not (agent.network.subnet or agent.lost):  # a device is a part of the overlay then
+                while not (agent.connected or agent.lost):
                     await asyncio.sleep(0.05)
                 return agent
 
         self.agents += await asyncio.gather(*(one(mine) for mine in credentials))
-        await self.until(lambda: all(agent.connected or agent.lost for agent in self.agents), 120)
+        await self.until(lambda: all(agent.network.subnet or agent.lost for agent in self.agents), 300)
 
     async def reconnect(self, number: int) -> None:
         """One agent whose session broke, as `agent.session.client` does it. All of them begin at once."""

@@ -257,6 +257,7 @@ class LoadAgent(asyncio.Protocol):
                     peers = answer.network.peers  # sorted by id
                     own = peers[bisect.bisect_left(peers, self.name, key=lambda peer: peer.node_id)]
                     self.network.subnet = own.subnets[0]
+                    self._on_word()
             case "catalogue" if self.network is not None and not answer.catalogue.more:
                 self.network.catalogue_digest = answer.catalogue.digest
                 self.network.catalogue_revision = answer.catalogue.revision

@@ -207,7 +207,7 @@ MUTANTS: Final = (
     Mutant(
         "nodes do not hear of the newest change of services",
         "does not know service",
-        "coordinator.sessions.service_catalog:Catalogue.since",
+        "coordinator.sessions.service_catalog:Catalogue._messages",
         (("> version,", "> version + 1,"),),
         profile=_SERVICES,
     ),
