@@ -18,6 +18,7 @@ import structlog
 
 from cloudless.agent import metrics
 from cloudless.agent.session.catalogue_position import CataloguePosition
+from cloudless.agent.state.assignment_patches import ReceivedSets
 from cloudless.agent.state.config_maps import ReceivedConfigMaps
 from cloudless.agent.state.signed_assignments import REFUSED, Granted, Grants, Renewal
 from cloudless.agent.state.status import Observation, ReportBook
@@ -158,6 +159,7 @@ class Link:
         self._routes: list[IngressTable] = []  # likewise
         self._certificates: tuple[bytes, ...] = ()  # of the coordinator that signs on this stream
         self._config_maps = ReceivedConfigMaps()
+        self._sets = ReceivedSets()
 
     @property
     def doubt(self) -> str:
@@ -184,6 +186,7 @@ class Link:
             ingress=services.ingress is not None,
             ingress_running=services.ingress is not None and services.ingress.running,
             adaptive_heartbeat=True,
+            assignment_patches=True,
         )
         services.catalogue_position.offer(hello, self._identity)
         self._greeted_with = to_proto(services.device(), types_pb2.DeviceInfo)
@@ -467,6 +470,7 @@ class Link:
                 case "config_map_part":
                     self._config_maps.add(message.config_map_part)
                 case "signed_assignments":
+                    self._sets.complete(message.signed_assignments)
                     self._config_maps.complete(message.signed_assignments)
                     await self._assignments.put(message)
                 case "assignments" | "lease_renewal":

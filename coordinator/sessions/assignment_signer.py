@@ -17,7 +17,8 @@ from prometheus_client import Counter
 from cloudless.api.v1 import session_pb2
 from cloudless.api.v1.convert import fill
 from cloudless.clock import Clock
-from cloudless.coordinator.sessions.config_map_transfer import ConfigMapTransfer, without_contents
+from cloudless.coordinator.sessions.assignment_encoder import AssignmentEncoder
+from cloudless.coordinator.sessions.config_map_transfer import ConfigMapTransfer
 from cloudless.core.leases import lease_ms, renewal_ms
 from cloudless.core.model import AssignedVolume, Assignment
 from cloudless.core.volume_tasks import VolumeTask
@@ -29,9 +30,12 @@ RENEWALS = Counter("cloudless_assignment_leases_renewed_total", "Assignment leas
 
 
 class Granting:
-    """What one node was told last in this session, and when that has to be renewed. Event loop only."""
+    """What one node was told last in this session, and when that has to be renewed. With `patches`, a set has only
+    its differences from the one before. Event loop only."""
 
-    def __init__(self, signer: Signer, node_id: str, clock: Clock) -> None:
+    def __init__(self, signer: Signer, node_id: str, clock: Clock, *, patches: bool = False) -> None:
+        self._encoder = AssignmentEncoder()
+        self._patches = patches
         self.config_maps = ConfigMapTransfer()
         self._signer = signer
         self._node_id = node_id
@@ -52,14 +56,12 @@ class Granting:
         """The set to send now, in place of the one before, after `config_maps.parts()`."""
         assignments = tuple(assignments)
         listed = session_pb2.AssignmentList()
-        for assignment in assignments:
-            fill(without_contents(assignment), listed.assignments.add())
         for volume in volumes:
             fill(volume, listed.volumes.add())
         for task in tasks:
             fill(task, listed.volume_tasks.add())
         listed.config_maps.extend(self.config_maps.follow(assignments))
-        data = listed.SerializeToString(deterministic=True)
+        data, patch = self._encoder.encode(assignments, listed)
         self._longest_ms = max((lease_ms(each.spec) for each in assignments), default=0)
         self.interval_ms = renewal_ms(assignments)
         self._lease = session_pb2.AssignmentLease(
@@ -69,7 +71,10 @@ class Granting:
             assignments_sha256=hashlib.sha256(data).digest(),
         )
         contents = [session_pb2.ConfigMapContent(sha256=each.sha256) for each in listed.config_maps]
-        return session_pb2.SignedAssignments(assignments=data, lease=self._signed(self._lease), config_maps=contents)
+        lease = self._signed(self._lease)
+        if patch and self._patches:
+            return session_pb2.SignedAssignments(patch=patch, lease=lease, config_maps=contents)
+        return session_pb2.SignedAssignments(assignments=data, lease=lease, config_maps=contents)
 
     def renewal_due(self) -> bool:
         """Whether it is time for `renewal`."""

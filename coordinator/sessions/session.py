@@ -134,7 +134,7 @@ class AgentSession:
         self._volume_tasks: tuple[VolumeTask, ...] = ()
         self._granting: Granting | None = None  # None: an agent of an earlier version
         if signer is not None and hello.signed_assignments:
-            self._granting = Granting(signer, node_id, clock)
+            self._granting = Granting(signer, node_id, clock, patches=hello.assignment_patches)
         self._catalogue = catalogue if hello.catalogue else None  # None: it was not asked for
         self._catalogue_version = 0  # that the node has
         self._catalogue_offered = (hello.catalogue_digest, hello.catalogue_revision)  # until it is looked up

@@ -177,7 +177,7 @@ class CoordinatorList(_message.Message):
     def __init__(self, addresses: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ("boot_id", "instance_id", "device", "wall_clock_ms", "assignments_revision", "only_with_leader", "signed_assignments", "journal_refused", "catalogue", "ingress", "ingress_running", "adaptive_heartbeat", "catalogue_digest", "catalogue_revision")
+    __slots__ = ("boot_id", "instance_id", "device", "wall_clock_ms", "assignments_revision", "only_with_leader", "signed_assignments", "journal_refused", "catalogue", "ingress", "ingress_running", "adaptive_heartbeat", "catalogue_digest", "catalogue_revision", "assignment_patches")
     BOOT_ID_FIELD_NUMBER: _ClassVar[int]
     INSTANCE_ID_FIELD_NUMBER: _ClassVar[int]
     DEVICE_FIELD_NUMBER: _ClassVar[int]
@@ -192,6 +192,7 @@ class Hello(_message.Message):
     ADAPTIVE_HEARTBEAT_FIELD_NUMBER: _ClassVar[int]
     CATALOGUE_DIGEST_FIELD_NUMBER: _ClassVar[int]
     CATALOGUE_REVISION_FIELD_NUMBER: _ClassVar[int]
+    ASSIGNMENT_PATCHES_FIELD_NUMBER: _ClassVar[int]
     boot_id: str
     instance_id: str
     device: _types_pb2.DeviceInfo
@@ -206,7 +207,8 @@ class Hello(_message.Message):
     adaptive_heartbeat: bool
     catalogue_digest: bytes
     catalogue_revision: int
-    def __init__(self, boot_id: _Optional[str] = ..., instance_id: _Optional[str] = ..., device: _Optional[_Union[_types_pb2.DeviceInfo, _Mapping]] = ..., wall_clock_ms: _Optional[int] = ..., assignments_revision: _Optional[int] = ..., only_with_leader: bool = ..., signed_assignments: bool = ..., journal_refused: _Optional[str] = ..., catalogue: bool = ..., ingress: bool = ..., ingress_running: bool = ..., adaptive_heartbeat: bool = ..., catalogue_digest: _Optional[bytes] = ..., catalogue_revision: _Optional[int] = ...) -> None: ...
+    assignment_patches: bool
+    def __init__(self, boot_id: _Optional[str] = ..., instance_id: _Optional[str] = ..., device: _Optional[_Union[_types_pb2.DeviceInfo, _Mapping]] = ..., wall_clock_ms: _Optional[int] = ..., assignments_revision: _Optional[int] = ..., only_with_leader: bool = ..., signed_assignments: bool = ..., journal_refused: _Optional[str] = ..., catalogue: bool = ..., ingress: bool = ..., ingress_running: bool = ..., adaptive_heartbeat: bool = ..., catalogue_digest: _Optional[bytes] = ..., catalogue_revision: _Optional[int] = ..., assignment_patches: bool = ...) -> None: ...
 
 class Welcome(_message.Message):
     __slots__ = ("coordinator_id", "heartbeat_interval_ms", "wall_clock_ms", "coordinators", "leaderless", "next_heartbeat_ms")
@@ -297,14 +299,26 @@ class AssignmentSet(_message.Message):
     def __init__(self, revision: _Optional[int] = ..., assignments: _Optional[_Iterable[_Union[Assignment, _Mapping]]] = ..., volumes: _Optional[_Iterable[_Union[AssignedVolume, _Mapping]]] = ...) -> None: ...
 
 class SignedAssignments(_message.Message):
-    __slots__ = ("assignments", "lease", "config_maps")
+    __slots__ = ("assignments", "lease", "config_maps", "patch")
     ASSIGNMENTS_FIELD_NUMBER: _ClassVar[int]
     LEASE_FIELD_NUMBER: _ClassVar[int]
     CONFIG_MAPS_FIELD_NUMBER: _ClassVar[int]
+    PATCH_FIELD_NUMBER: _ClassVar[int]
     assignments: bytes
     lease: SignedLease
     config_maps: _containers.RepeatedCompositeFieldContainer[ConfigMapContent]
-    def __init__(self, assignments: _Optional[bytes] = ..., lease: _Optional[_Union[SignedLease, _Mapping]] = ..., config_maps: _Optional[_Iterable[_Union[ConfigMapContent, _Mapping]]] = ...) -> None: ...
+    patch: _containers.RepeatedCompositeFieldContainer[AssignmentsPiece]
+    def __init__(self, assignments: _Optional[bytes] = ..., lease: _Optional[_Union[SignedLease, _Mapping]] = ..., config_maps: _Optional[_Iterable[_Union[ConfigMapContent, _Mapping]]] = ..., patch: _Optional[_Iterable[_Union[AssignmentsPiece, _Mapping]]] = ...) -> None: ...
+
+class AssignmentsPiece(_message.Message):
+    __slots__ = ("skip", "keep", "insert")
+    SKIP_FIELD_NUMBER: _ClassVar[int]
+    KEEP_FIELD_NUMBER: _ClassVar[int]
+    INSERT_FIELD_NUMBER: _ClassVar[int]
+    skip: int
+    keep: int
+    insert: bytes
+    def __init__(self, skip: _Optional[int] = ..., keep: _Optional[int] = ..., insert: _Optional[bytes] = ...) -> None: ...
 
 class ConfigMapContent(_message.Message):
     __slots__ = ("sha256", "data")

@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from pathlib import Path
+from unittest.mock import patch
 
 from cloudless.agent.session.stream import Link, LinkServices
+from cloudless.agent.state.assignment_patches import ReceivedSets
 from cloudless.agent.state.journal import ASSIGNMENTS, frame
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.config import SessionConfig
@@ -334,6 +336,36 @@ def test_a_journal_that_was_altered_is_an_event_once_the_node_is_back(tmp_path: 
             assert node.starts() == {"web-1": 1}
         told = [e for e in store.snapshot.state.events if e.type == "security.journal_refused"]
         assert [(e.resource, e.metadata["reason"]) for e in told] == [("node/n1", "AssignmentsAltered")]
+        await session.hub.close()
+        await store.close()
+
+    run(story)
+
+
+def test_a_second_replica_arrives_as_a_patch_and_the_journal_has_the_whole_set(tmp_path: Path) -> None:
+    async def story(loop: asyncio.AbstractEventLoop) -> None:
+        session, store = await _session(loop, tmp_path, lease_ms=120_000)
+        node, patched = session.node, []
+        complete = ReceivedSets.complete
+
+        def noted(self: ReceivedSets, message: pb.SignedAssignments) -> None:
+            patched.append(bool(message.patch))
+            complete(self, message)
+
+        with patch.object(ReceivedSets, "complete", noted):
+            async with node.agent():
+                connected = asyncio.ensure_future(session.connected())
+                await session.placed(store)
+                plan = (c.PlannedReplica("web-2", 1, PlacementDecision(node_id="n1")),)
+                await store.propose(c.ApplyPlan("default", "web", 0, replicas=plan), actor="user/admin")
+                await node.until_phase("web-2", ReplicaPhase.READY)
+                connected.cancel()
+                await asyncio.gather(connected, return_exceptions=True)
+        assert patched == [False, False, True]
+        async with node.agent():  # without a coordinator
+            await asyncio.sleep(5)
+            assert not node.supervisor._journal.refused
+            assert node.runs() == ["web-1", "web-2"]
         await session.hub.close()
         await store.close()
 
