@@ -1,57 +1,123 @@
-"""Idle cost of a coordinator and of an agent that runs a replica: resident memory and share of one core."""
+"""Idle cost of a coordinator and of agents that each run a replica: resident memory and share of one core.
+
+An agent of the last release runs in the same fabric, on the same Python and libraries, as the base for memory.
+
+    .venv/bin/python test/bench/bench_idle.py [--release COMMIT]
+"""
 
 from __future__ import annotations
 
+import argparse
+import os
+import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Sequence
 from pathlib import Path
+from unittest import mock
 
 from cloudless.dev import containerd
 from cloudless.dev.bench import Report, cpu_s, sample
-from cloudless.dev.fabric import AgentPlan
+from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_image
 from cloudless.testing.fabric import running_fabric
 
-SETTLE_S = 8.0
+ROOT = Path(__file__).parents[2]
+RELEASE = "4cc9f56"
+SETTLE_S = 12.0  # an agent returns its start's memory after 10 s
 MEASURE_S = 20.0
 BOX = "cloudless.local/box:bench"
+MANIFEST = f"""\
+apiVersion: cloudless.dev/v1
+kind: Workload
+metadata: {{name: idle}}
+spec:
+  replicas: 2
+  placement: {{antiAffinity: [{{topologyKey: node, required: true}}]}}
+  containers: [{{name: main, image: {BOX}, command: [sleep, '100000']}}]
+"""
 
 
-def resident_mib(pid: int) -> float:
+def status_mib(pid: int, field: str) -> float:
     for line in Path(f"/proc/{pid}/status").read_text().splitlines():
-        if line.startswith("VmRSS:"):
+        if line.startswith(f"{field}:"):
             return int(line.split()[1]) / 1024
     raise ProcessLookupError(pid)
 
 
+def built(commit: str) -> Path:
+    """The source of a commit with its C extensions; kept for the next run."""
+    tree = Path("/var/tmp", f"cloudless-{os.getuid()}-{commit}")
+    tree.mkdir(mode=0o700, exist_ok=True)
+    if tree.is_symlink() or tree.stat().st_uid != os.getuid():
+        sys.exit(f"{tree} belongs to another user; remove it")
+    if not (tree / "built").exists():
+        archive = subprocess.run(["git", "-C", str(ROOT), "archive", commit], stdout=subprocess.PIPE)
+        if archive.returncode:
+            sys.exit(f"this benchmark needs a git checkout that has the commit {commit}")
+        subprocess.run(["tar", "-x", "-C", str(tree)], input=archive.stdout, check=True)
+        subprocess.run([sys.executable, "setup.py", "-q", "build_ext", "--inplace"], cwd=tree, check=True)
+        (tree / "built").touch()
+    return tree
+
+
+def start_released(fabric: LocalFabric, plan: AgentPlan, tree: Path) -> None:
+    """With those of the fabric's flags that the release knows."""
+    environment, spawn = {"PYTHONPATH": str(tree)}, fabric.spawn
+
+    def released(name: str, argv: Sequence[str]) -> int:
+        known = subprocess.check_output([argv[0], "--help"], env=os.environ | environment, text=True)
+        flags = [flag for flag in argv[1:] if flag.partition("=")[0] in known]
+        return spawn(name, [argv[0], *flags], environment=environment)
+
+    with mock.patch.object(fabric, "spawn", released):
+        fabric.start_agent(plan)
+    fabric.wait_for(lambda: plan.name in fabric.ready_nodes(), what="the release's node", process=f"agent-{plan.name}")
+    assert str(tree) in Path(f"/proc/{fabric.pid(f'agent-{plan.name}')}/maps").read_text()
+
+
 def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--release", default=RELEASE)
+    release = parser.parse_args().release
     if reason := containerd.missing():
         sys.exit(f"this benchmark needs containers: {reason}")
-    report = Report("idle", "Idle cost, one coordinator and one agent with one running replica")
-    with tempfile.TemporaryDirectory() as scratch:
-        plan = AgentPlan(name="n1", index=1)
-        with running_fabric(Path(scratch), tag="clidle", agents=[plan], subnet_prefix="10.203") as fabric:
+    tree, old = built(release), AgentPlan(name="old", index=2)
+    for top in (tree, ROOT):  # compiling at the start leaves megabytes behind
+        packages = [str(top / name) for name in ("cloudless", "agent", "coordinator")]
+        subprocess.run([sys.executable, "-m", "compileall", "-q", *packages], check=True)
+    report = Report("idle", "Idle cost, one coordinator and agents with one running replica each")
+    with (
+        tempfile.TemporaryDirectory() as scratch,
+        running_fabric(Path(scratch), tag="clidle", agents=[AgentPlan("n1", 1)], subnet_prefix="10.203") as fabric,
+    ):
+        try:
+            start_released(fabric, old, tree)
             archive = Path(scratch) / "box.tar"
             build_image(archive, BOX, cmd=["/bin/sh"])
             fabric.ctl("image", "import", str(archive))
-            manifest = (
-                "apiVersion: cloudless.dev/v1\nkind: Workload\nmetadata: {name: idle}\n"
-                f"spec: {{containers: [{{name: main, image: {BOX}, command: [sleep, '100000']}}]}}\n"
-            )
-            fabric.ctl("apply", "-f", "-", "--wait", stdin=manifest)
+            fabric.ctl("apply", "-f", "-", "--wait", "--timeout", "60s", stdin=MANIFEST)
             time.sleep(SETTLE_S)
-            pids = {name: fabric.pid(name) for name in ("agent-n1", "coordinator")}
-            before = {name: cpu_s(pid) for name, pid in pids.items()}
-            time.sleep(MEASURE_S)
-            for name, pid in pids.items():
-                used = 100 * (cpu_s(pid) - before[name]) / MEASURE_S
-                memory = resident_mib(pid)
-                agent = name.startswith("agent")
-                bar_memory, bar_cpu = ("under 80 MiB", "under 1 % of a core") if agent else ("", "")
-                report.row(f"{name} memory", sample([memory], "MiB"), bar=bar_memory, met=memory < 80)
-                report.row(f"{name} CPU", sample([used], "%"), bar=bar_cpu, met=used < 1)
+            measure(report, {name: fabric.pid(name) for name in ("agent-old", "agent-n1", "coordinator")}, release)
+        finally:
+            fabric.stop("agent-old")
+            fabric.purge_agent(old)
     report.write()
+
+
+def measure(report: Report, pids: dict[str, int], release: str) -> None:
+    before = {name: cpu_s(pid) for name, pid in pids.items()}
+    time.sleep(MEASURE_S)
+    used = {name: 100 * (cpu_s(pid) - before[name]) / MEASURE_S for name, pid in pids.items()}
+    for what, field in (("memory", "VmRSS"), ("memory without files", "RssAnon")):
+        base, ours = (sample([status_mib(pids[name], field)], "MiB") for name in ("agent-old", "agent-n1"))
+        bar = "at most 1.0 and under 80 MiB" if field == "VmRSS" else ""
+        report.row(f"agent at {release} {what}", base)
+        report.row(f"agent-n1 {what}", ours, base=base, bar=bar, met=ours.median <= min(base.median, 80))
+    report.row("agent-n1 CPU", sample([used["agent-n1"]], "%"), bar="under 1 % of a core", met=used["agent-n1"] < 1)
+    report.row("coordinator memory", sample([status_mib(pids["coordinator"], "VmRSS")], "MiB"))
+    report.row("coordinator CPU", sample([used["coordinator"]], "%"))
 
 
 if __name__ == "__main__":
