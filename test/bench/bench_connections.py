@@ -9,7 +9,6 @@ HAProxy its line is missing. The bar: no more than a tenth slower than the plain
 from __future__ import annotations
 
 import asyncio
-import shutil
 import subprocess
 import sys
 import tempfile
@@ -25,6 +24,7 @@ from cloudless.agent.network import load_balancer, nft
 from cloudless.agent.network.bridge import ReplicaNetworks
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort
 from cloudless.dev.bench import Report, sample
+from cloudless.dev.peers import available
 from cloudless.testing.addresses import spare_subnet
 
 SERVICES: Final = 1_000
@@ -62,12 +62,12 @@ def main() -> None:
         try:
             ways = asyncio.run(_prepare(network))
             stack.enter_context(_running(_inside(network, "server", [sys.executable, "-c", _SERVE])))
-            if haproxy := shutil.which("haproxy"):
+            if available("HAProxy", {"haproxy": "haproxy"}):
                 config = Path(folder) / "haproxy.cfg"
                 config.write_text(
                     _HAPROXY.format(gateway=network.gateway, port=PROXY_PORT, replica=ways["the replica's address"][0])
                 )
-                stack.enter_context(_running([haproxy, "-db", "-f", str(config)]))
+                stack.enter_context(_running(["haproxy", "-db", "-f", str(config)]))
                 ways = {**ways, "HAProxy": (str(network.gateway), PROXY_PORT)}
             time.sleep(1)
             _measure(report, network, ways)

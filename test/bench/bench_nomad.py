@@ -150,7 +150,12 @@ class Ours:
 
 
 System = Nomad | Ours
-_ENV = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/nonexistent", "CHECKPOINT_DISABLE": "1", "NOMAD_CLI_SHOW_HINTS": "0"}
+_ENV = {
+    "PATH": "/usr/sbin:/usr/bin:/sbin:/bin",
+    "HOME": "/nonexistent",
+    "CHECKPOINT_DISABLE": "1",
+    "NOMAD_CLI_SHOW_HINTS": "0",
+}
 
 
 class Job:

@@ -25,6 +25,7 @@ from pathlib import Path
 from typing import Any
 
 from cloudless.dev.bench import Report, cpu_s, sample
+from cloudless.dev.peers import available
 from cloudless.testing.fixtures.underlay import Underlay
 from cloudless.testing.identity import Fabric
 
@@ -188,12 +189,16 @@ def all_ways(mtu: int) -> Iterator[tuple[Bench, list[Way]]]:
     with Underlay(HOSTS, tag="obench") as net, tempfile.TemporaryDirectory() as scratch, ExitStack() as stack:
         bench = Bench(net, Path(scratch), stack)
         ways = [Way("bare", net.address("b")), vxlan(bench), mesh(bench, mtu, fast=True), mesh(bench, mtu, fast=False)]
-        ways += [make(bench) for program, make in PEERS.items() if shutil.which(program)]
+        ways += [make(bench) for name, (make, programs) in PEERS.items() if available(name, programs)]
         bench.start("b", *ENDS, "sink", ready=True)
         yield bench, ways
 
 
-PEERS: dict[str, Callable[[Bench], Way]] = {"nebula": nebula, "wireguard-go": wireguard, "tincd": tinc}
+PEERS: dict[str, tuple[Callable[[Bench], Way], dict[str, str]]] = {  # with each program's Debian package
+    "nebula": (nebula, {"nebula": "nebula", "nebula-cert": "nebula"}),
+    "wireguard-go": (wireguard, {"wireguard-go": "wireguard-go", "wg": "wireguard-tools"}),
+    "tinc": (tinc, {"tincd": "tinc"}),
+}
 
 
 def main() -> None:

@@ -11,7 +11,6 @@ import asyncio
 import itertools
 import os
 import secrets
-import shutil
 import subprocess
 import sys
 import tempfile
@@ -28,7 +27,8 @@ from botocore.awsrequest import AWSRequest
 from botocore.config import Config
 from botocore.credentials import Credentials
 
-from cloudless.dev.bench import RESULTS, Report, sample
+from cloudless.dev.bench import Report, sample
+from cloudless.dev.peers import conda_program
 from cloudless.testing.addresses import free_port
 from cloudless.testing.storage_fabric import REGION, storage_fabric
 
@@ -90,19 +90,9 @@ async def timed(endpoint: Endpoint, method: str, bodies: dict[str, bytes], conne
         return time.perf_counter() - began
 
 
-def garage_program() -> str:
-    prefix = RESULTS.parent / "garage"
-    if found := shutil.which("garage") or shutil.which("garage", path=prefix / "bin"):
-        return found
-    if not shutil.which("micromamba"):
-        sys.exit("this benchmark needs Garage 2 on PATH, or micromamba to install it from conda-forge")
-    subprocess.run(["micromamba", "create", "-y", "-q", "-p", str(prefix), "-c", "conda-forge", "garage"], check=True)
-    return str(prefix / "bin" / "garage")
-
-
 @contextmanager
 def running_garage(directory: Path) -> Iterator[Endpoint]:
-    program, rpc_secret, ports = garage_program(), secrets.token_hex(32), [free_port() for _ in range(3)]
+    program, rpc_secret, ports = conda_program("garage"), secrets.token_hex(32), [free_port() for _ in range(3)]
     endpoint = Endpoint(f"http://127.0.0.1:{ports[0]}", "GK" + "0" * 24, "0" * 64)
 
     def garage(node: int, *arguments: str) -> str:
