@@ -10,6 +10,7 @@ from __future__ import annotations
 import cloudless.interrupts  # noqa: F401 (for what it does)
 
 # isort: split
+import gc
 import os
 import sys
 from collections.abc import Sequence
@@ -27,6 +28,7 @@ from cloudless.errors import CloudlessError, InvalidArgument
 from cloudless.file_errors import explained
 
 INTERRUPTED = 130
+_ALLOCATIONS = 100_000  # between collections; the default of 700 spends a tenth of a short command on its imports
 _SHOWN = 100  # characters of a text that is refused
 
 
@@ -133,6 +135,7 @@ def main() -> NoReturn:
 
 
 def _run_whole() -> int:
+    gc.set_threshold(_ALLOCATIONS)
     # Before gRPC is imported: what it would write about a broken handshake is said better by our own error.
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
     streams.prepare()

@@ -21,6 +21,7 @@ def quick_frozen(cls: type[T]) -> type[T]:
     one of theirs. Its objects are not looked through by the garbage collector: they are immutable, and so can never be
     part of a cycle, unless they hold something mutable that leads back to them.
     """
+    cls.__doc__ = cls.__doc__ or cls.__name__  # else `dataclass` derives one, which takes most of its time
     described: Any = dataclass(init=False, repr=False, eq=False, match_args=False)(cls)
     fields = dataclasses.fields(described)
     namespace = {name: value for name, value in vars(cls).items() if name not in _OF_THE_FIRST}

@@ -6,7 +6,7 @@ new kind is not added to this module.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, TypeAlias, TypeVar
 
@@ -75,9 +75,39 @@ class NamespaceManifest(Document):
         return validate_namespace(self.metadata)
 
 
-_CLASSES: Final[tuple[type[Document], ...]] = (Manifest, *map(document_class, KINDS), NodeManifest, NamespaceManifest)
-CLASSES: Final[Mapping[str, type[Document]]] = {cls.kind.name: cls for cls in _CLASSES}  # by a manifest's `kind:`
-WORDS: Final[Mapping[type, str]] = {cls: cls.kind.singular for cls in CLASSES.values()}
+class _Classes(Mapping[str, type[Document]]):
+    """Imports a kind's package on first use, so that a command pays only for the kinds in its files."""
+
+    _kinds: Final = {kind.name: kind for kind in (WORKLOAD, *KINDS, NODE, NAMESPACE)}
+
+    def __init__(self) -> None:
+        self._known: dict[str, type[Document]] = {c.kind.name: c for c in (Manifest, NodeManifest, NamespaceManifest)}
+
+    def __getitem__(self, name: str) -> type[Document]:
+        if name not in self._known:
+            self._known[name] = document_class(self._kinds[name])
+        return self._known[name]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._kinds)
+
+    def __len__(self) -> int:
+        return len(self._kinds)
+
+
+class _Words(Mapping[type, str]):
+    def __getitem__(self, cls: type) -> str:
+        return {each: each.kind.singular for each in CLASSES.values()}[cls]
+
+    def __iter__(self) -> Iterator[type]:
+        return iter(CLASSES.values())
+
+    def __len__(self) -> int:
+        return len(CLASSES)
+
+
+CLASSES: Final[Mapping[str, type[Document]]] = _Classes()  # by a manifest's `kind:`
+WORDS: Final[Mapping[type, str]] = _Words()
 AnyManifest: TypeAlias = Document
 
 _FIELD_OF: Final[Mapping[type, str]] = {

@@ -5,14 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.client.client import gather
 from cloudless.ctl.resources import Query
-from cloudless.ctl.resources.configmap.resource import CONFIGMAP
-from cloudless.ctl.resources.volume.resource import VOLUME
 from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.deployed.compose_routes import former_routes
 from cloudless.errors import CloudlessError, NotFound
@@ -21,8 +19,6 @@ from cloudless.resources import registered
 if TYPE_CHECKING:
     from cloudless.manifest import Parsed
 
-_RESOURCES: Final = {"Workload": WORKLOAD, "Volume": VOLUME, "ConfigMap": CONFIGMAP}
-
 
 class DeployedResources:
     def __init__(self, app: App) -> None:
@@ -30,7 +26,7 @@ class DeployedResources:
 
     def listed(self, kind: str, keys: Iterable[tuple[str, str]], label: str) -> Iterator[Any]:
         spaces = sorted({namespace for namespace, _ in keys})
-        resource = _RESOURCES.get(kind) or resources.load(registered(kind))
+        resource = WORKLOAD if kind == "Workload" else resources.load(registered(kind))
         asked = [partial(resource.items, self._app, Query(namespace, selector=label)) for namespace in spaces]
         for answer in gather(asked) if asked else ():
             if isinstance(answer, CloudlessError):
@@ -41,10 +37,11 @@ class DeployedResources:
         self._app.note(text)
 
     def remove(self, config_maps: list[tuple[str, str]]) -> None:
-        assert CONFIGMAP.delete is not None
         for namespace, name in config_maps:
+            delete = resources.load(registered("ConfigMap")).delete
+            assert delete is not None
             with suppress(NotFound):
-                CONFIGMAP.delete(self._app, namespace, name, False)
+                delete(self._app, namespace, name, False)
 
     def remove_former_routes(self, read: Parsed) -> None:
         for kind, namespace, name in former_routes(self, read):
