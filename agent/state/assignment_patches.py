@@ -16,7 +16,8 @@ class ReceivedSets:
         """Replaces the patch, if there is one, with the whole set, which is then verified and journalled like any
         other. Raises Unavailable (BadAssignmentPatch): the next session begins with a whole set."""
         if message.patch:
-            last, parts, end = self._last, [], 0
+            last, end = self._last, 0
+            parts: list[bytes] = []
             for piece in message.patch:
                 start, end = end + piece.skip, end + piece.skip + piece.keep
                 if end > len(last):

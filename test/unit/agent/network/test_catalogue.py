@@ -12,7 +12,7 @@ from cloudless.agent.network.catalogue import CatalogueCopy
 from cloudless.api.v1 import session_pb2
 from cloudless.coordinator.resources.service.state import DeleteService, PutService
 from cloudless.coordinator.sessions import service_catalog as told
-from cloudless.core.service import Service, ServicePort, ServiceSpec
+from cloudless.core.service import Service, ServiceBackend, ServicePort, ServiceSpec
 from cloudless.core.service_rules import with_defaults
 from cloudless.core.spec import Metadata
 from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric
@@ -164,5 +164,24 @@ def test_a_copy_that_a_full_disk_refused_is_kept_later(tmp_path: Path, monkeypat
         keeping.cancel()
         with pytest.raises(asyncio.CancelledError):  # and no error of the disk
             await keeping
+
+    run(story)
+
+
+def test_a_large_service_is_built_again_only_after_a_rest(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(told, "REST_S_PER_ENDPOINT", 1.0)
+
+    async def story(loop: asyncio.AbstractEventLoop) -> None:
+        rig, times = Rig(), []
+        running = asyncio.ensure_future(rig.run())
+        for count in (3, 0, 1):
+            addresses = tuple(f"192.0.2.{number + 1}" for number in range(count))
+            backend = ServiceBackend(workload="" if count else "web", addresses=addresses)
+            spec = ServiceSpec(backends=(backend,), ports=(ServicePort("", 80),))
+            rig._apply(PutService(Metadata("web", NAMESPACE), with_defaults(spec), network=NETWORK))
+            await rig.settled()
+            times.append(loop.time())
+        running.cancel()
+        assert [times[1] - times[0], times[2] - times[1]] == pytest.approx([3, told.GATHER_S], abs=0.01)
 
     run(story)
