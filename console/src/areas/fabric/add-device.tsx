@@ -25,9 +25,10 @@ function InvitationForm({ onCreated, onClose }: { onCreated(invitation: Invitati
   const [region, setRegion] = useState("");
   const [zone, setZone] = useState("");
   const [labels, setLabels] = useState("");
+  const [archive, setArchive] = useState("");
   const [ttlMs, setTtlMs] = useState("900000");
   const create = async () => {
-    const body = { node: node.trim() || undefined, region, zone, labels: parseLabels(labels), ttlMs: Number(ttlMs) };
+    const body = { node: node.trim(), region, zone, archive, labels: parseLabels(labels), ttlMs: Number(ttlMs) };
     onCreated(await request<Invitation>("POST", "/console/join", { body }));
   };
   return (
@@ -38,6 +39,18 @@ function InvitationForm({ onCreated, onClose }: { onCreated(invitation: Invitati
         <TextField label="Zone" value={zone} onChange={setZone} />
       </div>
       <TextField label="Labels" placeholder="room=attic, gpu=true" value={labels} onChange={setLabels} />
+      <TextField
+        label="Source archive"
+        type="url"
+        placeholder="https://example.org/cloudless.tar.gz"
+        hint={
+          <>
+            Empty: the source tree must be in the directory <code>cloudless</code> on the device.
+          </>
+        }
+        value={archive}
+        onChange={setArchive}
+      />
       <SelectField
         label="Valid for"
         value={ttlMs}

@@ -1,11 +1,8 @@
-import { Box, Waypoints } from "lucide-react";
-import { type Schema, useApi, useList, useLive } from "@/api";
+import { Waypoints } from "lucide-react";
+import { useApi, useList, useLive } from "@/api";
 import {
   Async,
-  Badge,
-  type Column,
   capitalize,
-  Empty,
   enumLabel,
   formatBytes,
   formatCpu,
@@ -17,52 +14,22 @@ import {
   path,
   plural,
   Stat,
-  Table,
   Tabs,
   Time,
 } from "@/ui";
 import { EventList } from "@/ui/events";
+import { ReplicaTable } from "../workloads/replica-table";
 import { Maintenance } from "./maintenance";
 import { NodeDetails } from "./node-details";
 import { isReady, NodeBadge, type Resource } from "./node-status";
 import type { NodeView } from "./use-nodes";
-
-type Replica = Schema<"Replica">;
-
-function phase({ stopping, status }: Replica): string {
-  return stopping ? "Stopping" : enumLabel(status?.phase, "REPLICA_PHASE_");
-}
-
-const REPLICA_COLUMNS: Column<Replica>[] = [
-  { header: "Replica", value: ({ id }) => id },
-  { header: "Status", width: 120, value: phase, cell: (replica) => <Badge>{phase(replica)}</Badge> },
-  { header: "Namespace", hide: "phone", value: ({ namespace }) => namespace },
-  { header: "Workload", hide: "phone", value: ({ workload }) => workload },
-  {
-    header: "Created",
-    width: 100,
-    hide: "phone",
-    value: ({ createdAtMs }) => Number(createdAtMs),
-    cell: ({ createdAtMs }) => <Time ms={createdAtMs} />,
-  },
-];
 
 function useReplicasOn(nodeId: string) {
   return useLive("WatchReplicas", { allNamespaces: true, nodeId, omitScores: true });
 }
 
 function Replicas({ id }: { id: string }) {
-  return (
-    <Table
-      label="replicas"
-      of={useReplicasOn(id)}
-      columns={REPLICA_COLUMNS}
-      rowKey={(replica) => replica.id}
-      href={(replica) => path`/replicas/${replica.namespace}/${replica.id}`}
-      sort="Replica"
-      empty={<Empty icon={Box} title="No replicas run on this node" />}
-    />
-  );
+  return <ReplicaTable of={useReplicasOn(id)} without="Node" />;
 }
 
 function DrainProgress({ view: { node, replicas } }: { view: NodeView }) {

@@ -1,0 +1,288 @@
+"""The console's fabric pages, and the layout that all pages share."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Iterator
+from typing import Any
+
+import pytest
+from playwright.sync_api import Locator, Page, Route, expect
+
+from cloudless.dev.fabric import LocalFabric
+from cloudless.errors import FailedPrecondition
+from cloudless.testing.console_browser import SIZES, axe_violations
+from cloudless.testing.console_fabric import IMAGE
+
+Visit = Callable[..., Page]
+MOVABLE = ("pi", "laptop")
+MARKUP = '<img src=x onerror="window.ran=1"><script>window.ran=1</script>'
+TENANT = f"""
+apiVersion: cloudless.dev/v1
+kind: Workload
+metadata: {{name: tenant}}
+spec:
+  containers: [{{name: main, image: "{IMAGE}", resources: {{requests: {{cpu: 10m, memory: 16Mi}}}}}}]
+  placement: {{nodeSelector: {{drill: drain}}}}
+  termination: {{gracePeriod: 1s}}
+"""
+
+
+def ctl(fabric: LocalFabric, *arguments: str, stdin: str | None = None) -> Any:
+    """For commands that may be repeated."""
+    what = " ".join(arguments)
+    return fabric.wait_for(lambda: fabric.ctl(*arguments, stdin=stdin), what=what, retry=(FailedPrecondition,))
+
+
+def go(page: Page, path: str) -> None:
+    """Navigates as a link does, without loading the application again."""
+    page.evaluate("(path) => history.pushState(null, '', path)", path)
+
+
+def row(page: Page, text: str) -> Locator:
+    return page.get_by_role("row").filter(has_text=text)
+
+
+def button(within: Page | Locator, name: str) -> Locator:
+    return within.get_by_role("button", name=name, exact=True)
+
+
+def violations_in_both_themes(page: Page) -> list[str]:
+    found = []
+    for theme in ("dark", "light"):
+        page.emulate_media(color_scheme=theme)
+        found += [f"{page.url} ({theme}): {violation}" for violation in axe_violations(page)]
+    return found
+
+
+@pytest.fixture
+def tenant(fabric: LocalFabric) -> Iterator[None]:
+    """One replica that may run on either of MOVABLE."""
+    for node in MOVABLE:
+        ctl(fabric, "label", "node", node, "drill=drain")
+    ctl(fabric, "apply", "-f", "-", "--wait", "--timeout", "3m", stdin=TENANT)
+    yield
+    ctl(fabric, "uncordon", *MOVABLE)
+    fabric.ctl("delete", "workload", "tenant", check=False)
+    for node in MOVABLE:
+        fabric.ctl("label", "node", node, "drill-", check=False)
+
+
+@pytest.mark.usefixtures("tenant")
+def test_a_drain_shows_its_forecast_first_and_then_moves_the_replicas(fabric: LocalFabric, visit: Visit) -> None:
+    def hosts() -> set[str]:
+        return {each.get("nodeId", "") for each in fabric.get("replicas") if each["workload"] == "tenant"}
+
+    def only_host() -> str:
+        return found.pop() if len(found := hosts()) == 1 else ""
+
+    source = fabric.wait_for(only_host, what="the replica's node", retry=(FailedPrecondition,))
+    (target,) = set(MOVABLE) - {source}
+    page = visit(f"/nodes/{target}")
+    dialog, header = page.get_by_role("dialog"), page.locator(".page-header")
+
+    button(page, "Cordon…").click()
+    button(dialog, "Cordon").click()
+    expect(header).to_contain_text("Cordoned")
+    go(page, f"/nodes/{source}")
+    expect(header).to_contain_text(source)
+    button(page, "Drain…").click()
+    expect(dialog).to_contain_text("default/tenant: 0 of 1 placed")
+    assert not violations_in_both_themes(page)
+    button(dialog, "Cancel").click()
+    assert "Draining" not in ctl(fabric, "get", "node", source).stdout
+
+    ctl(fabric, "uncordon", target)
+    button(page, "Drain…").click()
+    expect(dialog.get_by_role("listitem").filter(has_text="tenant")).to_contain_text(re.compile(f"Move.*{target}"))
+    button(dialog, "Drain").click()
+    expect(header).to_contain_text(re.compile("Draining|Drained"))
+    fabric.wait_for(lambda: hosts() == {target}, what="the move", timeout_s=180, retry=(FailedPrecondition,))
+
+    button(page, "Uncordon").click()
+    expect(header).to_contain_text("Ready")
+
+
+def test_a_device_gets_a_command_and_a_qr_code_whose_token_can_be_revoked(visit: Visit) -> None:
+    page = visit("/tokens?tab=join")
+    dialog = page.get_by_role("dialog")
+    button(page, "Add device").click()
+    dialog.get_by_label("Node name").fill("Not a name")
+    page.keyboard.press("Enter")
+    expect(dialog.get_by_role("alert")).to_contain_text("is not a valid name")
+
+    dialog.get_by_label("Node name").fill("attic")
+    page.keyboard.press("Enter")
+    expect(dialog.get_by_role("figure", name="join command")).to_contain_text("attic")
+    expect(dialog.get_by_alt_text("QR code")).not_to_have_js_property("naturalWidth", 0)
+    button(dialog, "Done").click()
+
+    active = row(page, "attic").filter(has_text="Active")
+    active.get_by_role("button").click()
+    page.get_by_role("menuitem", name="Revoke").click()
+    button(dialog, "Revoke").click()
+    expect(row(page, "attic").first).to_contain_text("Revoked")
+
+
+def test_a_viewer_is_offered_no_action(visit: Visit) -> None:
+    page = visit("/nodes/pi", user="victor")
+    navigation = page.get_by_role("navigation", name="Main")
+    expect(navigation.get_by_role("link", name="Nodes")).to_be_visible()  # so the permissions have arrived
+    expect(page.get_by_role("link", name="Paths")).to_be_visible()
+    assert page.get_by_role("main").get_by_role("button").all_inner_texts() == []
+    assert not {"Users", "Secrets", "Audit log"} & set(navigation.get_by_role("link").all_inner_texts())
+
+    go(page, "/users")
+    expect(page.get_by_role("alert")).to_contain_text("You do not have access")
+
+
+def test_a_list_works_by_keyboard_and_keeps_its_state_in_the_url(visit: Visit) -> None:
+    page = visit("/nodes?ns=home&sort=-Name")
+    links = page.get_by_role("table").get_by_role("link")
+    expect(links).to_have_text(["pi", "nas", "laptop"])
+    expect(row(page, "laptop")).to_contain_text(re.compile("Laptop.*64%"))
+    page.keyboard.press("Tab")
+    expect(page.get_by_role("link", name="Skip to content")).to_be_focused()
+
+    page.get_by_label("Filter nodes").press_sequentially("home/ p")
+    expect(links).to_have_text(["pi", "laptop"])
+    expect(page).to_have_url(re.compile(r"q=home%2F\+p"))
+    links.first.press("ArrowDown")
+    page.keyboard.press("Enter")
+    expect(page).to_have_url(re.compile(r"/nodes/laptop\?ns=home$"))
+
+
+def test_the_map_probes_one_page_of_a_large_fabric(visit: Visit) -> None:
+    """The nodes and their paths are made up: one machine has neither NATs nor 5,000 agents."""
+    nodes = [
+        {"node": {"id": f"n{number}", "state": "NODE_STATE_READY", "network": {"endpoints": [f"n{number}:1"]}}}
+        for number in range(5000)
+    ]
+    paths = {"n1": {"kind": "relayed", "relay": "n7:1"}, "n2": {"kind": "punched"}, "n3": None}
+    probed = set()
+
+    def serve_nodes(socket: Any) -> None:
+        def answer(text: str) -> None:
+            frame = json.loads(text)
+            if "csrfToken" in frame:
+                socket.send(json.dumps({"ready": True}))
+            elif frame.get("open", "").startswith("/v1/nodes:watch"):
+                messages = [*({"node": node, "revision": "0"} for node in nodes), {"synced": True, "revision": "1"}]
+                socket.send(json.dumps({"id": frame["id"], "messages": messages}))
+
+        socket.on_message(answer)
+
+    def serve_path(route: Route) -> None:
+        probed.add(target := route.request.url.rpartition("=")[2])
+        route.fulfill(json={"path": paths.get(target, {"kind": "direct"})})
+
+    page = visit("/policies")
+    page.route_web_socket("**/console/streams", serve_nodes)
+    page.route("**/v1/nodes/*/path?*", serve_path)
+    page.goto("/network")
+    kinds = ["Relayed", "Direct via NAT", "No path", *["Direct"] * 9]
+    expect(page.get_by_role("table").locator(".badge")).to_have_text(kinds)
+    expect(row(page, "Relayed")).to_contain_text("Through n7")
+    assert probed == {f"n{number}" for number in range(1, 13)}
+    assert page.locator(".map .edge-relayed").count() == 1
+
+
+def assert_markup_is_text(page: Page, *, times: int) -> None:
+    expect(page.get_by_role("main")).to_contain_text(re.compile(".*".join([re.escape(MARKUP)] * times), re.DOTALL))
+    assert page.locator("#root img[src=x], #root script").count() == 0
+    assert page.evaluate("window.ran") is None
+
+
+def test_markup_that_users_store_stays_text(fabric: LocalFabric, visit: Visit) -> None:
+    rule = {"name": "tags", "effect": "audit", "message": MARKUP, "images": {"tags": [MARKUP.replace(" ", "")]}}
+    spec = {"description": MARKUP, "match": {"namespaces": ["unused"]}, "rules": [rule]}
+    policy = {"apiVersion": "cloudless.dev/v1", "kind": "Policy", "metadata": {"name": "markup"}, "spec": spec}
+    ctl(fabric, "apply", "-f", "-", stdin=json.dumps(policy))
+    page = visit("/policies")
+    dialog = page.get_by_role("dialog")
+    assert_markup_is_text(page, times=1)
+    page.get_by_role("link", name="markup").click()
+    assert_markup_is_text(page, times=2)
+    button(page, "Delete…").click()
+    button(dialog, "Delete").click()
+    expect(row(page, "no-latest")).to_be_visible()
+    expect(row(page, "markup")).to_have_count(0)
+
+    go(page, "/tokens")
+    button(page, "Create token").click()
+    dialog.get_by_label("Description").fill(MARKUP)
+    button(dialog, "Create").click()
+    button(dialog, "Done").click()
+    assert_markup_is_text(page, times=1)
+    row(page, MARKUP).get_by_role("button").click()
+    page.get_by_role("menuitem", name="Revoke").click()
+    button(dialog, "Revoke").click()
+    expect(row(page, MARKUP)).to_have_count(0)
+
+
+def with_markup(tree: Any) -> Any:
+    """Replaces every string that is not a number or an enum's value."""
+    if isinstance(tree, dict):
+        return {key: with_markup(value) for key, value in tree.items()}
+    if isinstance(tree, list):
+        return [with_markup(item) for item in tree]
+    return tree + MARKUP if isinstance(tree, str) and not re.fullmatch(r"-?\d+|[A-Z]+(_[A-Z]+)+", tree) else tree
+
+
+def test_markup_in_any_field_of_a_response_stays_text(visit: Visit) -> None:
+    """Validation keeps markup out of most fields, but the pages must not rely on that."""
+
+    def rewrite(route: Route) -> None:
+        response = route.fetch()
+        route.fulfill(response=response, json=with_markup(response.json()) if response.ok else response.json())
+
+    page = visit("/policies")
+    page.route(re.compile(r"/v1/(status|nodes/nas$|nodes:simulate|users|tokens|secrets|audit)"), rewrite)
+    for path, text in {
+        "/": "Cloudless 0",
+        "/users": "olga",
+        "/tokens?tab=join": "Join tokens",
+        "/secrets": "password",
+        "/audit?action=PutSecret": "secret/db",
+        "/nodes/nas": "cellar",
+    }.items():
+        go(page, path)
+        expect(page.get_by_role("main")).to_contain_text(text)
+        assert_markup_is_text(page, times=3)
+    page.unroute_all(behavior="ignoreErrors")
+
+
+PAGES = {
+    "/": "default/transcode",
+    "/nodes": "home/cellar",
+    "/nodes/laptop": "Owner's terms",
+    "/network": "Round trip",
+    "/events?events-q=enrolled": "total",
+    "/users": "victor",
+    "/tokens?tab=join": "Admits",
+    "/policies": "no-latest",
+    "/policies/no-latest": "images.tags",
+    "/secrets": "password",
+    "/audit?action=PutUser": "user/olga",
+}
+
+
+def test_the_pages_are_accessible_in_both_themes_and_fit_a_phone(visit: Visit) -> None:
+    page = visit("/")
+    desktop, phone = ({"width": width, "height": height} for width, height in (SIZES["desktop"], SIZES["phone"]))
+    problems = []
+    for path, text in PAGES.items():
+        go(page, path)
+        page.set_viewport_size(desktop)  # type: ignore[arg-type]
+        expect(page.get_by_role("main")).to_contain_text(text)
+        problems += violations_in_both_themes(page)
+        page.set_viewport_size(phone)  # type: ignore[arg-type]
+        if page.evaluate("document.documentElement.scrollWidth > innerWidth"):
+            problems.append(f"{path} is wider than a phone")
+    assert not problems
+
+    button(page, "Open navigation").click()
+    page.get_by_role("dialog").get_by_role("link", name="Nodes").click()
+    expect(page.get_by_role("heading", name="Nodes")).to_be_visible()
+    expect(page.get_by_role("dialog")).to_have_count(0)
