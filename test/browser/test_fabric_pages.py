@@ -224,7 +224,7 @@ def test_markup_that_users_store_stays_text(fabric: LocalFabric, visit: Visit) -
 def with_markup(tree: Any) -> Any:
     """Replaces every string that is not a number or an enum's value."""
     if isinstance(tree, dict):
-        return {key: with_markup(value) for key, value in tree.items()}
+        return {key: value if key == "nextPageToken" else with_markup(value) for key, value in tree.items()}
     if isinstance(tree, list):
         return [with_markup(item) for item in tree]
     return tree + MARKUP if isinstance(tree, str) and not re.fullmatch(r"-?\d+|[A-Z]+(_[A-Z]+)+", tree) else tree
