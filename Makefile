@@ -17,7 +17,7 @@ SOAK_VOLUME_SEEDS ?= 1000
 SOAK_STORAGE_SEEDS ?= 2000
 SOAK_WORKFLOW_SEEDS ?= 2000
 SOAK_ROUNDS ?= 5
-PARSERS := audit bpmn codec manifest compose expressions registry image copy seccomp policy overlay fastpath http2 dns proxy gateway s3 snapshot steps
+PARSERS := audit bpmn codec manifest compose expressions registry image copy seccomp policy overlay fastpath http2 dns proxy gateway s3 snapshot steps ingress_proxy
 COORDINATORS ?= 1
 # 1.6, 1.7 or 2: the containerd that demo, test, chaos and bench run against
 CONTAINERD ?= $(CONTAINERD_SERIES)

@@ -59,7 +59,7 @@ services:
     image: cloudless-coordinator
     entrypoint: [admit]
     command:
-      - node vps eu-central dc1 storage.cloudless.io/gateway=true
+      - node vps eu-central dc1 storage.cloudless.io/gateway=true ingress.cloudless.io/enabled=true
       - node laptop home office
       - node gateway home garage
     user: "0:0"  # root owns the volumes
@@ -79,10 +79,14 @@ services:
       CLOUDLESS_OWNER_CPU: "1"
       CLOUDLESS_OWNER_MEMORY: 1Gi
       CLOUDLESS_STORAGE_S3_ADVERTISE: 127.0.0.1:${S3_PORT:-8447},vps
+      CLOUDLESS_INGRESS_ADVERTISE: 127.0.0.1:${HTTP_PORT:-8880}
+      CLOUDLESS_INGRESS_HTTPS_ADVERTISE: 127.0.0.1:${HTTPS_PORT:-8843}
     volumes: [vps:/var/lib/cloudless]
     ports:
       - 127.0.0.1:${HELLO_PORT:-8080}:8080  # serves deployments/docker/hello.yaml
       - 127.0.0.1:${S3_PORT:-8447}:8447  # the S3 API, once there is a bucket
+      - 127.0.0.1:${HTTP_PORT:-8880}:80  # ingresses
+      - 127.0.0.1:${HTTPS_PORT:-8843}:443
     mem_limit: 1536m
     cpus: 1.0
 

@@ -36,6 +36,7 @@ IMAGE = "cloudless.local/web:demo"
 WORKLOAD = "web"
 INTERRUPTED = 130  # exit code, as of a shell
 REPLICAS = 3
+_ENTRANCE_LABELS = {"storage.cloudless.io/gateway": "true", "ingress.cloudless.io/enabled": "true"}
 _AGENTS = tuple(
     AgentPlan(
         name=name,
@@ -43,7 +44,7 @@ _AGENTS = tuple(
         region="home",
         zone=zone,
         settings={"device-class": device, "owner-share": "0.25"},
-        labels={"storage.cloudless.io/gateway": "true"} if name == "vps" else {},
+        labels=_ENTRANCE_LABELS if name == "vps" else {},
     )
     for index, (name, zone, device) in enumerate(
         (("desk", "study", "desktop"), ("laptop", "kitchen", "laptop"), ("vps", "cellar", "vps")), start=1

@@ -29,11 +29,11 @@ ENV PATH=/opt/cloudless/bin:$PATH
 FROM programs AS device
 RUN apt-get update -q \
  && DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends containerd runc mount nftables iproute2 tini \
-    e2fsprogs xfsprogs \
+    e2fsprogs xfsprogs haproxy \
  && rm -rf /var/lib/apt/lists/*
 COPY deployments/docker/containerd.toml /etc/containerd/config.toml
 ENV CLOUDLESS_DATA_DIR=/var/lib/cloudless/agent
-EXPOSE 8445/udp 8446 8447
+EXPOSE 80 443 8445/udp 8446 8447
 ENTRYPOINT ["device"]
 
 FROM programs AS coordinator

@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("compose"), pytest
 
 BASE = "cloudless.local/base:test"
 WEB = "cloudless.local/web:test"
-PACKAGES = ("containerd", "runc", "mount", "nftables", "iproute2", "tini", "e2fsprogs", "xfsprogs", "libnghttp2-14")
+PACKAGES = tuple("containerd runc mount nftables iproute2 tini e2fsprogs xfsprogs libnghttp2-14 haproxy".split())  # noqa: SIM905
 COMPILER = ("gcc", "libc6-dev", "libpython3-dev")
 SINGLE = ("-f", "docker-compose.yml")
 THREE = (*SINGLE, "-f", "docker-compose.ha.yml")
@@ -123,6 +123,13 @@ def test_the_images_have_the_parts_in_c(cluster):
         "exec", "fabric_coordinator_1", "find", "/opt/cloudless", "-path", "*-packages/cloudless/*.so"
     )
     assert {Path(path).name.split(".")[0] for path in found.split()} == {"_codec", "_fastpath", "_http2", "_syncer"}
+
+
+def test_an_ingress_answers_at_its_address_with_nothing_configured(cluster, hello):
+    cluster.ctl("apply", "-f", str(ROOT / "deployments/docker/hello-ingress.yaml"))
+    cluster.ctl("wait", "ingress/hello", "--for", "ready", "--timeout", "60s")
+    (address,) = cluster.get("ingress")[0]["status"]["addresses"]
+    assert "node: " in cluster.docker.fetch(f"http://{address}")
 
 
 def test_a_page_is_on_each_device_and_moves_from_one_that_is_lost(cluster, hello):
