@@ -1,0 +1,64 @@
+"""Open pages go on by themselves when the leader is killed."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+
+from playwright.sync_api import Page, expect
+
+from cloudless.dev.fabric import LocalFabric
+from cloudless.errors import FailedPrecondition
+from cloudless.testing.console_fabric import IMAGE
+
+COUNTING = "i=0; while :; do i=$((i+1)); echo line-$i.; sleep 0.2; done"
+COUNTER = {
+    "apiVersion": "cloudless.dev/v1",
+    "kind": "Workload",
+    "metadata": {"name": "counter"},
+    "spec": {
+        "containers": [{"name": "main", "image": IMAGE, "command": ["/bin/sh", "-c", COUNTING]}],
+        "termination": {"gracePeriod": "1s"},
+    },
+}
+
+
+def test_lists_events_logs_and_writes_survive_a_leader_kill(fabric: LocalFabric, visit: Callable[..., Page]) -> None:
+    def ctl(*arguments: str, stdin: str | None = None) -> str:
+        done = fabric.wait_for(
+            lambda: fabric.ctl(*arguments, stdin=stdin), what=arguments[0], timeout_s=120, retry=(FailedPrecondition,)
+        )
+        return str(done.stdout)
+
+    ctl("apply", "-f", "-", stdin=json.dumps(COUNTER))
+    listing = visit("/workloads?q=counter")
+    events = visit("/workloads/default/counter?tab=events")
+    logs = visit("/workloads/default/counter?tab=logs")
+    expect(listing.get_by_role("row").filter(has_text="counter")).to_contain_text("1/1")
+    expect(events.get_by_text("replica.ready").first).to_be_visible()
+    log = logs.get_by_role("log")
+    expect(log).to_contain_text("line-1.")
+    replica = logs.get_by_label("Replica", exact=True).input_value()
+    events.get_by_role("button", name="Scale").click()
+    events.get_by_role("spinbutton").fill("2")
+
+    leader = fabric.leader()
+    fabric.kill_coordinator(leader)
+    try:
+        dialog = events.get_by_role("dialog")
+        dialog.get_by_role("button", name="Scale").click()
+        expect(dialog).to_have_count(0)
+        expect(listing.get_by_role("row").filter(has_text="counter")).to_contain_text("2/2")
+        expect(events.get_by_text("workload.scaled")).to_have_count(1)
+
+        newest = int(ctl("logs", replica, "--tail", "1").strip().removeprefix("line-").rstrip("."))
+        expect(log).to_contain_text(f"line-{newest + 2}.")
+        lines = (log.text_content() or "").split()[: newest + 2]
+        assert lines == [f"line-{number}." for number in range(1, newest + 3)], "none is lost or repeated"
+        for page in (listing, events, logs):
+            expect(page.get_by_text("Disconnected.")).to_have_count(0)
+    finally:
+        fabric.start_coordinator(leader)
+        fabric.wait_coordinator(leader)
+        fabric.ctl("delete", "workload", "counter", check=False)
+        ctl("wait", "node", *(node["metadata"]["name"] for node in json.loads(ctl("get", "nodes", "-o", "json"))["items"]), "--for", "ready")
