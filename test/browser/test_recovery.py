@@ -18,6 +18,7 @@ COUNTER = {
     "metadata": {"name": "counter"},
     "spec": {
         "containers": [{"name": "main", "image": IMAGE, "command": ["/bin/sh", "-c", COUNTING]}],
+        "disruption": {"offlineGrace": "10m"},
         "termination": {"gracePeriod": "1s"},
     },
 }
@@ -61,4 +62,5 @@ def test_lists_events_logs_and_writes_survive_a_leader_kill(fabric: LocalFabric,
         fabric.start_coordinator(leader)
         fabric.wait_coordinator(leader)
         fabric.ctl("delete", "workload", "counter", check=False)
-        ctl("wait", "node", *(node["metadata"]["name"] for node in json.loads(ctl("get", "nodes", "-o", "json"))["items"]), "--for", "ready")
+        nodes = json.loads(ctl("get", "nodes", "-o", "json"))["items"]
+        ctl("wait", "node", *(each["node"]["id"] for each in nodes), "--for", "ready")

@@ -49,6 +49,23 @@ def confirm(page: Page, action: str) -> None:
     expect(page.get_by_role("dialog")).to_have_count(0)
 
 
+def connect(page: Page) -> None:
+    """Again if it fails, as it does while a stalled node has no session."""
+    connected = page.get_by_text("Connected. Shift+Tab")
+    for _ in range(30):
+        button(page, "Connect").click()
+        expect(connected.or_(page.get_by_text("Not connected.", exact=True))).to_be_visible()
+        if connected.count():
+            return
+        page.wait_for_timeout(2000)
+    raise AssertionError(page.get_by_role("alert").inner_text())
+
+
+def go(page: Page, path: str) -> None:
+    """As a link does, which costs far less than loading the page again."""
+    page.evaluate("(path) => history.pushState(null, '', path)", path)
+
+
 def rows(page: Page, table: str) -> Locator:
     return page.get_by_role("table", name=table).locator("tbody tr")
 
@@ -105,8 +122,7 @@ def test_a_compose_file_is_deployed_and_then_operated(fabric: LocalFabric, visit
         expect(page.get_by_role("log")).to_have_text("hello world")
 
         open_tab(page, "Terminal")
-        button(page, "Connect").click()
-        expect(page.get_by_text("Connected. Shift+Tab")).to_be_visible()
+        connect(page)
         page.keyboard.insert_text(f"echo $GREETING-$((6*7)) '{MARKUP}'")
         page.keyboard.press("Enter")
         expect(page.locator(".xterm-rows")).to_contain_text("world-42")
@@ -139,7 +155,7 @@ def test_logs_are_bounded_and_users_text_stays_text(fabric: LocalFabric, visit: 
         | {"env": [{"name": "TEXT", "value": MARKUP}]}
         for name, script in (("first", hostile), ("second", f"echo waiting; {flood}"))
     ]
-    spec = {"containers": containers, "termination": {"gracePeriod": "1s"}}
+    spec = {"containers": containers, "termination": {"gracePeriod": "1s"}, "disruption": {"offlineGrace": "10m"}}
     with removed_afterwards(fabric, "workload/noisy"):
         apply(fabric, "Workload", "noisy", spec, annotations={"cloudless.dev/change-cause": MARKUP})
         page = visit("/workloads/default/noisy?tab=logs&container=first")
@@ -187,7 +203,7 @@ def test_placement_shows_the_scores_and_what_would_fit(fabric: LocalFabric, visi
     page = visit("/workloads/default/transcode")
     expect(page.get_by_role("listitem").filter(has_text="lower the memory request")).to_be_visible()
 
-    page.goto("/workloads/default/db")
+    go(page, "/workloads/default/db")
     rows(page, "replicas").get_by_role("link", name=re.compile("^db-")).click()
     expect(page.get_by_role("tab", name="Overview")).to_be_visible()
     open_tab(page, "Placement")
@@ -204,13 +220,25 @@ def test_an_ingress_links_only_to_its_own_hosts(fabric: LocalFabric, visit: Visi
         {"host": "*.example.com", "service": "web"},
     ]
     with removed_afterwards(fabric, "ingress/links"):
-        apply(fabric, "Ingress", "links", {"rules": rules}, annotations={"note": MARKUP})
-        for path in ("/ingresses", "/ingresses/default/links", "/workloads/default/web?tab=details"):
-            page = visit(path)
+        apply(fabric, "Ingress", "links", {"rules": rules})
+        pages = {
+            "/ingresses": "Ingresses",
+            "/ingresses/default/links": "links",
+            "/workloads/default/web?tab=details": "web",
+        }
+        page = visit("/ingresses")
+        for path, title in pages.items():
+            go(page, path)
+            expect(page.get_by_role("heading", level=1)).to_have_text(title)
             expect(page.get_by_text("*.example.com", exact=True).first).to_be_visible()
             link = page.locator("main a[target=_blank][href*='example.com']")
             expect(link).to_have_attribute("href", re.compile(r"^https?://shop\.example\.com(:\d+)?/javascript:alert"))
-            page.close()
+
+
+def controls(page: Page, names: str) -> Locator:
+    main, name = page.get_by_role("main"), re.compile(f"^({names})")
+    buttons = main.get_by_role("button", name=name)
+    return buttons.or_(main.get_by_role("link", name=name)).or_(main.get_by_role("tab", name=name))
 
 
 def test_a_viewer_gets_no_button_that_writes(visit: Visit) -> None:
@@ -221,24 +249,17 @@ def test_a_viewer_gets_no_button_that_writes(visit: Visit) -> None:
             "current",
         ),
         "/volumes/default/db-data": ("Take snapshot|Delete", "before-upgrade"),
-        "/buckets/default/photos": ("Upload|Download|Delete", "Healthy|Degraded"),
+        "/buckets/default/photos": ("Upload|Download|Delete", "You may not see the objects"),
     }
-    operator, viewer = visit("/volumes", user="olga"), visit("/volumes", user="victor")
+    operator, viewer = visit("/workloads", user="olga"), visit("/workloads", user="victor")
+    expect(viewer.get_by_role("link", name="Nodes")).to_be_visible()  # its permissions have arrived
     for path, (writes, loaded) in pages.items():
-        offered = re.compile(f"^({writes})")
-
-        def controls(page: Page, name: re.Pattern[str] = offered) -> Locator:
-            main = page.get_by_role("main")
-            buttons = main.get_by_role("button", name=name)
-            return buttons.or_(main.get_by_role("link", name=name)).or_(main.get_by_role("tab", name=name))
-
-        operator.goto(path)
+        go(operator, path)
         for word in writes.split("|"):
-            expect(controls(operator, re.compile(f"^{word}")).first).to_be_visible()
-        with viewer.expect_response(re.compile("/console/permissions\\?namespace=default")):
-            viewer.goto(path)
-        expect(viewer.get_by_text(re.compile(loaded)).first).to_be_visible()
-        assert controls(viewer).count() == 0, path
+            expect(controls(operator, word).first).to_be_visible()
+        go(viewer, path)
+        expect(viewer.get_by_text(loaded).first).to_be_visible()
+        assert controls(viewer, writes).count() == 0, path
 
 
 PAGES = {
@@ -262,7 +283,7 @@ def test_pages_are_accessible_in_both_themes_and_fit_a_phone(visit: Visit) -> No
         page = visit("/snapshots", size=size, theme=theme)
         expect(page.get_by_text("before-upgrade")).to_be_visible()
         for path, text in PAGES.items():
-            page.evaluate("(path) => history.pushState(null, '', path)", path)
+            go(page, path)
             expect(page.get_by_role("main").get_by_text(text).first).to_be_visible()
             overflows = page.evaluate("document.documentElement.scrollWidth > innerWidth")
             found[path, theme] = axe_violations(page) + (["wider than the window"] if overflows else [])

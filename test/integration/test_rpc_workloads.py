@@ -390,6 +390,8 @@ async def test_status_counts_what_there_is(c: RunningCoordinator, channel: grpc.
     assert (status.nodes_total, status.nodes_ready, status.workloads, status.replicas_desired) == (1, 0, 1, 2)
     assert status.trust_domain == c.trust_domain
     assert len(status.state_hash) == 64
+    brief = await stub.GetStatus(control_pb2.GetStatusRequest(omit_state_hash=True))
+    assert (brief.state_hash, brief.replicas_desired) == ("", 2)
     assert status.score_weights["locality"] == pytest.approx(0.30)
 
 

@@ -948,8 +948,10 @@ class WatchEventsResponse(_message.Message):
     def __init__(self, event: _Optional[_Union[_types_pb2.Event, _Mapping]] = ...) -> None: ...
 
 class GetStatusRequest(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
+    __slots__ = ("omit_state_hash",)
+    OMIT_STATE_HASH_FIELD_NUMBER: _ClassVar[int]
+    omit_state_hash: bool
+    def __init__(self, omit_state_hash: bool = ...) -> None: ...
 
 class CoordinatorView(_message.Message):
     __slots__ = ("coordinator", "role", "match_index", "contact_age_ms", "asked", "round_trip_us")

@@ -49,11 +49,11 @@ class _Counts:
     replicas_desired: int = 0
 
 
-def _count(state: State, index: int) -> _Counts:
+def _count(state: State, index: int, hashed: bool) -> _Counts:
     """In a thread: the state is immutable."""
     statuses = [workload_status(state, record) for record in state.workloads.values()]
     ready, desired = sum(status.ready for status in statuses), sum(status.desired for status in statuses)
-    return _Counts(index, state_hash(state), ready, desired)
+    return _Counts(index, state_hash(state) if hashed else "", ready, desired)
 
 
 def _disk(directory: Path) -> tuple[int, int]:
@@ -72,19 +72,20 @@ class Cluster:
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
-        self._counted = _Counts()
-        self._counting = asyncio.Lock()
+        # With and without the hash, so that the cheap answer does not wait for the expensive one.
+        self._counted = {hashed: _Counts() for hashed in (False, True)}
+        self._counting = {hashed: asyncio.Lock() for hashed in (False, True)}
         self._backups = Backups(backend.store, lambda: read_identity(backend.config.data_dir), backend.clock)
 
     async def GetStatus(self, request: Any, context: Any) -> Any:
-        backend = self._backend
+        backend, hashed = self._backend, not request.omit_state_hash
         # One at a time, and once for each state: everybody may ask, and it walks all that there is.
-        async with self._counting:
+        async with self._counting[hashed]:
             snapshot = backend.store.snapshot
             engine = backend.store.status()
-            if self._counted.index != snapshot.index:
-                self._counted = await asyncio.to_thread(_count, snapshot.state, snapshot.index)
-        state, counts = snapshot.state, self._counted
+            if self._counted[hashed].index != snapshot.index:
+                self._counted[hashed] = await asyncio.to_thread(_count, snapshot.state, snapshot.index, hashed)
+        state, counts = snapshot.state, self._counted[hashed]
         free_bytes, total_bytes = await asyncio.to_thread(_disk, backend.config.data_dir)
         backups = backend.backups()
         weights, pacer = backend.config.scheduler, backend.hub.pacer

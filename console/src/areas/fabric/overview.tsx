@@ -142,7 +142,7 @@ export function OverviewPage() {
   const { scope, namespace } = useNamespace();
   const allowed = usePermissions();
   const seesNodes = allowed?.has("WatchNodes");
-  const status = useApi("GetStatus", {});
+  const status = useApi("GetStatus", { omitStateHash: true });
   const nodes = useNodes(!!seesNodes);
   const workloads = useLive("WatchWorkloads", scope);
   const incidents = useApi("ListIncidents", { ...scope, pageSize: 1 }, { everyMs: 15_000 }).data?.incidents.length;
