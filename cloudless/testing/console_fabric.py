@@ -9,17 +9,18 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from cloudless.core.bucket_access import GATEWAY_LABEL
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_web_image
 from cloudless.errors import FailedPrecondition
 from cloudless.testing.console_workflows import seed_workflows
-from cloudless.testing.fabric import WEB, require_containerd, running_fabric
+from cloudless.testing.fabric import WEB, InProcessCtlFabric, require_containerd, running_fabric
 
 IMAGE: Final = WEB  # busybox; by default it serves HTTP on port 8080
 USERS: Final = {"olga": "operator", "victor": "viewer"}
+KEPT: Final[dict[str, Any]] = {"tag": "clshot", "subnet_prefix": "10.147"}
 _WAIT: Final = ("--wait", "--timeout", "3m")
 
 _SMALL: Final = "resources: {requests: {cpu: 50m, memory: 32Mi}, limits: {memory: 64Mi}}"
@@ -119,18 +120,27 @@ def context_file(fabric: LocalFabric, user: str = "admin") -> Path:
 def console_fabric(directory: Path, *, tag: str, subnet_prefix: str, coordinators: int = 3) -> Iterator[LocalFabric]:
     """Seeded. Its coordinators serve the console too, at `fabric.address(ID, "http")`."""
     require_containerd()
-    network = f"{subnet_prefix}.64.0/24"  # virtual IPs of its own: a node would reach those of another fabric here
     with running_fabric(
         directory,
         tag=tag,
         agents=_agents(directory),
         subnet_prefix=subnet_prefix,
         coordinators=coordinators,
-        coordinator_settings={"listen-http": "127.0.0.1:0", "network-services": network},
+        coordinator_settings=_settings(subnet_prefix),
         in_process_ctl=True,
     ) as fabric:
         _seed(fabric)
         yield fabric
+
+
+def kept_fabric(directory: Path) -> LocalFabric:
+    """The one that `scripts/console fabric` runs in this directory."""
+    return InProcessCtlFabric(directory, **KEPT, coordinator_settings=_settings(KEPT["subnet_prefix"]))
+
+
+def _settings(subnet_prefix: str) -> dict[str, str]:
+    # Virtual IPs of its own: a node would reach those of another fabric on this machine.
+    return {"listen-http": "127.0.0.1:0", "network-services": f"{subnet_prefix}.64.0/24"}
 
 
 def _agents(directory: Path) -> list[AgentPlan]:

@@ -17,7 +17,7 @@ from playwright.sync_api import Page
 
 from cloudless.dev.fabric import LocalFabric
 from cloudless.testing.console_browser import Logins, Visits, axe_violations, chromium
-from cloudless.testing.console_fabric import console_fabric, context_file
+from cloudless.testing.console_fabric import KEPT, console_fabric, context_file, kept_fabric
 
 _DOCS: Final = {"console": "/"}
 _SETTLE_MS: Final = 700
@@ -27,7 +27,7 @@ _SETTLE_MS: Final = 700
 def _seeded(coordinators: int) -> Iterator[LocalFabric]:
     with (
         tempfile.TemporaryDirectory(prefix="cloudless-console-", dir="/var/tmp") as directory,
-        console_fabric(Path(directory), tag="clshot", subnet_prefix="10.147", coordinators=coordinators) as fabric,
+        console_fabric(Path(directory), **KEPT, coordinators=coordinators) as fabric,
     ):
         yield fabric
 
@@ -52,7 +52,7 @@ def _screenshots(arguments: argparse.Namespace) -> int:
     looks = list(product(arguments.sizes.split(","), arguments.themes.split(",")))
     arguments.out.mkdir(parents=True, exist_ok=True)
     with ExitStack() as stack:
-        given = arguments.fabric and LocalFabric(Path(arguments.fabric), tag="unused")
+        given = arguments.fabric and kept_fabric(Path(arguments.fabric))
         fabric = given or stack.enter_context(_seeded(arguments.coordinators))
         visits, logins = Visits(stack.enter_context(chromium())), Logins(stack)
         for (name, path), (size, theme) in product(paths.items(), looks):

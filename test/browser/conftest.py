@@ -14,15 +14,14 @@ from playwright.sync_api import Browser, Page
 
 from cloudless.dev.fabric import LocalFabric
 from cloudless.testing.console_browser import Logins, Visits, chromium
-from cloudless.testing.console_fabric import console_fabric, context_file
-from cloudless.testing.fabric import InProcessCtlFabric
+from cloudless.testing.console_fabric import console_fabric, context_file, kept_fabric
 
 
 @pytest.fixture(scope="package")
 def fabric(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalFabric]:
     """CONSOLE_FABRIC names the directory of one that `scripts/console fabric` keeps running."""
     if directory := os.environ.get("CONSOLE_FABRIC"):
-        yield InProcessCtlFabric(Path(directory), tag="unused")
+        yield kept_fabric(Path(directory))
         return
     with console_fabric(tmp_path_factory.mktemp("console"), tag="clweb", subnet_prefix="10.146") as local:
         yield local

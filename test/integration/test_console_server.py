@@ -125,7 +125,7 @@ async def test_a_viewer_reads_but_cannot_write_and_the_audit_log_names_the_user(
             assert (await socket.receive_json(timeout=90))["error"]["code"] == "permission_denied"
     assert not coordinator.state.workloads
     async with asyncio.timeout(90):
-        while not (denied := (await console.json("GET", "/v1/audit?action=CreateWorkload"))["records"]):
+        while not (denied := (await console.json("GET", "/v1/audit?namespace=shop&action=CreateWorkload"))["records"]):
             await asyncio.sleep(0.1)
     assert (denied[0]["actor"], denied[0]["outcome"], denied[0]["source"]) == ("user/vic", "denied", "127.0.0.1")
 

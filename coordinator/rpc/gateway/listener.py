@@ -96,6 +96,7 @@ class Gateway:
         """Takes no new requests and gives those under way `grace_s`."""
         if self._server is not None:
             self._server.close()
+        self._protocol.pre_shutdown()  # closes idle connections, of which browsers keep several
         if self._console is not None:
             await self._console.close()
         await self._protocol.shutdown(grace_s)
