@@ -8,6 +8,7 @@ import json
 import os
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
@@ -25,7 +26,8 @@ from cloudless.console.exchange import Exchange, Form, answer, read_form
 from cloudless.console.host import Api
 from cloudless.core.labels import COMPOSE_PROJECT, COMPOSE_UNNAMED
 from cloudless.deployed import compose_projects, compose_updates, kubernetes_kinds
-from cloudless.errors import CloudlessError, PermissionDenied, Unauthenticated, from_code
+from cloudless.deployed.compose_routes import former_routes
+from cloudless.errors import CloudlessError, NotFound, PermissionDenied, Unauthenticated, from_code
 from cloudless.manifest import Parsed, Source, parse
 from cloudless.manifest.problem import Problem
 from cloudless.manifest.workstation import Workstation
@@ -106,12 +108,13 @@ class _Deployed:
         compose_updates.check(self, parsed, consequence=_NOTHING)
 
     def listed(self, kind: str, keys: Iterable[tuple[str, str]], label: str) -> Iterator[Any]:
+        plural = "Ingresses" if kind == "Ingress" else f"{kind}s"
         for namespace in sorted({namespace for namespace, _ in keys}):
             options = {"namespace": namespace, "label_selector": label}
             while True:
-                asked = asyncio.run_coroutine_threadsafe(ask(self._api, f"List{kind}s", options=options), self._loop)
+                asked = asyncio.run_coroutine_threadsafe(ask(self._api, f"List{plural}", options=options), self._loop)
                 page = asked.result(_LIST_TIMEOUT_S)
-                yield from getattr(page, f"{kind.lower()}s")
+                yield from getattr(page, plural.lower())
                 if not page.next_page_token:
                     break
                 options["page_token"] = page.next_page_token
@@ -143,6 +146,12 @@ async def _serve(exchange: Exchange, *, dry_run: bool) -> web.Response:
         await asyncio.to_thread(deployed.check, parsed)
         calls = await loop.run_in_executor(_PARSER, lambda: list(write_calls(documents, dry_run=dry_run)))
         result["resources"] = await _write(api, calls, dry_run=dry_run)
+        if not any("error" in each for each in result["resources"]):
+            for kind, space, name in await asyncio.to_thread(former_routes, deployed, parsed):
+                deployed.note(f"note: {kind.lower()}/{name} is deleted, because no label states its route any more")
+                if not dry_run:
+                    with suppress(NotFound):
+                        await ask(api, f"Delete{kind}", namespace=space, name=name)
         if dry_run and not any("error" in each for each in result["resources"]):
             result["plan"] = await _placement(api, parsed, calls, warnings)
     return answer({"problems": _shown(problems), "warnings": _shown(warnings), **result})

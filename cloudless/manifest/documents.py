@@ -151,7 +151,9 @@ class Parsed:
     def documents(self) -> tuple[Document, ...]:
         """Every document in apply order, and within a kind in file order."""
         found = [document for name in (*_FIELD_OF.values(), "rest") for document in getattr(self, name)]
-        return tuple(sorted(found, key=lambda document: (document.kind.apply_order, document.kind.name)))
+        return tuple(
+            sorted(found, key=lambda document: (document.kind.apply_order, document.kind.name, document.rank()))
+        )
 
     def of(self, cls: type[D]) -> tuple[D, ...]:
         """The documents of one kind, in file order."""

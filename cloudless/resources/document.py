@@ -88,6 +88,10 @@ class Document:
         """The log schema of fields that an older coordinator would drop unnoticed; 0 if there are none."""
         return 0
 
+    def rank(self) -> int:
+        """Among documents of one kind, `apply` writes lower ranks first and `delete` removes them last."""
+        return 0
+
     def with_defaults(self) -> Self:
         """The document as the coordinator would store it."""
         return self

@@ -143,7 +143,8 @@ def run(
         kubernetes_kinds.check_kinds(deployed, found.manifests, consequence=_NOTHING)
         superseded = compose_updates.superseded(deployed, found, keep_used=False)
         spaces = found.namespaces
-        things = [(resources.load(each.kind), *each.key) for each in found.every if each.kind in kinds.APPLIED]
+        named = sorted((each for each in found.every if each.kind in kinds.APPLIED), key=lambda each: -each.rank())
+        things = [(resources.load(each.kind), *each.key) for each in named]
         for each in found.nodes:  # nobody takes a device out of the fabric by tidying up after a test
             app.note(f"node/{each.metadata.name} stays; to remove it: cloudlessctl node remove {each.metadata.name}")
     else:

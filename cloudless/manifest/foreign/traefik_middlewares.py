@@ -16,7 +16,7 @@ Settings: TypeAlias = dict[str, tuple[str, At]]  # the labels of one router, ser
 
 USES_MAX: Final = 64  # of one router, through chains too
 _HARMLESS: Final = re.compile(
-    r"(compress|retry|errors|circuitbreaker|contenttype)(\..*)?|buffering\.(mem.*|retryexpression)"
+    r"(compress|retry|errors|circuitbreaker|contenttype)(\..*)?|buffering\.(mem.*|retryexpression|maxresponsebodybytes)"
     r"|basicauth\.removeheader|stripprefix\.forceslash|redirectscheme\.port|ip(allow|white)list\.rejectstatuscode"
     r"|headers\.(accesscontrol.*|addvaryheader|customrequestheaders\.x-forwarded-(proto|ssl))"
 )
@@ -63,7 +63,7 @@ def effects_of(translation: Translation, names: str, at: At, defined: Mapping[st
             elif problem := _apply(effects, key, value):
                 translation.report(place, "", *problem)
             elif _HARMLESS.fullmatch(key):
-                translation.warn(place, "", "ignored: the routes are served without it")
+                translation.warn(place, "", f"ignored: the routes are served without {key[:80]}")
         # Traefik rejects such a middleware, and its routers with it.
         for kind, needed in (("basicauth", "users"), ("ipallowlist", "sourcerange"), ("ipwhitelist", "sourcerange")):
             if any(key.startswith(kind) for key in settings) and not any(f"{kind}.{needed}" in key for key in settings):
@@ -107,5 +107,5 @@ def _apply(effects: Effects, key: str, value: str) -> tuple[str, str] | None:
         case _ if _REROUTING.fullmatch(key) or key == "redirectscheme.scheme":
             effects.obstacle = f"{key.partition('.')[0]} is not supported"
         case _ if not _HARMLESS.fullmatch(key):
-            return UNPROTECTED, PROTECT
+            return f"{key[:80]}: {UNPROTECTED}", PROTECT
     return None

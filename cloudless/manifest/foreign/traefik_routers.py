@@ -100,7 +100,9 @@ def _router(translation: Translation, name: str, settings: Settings, middlewares
     (rule, at), texts = settings["rule"], _texts(settings)
     for key, (value, place) in settings.items():
         if not _ROUTER_KEYS.fullmatch(key) and (key, value) != ("tls.options", "default"):
-            translation.report(place, "", UNPROTECTED, PROTECT)  # TLS options can demand client certificates
+            translation.report(
+                place, "", f"{key[:80]}: {UNPROTECTED}", PROTECT
+            )  # TLS options can demand client certificates
     entries = {each: entry_point(each) for each in listed(texts.get("entrypoints", ""))}
     if entries and not any(entries.values()):
         what = (
@@ -136,7 +138,7 @@ def _backend(translation: Translation, router: Router, settings: Settings, ports
         if not key.startswith("loadbalancer.") or key == "loadbalancer.server.url":
             router.obstacle = f"the service's {key[:60]} is not supported"
         elif key not in (_PORT, _SCHEME) and (key, texts[key]) != ("loadbalancer.passhostheader", "true"):
-            translation.warn(at, "", "ignored: the routes are served without it")
+            translation.warn(at, "", f"ignored: the routes are served without {key[:80]}")
     port, scheme = texts.get(_PORT, str(min(ports, default=""))), texts.get(_SCHEME, "http").lower()
     if not (re.fullmatch("[0-9]{1,5}", port) and 0 < int(port) < 1 << 16):
         router.obstacle = f"its port is not known; set traefik.http.services.NAME.{_PORT}"

@@ -74,3 +74,7 @@ class IngressManifest(Document):
 
     def schema(self) -> int:
         return 16
+
+    def rank(self) -> int:
+        """An open / would serve /admin while the protected route is missing, and for good if writing that fails."""
+        return 0 if self.spec.basic_auth is not None or self.spec.allow_from else 1

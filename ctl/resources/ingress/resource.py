@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 from typing import Any, Final
 
 from cloudless.api.v1 import ingress_pb2
@@ -45,7 +44,7 @@ def _tls(ingress: Any) -> str:
 
 
 def _backend(to: Any) -> str:
-    return to.service + (f":{to.port}" if to.port else "") + (f" ({to.protocol})" if to.protocol else "")
+    return str(to.service) + (f":{to.port}" if to.port else "") + (f" ({to.protocol})" if to.protocol else "")
 
 
 def _next_step(certificate: Any) -> str:
@@ -108,14 +107,7 @@ def _describe(_app: App, ingress: Any) -> Iterator[str]:
     yield from block("Problems", map(safe, problems))
 
 
-def _put(app: App, documents: Sequence[Any], *, dry_run: bool) -> list[Any]:
-    """Protected routes come first. Otherwise an open / would serve /admin meanwhile, or for good if a write fails."""
-    order = sorted(documents, key=lambda each: each.spec.basic_auth is None and not each.spec.allow_from)
-    answers = {each.key: STUB.put(app, each, dry_run=dry_run) for each in order}
-    return [answers[each.key] for each in documents]
-
-
-_STANDARD: Final = standard(
+INGRESS: Final = standard(
     STUB,
     (
         Column("NAME", lambda ingress, _: ingress.metadata.name),
@@ -130,4 +122,3 @@ _STANDARD: Final = standard(
     describe=_describe,
     status=lambda ingress: plain(ingress.status),
 )
-INGRESS: Final = replace(_STANDARD, put=_put)

@@ -66,6 +66,11 @@ def test_rules_and_a_default_backend():
     assert {each.issuer for each in tls_of(of_kind(parsed)[0].spec).values()} == {"none"}
 
 
+def test_protected_routes_are_applied_first():
+    guarded = ingress({NGINX + "allowlist-source-range": "10.0.0.0/8"}, "x", rules=[rule(path="/admin")])
+    assert [each.metadata.name for each in of_kind(read(ingress(), guarded))] == ["x", "web"]
+
+
 def test_unknown_hosts_do_not_lead_around_a_protected_route():
     guarded = ingress({NGINX + "allowlist-source-range": "10.0.0.0/8"}, "admin", rules=[rule(path="/admin")])
     assert route(read(guarded, ingress(defaultBackend=backend())), "unknown", "/admin") is None
