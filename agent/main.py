@@ -28,7 +28,8 @@ from typing import Final, TextIO
 
 from cloudless import extras
 
-with extras.required("agent"):
+# structlog imports rich if it can, for tracebacks that we render ourselves. That takes 4 MiB.
+with extras.required("agent"), extras.hidden("rich"):
     from cloudless.agent import malloc_tuning
     from cloudless.agent.assembly import Agent
     from cloudless.agent.identity import enrollment

@@ -22,3 +22,16 @@ def required(extra: str) -> Iterator[None]:
             f"cloudless-{extra}: the extra [{extra}] is not installed (no module {package}); "
             f"run: {shlex.quote(sys.executable)} -m pip install 'cloudless[{extra}]'"
         ) from None
+
+
+@contextlib.contextmanager
+def hidden(package: str) -> Iterator[None]:
+    """Makes a package look uninstalled to the imports in the block, unless it is imported already."""
+    if package in sys.modules:
+        yield
+        return
+    sys.modules[package] = None  # type: ignore[assignment]
+    try:
+        yield
+    finally:
+        del sys.modules[package]

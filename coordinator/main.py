@@ -28,7 +28,8 @@ from typing import Any
 
 from cloudless import extras
 
-with extras.required("coordinator"):
+# structlog imports rich if it can, for tracebacks that we render ourselves. That takes 4 MiB.
+with extras.required("coordinator"), extras.hidden("rich"):
     import structlog
 
     from cloudless.build import version

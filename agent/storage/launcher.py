@@ -18,7 +18,6 @@ from typing import Final
 
 import structlog
 from prometheus_client import REGISTRY, Counter, Gauge, Metric
-from prometheus_client.parser import text_string_to_metric_families
 
 from cloudless.agent.network.addresses import gateway
 from cloudless.agent.network.subnets import Subnets
@@ -113,6 +112,8 @@ class StorageLauncher:
     def collect(self) -> Iterator[Metric]:
         """The process's metrics, for the agent's registry."""
         if self._child is not None:
+            from prometheus_client.parser import text_string_to_metric_families
+
             yield from text_string_to_metric_families(self._child.metrics)
 
     async def run(self, facts: Callable[[], NodeFacts], *, features_changed: Callable[[], None]) -> None:

@@ -1,0 +1,46 @@
+"""A feature that is not used costs the agent no memory and `cloudlessctl apply` no time, because it is not imported."""
+
+import subprocess
+import sys
+
+AGENT = """
+import cloudless.agent.main, cloudless.agent.device, cloudless.identity.renewal
+import cloudless.agent.runtime.containerd.runtime, cloudless.agent.runtime.process.runtime
+"""
+APPLY = """
+import cloudless.ctl.main
+assert cloudless.ctl.main.run(["apply", "--dry-run", "-f", "-"]) == 0
+"""
+WORKLOAD = """
+apiVersion: cloudless.dev/v1
+kind: Workload
+metadata: {name: one}
+spec: {containers: [{name: main, process: [/bin/true]}]}
+"""
+LIBRARIES = (
+    "rich pygments aiohttp boto3 botocore httpx acme requests numpy jsonschema cel_expr_python re2 wasmtime aioquic"
+)
+
+
+def imported(program: str, *packages: str) -> list[str]:
+    """The modules of these packages that the program imports."""
+    argv = [sys.executable, "-c", f"{program}\nimport sys; print(*sys.modules)"]
+    modules = subprocess.run(argv, input=WORKLOAD, stdout=subprocess.PIPE, text=True, check=True).stdout.split()
+    assert "cloudless.core.spec" in modules
+    return [name for name in modules if f"{name}.".startswith(tuple(f"{package}." for package in packages))]
+
+
+def test_the_agent_imports_no_unused_feature():
+    features = (
+        "agent.ingress agent.storage.s3 agent.storage.chunks agent.storage.repair agent.snapshots.worker "
+        "core.expressions core.workflow.advance core.workflow.graph resources.workflow builtin_worker "
+        "manifest client console coordinator ctl"
+    )
+    assert imported(AGENT, *LIBRARIES.split(), *(f"cloudless.{name}" for name in features.split())) == []
+
+
+def test_applying_a_workload_imports_no_other_kind():
+    kinds = ("ingress", "workflow", "bucket", "volume", "volumesnapshot", "autoscaler", "networkpolicy", "configmap")
+    packages = [f"cloudless.{side}resources.{kind}" for kind in kinds for side in ("", "ctl.")]
+    others = ("cloudless.manifest.foreign", "cloudless.console", "textual", "cryptography", "structlog")
+    assert imported(APPLY, *LIBRARIES.split(), *packages, *others) == []
