@@ -130,6 +130,10 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         ),
     },
     "Secret": {
+        "the certificates of ingresses come from secrets, and are stored as secrets": (
+            "cloudless/core/certificate.py coordinator/resources/certificate/{serving,state}.py "
+            "coordinator/resources/ingress/issuance/{controller,decisions}.py"
+        ),
         "the master key also seals the keys of buckets": (
             "coordinator/resources/bucket/{api,gateway_api,internal,key_api,keys,sealing,state}.py"
         ),
