@@ -1,4 +1,4 @@
-"""The console's fabric pages, and the layout that all pages share."""
+"""The console's fabric and administration pages, and the layout that all pages share."""
 
 from __future__ import annotations
 
@@ -97,8 +97,8 @@ def test_a_drain_shows_its_forecast_first_and_then_moves_the_replicas(fabric: Lo
     button(page, "Drain…").click()
     expect(dialog.get_by_role("listitem").filter(has_text="tenant")).to_contain_text(re.compile(f"Move.*{target}"))
     button(dialog, "Drain").click()
-    expect(header).to_contain_text(re.compile("Draining|Drained"))
-    fabric.wait_for(lambda: hosts() == {target}, what="the move", timeout_s=180, retry=(FailedPrecondition,))
+    expect(header).to_contain_text("Drained", timeout=240_000)
+    fabric.wait_for(lambda: hosts() == {target}, what="the move", retry=(FailedPrecondition,))
 
     button(page, "Uncordon").click()
     expect(header).to_contain_text("Ready")

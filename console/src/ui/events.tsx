@@ -86,6 +86,8 @@ const RESOURCE: Column<FabricEvent> = {
   hide: "tablet",
 };
 
+const DESCRIPTION: Column<FabricEvent> = { header: "Description", value: (event) => event.description, wrap: true };
+
 const COLUMNS: Column<FabricEvent>[] = [
   { header: "Time", value: (event) => Number(event.timeMs), cell: (event) => <Time ms={event.timeMs} />, width: 90 },
   {
@@ -96,9 +98,17 @@ const COLUMNS: Column<FabricEvent>[] = [
     hide: "phone",
   },
   RESOURCE,
-  { header: "Description", value: (event) => event.description, wrap: true },
+  {
+    ...DESCRIPTION,
+    cell: ({ resource, description }) => (
+      <>
+        <span className="only-tablet event-resource truncate">{resource}</span>
+        <span title={description}>{description}</span>
+      </>
+    ),
+  },
 ];
-const OWN_COLUMNS = COLUMNS.filter((column) => column !== RESOURCE);
+const OWN_COLUMNS = [...COLUMNS.slice(0, COLUMNS.indexOf(RESOURCE)), DESCRIPTION];
 
 interface EventTableProps {
   of: Loadable<FabricEvent[]>;

@@ -27,9 +27,9 @@ type Policy = Schema<"Policy">;
 const EFFECT_TONES: Record<string, Tone> = { Allow: "ok", Deny: "danger", Audit: "warn" };
 
 const COLUMNS: Column<Policy>[] = [
-  { header: "Name", width: 200, value: ({ metadata }) => metadata?.name },
-  { header: "Scope", value: ({ metadata }) => metadata?.namespace || "Whole fabric" },
-  { header: "Description", width: 420, hide: "tablet", value: ({ spec }) => spec?.description },
+  { header: "Name", value: ({ metadata }) => metadata?.name },
+  { header: "Scope", width: 130, value: ({ metadata }) => metadata?.namespace || "Whole fabric" },
+  { header: "Description", width: 440, hide: "tablet", value: ({ spec }) => spec?.description },
   { header: "Rules", width: 70, align: "right", hide: "phone", value: ({ spec }) => spec?.rules.length },
   timeColumn("Updated", ({ updatedAtMs }) => updatedAtMs),
 ];

@@ -14,9 +14,13 @@ function Forecast({ id, forecast }: { id: string; forecast: Schema<"SimulateResp
   const erased = here.filter(({ effect, name }) => effect === "erased" && name);
   // The simulation loses the node with its volumes. A drain moves them, so it cannot tell where their users go.
   const bound = new Set(volumes.flatMap(({ namespace, workloads }) => workloads.map((name) => `${namespace}/${name}`)));
-  const changes = forecast.changes.filter(({ namespace, workload }) => !bound.has(`${namespace}/${workload}`));
   const short = forecast.workloads.filter(
     (outlook) => outlook.placedAfter < outlook.placedBefore && !bound.has(`${outlook.namespace}/${outlook.name}`),
+  );
+  const affected = new Set(short.map(({ namespace, name }) => `${namespace}/${name}`));
+  // A replica that is pending anyway is no effect of the drain.
+  const changes = forecast.changes.filter(({ namespace, workload, change }) =>
+    change === "pending" ? affected.has(`${namespace}/${workload}`) : !bound.has(`${namespace}/${workload}`),
   );
   return (
     <>
@@ -83,7 +87,7 @@ function Forecast({ id, forecast }: { id: string; forecast: Schema<"SimulateResp
 }
 
 function MaintenanceDialog({ id, drain, onClose }: { id: string; drain: boolean; onClose(): void }) {
-  const forecast = useApi("Simulate", { dropNodes: [id] }, { everyMs: false });
+  const forecast = useApi("Simulate", { dropNodes: [id] }, { everyMs: 10_000 });
   const verb = drain ? "Drain" : "Cordon";
   return (
     <Confirm
@@ -91,7 +95,7 @@ function MaintenanceDialog({ id, drain, onClose }: { id: string; drain: boolean;
       action={verb}
       wide
       danger={drain}
-      disabled={forecast.isFetching}
+      disabled={!forecast.isFetchedAfterMount}
       done={drain ? `Draining ${id}` : `Cordoned ${id}`}
       onConfirm={() => call("UpdateNode", { id, cordoned: true, draining: drain || undefined })}
       onClose={onClose}
@@ -102,7 +106,7 @@ function MaintenanceDialog({ id, drain, onClose }: { id: string; drain: boolean;
           : "The node takes no new replicas until it is uncordoned. Its current replicas keep running."}
       </p>
       <h3>{drain ? "Forecast" : "Forecast, if its replicas have to leave later"}</h3>
-      <Async of={{ data: forecast.isFetching ? undefined : forecast.data, error: forecast.error }}>
+      <Async of={{ data: forecast.isFetchedAfterMount ? forecast.data : undefined, error: forecast.error }}>
         {(data) => <Forecast id={id} forecast={data} />}
       </Async>
     </Confirm>

@@ -7,13 +7,16 @@ const LEGEND: PathKind[] = ["direct", "punched", "relayed", "failed"];
 
 /** Nodes on an ellipse, around `centre` if there is one. Coordinates are percentages of the map. */
 export function NetworkMap({ centre, ring, paths }: { centre?: NodeView; ring: NodeView[]; paths: Path[] }) {
+  // An odd ring has a node at its top but none at its bottom.
+  const drop = ring.length % 2 ? (37 * (1 - Math.cos(Math.PI / ring.length))) / 2 : 0;
+  const middle = 48 + (ring.length > 1 ? drop : 0);
   const places = new Map(
     ring.map((view, index) => {
       const angle = (2 * Math.PI * index) / ring.length - (ring.length === 2 ? Math.PI : Math.PI / 2);
-      return [view.node.id, { view, x: 50 + 38 * Math.cos(angle), y: 47 + 37 * Math.sin(angle) }];
+      return [view.node.id, { view, x: 50 + 38 * Math.cos(angle), y: middle + 37 * Math.sin(angle) }];
     }),
   );
-  if (centre) places.set(centre.node.id, { view: centre, x: 50, y: 47 });
+  if (centre) places.set(centre.node.id, { view: centre, x: 50, y: middle });
   return (
     <div className="map-frame">
       <div className="map">
