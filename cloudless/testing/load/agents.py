@@ -48,6 +48,13 @@ def _literal(value: bytes, *, name_index: int) -> bytes:
     return bytes([0x40 | name_index, len(value)]) + value
 
 
+def _dialling(credentials: Credentials) -> ssl.SSLContext:
+    context = MutualTls.of(credentials).dialling
+    context.set_alpn_protocols(["h2"])
+    context.set_ecdh_curve("prime256v1")  # the only group that a real agent's gRPC offers
+    return context
+
+
 def _wall_clock_ms() -> int:
     return time.time_ns() // 1_000_000
 
@@ -94,6 +101,7 @@ class LoadAgent(asyncio.Protocol):
         self._buffer = bytearray()
         self._message = bytearray()
         self._transport: asyncio.Transport
+        self._context: ssl.SSLContext
         self._timer: asyncio.TimerHandle | None = None
 
     @classmethod
@@ -110,11 +118,10 @@ class LoadAgent(asyncio.Protocol):
     ) -> LoadAgent:
         """`on_word` is called when the agent is connected or lost, and when its assignments change or are renewed."""
         host, _, port = address.rpartition(":")
-        context = MutualTls.of(credentials).dialling
-        context.set_alpn_protocols(["h2"])
+        context = _dialling(credentials) if after is None else after._context
         authority = server_name(credentials.trust_domain)
         made = cls(name, authority, device, on_word)
-        made.network = network
+        made.network, made._context = network, context
         if after is not None:
             made.network, made.assigned, made._addresses = after.network, after.assigned, after._addresses
         await asyncio.get_running_loop().create_connection(

@@ -24,6 +24,8 @@ CHECK_S: Final = 5.0
 # keeps NATs from forgetting it; a minute later it is not. No clock: where this process stood still, the answer waits.
 _QUIET_CHECKS: Final = 2
 _SILENT_CHECKS: Final = 14
+# One TLS record. OpenSSL's output buffer keeps the size of the largest write, for each of thousands of connections.
+_WRITE_BYTES_MAX: Final = 16 * 2**10
 _UNSENT_BYTES_LOW: Final = 2**16
 # Of those that come together: while they are begun, no other connection is heard, nor any other coordinator.
 _CALLS_PER_TURN: Final = 32
@@ -260,7 +262,8 @@ class Connection(asyncio.Protocol):
                 break
             if not data:
                 break
-            self._transport.write(data)
+            for start in range(0, len(data), _WRITE_BYTES_MAX):
+                self._transport.write(data[start : start + _WRITE_BYTES_MAX])
         if self._session is None:
             return
         for waiting, stream in self._draining.items():
