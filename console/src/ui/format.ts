@@ -55,6 +55,7 @@ export function plural(count: Numeric, noun: string, nouns = `${noun}s`): string
 }
 
 export function capitalize(text: string): string {
+  if (text.startsWith("cloudlessctl")) return text;
   return text.charAt(0).toUpperCase() + text.slice(1);
 }
 

@@ -96,6 +96,13 @@ export function Tabs({ tabs, param = "tab" }: { tabs: (Tab | false | undefined)[
   const [id, select] = useParam(param, shown[0]?.id);
   const selected = shown.find((tab) => tab.id === id) ?? shown[0];
   const prefix = useId();
+  const selectedId = prefix + selected?.id;
+  // On a phone, the tab that the URL selects may be beyond the edge.
+  useEffect(() => {
+    const tab = document.getElementById(selectedId);
+    const list = tab?.parentElement;
+    if (tab && list) list.scrollLeft = tab.offsetLeft - list.offsetLeft - (list.clientWidth - tab.offsetWidth) / 2;
+  }, [selectedId]);
   const onKeyDown = (event: KeyboardEvent, index: number) => {
     const to = { ArrowLeft: index - 1, ArrowRight: (index + 1) % shown.length, Home: 0, End: -1 }[event.key];
     const tab = to === undefined ? undefined : shown.at(to);

@@ -96,7 +96,7 @@ const COLUMNS: Column<Bucket>[] = [
 
 export function BucketsPage() {
   return (
-    <Page title="Buckets">
+    <Page title="Buckets" description="S3-compatible storage, with copies on several nodes.">
       <Table
         label="buckets"
         of={useList("ListBuckets", useNamespace().scope, (page) => page.buckets)}

@@ -95,7 +95,6 @@ function Paging({ next }: { next: string }) {
   const forward = () => {
     setBefore({ ...before, [next]: page });
     setParams({ page: next });
-    scrollTo(0, 0);
   };
   return (
     <div className="row object-paging">
@@ -197,6 +196,7 @@ export function ObjectBrowser({ namespace, bucket }: Place) {
         </FileButton>
       </div>
       <Uploads {...place} />
+      <Paging key={prefix + starts} next={data?.nextPageToken ?? ""} />
       <DropZone hint="Drop files to upload them here" onFiles={onFiles}>
         <Table
           label="objects"
@@ -211,7 +211,6 @@ export function ObjectBrowser({ namespace, bucket }: Place) {
           }
         />
       </DropZone>
-      <Paging key={prefix + starts} next={data?.nextPageToken ?? ""} />
       {naming && <FolderDialog prefix={prefix} onClose={() => setNaming(false)} />}
       {deleting !== undefined && (
         <Confirm

@@ -144,7 +144,7 @@ export function SnapshotTable({ of, ofOneVolume }: { of: Loadable<Snapshot[]>; o
 
 export function SnapshotsPage() {
   return (
-    <Page title="Snapshots">
+    <Page title="Snapshots" description="Copies of volumes, stored apart from them.">
       <SnapshotTable of={useLive("WatchVolumeSnapshots", useNamespace().scope)} />
     </Page>
   );

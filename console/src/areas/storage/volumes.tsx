@@ -97,7 +97,7 @@ const COLUMNS: Column<Volume>[] = [
 
 export function VolumesPage() {
   return (
-    <Page title="Volumes">
+    <Page title="Volumes" description="Disk space on one node that outlives replicas.">
       <Table
         label="volumes"
         of={useLive("WatchVolumes", useNamespace().scope)}

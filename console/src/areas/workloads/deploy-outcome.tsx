@@ -193,11 +193,7 @@ export function Plan({ outcome: { resources, plan }, action }: { outcome: Outcom
   );
 }
 
-const PROGRESS: Column<Workload>[] = [
-  NAME,
-  statusColumn(workloadStatus, 130),
-  { ...READY, hide: undefined, width: 110 },
-];
+const PROGRESS: Column<Workload>[] = [NAME, statusColumn(workloadStatus, 130), READY];
 
 function Progress({ written }: { written: Written[] }) {
   const spaces = new Set(written.map((resource) => resource.namespace));

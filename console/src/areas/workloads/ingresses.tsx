@@ -102,13 +102,14 @@ export function IngressLinks({ namespace, services }: { namespace: string; servi
 
 function ingressStatus({ status }: Ingress): Status {
   if (status?.ready) return ["ok", "Ready"];
-  return ["warn", status?.problems.find((problem) => !problem.warning)?.reason ?? "Pending"];
+  const reason = status?.problems.find((problem) => !problem.warning)?.reason ?? "Pending";
+  return ["warn", reason.replace(/\B[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`)];
 }
 
 const COLUMNS: Column<Ingress>[] = [
   NAME,
   NAMESPACE,
-  statusColumn(ingressStatus, 160),
+  { ...statusColumn(ingressStatus, 170), hide: "phone" },
   {
     header: "URLs",
     value: (ingress) =>
@@ -117,14 +118,13 @@ const COLUMNS: Column<Ingress>[] = [
         .join(" "),
     cell: (ingress) => <RouteLinks routes={routesOf(ingress).slice(0, 5)} />,
     wrap: true,
-    hide: "phone",
   },
   CREATED,
 ];
 
 export function IngressesPage() {
   return (
-    <Page title="Ingresses">
+    <Page title="Ingresses" description="Routes from outside the fabric to services.">
       <Table
         label="ingresses"
         of={useLive("WatchIngresses", useNamespace().scope)}

@@ -61,7 +61,7 @@ function rounded(text: string): string {
 }
 
 const REJECTIONS: Column<Rejection>[] = [
-  { header: "Filter", value: (rejection) => rejection.filter, width: 120, hide: "phone" },
+  { header: "Filter", value: (rejection) => rejection.filter, width: 100 },
   { header: "Reason", value: (rejection) => rounded(capitalize(rejection.reason)), wrap: true },
   { header: "Nodes", value: countOf, cell: someNodes, wrap: true },
 ];

@@ -36,7 +36,7 @@ type ContainerStatus = Schema<"ContainerStatus">;
 export function ReplicasPage() {
   const replicas = useLive("WatchReplicas", { ...useNamespace().scope, omitScores: true });
   return (
-    <Page title="Replicas">
+    <Page title="Replicas" description="The running copies of all workloads.">
       <ReplicaTable of={replicas} />
     </Page>
   );

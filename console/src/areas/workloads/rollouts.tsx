@@ -24,10 +24,10 @@ type Revision = Schema<"WorkloadRevision">;
 type Run = Schema<"JobRun">;
 
 const NOTICES: Record<string, [Tone, string]> = {
-  ROLLOUT_PHASE_PAUSED: ["warn", "The rollout is paused"],
-  ROLLOUT_PHASE_AWAITING_PROMOTION: ["info", "The rollout waits for promotion"],
-  ROLLOUT_PHASE_FAILED: ["danger", "The rollout failed"],
-  ROLLOUT_PHASE_ROLLED_BACK: ["warn", "The rollout was rolled back"],
+  ROLLOUT_PHASE_PAUSED: ["warn", "Rollout paused"],
+  ROLLOUT_PHASE_AWAITING_PROMOTION: ["info", "Rollout waiting"],
+  ROLLOUT_PHASE_FAILED: ["danger", "Rollout failed"],
+  ROLLOUT_PHASE_ROLLED_BACK: ["warn", "Rolled back"],
 };
 
 /** Shown while a rollout needs a decision, or has gone wrong. */
@@ -46,7 +46,7 @@ export function RolloutNotice({ workload }: { workload: Workload }) {
         <div className="grow">
           <p className="strong">
             {notice[1]}
-            {promotes && steps > 0 && ` at canary step ${Math.min(rollout.step + 1, steps)} of ${steps}`}
+            {promotes && steps > 0 && ` at step ${Math.min(rollout.step + 1, steps)} of ${steps}`}
           </p>
           <p>
             <Prose text={capitalize(rollout.message)} />

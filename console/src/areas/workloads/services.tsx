@@ -43,15 +43,15 @@ function portsOf({ spec, nodePorts }: Service): string {
 const COLUMNS: Column<Service>[] = [
   NAME,
   NAMESPACE,
-  statusColumn(serviceStatus, 140),
-  { header: "Address", value: addressOf, width: 150, hide: "phone" },
+  statusColumn(serviceStatus, 130),
+  { header: "Address", value: addressOf, width: 120 },
   { header: "Ports", value: portsOf, hide: "tablet" },
   CREATED,
 ];
 
 export function ServicesPage() {
   return (
-    <Page title="Services">
+    <Page title="Services" description="Stable names and addresses inside the fabric.">
       <Table
         label="services"
         of={useLive("WatchServices", useNamespace().scope)}

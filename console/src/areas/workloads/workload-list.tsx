@@ -16,8 +16,7 @@ export const READY: Column<Workload> = {
   header: "Ready",
   value: (workload) => readiness(workload)?.[0],
   cell: (workload) => <Readiness workload={workload} />,
-  width: 130,
-  hide: "phone",
+  width: 110,
 };
 
 const COLUMNS: Column<Workload>[] = [
@@ -25,7 +24,7 @@ const COLUMNS: Column<Workload>[] = [
   NAMESPACE,
   { header: "Type", value: typeOf, width: 90, hide: "tablet" },
   { header: "Image", value: (workload) => sourcesOf(workload.spec), hide: "tablet" },
-  statusColumn(workloadStatus, 140),
+  statusColumn(workloadStatus, 126),
   READY,
   CREATED,
 ];
@@ -36,6 +35,7 @@ export function WorkloadsPage() {
   return (
     <Page
       title="Workloads"
+      description="The services and jobs that the fabric runs."
       actions={
         <Can rpc="ApplyWorkloads">
           <LinkButton href="/deploy" variant="primary" icon={Plus}>

@@ -52,7 +52,7 @@ function Figures({ workload, replicas }: { workload: Workload; replicas: Replica
   const nodes = new Set(replicas?.flatMap(({ nodeId }) => nodeId || []));
   const { rollout, status, spec } = workload;
   return (
-    <div className="stats">
+    <div className="stats workload-figures">
       <Stat
         label={hasRuns(workload) ? "Completions" : "Ready"}
         value={
