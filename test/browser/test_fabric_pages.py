@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
-from playwright.sync_api import Locator, Page, Route, expect
+from playwright.sync_api import Locator, Page, Route, WebSocketRoute, expect
 
 from cloudless.dev.fabric import LocalFabric
 from cloudless.errors import FailedPrecondition
@@ -82,19 +82,19 @@ def test_a_drain_shows_its_forecast_first_and_then_moves_the_replicas(fabric: Lo
     page = visit(f"/nodes/{target}")
     dialog, header = page.get_by_role("dialog"), page.locator(".page-header")
 
-    button(page, "Cordon…").click()
+    button(page, "Cordon").click()
     button(dialog, "Cordon").click()
     expect(header).to_contain_text("Cordoned")
     go(page, f"/nodes/{source}")
     expect(header).to_contain_text(source)
-    button(page, "Drain…").click()
+    button(page, "Drain").click()
     expect(dialog).to_contain_text("default/tenant: 0 of 1 placed")
     assert not violations_in_both_themes(page)
     button(dialog, "Cancel").click()
     assert "Draining" not in ctl(fabric, "get", "node", source).stdout
 
     ctl(fabric, "uncordon", target)
-    button(page, "Drain…").click()
+    button(page, "Drain").click()
     expect(dialog.get_by_role("listitem").filter(has_text="tenant")).to_contain_text(re.compile(f"Move.*{target}"))
     button(dialog, "Drain").click()
     expect(header).to_contain_text("Drained", timeout=240_000)
@@ -153,6 +153,21 @@ def test_a_list_works_by_keyboard_and_keeps_its_state_in_the_url(visit: Visit) -
     expect(page).to_have_url(re.compile(r"/nodes/laptop\?ns=home$"))
 
 
+def fake_node_watch(page: Page, replies: Callable[[str], list[dict[str, Any]]]) -> None:
+    """From the next page load on, answers each watch of nodes with the frames that `replies` gives for its URL."""
+
+    def answer(socket: WebSocketRoute, frame: dict[str, Any]) -> None:
+        if "csrfToken" in frame:
+            socket.send(json.dumps({"ready": True}))
+        elif frame.get("open", "").startswith("/v1/nodes:watch"):
+            for reply in replies(frame["open"]):
+                socket.send(json.dumps({"id": frame["id"], **reply}))
+
+    page.route_web_socket(
+        "**/console/streams", lambda socket: socket.on_message(lambda text: answer(socket, json.loads(text)))
+    )
+
+
 def test_the_map_probes_one_page_of_a_large_fabric(visit: Visit) -> None:
     """The nodes and their paths are made up: one machine has neither NATs nor 5,000 agents."""
     nodes = [
@@ -162,23 +177,13 @@ def test_the_map_probes_one_page_of_a_large_fabric(visit: Visit) -> None:
     paths = {"n1": {"kind": "relayed", "relay": "n7:1"}, "n2": {"kind": "punched"}, "n3": None}
     probed = set()
 
-    def serve_nodes(socket: Any) -> None:
-        def answer(text: str) -> None:
-            frame = json.loads(text)
-            if "csrfToken" in frame:
-                socket.send(json.dumps({"ready": True}))
-            elif frame.get("open", "").startswith("/v1/nodes:watch"):
-                messages = [*({"node": node, "revision": "0"} for node in nodes), {"synced": True, "revision": "1"}]
-                socket.send(json.dumps({"id": frame["id"], "messages": messages}))
-
-        socket.on_message(answer)
-
     def serve_path(route: Route) -> None:
         probed.add(target := route.request.url.rpartition("=")[2])
         route.fulfill(json={"path": paths.get(target, {"kind": "direct"})})
 
     page = visit("/policies")
-    page.route_web_socket("**/console/streams", serve_nodes)
+    messages = [*({"node": node, "revision": "0"} for node in nodes), {"synced": True, "revision": "1"}]
+    fake_node_watch(page, lambda _: [{"messages": messages}])
     page.route("**/v1/nodes/*/path?*", serve_path)
     page.goto("/network")
     kinds = ["Relayed", "Direct via NAT", "No path", *["Direct"] * 9]
@@ -186,6 +191,34 @@ def test_the_map_probes_one_page_of_a_large_fabric(visit: Visit) -> None:
     expect(row(page, "Relayed")).to_contain_text("Through n7")
     assert probed == {f"n{number}" for number in range(1, 13)}
     assert page.locator(".map .edge-relayed").count() == 1
+
+
+def test_a_list_resumes_its_watch_and_starts_over_if_the_revision_is_compacted(visit: Visit) -> None:
+    def state(revision: str, *names: str) -> dict[str, Any]:
+        nodes = [{"node": {"node": {"id": name}}, "revision": "0"} for name in names]
+        return {"messages": [*nodes, {"synced": True, "revision": revision}]}
+
+    def failure(code: str) -> dict[str, Any]:
+        return {"end": True, "error": {"code": code}}
+
+    script = [
+        [state("5", "a", "b"), {"messages": [{"deletedId": "a", "revision": "6"}]}, failure("unavailable")],
+        [failure("compacted")],
+        [{"messages": state("9", "half")["messages"][:1]}, failure("unavailable")],
+        [state("9", "c", "d"), {"messages": [{"deletedId": "d", "revision": "10"}]}],
+    ]
+    asked = []
+
+    def replies(url: str) -> list[dict[str, Any]]:
+        asked.append(url.rpartition("fromRevision=")[2])
+        return script[min(len(asked), len(script)) - 1]
+
+    page = visit("/policies")
+    fake_node_watch(page, replies)
+    page.goto("/nodes")
+    expect(page.get_by_role("table").get_by_role("link")).to_have_text(["c"])
+    assert asked[:4] == ["0", "6", "0", "0"]
+    expect(page.get_by_text("Disconnected.")).to_have_count(0)
 
 
 def assert_markup_is_text(page: Page, *, times: int) -> None:
@@ -204,7 +237,7 @@ def test_markup_that_users_store_stays_text(fabric: LocalFabric, visit: Visit) -
     assert_markup_is_text(page, times=1)
     page.get_by_role("link", name="markup").click()
     assert_markup_is_text(page, times=2)
-    button(page, "Delete…").click()
+    button(page, "Delete").click()
     button(dialog, "Delete").click()
     expect(row(page, "no-latest")).to_be_visible()
     expect(row(page, "markup")).to_have_count(0)
@@ -257,7 +290,7 @@ PAGES = {
     "/": "default/transcode",
     "/nodes": "home/cellar",
     "/nodes/laptop": "Owner's terms",
-    "/network": "Round trip",
+    "/network": re.compile("Round trip|No paths to show"),  # the overlay needs a network interface
     "/events?events-q=enrolled": "total",
     "/users": "victor",
     "/tokens?tab=join": "Admits",
@@ -274,10 +307,10 @@ def test_the_pages_are_accessible_in_both_themes_and_fit_a_phone(visit: Visit) -
     problems = []
     for path, text in PAGES.items():
         go(page, path)
-        page.set_viewport_size(desktop)  # type: ignore[arg-type]
+        page.set_viewport_size(desktop)
         expect(page.get_by_role("main")).to_contain_text(text)
         problems += violations_in_both_themes(page)
-        page.set_viewport_size(phone)  # type: ignore[arg-type]
+        page.set_viewport_size(phone)
         if page.evaluate("document.documentElement.scrollWidth > innerWidth"):
             problems.append(f"{path} is wider than a phone")
     assert not problems

@@ -229,5 +229,12 @@ export function Table<Row>(props: TableProps<Row>) {
 
 /** A column of relative times, hidden on a phone. */
 export function timeColumn<Row>(header: string, ms: (row: Row) => Numeric): Column<Row> {
-  return { header, width: 100, hide: "phone", value: (row) => Number(ms(row)), cell: (row) => <Time ms={ms(row)} /> };
+  return {
+    header,
+    width: 100,
+    align: "right",
+    hide: "phone",
+    value: (row) => Number(ms(row)),
+    cell: (row) => <Time ms={ms(row)} />,
+  };
 }

@@ -117,7 +117,7 @@ export function PolicyPage({ namespace, name }: { namespace: string; name: strin
       title={name}
       crumbs={[["Policies", "/policies"]]}
       description={policy?.spec?.description}
-      actions={policy && mayDelete && <Button onClick={() => setDeleting(true)}>Delete…</Button>}
+      actions={policy && mayDelete && <Button onClick={() => setDeleting(true)}>Delete</Button>}
     >
       <Async of={{ data: policy, error: query.error }}>
         {({ spec, updatedAtMs }) => {

@@ -127,9 +127,9 @@ export function Maintenance({ view: { node } }: { view: NodeView }) {
           Uncordon
         </Button>
       ) : (
-        <Button onClick={() => setOpen("cordon")}>Cordon…</Button>
+        <Button onClick={() => setOpen("cordon")}>Cordon</Button>
       )}
-      {!node.draining && <Button onClick={() => setOpen("drain")}>Drain…</Button>}
+      {!node.draining && <Button onClick={() => setOpen("drain")}>Drain</Button>}
       {open && <MaintenanceDialog id={node.id} drain={open === "drain"} onClose={() => setOpen(undefined)} />}
     </>
   );

@@ -111,6 +111,11 @@ function Coordinators({ status }: { status: Status }) {
           </li>
         );
       })}
+      {status.role === "follower" && (
+        <li className="hint">
+          Reported by {status.coordinatorId}. Only the leader knows whether every member answers.
+        </li>
+      )}
     </ul>
   );
 }
