@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import logging
 import os
 import secrets
 from collections.abc import AsyncGenerator, AsyncIterator
@@ -20,6 +21,7 @@ from cloudless.console.server import Console
 from cloudless.console.static import Pages
 from cloudless.contexts import Context
 from cloudless.errors import FailedPrecondition, Unauthenticated
+from cloudless.identity.channel import LINEARIZABLE, STALE
 from cloudless.identity.credentials import Credentials
 
 ADDRESS: Final = "127.0.0.1"
@@ -32,7 +34,7 @@ class LocalHost:
 
     methods: tuple[str, ...] = ("key",)
 
-    def __init__(self, context: Context, *, namespace: str, clock: Clock, timeout_ms: int) -> None:
+    def __init__(self, context: Context, *, namespace: str, clock: Clock, timeout_ms: int, stale: bool = False) -> None:
         self.namespace, self.context = namespace, context.name
         self._clock = clock
         self._secret = os.urandom(32)
@@ -46,6 +48,7 @@ class LocalHost:
             timeout_ms=timeout_ms,
             # The addresses of CLOUDLESS_API may be a relay, behind which the coordinators' own are unreachable.
             on_learnt=None if context.name == "environment" else lambda _: None,
+            consistency=STALE if stale else LINEARIZABLE,
             on_rotated=self._rotated,
         )
         self.transport.timeout_hint = "--request-timeout gives it more time"
@@ -112,7 +115,8 @@ def _digest(key: str) -> bytes:
 async def serving(host: LocalHost, *, port: int = 0, pages: Pages | None = None) -> AsyncIterator[str]:
     """Yields the console's origin, and closes the host's transport at the end. Raises FailedPrecondition."""
     console = Console(host, pages)
-    server = web.Server(console.handle, handler_cancellation=True, access_log=None)
+    quiet = logging.Logger("aiohttp.server", logging.CRITICAL)  # it would print a traceback for each malformed request
+    server = web.Server(console.handle, handler_cancellation=True, access_log=None, logger=quiet)
     runner = web.ServerRunner(server, shutdown_timeout=_STOP_GRACE_S)
     await runner.setup()
     try:

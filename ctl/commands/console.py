@@ -58,13 +58,10 @@ async def _serve(app: App, user: str, port: int, directory: Path | None) -> None
             reason="ConsoleUnavailable",
             remedy=f"run: {sys.executable} -m pip install aiohttp",
         ) from None
-    from cloudless.config import LogConfig
-    from cloudless.observe import log
-
-    log.configure(LogConfig(level="error", format="text"), "cloudlessctl")
+    _log_to_stderr()
     timeout_ms = app.settings.request_timeout_ms
     context = app.context
-    host = LocalHost(context, namespace=app.namespace, clock=app.clock, timeout_ms=timeout_ms)
+    host = LocalHost(context, namespace=app.namespace, clock=app.clock, timeout_ms=timeout_ms, stale=app.stale)
     app.flush_lines()
     async with serving(host, port=port) as origin:
 
@@ -81,6 +78,14 @@ async def _serve(app: App, user: str, port: int, directory: Path | None) -> None
             loop = asyncio.get_running_loop()
             _on_enter(lambda: loop.call_soon_threadsafe(lambda: app.print(new_url())))
         await asyncio.Event().wait()
+
+
+def _log_to_stderr() -> None:
+    """By default, structlog prints to stdout, and its tracebacks show local variables such as credentials."""
+    import structlog
+
+    processors = [structlog.processors.format_exc_info, structlog.dev.ConsoleRenderer(colors=False)]
+    structlog.configure(processors=processors, logger_factory=structlog.PrintLoggerFactory(sys.stderr))  # type: ignore[arg-type]
 
 
 def redirect_file(directory: Path, url: str) -> str:
