@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from dataclasses import replace
+from functools import partial
+from itertools import groupby
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api.v1 import ingress_pb2
 from cloudless.ctl.app import App
@@ -13,10 +16,15 @@ from cloudless.ctl.resources.describe import block, labels, pair, rows
 from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.standard import standard
 from cloudless.ctl.resources.stub import Stub
+from cloudless.errors import CloudlessError
 from cloudless.resources import registered
+
+if TYPE_CHECKING:
+    from cloudless.resources.document import Document
 
 STUB: Final = Stub(registered("Ingress"), "Ingress", ingress_pb2)
 _LISTED_MAX: Final = 3
+_IN_ORDER_MAX: Final = 32  # so few are written in order, so that one may take the route that an earlier one gives up
 
 
 def some(names: Sequence[str]) -> str:
@@ -107,7 +115,21 @@ def _describe(_app: App, ingress: Any) -> Iterator[str]:
     yield from block("Problems", map(safe, problems))
 
 
-INGRESS: Final = standard(
+def _put(app: App, documents: Sequence[Document], *, dry_run: bool) -> list[Any]:
+    """Many are written side by side, so that they share the log's syncs; but one rank after the other."""
+    from cloudless.ctl.client.client import gather
+
+    answers = []
+    for _, group in groupby(documents, key=lambda document: document.rank()):
+        puts = [partial(STUB.put, app, document, dry_run=dry_run) for document in group]
+        answers += gather(puts) if len(puts) > _IN_ORDER_MAX else [put() for put in puts]
+        for answer in answers:
+            if isinstance(answer, CloudlessError):
+                raise answer
+    return answers
+
+
+_STANDARD: Final = standard(
     STUB,
     (
         Column("NAME", lambda ingress, _: ingress.metadata.name),
@@ -122,3 +144,4 @@ INGRESS: Final = standard(
     describe=_describe,
     status=lambda ingress: plain(ingress.status),
 )
+INGRESS: Final = replace(_STANDARD, put=_put)

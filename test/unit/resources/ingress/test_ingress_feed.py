@@ -146,7 +146,10 @@ async def test_the_status_says_why_a_name_does_not_work(coordinator, ctl):
         await shown("NodeSilent", "ServiceMissing")
         await vps.report(reason="PortTaken", message="port 80 is in use")
         await shown("PortTaken", "ServiceMissing")
-        assert "default/web: node vps runs no proxy: port 80 is in use" in await ctl("doctor", code=1)
+        while "default/web" not in (found := await ctl("doctor", code=1)):
+            assert "reachable" in found, found
+            assert "c1 answers" not in found, found  # doctor gives a coordinator only seconds
+        assert "default/web: node vps runs no proxy: port 80 is in use" in found
         await vps.report(revision=(await vps.table()).revision, addresses=[":8080"])
         await ctl("apply -f -", SERVICE.replace("backends: [{addresses: [192.0.2.9]}]", "workload: web"))
         await shown("PortMissing")
