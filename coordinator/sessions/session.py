@@ -137,6 +137,7 @@ class AgentSession:
             self._granting = Granting(signer, node_id, clock, patches=hello.assignment_patches)
         self._catalogue = catalogue if hello.catalogue else None  # None: it was not asked for
         self._catalogue_version = 0  # that the node has
+        self._catalogue_due = True  # only when the dispatcher says so: it paces thousands of sessions
         self._catalogue_offered = (hello.catalogue_digest, hello.catalogue_revision)  # until it is looked up
         self._current = asyncio.Event()  # the state here is as new as any that the node has been shown
         self._maps = maps
@@ -170,6 +171,7 @@ class AgentSession:
     def catalogue_changed(self) -> None:
         """Tells the node where services lead now, if it wants to know."""
         if self._catalogue is not None:
+            self._catalogue_due = True
             self._write_due.set()
 
     def network_changed(self) -> None:
@@ -360,7 +362,8 @@ class AgentSession:
                 if self._heartbeat_ack is None and self._wanted_interval_ms() < self._asked_ms:
                     # A short lease could end before the next heartbeat. This answers none, so it renews nothing.
                     await self._send(heartbeat_ack=self._acknowledgement(0))
-            if self._catalogue is not None and self._current.is_set():
+            if self._catalogue is not None and self._catalogue_due and self._current.is_set():
+                self._catalogue_due = False
                 await self._send_catalogue(self._catalogue)
             if self._ingress is not None and self._current.is_set():
                 await self._send_ingress()
