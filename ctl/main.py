@@ -24,6 +24,7 @@ from cloudless.ctl.cli.tree import PROGRAM, root
 from cloudless.ctl.cli.typer_internals import NoArgsIsHelpError
 from cloudless.ctl.terminal import signals, streams
 from cloudless.ctl.terminal.terminal import harmless
+from cloudless.deferred_imports import deferred
 from cloudless.errors import CloudlessError, InvalidArgument
 from cloudless.file_errors import explained
 
@@ -139,7 +140,8 @@ def _run_whole() -> int:
     # Before gRPC is imported: what it would write about a broken handshake is said better by our own error.
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
     streams.prepare()
-    code = run()
+    with deferred("google.protobuf.internal.python_message"):  # used only where protobuf has no C extension
+        code = run()
     try:
         streams.flush()
     except OSError:  # `run` has said so

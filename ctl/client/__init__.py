@@ -2,3 +2,9 @@
 
 May import: `terminal`.
 """
+
+from cloudless.deferred_imports import deferred
+
+# Most commands use only the blocking API of gRPC, and its asyncio API takes a tenth of their time to import.
+with deferred("asyncio", "grpc.aio"):
+    import cloudless.identity.channel  # noqa: F401

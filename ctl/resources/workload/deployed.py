@@ -26,9 +26,11 @@ class DeployedResources:
 
     def listed(self, kind: str, keys: Iterable[tuple[str, str]], label: str) -> Iterator[Any]:
         spaces = sorted({namespace for namespace, _ in keys})
+        if not spaces:
+            return
         resource = WORKLOAD if kind == "Workload" else resources.load(registered(kind))
         asked = [partial(resource.items, self._app, Query(namespace, selector=label)) for namespace in spaces]
-        for answer in gather(asked) if asked else ():
+        for answer in gather(asked):
             if isinstance(answer, CloudlessError):
                 raise answer
             yield from answer[0]

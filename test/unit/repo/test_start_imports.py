@@ -42,5 +42,22 @@ def test_the_agent_imports_no_unused_feature():
 def test_applying_a_workload_imports_no_other_kind():
     kinds = ("ingress", "workflow", "bucket", "volume", "volumesnapshot", "autoscaler", "networkpolicy", "configmap")
     packages = [f"cloudless.{side}resources.{kind}" for kind in kinds for side in ("", "ctl.")]
-    others = ("cloudless.manifest.foreign", "cloudless.console", "textual", "cryptography", "structlog")
+    others = ("cloudless.manifest.foreign", "cloudless.console", "textual", "cryptography", "structlog", "asyncio")
     assert imported(APPLY, *LIBRARIES.split(), *packages, *others) == []
+
+
+def test_the_deferred_asyncio_api_of_grpc_works():
+    program = """
+import grpc
+
+async def call():
+    async with grpc.aio.insecure_channel("unix:/nonexistent") as channel:
+        try:
+            await channel.unary_unary("/a/b")(b"")
+        except grpc.aio.AioRpcError:
+            return "refused"
+
+import asyncio.events
+assert asyncio.run(call()) == "refused"
+"""
+    assert imported(APPLY + program, "grpc.aio._channel") == ["grpc.aio._channel"]

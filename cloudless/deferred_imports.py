@@ -1,0 +1,42 @@
+"""Postpones modules that a library imports unconditionally and a short command rarely uses.
+
+`importlib.util.LazyLoader` cannot do this: a later `import` statement reads the module's spec, which loads it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import importlib
+import sys
+import threading
+from collections.abc import Iterator
+from types import ModuleType
+from typing import Any, Final
+
+_replacing: Final = threading.Lock()
+
+
+class _Deferred(ModuleType):
+    def __getattr__(self, attribute: str) -> Any:
+        _withdraw(self.__name__)
+        return getattr(importlib.import_module(self.__name__), attribute)
+
+
+@contextlib.contextmanager
+def deferred(*names: str) -> Iterator[None]:
+    """Whoever imports one of these modules in the block gets a proxy, which imports it when an attribute is first read.
+
+    The block must not import a submodule of one, which would then be executed twice."""
+    for name in names:
+        sys.modules.setdefault(name, _Deferred(name))
+    try:
+        yield
+    finally:
+        for name in names:
+            _withdraw(name)
+
+
+def _withdraw(name: str) -> None:
+    with _replacing:
+        if isinstance(sys.modules.get(name), _Deferred):
+            del sys.modules[name]
