@@ -137,7 +137,7 @@ def _rejections(
     prefix = f"{ingress.metadata.namespace}/{ingress.metadata.name}/"
     for route in routes:
         if (why := report.rejected.get(prefix + route.number)) is not None:
-            message = f"node {node_id} does not serve {route.host}{route.path}: {why}"
+            message = f"node {node_id} reports for {route.host}{route.path}: {why}"
             yield IngressProblem("RouteRejected", message, host=route.host)
     for host in hosts_of(ingress.spec):
         if host and (why := report.rejected.get(host)) is not None:

@@ -46,6 +46,17 @@ HOMONYM = "the word means something else here"
 # By kind and reason: paths separated by spaces, with alternatives in braces.
 EXCEPTIONS: dict[str, dict[str, str]] = {
     "Autoscaler": {"the scaling algorithm": "coordinator/core/autoscaling/{behavior,decision,targets}.py"},
+    "Ingress": {
+        "the proxy on ingress nodes": "agent/ingress/{config,endpoints,frontends,metrics,routes}.py agent/paths.py",
+        "sessions carry the route table": "agent/session/stream.py coordinator/{assembly,sessions/session}.py",
+        "monitoring": "cloudless/dev/dashboards.py coordinator/metrics/certificates.py",
+        "a Compose project's former routes are deleted": "cloudless/{console/manifests,deployed/compose_routes}.py",
+        "commands that say whether a host answers": "ctl/commands/{apply,doctor/command,doctor/ingress,wait}.py",
+        HOMONYM: (  # a direction of traffic
+            "agent/network/{policies,shaping}.py cloudless/resources/networkpolicy/manifest.py "
+            "ctl/resources/networkpolicy/resource.py"
+        ),
+    },
     "Quota": {"enforcement": "coordinator/core/quotas/{limits,placement,usage,writes}.py"},
     "Bucket": {
         "the metadata of its objects": (
@@ -130,6 +141,10 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         ),
     },
     "Secret": {
+        "ingresses have passwords and certificates": (
+            "cloudless/deployed/compose_routes.py cloudless/resources/ingress/{manifest,model}.py "
+            "coordinator/resources/ingress/{api,feed,status,table,users}.py"
+        ),
         "the certificates of ingresses come from secrets, and are stored as secrets": (
             "cloudless/core/certificate.py coordinator/resources/certificate/{serving,state}.py "
             "coordinator/resources/ingress/issuance/{controller,decisions}.py"
@@ -154,6 +169,10 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         "hints for the commands of other tools": "ctl/cli/suggestions.py",
     },
     "Service": {
+        "ingresses route to services": (
+            "agent/ingress/{endpoints,node}.py cloudless/resources/ingress/manifest.py "
+            "coordinator/resources/ingress/status.py"
+        ),
         "an AI provider of a workflow can be a service": (
             "cloudless/resources/workflow/builtin_steps.py coordinator/resources/workflow/preparation.py"
         ),
@@ -184,6 +203,7 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         ),
     },
     "Policy": {
+        "an ingress cannot use secrets that are denied": "coordinator/resources/ingress/api.py",
         PUBLIC: "cloudless/core/{policy,policy_rules}.py cloudless/manifest/{documents,encode,policy_docs,schema}.py",
         "the policy engine, which the scheduler calls": (
             "coordinator/core/policy/{admission,conditions,defaults,destinations,evaluation,messages,placement,"
