@@ -291,6 +291,7 @@ class Agent:
             blobs=blobs,
             overlay=network.overlay,
             open_volume=open_volume,
+            access_log=self._ingress.access_log,
         )
         holder = _Holder(credentials)
         last_usage = [NodeUsage()]

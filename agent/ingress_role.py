@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import AsyncGenerator, Sequence
 from typing import TYPE_CHECKING
 
 from cloudless.agent.paths import INGRESS_DIRECTORY
 from cloudless.api.v1.ingress_table_pb2 import IngressReport, IngressTable
+from cloudless.api.v1.session_pb2 import AccessLogOpen
 from cloudless.config import AgentConfig
 
 if TYPE_CHECKING:
@@ -51,6 +52,11 @@ class IngressRole:
     async def refresh_metrics(self) -> None:
         if self._node is not None:
             await self._node.proxy.refresh_metrics()
+
+    def access_log(self, asked: AccessLogOpen) -> AsyncGenerator[bytes, None]:
+        from cloudless.agent.ingress import log_reader
+
+        return log_reader.read(self._directory, asked)
 
     async def run(self, network: NodeNetwork, *, node_id: str, fabric: str) -> None:
         """Ends by cancellation, which leaves the proxy running."""

@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import signal
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import Any, Final, Protocol, TypeAlias
 
@@ -85,6 +85,7 @@ class ChannelServer:
         blobs: BlobServer | None = None,
         overlay: Overlay | None = None,
         open_volume: cp.OpenVolume | None = None,
+        access_log: Callable[[pb.AccessLogOpen], AsyncGenerator[bytes, None]] | None = None,
     ) -> None:
         self._runtime = runtime
         self._replicas = replicas
@@ -95,6 +96,7 @@ class ChannelServer:
         self._blobs = blobs
         self._overlay = overlay
         self._open_volume = open_volume
+        self._access_log = access_log
         self._tasks: set[asyncio.Task[None]] = set()
 
     def open(self, order: pb.OpenChannel, session: SessionStream) -> None:
@@ -141,6 +143,8 @@ class ChannelServer:
             match kind:
                 case "logs":
                     await self._logs(order.logs, stream)
+                case "access_log" if self._access_log is not None:
+                    await until_hung_up(_send_log(self._access_log(order.access_log), stream), stream)
                 case "exec":
                     return pb.ChannelEnd(exit_code=await self._exec(order.exec, stream))
                 case "port":
@@ -431,6 +435,12 @@ async def _archive(stream: Stream) -> AsyncIterator[bytes]:
                 return
             case _:
                 raise InvalidArgument("unexpected frame: expected archive data", reason="UnexpectedFrame")
+
+
+async def _send_log(chunks: AsyncGenerator[bytes, None], stream: Stream) -> None:
+    async with contextlib.aclosing(chunks):
+        async for data in chunks:
+            await send(stream, pb.ChannelRequest(log=pb.LogChunk(data=data)))
 
 
 async def _send_image(stream: Stream, image: Image) -> None:

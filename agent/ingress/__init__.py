@@ -9,7 +9,7 @@
     servers     the commands that change endpoints without a reload
     processes   starts, adopts and stops HAProxy, and talks to it
     listeners   its addresses
-    metrics, access_log
+    metrics, access_log, log_reader
 
 See docs/adr/0050-ingress-proxy.md.
 """

@@ -21,8 +21,8 @@ MAIN_FILE: Final = "haproxy.cfg"
 ADMIN_SOCKET: Final = "admin.sock"
 DIRECTORY_VARIABLE: Final = "GENERATION"
 LOG_VARIABLE: Final = "ACCESS_LOG_FD"
-# No header and no query, which may hold credentials. The path comes last.
-_LOG_FORMAT: Final = "%trg %ci %b %f %[var(txn.host)] %ST %B %Ta %ts %si:%sp %HM %HPO"
+# No header and no query, which may hold credentials. The time comes first, and the path last.
+_LOG_FORMAT: Final = "%ci %b %f %[var(txn.host)] %ST %B %Ta %ts %si:%sp %HM %HPO"
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +82,7 @@ def _global(setup: Setup, lua: Iterable[str]) -> Iterator[str]:
     yield f"maxconn {setup.connections_max}"
     yield f'stats socket "unix@${{{DIRECTORY_VARIABLE}}}/{ADMIN_SOCKET}" mode 600 level admin expose-fd listeners'
     yield "stats timeout 5m"
-    yield f'log "fd@${{{LOG_VARIABLE}}}" len 2048 format raw local0 info info'
+    yield f'log "fd@${{{LOG_VARIABLE}}}" len 2048 format iso local0 info info'
     yield "ssl-default-bind-options ssl-min-ver TLSv1.2"
     yield "ssl-default-bind-ciphers ECDHE+AESGCM:ECDHE+CHACHA20"
     yield "ssl-load-extra-files none"
@@ -96,8 +96,8 @@ def _defaults(setup: Setup, longest_timeout_ms: int) -> Iterator[str]:
     yield "balance roundrobin"
     yield "http-reuse safe"
     # Together, these outlast a restart of the agent, during which the overlay drops packets.
-    yield "timeout connect 4s"
-    yield "retries 5"
+    yield "timeout connect 5s"
+    yield "retries 8"
     yield "retry-on conn-failure empty-response"
     yield "option redispatch 1"
     yield "timeout http-request 30s"

@@ -91,7 +91,7 @@ def _run(argv: Sequence[str], directory: Path, *, log: int) -> str:
             status = subprocess.run(
                 argv,
                 cwd=directory,
-                env={DIRECTORY_VARIABLE: str(directory), LOG_VARIABLE: str(log)},
+                env={"TZ": "UTC", DIRECTORY_VARIABLE: str(directory), LOG_VARIABLE: str(log)},
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,

@@ -139,6 +139,11 @@ async def test_real_clients_reach_a_replica_behind_nat(
             pass
     headers = json.loads(said)["headers"]
     assert (headers["x-forwarded-for"], headers["x-forwarded-proto"]) == (f"{address.rpartition('.')[0]}.254", "https")
+    logged = fabric.wait_for(
+        lambda: [line for line in fabric.ctl("logs", "ingress/photos").stdout.splitlines() if line.endswith(" GET /a")],
+        what="the access log",
+    )
+    assert " https photos.test 200 " in logged[0]
     said = await output("nghttp", "-H", ":authority: photos.test", f"http://{address}/b?c")
     assert json.loads(said)["target"] == "/b?c"
     assert (await ask(80, "other.test", address=address)).status == 404

@@ -572,7 +572,7 @@ class WatchReplicasResponse(_message.Message):
     def __init__(self, replica: _Optional[_Union[_types_pb2.Replica, _Mapping]] = ..., deleted_id: _Optional[str] = ..., revision: _Optional[int] = ..., synced: bool = ...) -> None: ...
 
 class LogsRequest(_message.Message):
-    __slots__ = ("namespace", "replica_id", "container", "follow", "tail_lines", "since_ms", "timestamps", "previous", "from_position")
+    __slots__ = ("namespace", "replica_id", "container", "follow", "tail_lines", "since_ms", "timestamps", "previous", "from_position", "ingress", "node_id")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     REPLICA_ID_FIELD_NUMBER: _ClassVar[int]
     CONTAINER_FIELD_NUMBER: _ClassVar[int]
@@ -582,6 +582,8 @@ class LogsRequest(_message.Message):
     TIMESTAMPS_FIELD_NUMBER: _ClassVar[int]
     PREVIOUS_FIELD_NUMBER: _ClassVar[int]
     FROM_POSITION_FIELD_NUMBER: _ClassVar[int]
+    INGRESS_FIELD_NUMBER: _ClassVar[int]
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     replica_id: str
     container: str
@@ -591,7 +593,9 @@ class LogsRequest(_message.Message):
     timestamps: bool
     previous: bool
     from_position: int
-    def __init__(self, namespace: _Optional[str] = ..., replica_id: _Optional[str] = ..., container: _Optional[str] = ..., follow: bool = ..., tail_lines: _Optional[int] = ..., since_ms: _Optional[int] = ..., timestamps: bool = ..., previous: bool = ..., from_position: _Optional[int] = ...) -> None: ...
+    ingress: str
+    node_id: str
+    def __init__(self, namespace: _Optional[str] = ..., replica_id: _Optional[str] = ..., container: _Optional[str] = ..., follow: bool = ..., tail_lines: _Optional[int] = ..., since_ms: _Optional[int] = ..., timestamps: bool = ..., previous: bool = ..., from_position: _Optional[int] = ..., ingress: _Optional[str] = ..., node_id: _Optional[str] = ...) -> None: ...
 
 class LogsResponse(_message.Message):
     __slots__ = ("data", "position", "missed_bytes")

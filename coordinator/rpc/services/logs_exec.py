@@ -22,6 +22,7 @@ from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.services.replicas import Replicas
 from cloudless.coordinator.rpc.streams import GrpcMessageStream
 from cloudless.coordinator.sessions.channels import Channel
+from cloudless.core.labels import is_dns_label
 from cloudless.core.model import Replica
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, Unavailable, from_code
 from cloudless.waiting import first_done
@@ -42,20 +43,7 @@ class Interactive(Replicas):
     async def Logs(self, request: Any, context: Any) -> AsyncIterator[Any]:
         if request.tail_lines < ALL_LINES or request.since_ms < 0:
             raise InvalidArgument("tail_lines must be -1 or more, and since_ms 0 or more", reason="BadLogsRequest")
-        replica_id, node_id = self._logged(request.namespace, request.replica_id)
-        opening = session_pb2.OpenChannel(
-            logs=session_pb2.LogsOpen(
-                replica_id=replica_id,
-                namespace=namespace_or_default(request.namespace),
-                container=request.container,
-                follow=request.follow,
-                tail_lines=request.tail_lines,
-                since_ms=max(0, self._backend.clock.now_ms() - request.since_ms) if request.since_ms else 0,
-                timestamps=request.timestamps,
-                previous=request.previous,
-                from_position=request.from_position,
-            )
-        )
+        node_id, opening = self._log_source(request)
         async with await self._backend.hub.open_channel(node_id, opening) as channel:
             while True:
                 frame = await received(channel)
@@ -70,6 +58,30 @@ class Interactive(Replicas):
                 elif kind == "end":
                     raise_failure(frame.end)
                     return
+
+    def _log_source(self, request: Any) -> tuple[str, session_pb2.OpenChannel]:
+        """The node that has the log, and what to ask it."""
+        shared = {
+            "namespace": namespace_or_default(request.namespace),
+            "follow": request.follow,
+            "tail_lines": request.tail_lines,
+            "since_ms": max(0, self._backend.clock.now_ms() - request.since_ms) if request.since_ms else 0,
+        }
+        if request.ingress or request.node_id:
+            if not is_dns_label(request.ingress) or request.node_id not in self._backend.state.nodes:
+                raise InvalidArgument("an access log needs the names of an ingress and a node", reason="BadLogsRequest")
+            access_log = session_pb2.AccessLogOpen(ingress=request.ingress, **shared)
+            return request.node_id, session_pb2.OpenChannel(access_log=access_log)
+        replica_id, node_id = self._logged(request.namespace, request.replica_id)
+        logs = session_pb2.LogsOpen(
+            replica_id=replica_id,
+            container=request.container,
+            timestamps=request.timestamps,
+            previous=request.previous,
+            from_position=request.from_position,
+            **shared,
+        )
+        return node_id, session_pb2.OpenChannel(logs=logs)
 
     async def Exec(self, stream: ExecStream, context: Any) -> None:
         first = await stream.receive()

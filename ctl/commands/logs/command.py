@@ -35,7 +35,10 @@ def logs(
     app: App,
     *,
     what: Annotated[
-        str, typer.Argument(metavar="REPLICA | workload/NAME | run/ID", autocompletion=options.names_of("replica"))
+        str,
+        typer.Argument(
+            metavar="REPLICA | workload/NAME | ingress/NAME | run/ID", autocompletion=options.names_of("replica")
+        ),
     ] = "",
     step: run_options.Step = "",
     selector: options.Selector = "",
@@ -75,11 +78,14 @@ def logs(
 
     A node keeps the log of a terminated replica for a limited time. Use the full replica ID to read it.
 
+    For an ingress, it prints the access log of every ingress node.
+
     For a run without STEP, it prints the logs of all its job steps; with -f, until the run has finished.
 
     \b
     cloudlessctl logs workload/web -f --since 10m
     cloudlessctl logs web-x7k2p --previous --tail 50
+    cloudlessctl logs ingress/photos --tail 20
     cloudlessctl logs run/12 load --attempt 1
     """
     if what.partition("/")[0].lower() in kinds.RUN.names and "/" in what:
@@ -101,6 +107,14 @@ def logs(
     if container and all_containers:
         raise usage("-c and --all-containers are mutually exclusive")
     since_ms = duration_ms(since, "--since") if since else 0
+    kind, slash, name = what.partition("/")
+    if slash and resources.find(kind).kind.name == "Ingress":
+        if container or all_containers or all_replicas or previous:
+            raise usage("this option is for the logs of replicas", "an ingress takes -f, --tail, --since and --prefix")
+        request = control_pb2.LogsRequest(
+            namespace=app.namespace, ingress=name, follow=follow, tail_lines=tail, since_ms=since_ms, timestamps=True
+        )
+        return _access_logs(app, resources.find(kind).get(app, name), request, prefix=prefix)
     found, single = _replicas(app, what, selector, all_replicas=all_replicas)
     sources = [(replica, name) for replica in found for name in _containers(app, replica, container, all_containers)]
     if len(sources) > REPLICAS_MAX:
@@ -119,6 +133,20 @@ def logs(
     else:
         readers[0].run()
     return _failures(app, readers, single=single and not several)
+
+
+def _access_logs(app: App, ingress: Any, request: Any, *, prefix: bool | None) -> int:
+    nodes, readers = [each.node for each in ingress.status.nodes], []
+    if not nodes:
+        remedy = f"cloudlessctl describe ingress {request.ingress}"
+        raise NotFound("the fabric has no ingress node", reason="NoIngressNode", remedy=remedy)
+    for node in nodes:
+        asked = control_pb2.LogsRequest(node_id=node)
+        asked.MergeFrom(request)
+        label = f"[{node}] " if (len(nodes) > 1 if prefix is None else prefix) else ""
+        readers.append(Reader(app, types_pb2.Replica(id=request.ingress, node_id=node), asked, prefix=label))
+    merge.together(readers, _write_harmless if sys.stdout.isatty() else write, follow=request.follow, timestamps=True)
+    return _failures(app, readers, single=len(nodes) == 1, noun="nodes")
 
 
 def request_of(replica: Any, *, container: str, follow: bool, tail: int) -> Any:
@@ -257,7 +285,7 @@ def _write_harmless(lines: bytes) -> None:
     write(terminal.harmless_lines(lines))
 
 
-def _failures(app: App, readers: list[Reader], *, single: bool) -> int:
+def _failures(app: App, readers: list[Reader], *, single: bool, noun: str = "replicas") -> int:
     """Names what could not be read, with its node; the exit code of the first failure, or 0."""
     failed = [(reader.replica, reader.error) for reader in readers if reader.error is not None]
     if not failed:
@@ -267,5 +295,5 @@ def _failures(app: App, readers: list[Reader], *, single: bool) -> int:
     for replica, error in failed:
         where = f" on node {replica.node_id}" if replica.node_id else ""
         app.note(f"error: logs of {replica.id}{where}: {error.message}")
-    app.note(f"hint: {len(readers) - len(failed)} of {len(readers)} replicas were read; the output is incomplete")
+    app.note(f"hint: {len(readers) - len(failed)} of {len(readers)} {noun} were read; the output is incomplete")
     return failed[0][1].exit_code
