@@ -1,8 +1,10 @@
 import { Menu, X } from "lucide-react";
-import { Component, type ReactNode, Suspense, useEffect, useRef, useState } from "react";
+import { Component, type ReactNode, Suspense, useEffect, useLayoutEffect, useRef, useState } from "react";
 import { useLocation } from "wouter";
+import { useSession } from "@/api/session";
 import { Button } from "@/ui/button";
 import { useModal } from "@/ui/dialog";
+import { navigate } from "@/ui/navigation";
 import { NotFound } from "@/ui/page";
 import { ErrorState, Loading } from "@/ui/states";
 import { AREAS } from "./areas";
@@ -41,7 +43,17 @@ function Drawer({ onClose }: { onClose(): void }) {
   );
 }
 
+/** A viewer of some namespaces has nothing to do here but tasks, so a visit begins with those. */
+function useLanding(): void {
+  const { bindings } = useSession().user;
+  useLayoutEffect(() => {
+    const onlyTasks = bindings.every(({ role, namespace }) => role === "ROLE_VIEWER" && namespace !== "*");
+    if (onlyTasks && location.pathname === "/") navigate("/tasks", { replace: true });
+  }, []);
+}
+
 export function Layout() {
+  useLanding();
   const [path] = useLocation();
   const [drawer, setDrawer] = useState(false);
   const main = useRef<HTMLElement>(null);

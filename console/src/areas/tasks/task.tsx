@@ -140,8 +140,8 @@ function Body({ task }: { task: Task }) {
   );
 }
 
-export function TaskPage({ runId, ...key }: { namespace: string; runId: string; token: string }) {
-  const { data, error } = useApi("GetHumanTask", { ...key, run_id: runId }, { everyMs: 3000 });
+export function TaskPage({ namespace, runId, token }: { namespace: string; runId: string; token: string }) {
+  const { data, error } = useApi("GetHumanTask", { namespace, run_id: runId, token }, { everyMs: 3000 });
   const closed = error instanceof ApiError && error.code === "not_found";
   const task = closed ? undefined : data?.task;
   const description = task && (

@@ -62,7 +62,7 @@ function nodeOf(step: Step, run: Run | undefined): GraphNode {
   const shape = { id: step.id, parent: step.scope, title: nameOf(step) };
   if (!run) return { ...shape, detail: step.type, icon: ICONS[step.type] ?? Clock };
   const { label, tone, icon } = lookOf(stateOfStep(run, step));
-  return { ...shape, detail: `${label} · ${progressOf(step) || step.type}`, tone, icon };
+  return { ...shape, detail: [label, progressOf(step)].filter(Boolean).join(" · "), tone, icon };
 }
 
 function linksOf(steps: Step[]) {
@@ -81,7 +81,7 @@ export function Diagram({ version, run }: { version: Version; run?: Run }) {
       label="Steps"
       nodes={steps.map((step) => nodeOf(step, run))}
       links={linksOf(steps)}
-      nodeWidth={run ? 184 : 156}
+      nodeWidth={run && steps.some(progressOf) ? 200 : 164}
       selected={selected}
       onSelect={selectStep}
       instead={`The ${run ? "Steps" : "Grid"} tab lists the steps.`}

@@ -78,11 +78,13 @@ function RerunDialog({ run, onClose }: { run: Run; onClose(): void }) {
   return (
     <Confirm title={`Rerun run ${run.id}`} action="Rerun" done="Rerun started" onConfirm={rerun} onClose={onClose}>
       <SelectField label="Start from" value={from} options={options} onChange={setFrom} />
-      <Checkbox
-        label="Also run the steps that depend on it"
-        checked={!only}
-        onChange={(checked) => setOnly(!checked)}
-      />
+      {run.steps.some(({ scope, needs }) => !scope && needs.length > 0) && (
+        <Checkbox
+          label="Also run the steps that depend on it"
+          checked={!only}
+          onChange={(checked) => setOnly(!checked)}
+        />
+      )}
     </Confirm>
   );
 }

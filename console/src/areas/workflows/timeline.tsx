@@ -121,11 +121,15 @@ function detailOf({ detail: { error, role: _, ...rest } }: Entry): string {
 
 const COLUMNS: Column<Entry>[] = [
   { header: "#", value: (entry) => Number(entry.sequence), width: 60, hide: "phone" },
-  { header: "Time", cell: (entry) => formatTime(entry.timeMs), width: 210, hide: "tablet" },
-  { header: "Event", value: (entry) => entry.type, width: 150 },
-  { header: "Step", value: ({ step, detail, index }) => (detail.role === "item" ? `${step} [${index}]` : step) },
+  { header: "Time", cell: (entry) => formatTime(entry.timeMs), width: 180, hide: "tablet" },
+  { header: "Event", value: (entry) => entry.type, width: 160 },
+  {
+    header: "Step",
+    value: ({ step, detail, index }) => (detail.role === "item" ? `${step} [${index}]` : step),
+    width: 130,
+  },
   { header: "By", value: (entry) => entry.actor, width: 130, hide: "tablet" },
-  { header: "Details", value: detailOf, wrap: true },
+  { header: "Details", value: detailOf, wrap: true, hide: "phone" },
 ];
 
 export function HistoryTable({ run }: { run: Run }) {

@@ -109,7 +109,6 @@ function Drawing({ label, nodes, links, selected, onSelect, nodeWidth = 168, wid
         zIndex: box.group ? box.depth : 21,
         data: { node, group: box.group, chosen: node.id === selected },
         ariaRole: "button",
-        ariaLabel: `${node.title} ${node.detail}`,
       },
     ];
   });

@@ -1,0 +1,279 @@
+"""The pages of workflows, runs and tasks, and the API reference."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote
+from xml.sax.saxutils import escape
+
+import pytest
+from playwright.sync_api import Locator, Page, expect
+
+from cloudless.dev.fabric import LocalFabric
+from cloudless.testing.console_browser import axe_violations
+from cloudless.testing.console_fabric import IMAGE, context_file
+from cloudless.testing.console_workflows import SHIPPING
+
+MARKUP = "<img/src=x/onerror=alert(1)/data-injected><script/data-injected>alert(2)</script>"
+
+
+class Workflows:
+    """Applies workflows in the namespace `default`, and removes them with their runs."""
+
+    def __init__(self, fabric: LocalFabric, directory: Path) -> None:
+        self._fabric, self._file = fabric, directory / "workflow.json"
+        self._names: list[str] = []
+
+    def apply(self, name: str, **spec: Any) -> None:
+        head = {"apiVersion": "cloudless.dev/v1", "kind": "Workflow", "metadata": {"name": name}}
+        self._file.write_text(json.dumps({**head, "spec": spec}))
+        self._fabric.ctl("apply", "-f", str(self._file))
+        self._names.append(name)
+
+    def start(self, name: str, value: Any = None) -> str:
+        """The path of the run's page."""
+        started = self._fabric.ctl("run", f"workflow/{name}", "--input", json.dumps(value), "-o", "name")
+        return "/runs/default/" + started.stdout.strip().removeprefix("run/")
+
+    def output(self, path: str) -> Any:
+        return json.loads(self._fabric.ctl("wait", f"run/{path.rpartition('/')[2]}", "--timeout", "2m").stdout)
+
+    def remove(self) -> None:
+        for run in self._fabric.get("runs"):
+            if run["workflow"] in self._names:
+                self._fabric.ctl("workflow", "cancel", f"run/{run['id']}", check=False)
+        for name in self._names:
+            self._fabric.wait_for(
+                lambda name=name: not self._fabric.ctl("delete", f"workflow/{name}", check=False).returncode,
+                what=f"the deletion of {name}",
+            )
+
+
+@pytest.fixture
+def workflows(fabric: LocalFabric, tmp_path: Path) -> Iterator[Workflows]:
+    made = Workflows(fabric, tmp_path)
+    yield made
+    made.remove()
+
+
+def button(within: Page | Locator, name: str) -> Locator:
+    return within.get_by_role("button", name=name, exact=True)
+
+
+def tab(page: Page, name: str) -> Locator:
+    page.get_by_role("tab", name=name).click()
+    return page.get_by_role("tabpanel")
+
+
+def state(page: Page) -> Locator:
+    return page.locator(".page-heading .badge")
+
+
+def accessible(page: Page) -> None:
+    for theme in ("dark", "light"):
+        page.emulate_media(color_scheme=theme)
+        # A colour that is still in transition has a contrast of its own.
+        page.wait_for_function("() => document.getAnimations().every((each) => !(each instanceof CSSTransition))")
+        assert axe_violations(page) == [], theme
+
+
+def shows_as_text(part: Locator, times: int = 1) -> None:
+    expect(part).to_contain_text(re.compile(".*".join([re.escape(MARKUP)] * times), re.DOTALL))
+    assert part.page.locator("[data-injected], img[src^=x]").count() == 0
+
+
+def test_a_run_is_started_answered_on_a_phone_and_finishes(visit, fabric, workflows) -> None:
+    fabric.ctl("user", "put", "tina", "--role", "viewer@default", "--out", str(context_file(fabric, "tina")))
+    fields = {"amount": {"type": "number", "title": "Amount", "minimum": 1}, "kind": {"enum": ["Hotel", "Meals"]}}
+    schema = {"type": "object", "required": ["amount"], "properties": fields}
+    workflows.apply(
+        "trip",
+        inputSchema={"type": "object", "required": ["to"], "properties": {"to": {"type": "string", "title": "City"}}},
+        steps=[
+            {
+                "name": "ask",
+                "form": {"title": "Costs in ${{ input.to }}", "candidates": ["user/tina"], "schema": schema},
+            },
+            {
+                "name": "review",
+                "needs": ["ask"],
+                "input": "${{ steps.ask.output }}",
+                "approval": {"title": "Pay for the trip?", "approvers": ["user/tina"]},
+            },
+        ],
+        output={"costs": "${{ steps.ask.output }}", "decision": "${{ steps.review.output }}"},
+    )
+    run = visit("/workflows/default/trip")
+    button(run, "Start a run").click()
+    run.get_by_label("City").fill("Turku")
+    run.get_by_label("City").press("Enter")
+    expect(run.get_by_role("button", name="ask Waiting")).to_be_visible()
+
+    phone = visit("/", user="tina", size="phone")
+    expect(phone.get_by_role("link", name="Costs in Turku")).to_be_visible()
+    expect(phone.get_by_role("alert")).to_have_count(0)
+    accessible(phone)
+    phone.get_by_role("link", name="Costs in Turku").click()
+    for verb in ("Claim", "Release", "Submit"):
+        button(phone, verb).click()
+    expect(phone.get_by_role("alert")).to_have_text("Fill in this field.")
+    phone.get_by_label("Amount").fill("0.5")
+    button(phone, "Submit").click()
+    expect(phone.get_by_role("alert")).to_have_text("Enter 1 or more.")
+    accessible(phone)
+    phone.get_by_label("Amount").fill("84.5")
+    phone.get_by_label("kind").select_option(label="Meals")
+    button(phone, "Submit").click()
+
+    run.get_by_role("button", name="review Waiting").press("Enter")
+    expect(run.get_by_role("region", name="Step")).to_contain_text("84.5")
+    accessible(run)
+    phone.get_by_role("link", name="Pay for the trip?").click()
+    expect(phone.get_by_role("main")).to_contain_text("Meals")
+    phone.get_by_label("Comment").fill("fine")
+    button(phone, "Approve").click()
+    expect(phone.get_by_text("Nothing is waiting for you")).to_be_visible()
+    expect(state(run)).to_have_text("Succeeded")
+    assert workflows.output(run.url.partition("?")[0]) == {
+        "costs": {"amount": 84.5, "kind": "Meals"},
+        "decision": {"approved": True, "by": "user/tina", "comment": "fine"},
+    }
+
+
+def test_a_bpmn_diagram_shows_a_token_and_an_incident_that_only_an_operator_resolves(visit, workflows) -> None:
+    xml = SHIPPING.replace("Pack the goods", escape(MARKUP)).replace("Use the smallest box", escape(MARKUP))
+    workflows.apply("parcel", bpmn={"xml": xml})
+    path = workflows.start("parcel", {})
+
+    viewer = visit(path, user="victor")
+    expect(viewer.get_by_title("1 incident")).to_be_visible()
+    viewer.get_by_role("link", name="Open task").click()
+    expect(viewer.get_by_text("This task is for somebody else")).to_be_visible()
+    shows_as_text(viewer.get_by_role("heading", level=1))
+    expect(viewer.get_by_role("main").get_by_role("button")).to_have_count(0)
+    viewer.go_back()
+    expect(viewer.get_by_title("1 incident")).to_be_visible()
+    expect(viewer.get_by_role("button", name=re.compile("^(Resolve|Cancel run)$"))).to_have_count(0)
+
+    page = visit(path)
+    expect(page.locator("[data-container-id=pack] .bpmn-token")).to_have_text("1")
+    expect(page.locator("[data-container-id=postage] .bpmn-incident")).to_be_visible()
+    expect(page.get_by_title("Powered by bpmn.io")).to_be_visible()
+    shows_as_text(page.locator("[data-element-id=pack]"))
+    page.locator("[data-element-id=pack]").press("Enter")
+    shows_as_text(page.get_by_role("region", name="Step"), times=2)
+    accessible(page)
+    button(page, "Resolve").click()
+    page.get_by_label("Variables to set first").fill('{"weight": 3}')
+    button(page.get_by_role("dialog"), "Resolve").click()
+    expect(page.locator("[data-container-id=join] .bpmn-token")).to_be_visible()
+    expect(page.locator(".bpmn-incident")).to_have_count(0)
+    page.get_by_role("link", name="Open task").click()
+    button(page, "Mark as done").click()
+    assert workflows.output(path) == {"weight": 3, "price": 6}
+
+
+def test_markup_stays_text_and_a_run_is_cancelled_and_rerun(visit, workflows) -> None:
+    script = (
+        'echo "$TEXT $CLOUDLESS_ATTEMPT"; [ "$CLOUDLESS_ATTEMPT" -gt 1 ] && echo "\\"$TEXT\\"" >"$CLOUDLESS_OUTPUT"'
+    )
+    container = {"name": "main", "image": IMAGE, "command": ["/bin/sh", "-c", script]}
+    container |= {"env": [{"name": "TEXT", "value": MARKUP}], "resources": {"requests": {"cpu": "10m"}}}
+    field = {"title": MARKUP, "description": MARKUP, "enum": [MARKUP, "b"], "default": MARKUP}
+    form = {"title": MARKUP, "schema": {"type": "object", "description": MARKUP, "properties": {MARKUP: field}}}
+    workflows.apply(
+        "markup",
+        description=MARKUP,
+        schedule={"cron": "0 0 29 2 *"},
+        steps=[
+            {"name": "job", "job": {"containers": [container]}, "retry": {"maxRetries": 1}, "writes": [MARKUP]},
+            {"name": "ask", "form": form, "input": {MARKUP: MARKUP}},
+            {"name": "broken", "fail": {"code": "Broken", "message": MARKUP}, "onError": "Incident"},
+        ],
+    )
+    path = workflows.start("markup", MARKUP)
+    page = visit(path)
+    main, step = page.get_by_role("main"), page.get_by_role("region", name="Step")
+    shows_as_text(page.get_by_role("alert"))
+    page.get_by_role("button", name="job Succeeded").click()
+    shows_as_text(step.get_by_role("figure", name="output"))
+    step.get_by_label("Attempt", exact=True).select_option("1")
+    expect(step.get_by_role("log")).to_contain_text(f"{MARKUP} 1")
+    expect(tab(page, "Timeline").locator(".timeline-bar.tone-ok")).to_have_count(1)
+    accessible(page)
+    shows_as_text(tab(page, "Data"))
+    shows_as_text(tab(page, "History"))
+
+    page.get_by_role("link", name="Open task").click()
+    shows_as_text(main, times=7)
+    page.get_by_role("navigation", name="Breadcrumb").get_by_role("link").click()
+    shows_as_text(page.get_by_role("list", name="Tasks"))
+    for name in ("Incidents", "Lineage", "Workflows"):
+        page.get_by_role("navigation", name="Main").get_by_role("link", name=name).click()
+        shows_as_text(page.get_by_role("table", name=name.replace("Lineage", "datasets")))
+    page.goto(f"/lineage?dataset={quote(MARKUP)}")
+    shows_as_text(page.locator(".graph"))
+
+    page.goto("/workflows/default/markup?tab=grid")
+    button(page, "Pause schedule").click()
+    expect(main).to_contain_text("Paused")
+    button(page, "Resume schedule").click()
+    expect(button(page, "Pause schedule")).to_be_visible()
+    cell = page.get_by_role("link", name=re.compile(rf"broken in run {path.rpartition('/')[2]}: Incident"))
+    expect(cell).to_be_visible()
+    accessible(page)
+    cell.click()
+    button(page, "Cancel run").click()
+    button(page.get_by_role("dialog"), "Cancel run").click()
+    expect(state(page)).to_have_text("Cancelled")
+    button(page, "Rerun").click()
+    button(page.get_by_role("dialog"), "Rerun").click()
+    expect(state(page)).to_have_text("Incident")
+
+
+def test_no_schema_hangs_a_form(visit, workflows) -> None:
+    doubling = {f"d{n}": {"properties": {side: {"$ref": f"#/$defs/d{n + 1}"} for side in "ab"}} for n in range(40)}
+    tree = {"type": "object", "required": ["child"], "properties": {"child": {"$ref": "#/$defs/tree"}}}
+    awkward = {
+        "$defs": {"tree": tree},
+        "type": "object",
+        "properties": {
+            "many": {"type": "array", "minItems": 10**9, "items": {"type": "string"}},
+            "slow": {"type": "string", "pattern": "^(a+)+$"},
+            "tree": {"$ref": "#/$defs/tree"},
+            "gift": {"type": "boolean"},
+        },
+        "if": {"required": ["gift"], "properties": {"gift": {"const": True}}},
+        "then": {"properties": {"greeting": {"type": "string"}}},
+    }
+    workflows.apply("awkward", inputSchema=awkward, steps=[{"name": "a", "end": {}}])
+    huge = {"$defs": {**doubling, "d40": {"type": "string"}}, "$ref": "#/$defs/d0"}
+    workflows.apply("huge", inputSchema=huge, steps=[{"name": "a", "end": {}}], output="${{ input }}")
+
+    page = visit("/workflows/default/awkward")
+    button(page, "Start a run").click()
+    page.get_by_label("slow").fill("a" * 60 + "!")
+    expect(page.get_by_label("greeting")).to_have_count(0)
+    page.get_by_label("gift").check()
+    page.get_by_label("greeting").fill("hello")
+    button(page, "Start").click()
+    expect(page.get_by_role("alert")).to_contain_text("does not have the expected form")
+
+    page.goto("/workflows/default/huge")
+    button(page, "Start a run").click()
+    page.get_by_role("dialog").get_by_label("Input").fill('{"a": {}}')
+    button(page, "Start").click()
+    expect(state(page)).to_have_text("Succeeded")
+    assert workflows.output(page.url) == {"a": {}}
+
+
+def test_the_api_reference_shows_an_operation_by_its_url(visit) -> None:
+    page = visit("/docs?q=executions+resolve&operation=ResolveIncident", user="victor")
+    expect(page.get_by_role("main")).to_contain_text("/v1/executions/{id}/resolve")
+    page.get_by_text("WorkflowRun", exact=True).click()
+    expect(page.get_by_text("Queued, Running, Succeeded, Failed or Cancelled")).to_be_visible()
+    accessible(page)
