@@ -40,7 +40,8 @@ class Workflows:
         return "/runs/default/" + started.stdout.strip().removeprefix("run/")
 
     def output(self, path: str) -> Any:
-        return json.loads(self._fabric.ctl("wait", f"run/{path.rpartition('/')[2]}", "--timeout", "2m").stdout)
+        done = self._fabric.ctl("wait", f"run/{path.rpartition('/')[2]}", "--timeout", "2m", "-o", "json")
+        return json.loads(done.stdout)["items"][0]["output"]
 
     def remove(self) -> None:
         for run in self._fabric.get("runs"):
@@ -73,6 +74,10 @@ def state(page: Page) -> Locator:
     return page.locator(".page-heading .badge")
 
 
+def alert(page: Page) -> Locator:
+    return page.locator(".page").get_by_role("alert")
+
+
 def accessible(page: Page) -> None:
     for theme in ("dark", "light"):
         page.emulate_media(color_scheme=theme)
@@ -87,7 +92,8 @@ def shows_as_text(part: Locator, times: int = 1) -> None:
 
 
 def test_a_run_is_started_answered_on_a_phone_and_finishes(visit, fabric, workflows) -> None:
-    fabric.ctl("user", "put", "tina", "--role", "viewer@default", "--out", str(context_file(fabric, "tina")))
+    if not (contexts := context_file(fabric, "tina")).exists():
+        fabric.ctl("user", "put", "tina", "--role", "viewer@default", "--out", str(contexts))
     fields = {"amount": {"type": "number", "title": "Amount", "minimum": 1}, "kind": {"enum": ["Hotel", "Meals"]}}
     schema = {"type": "object", "required": ["amount"], "properties": fields}
     workflows.apply(
@@ -115,15 +121,15 @@ def test_a_run_is_started_answered_on_a_phone_and_finishes(visit, fabric, workfl
 
     phone = visit("/", user="tina", size="phone")
     expect(phone.get_by_role("link", name="Costs in Turku")).to_be_visible()
-    expect(phone.get_by_role("alert")).to_have_count(0)
+    expect(alert(phone)).to_have_count(0)
     accessible(phone)
     phone.get_by_role("link", name="Costs in Turku").click()
     for verb in ("Claim", "Release", "Submit"):
         button(phone, verb).click()
-    expect(phone.get_by_role("alert")).to_have_text("Fill in this field.")
+    expect(alert(phone)).to_have_text("Fill in this field.")
     phone.get_by_label("Amount").fill("0.5")
     button(phone, "Submit").click()
-    expect(phone.get_by_role("alert")).to_have_text("Enter 1 or more.")
+    expect(alert(phone)).to_have_text("Enter 1 or more.")
     accessible(phone)
     phone.get_by_label("Amount").fill("84.5")
     phone.get_by_label("kind").select_option(label="Meals")
@@ -198,7 +204,7 @@ def test_markup_stays_text_and_a_run_is_cancelled_and_rerun(visit, workflows) ->
     path = workflows.start("markup", MARKUP)
     page = visit(path)
     main, step = page.get_by_role("main"), page.get_by_role("region", name="Step")
-    shows_as_text(page.get_by_role("alert"))
+    shows_as_text(alert(page))
     page.get_by_role("button", name="job Succeeded").click()
     shows_as_text(step.get_by_role("figure", name="output"))
     step.get_by_label("Attempt", exact=True).select_option("1")
@@ -237,7 +243,7 @@ def test_markup_stays_text_and_a_run_is_cancelled_and_rerun(visit, workflows) ->
 
 def test_no_schema_hangs_a_form(visit, workflows) -> None:
     doubling = {f"d{n}": {"properties": {side: {"$ref": f"#/$defs/d{n + 1}"} for side in "ab"}} for n in range(40)}
-    tree = {"type": "object", "required": ["child"], "properties": {"child": {"$ref": "#/$defs/tree"}}}
+    tree = {"type": "object", "properties": {"child": {"$ref": "#/$defs/tree"}}}
     awkward = {
         "$defs": {"tree": tree},
         "type": "object",
@@ -246,11 +252,13 @@ def test_no_schema_hangs_a_form(visit, workflows) -> None:
             "slow": {"type": "string", "pattern": "^(a+)+$"},
             "tree": {"$ref": "#/$defs/tree"},
             "gift": {"type": "boolean"},
+            "size": {"oneOf": [{"const": 1, "title": "Small"}, {"const": 2, "title": "Large"}]},
+            "colours": {"type": "array", "uniqueItems": True, "items": {"enum": ["red", "blue"]}},
         },
         "if": {"required": ["gift"], "properties": {"gift": {"const": True}}},
         "then": {"properties": {"greeting": {"type": "string"}}},
     }
-    workflows.apply("awkward", inputSchema=awkward, steps=[{"name": "a", "end": {}}])
+    workflows.apply("awkward", inputSchema=awkward, steps=[{"name": "a", "end": {}}], output="${{ input }}")
     huge = {"$defs": {**doubling, "d40": {"type": "string"}}, "$ref": "#/$defs/d0"}
     workflows.apply("huge", inputSchema=huge, steps=[{"name": "a", "end": {}}], output="${{ input }}")
 
@@ -261,7 +269,14 @@ def test_no_schema_hangs_a_form(visit, workflows) -> None:
     page.get_by_label("gift").check()
     page.get_by_label("greeting").fill("hello")
     button(page, "Start").click()
-    expect(page.get_by_role("alert")).to_contain_text("does not have the expected form")
+    expect(alert(page)).to_contain_text("does not have the expected form")
+    page.get_by_label("slow").clear()
+    page.get_by_label("child").fill('{"child": {"leaf": [1]}}')
+    page.get_by_role("checkbox", name="blue").check()
+    button(page, "Start").click()
+    expect(state(page)).to_have_text("Succeeded")
+    nested = {"child": {"child": {"leaf": [1]}}}
+    assert workflows.output(page.url) == {"gift": True, "greeting": "hello", "tree": nested, "colours": ["blue"]}
 
     page.goto("/workflows/default/huge")
     button(page, "Start a run").click()

@@ -79,7 +79,11 @@ export function useHistory(run: Run, step = "") {
     return () => clearTimeout(timer);
   }, [behind, isFetching, error, refetch]);
   const entries = data?.entries;
-  const visits = useMemo(() => entries && visitsOf(entries), [entries]);
+  const more = data?.more;
+  const visits = useMemo(
+    () => entries && (more ? completed(visitsOf(entries), run) : visitsOf(entries)),
+    [entries, more, run],
+  );
   const loadMore = data?.more ? () => setLimit(data.entries.length + ENTRIES_PER_LOAD) : undefined;
   return { entries, visits, error, loadMore };
 }
@@ -107,6 +111,19 @@ export interface Visit extends Span {
   attempts: Attempt[];
   /** The sequence number of the record that has the output. */
   outputAt?: number;
+}
+
+/** The end of a visit may lie beyond the records that are loaded. The run knows that of each step's last visit. */
+function completed(visits: Visit[], run: Run): Visit[] {
+  const live = new Set(run.tokens.map(({ id }) => id));
+  const steps = new Map(run.steps.map((step) => [step.token, step]));
+  return visits.flatMap((visit) => {
+    if (visit.endedMs || live.has(visit.token)) return [visit];
+    const step = steps.get(visit.token);
+    return step
+      ? [{ ...visit, state: step.state, endedMs: Number(step.endedMs), error: step.error, attempts: [] }]
+      : [];
+  });
 }
 
 function visitsOf(entries: Entry[]): Visit[] {

@@ -42,7 +42,7 @@ interface GraphProps {
 const NODES_MAX = 200;
 const LINKS_MAX = 400;
 const MARGIN = 24;
-const FIT = { padding: `${MARGIN}px`, maxZoom: 1, minZoom: 0.2 } as const;
+const FIT = { padding: `${MARGIN}px`, maxZoom: 1 } as const;
 
 function Box({ data }: NodeProps<Node<{ node: GraphNode; group: boolean; chosen: boolean }>>) {
   const { title, detail, icon: Icon, tone = "neutral" } = data.node;
@@ -138,7 +138,7 @@ function Drawing({ label, nodes, links, selected, onSelect, nodeWidth = 168, wid
         preventScrolling={false}
         deleteKeyCode={null}
         zIndexMode="manual"
-        minZoom={0.1}
+        minZoom={0.02}
         fitView
         fitViewOptions={FIT}
         ariaLabelConfig={{ "node.a11yDescription.default": "Press Enter to show the details." }}

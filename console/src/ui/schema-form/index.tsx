@@ -8,7 +8,7 @@ import { type FormEvent, useEffect, useMemo, useRef, useState } from "react";
 import { ErrorNotice } from "../states";
 import "./form.css";
 import { isObject, simplify } from "./simplify";
-import { FIELDS, TEMPLATES, UI } from "./templates";
+import { FIELDS, TEMPLATES, UI, WIDGETS } from "./templates";
 import { fieldErrors } from "./violations";
 
 interface SchemaFormProps {
@@ -31,6 +31,9 @@ const VALIDATOR: ValidatorType = {
   rawValidation: () => ({}),
   validateFormData: () => ({ errors: [], errorSchema: {} }),
 };
+
+/** Only a schema's own `default` may answer for the user. */
+const DEFAULTS = { constAsDefaults: "never" } as const;
 
 /** Without undefined fields, and without the ids that choose a field, which a validator would take for addresses. */
 function plain(value: unknown): unknown {
@@ -73,6 +76,8 @@ export default function SchemaForm({ id, schema: given, label, initial, error, o
         validator={VALIDATOR}
         templates={TEMPLATES}
         fields={FIELDS}
+        widgets={WIDGETS}
+        experimental_defaultFormStateBehavior={DEFAULTS}
         extraErrors={errors}
         showErrorList={false}
         noHtml5Validate

@@ -1,5 +1,7 @@
 // The console's look for the parts of a schema's form.
 import type { FormProps } from "@rjsf/core";
+import CheckboxesWidget from "@rjsf/core/lib/components/widgets/CheckboxesWidget.js";
+import SelectWidget from "@rjsf/core/lib/components/widgets/SelectWidget.js";
 import {
   type ArrayFieldItemTemplateProps,
   type ArrayFieldTemplateProps,
@@ -10,6 +12,7 @@ import {
   type FieldTemplateProps,
   type ObjectFieldTemplateProps,
   type UiSchema,
+  type WidgetProps,
 } from "@rjsf/utils";
 import { Plus, X } from "lucide-react";
 import { type ChangeEvent, type ReactNode, useState } from "react";
@@ -119,6 +122,12 @@ function Json({ formData, fieldPathId, onChange }: FieldProps) {
   );
 }
 
+/** A list with several selections is hard to use, most of all on a phone. */
+function Choice(props: WidgetProps) {
+  return props.multiple ? <CheckboxesWidget {...props} /> : <SelectWidget {...props} />;
+}
+
+export const WIDGETS = { SelectWidget: Choice };
 export const FIELDS = { [JSON_FIELD]: Json };
 export const UI: UiSchema = { "ui:submitButtonOptions": { norender: true } };
 export const TEMPLATES: FormProps["templates"] = {
