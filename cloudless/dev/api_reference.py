@@ -26,7 +26,8 @@ from cloudless.transcoding.messages import found
 from cloudless.transcoding.routes import Route
 
 _ABOUT: Final = """\
-The Cloudless API over HTTP and JSON. Each coordinator serves it at `listen.http` and requires a client certificate.
+The Cloudless API over HTTP and JSON. Each coordinator serves it at `listen.http`.
+A call needs a client certificate or a bearer token.
 Bodies use the protobuf JSON mapping: 64-bit integers are strings and bytes are base64. An `Idempotency-Key` header
 makes a write safe to retry."""
 _INTEGERS: Final[Mapping[int, Mapping[str, Any]]] = {

@@ -22,20 +22,26 @@ interface BpmnProps {
   fallback: ReactNode;
 }
 
-const MARGIN = 36;
+const MARGIN = 32;
+const HEIGHT_MAX = 560;
+const READABLE_SCALE = 0.6;
 const COLOURS = {
   defaultFillColor: "var(--surface)",
   defaultStrokeColor: "var(--muted)",
   defaultLabelColor: "var(--text)",
 };
 
-function fit(canvas: Canvas): void {
+/** Gives the frame the height of the diagram. If that is too wide at `scaleMin`, its left part is shown. */
+function fit(canvas: Canvas, frame: HTMLElement | null, scaleMin = 0.05): void {
+  if (!frame) return;
+  const { inner } = canvas.viewbox();
+  const scales = [(frame.clientWidth - 2 * MARGIN) / inner.width, HEIGHT_MAX / inner.height, 1.1];
+  const scale = Math.max(Math.min(...scales), scaleMin);
+  frame.style.height = `${Math.min(Math.max(inner.height * scale, 140), HEIGHT_MAX) + 3 * MARGIN}px`;
   canvas.resized();
-  const { inner, outer } = canvas.viewbox();
-  const room = (name: "width" | "height") => (outer[name] - 2 * MARGIN) / inner[name];
-  const scale = Math.max(Math.min(room("width"), room("height"), 1.1), 0.05);
-  const [width, height] = [outer.width / scale, outer.height / scale];
-  canvas.viewbox({ x: inner.x + (inner.width - width) / 2, y: inner.y + (inner.height - height) / 2, width, height });
+  const [width, height] = [frame.clientWidth / scale, frame.clientHeight / scale];
+  const start = (at: number, size: number, room: number) => at - Math.max((room - size) / 2, MARGIN / scale);
+  canvas.viewbox({ x: start(inner.x, inner.width, width), y: start(inner.y, inner.height, height), width, height });
 }
 
 function counter(kind: "token" | "incident", count: number): HTMLElement {
@@ -111,7 +117,7 @@ export default function Bpmn({ xml, steps, run, selected, fallback }: BpmnProps)
       await created.importXML(withoutColours(drawn.xml), drawn.diagram);
       const registry = created.get<ElementRegistry>("elementRegistry");
       if (!ids.every((id) => registry.get(id))) throw new Error("the diagram lacks an element");
-      created.on("root.set", 1, () => fit(created.get<Canvas>("canvas")));
+      created.on("root.set", 1, () => fit(created.get<Canvas>("canvas"), container.current));
       if (current) setViewer(created);
     };
     open().catch(() => current && setFailed(true));
@@ -123,7 +129,12 @@ export default function Bpmn({ xml, steps, run, selected, fallback }: BpmnProps)
   useEffect(() => viewer && decorate(viewer, { steps, run, selected }), [viewer, steps, run, selected]);
   const canvas = viewer?.get<Canvas>("canvas");
   useEffect(() => {
-    if (canvas && width > 0) fit(canvas);
+    if (!canvas || width === 0) return;
+    fit(canvas, container.current, READABLE_SCALE);
+    const active = steps.find(
+      ({ scope, host, state }) => !scope && !host && ["incident", "running", "waiting"].includes(state),
+    );
+    if (active && canvas.findRoot(active.id) === canvas.getRootElement()) canvas.scrollToElement(active.id, MARGIN);
   }, [canvas, width]);
 
   if (failed) {
@@ -156,7 +167,9 @@ export default function Bpmn({ xml, steps, run, selected, fallback }: BpmnProps)
         {...dragByTouch(canvas)}
       />
       {!viewer && <Loading />}
-      {canvas && <ZoomButtons onIn={() => zoom(1.4)} onOut={() => zoom(1 / 1.4)} onFit={() => fit(canvas)} />}
+      {canvas && (
+        <ZoomButtons onIn={() => zoom(1.4)} onOut={() => zoom(1 / 1.4)} onFit={() => fit(canvas, container.current)} />
+      )}
     </div>
   );
 }

@@ -53,7 +53,7 @@ export function Definition({ version, step, open }: { version: Version; step: St
   const documentation = useMemo(() => xml && documentationOf(xml, step.id), [xml, step.id]);
   if (xml) {
     const text = <span className="pre-line">{documentation}</span>;
-    return <KeyValue items={[["Element id", step.id], documentation && ["Documentation", text]]} />;
+    return <KeyValue items={[["Element id", step.id], documentation && ["Notes", text]]} />;
   }
   const spec = specOf(version, step);
   return (

@@ -85,11 +85,11 @@ export function ResolveButton({ incident, label = "Resolve" }: { incident: Targe
 }
 
 const COLUMNS: Column<Incident>[] = [
-  { header: "Run", value: (row) => `${row.workflow} #${row.runId}` },
+  { header: "Run", value: (row) => `${row.workflow} #${row.runId}`, width: 130 },
   { header: "Namespace", value: (row) => row.namespace, width: 120, hide: "tablet" },
   { header: "Step", value: (row) => row.step, width: 160, hide: "phone" },
   { header: "Error", value: ({ error }) => `${error?.code}: ${error?.message.slice(0, 300)}`, wrap: true },
-  { header: "", cell: (row) => <ResolveButton incident={row} />, width: 96 },
+  { header: "", cell: (row) => <ResolveButton incident={row} />, width: 96, hide: "phone" },
 ];
 
 export function IncidentsPage() {

@@ -154,7 +154,7 @@ function DatasetPage({ name }: { name: string }) {
 
 const COLUMNS: Column<Dataset>[] = [
   { header: "Dataset", value: (row) => row.name },
-  { header: "State", value: (row) => stateOf(row)[0], cell: (row) => <DatasetBadge dataset={row} />, width: 124 },
+  { header: "Status", value: (row) => stateOf(row)[0], cell: (row) => <DatasetBadge dataset={row} />, width: 124 },
   { header: "Written by", value: (row) => workflowsOf(row.writers), hide: "phone" },
   { header: "Read by", value: (row) => workflowsOf(row.readers), hide: "tablet" },
   {

@@ -7,10 +7,10 @@ const PHASES = ["Queued", "Running", "Succeeded", "Failed", "Cancelled"];
 
 const COLUMNS: Column<Run>[] = [
   { header: "Run", value: (run) => `${run.workflow} #${run.id}` },
-  { header: "State", value: stateOfRun, cell: (run) => <StateBadge state={stateOfRun(run)} />, width: 116 },
   { header: "Namespace", value: (run) => run.namespace, width: 120, hide: "tablet" },
+  { header: "Status", value: stateOfRun, cell: (run) => <StateBadge state={stateOfRun(run)} />, width: 116 },
   { header: "Started by", value: (run) => (run.cause === "manual" ? run.actor : run.cause), hide: "tablet" },
-  { header: "Error", value: (run) => run.error?.code, hide: "phone" },
+  { header: "Error", value: (run) => (run.phase === "Failed" ? run.error?.code : undefined), hide: "phone" },
   {
     header: "Took",
     value: (run) => tookMs(run, Date.now()),
@@ -52,9 +52,9 @@ export function RunTable({ filter }: { filter: Input<"ListWorkflowRuns"> }) {
   const toolbar = (
     <>
       <Select
-        label="State"
+        label="Status"
         value={phase}
-        options={[["", "Any state"], ...PHASES]}
+        options={[["", "Any status"], ...PHASES]}
         onChange={(value) => setParams({ phase: value, before: "" })}
       />
       <Pager param="before" next={data?.nextPageToken} />
@@ -67,7 +67,6 @@ export function RunTable({ filter }: { filter: Input<"ListWorkflowRuns"> }) {
       columns={COLUMNS}
       rowKey={(run) => run.id}
       href={(run) => runPath(run.namespace, run.id)}
-      filter={false}
       toolbar={toolbar}
       empty={
         <Empty icon={CirclePlay} title={phase ? `No ${phase.toLowerCase()} runs` : "No runs"}>
@@ -80,7 +79,7 @@ export function RunTable({ filter }: { filter: Input<"ListWorkflowRuns"> }) {
 
 export function RunsPage() {
   return (
-    <Page title="Runs">
+    <Page title="Runs" description="The runs of all workflows, the newest first.">
       <RunTable filter={useNamespace().scope} />
     </Page>
   );

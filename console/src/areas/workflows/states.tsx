@@ -69,6 +69,8 @@ export function tookMs({ startedMs, endedMs }: { startedMs: Numeric; endedMs: Nu
   return Number(startedMs) > 0 ? (Number(endedMs) || nowMs) - Number(startedMs) : 0;
 }
 
+export const formatTook = (ms: number) => (ms < 1 ? "<1ms" : formatDuration(ms));
+
 function Elapsed({ startedMs }: { startedMs: Numeric }) {
   return formatDuration(useNow() - Number(startedMs));
 }
@@ -76,5 +78,5 @@ function Elapsed({ startedMs }: { startedMs: Numeric }) {
 /** Counts up until the end is known. */
 export function Took({ of }: { of: { startedMs: Numeric; endedMs: Numeric } }) {
   if (!Number(of.startedMs)) return <span className="muted">{NONE}</span>;
-  return Number(of.endedMs) ? formatDuration(tookMs(of, 0)) : <Elapsed startedMs={of.startedMs} />;
+  return Number(of.endedMs) ? formatTook(tookMs(of, 0)) : <Elapsed startedMs={of.startedMs} />;
 }

@@ -15,7 +15,7 @@ import {
 } from "@/ui";
 import { type Entry, type Span, useHistory, type Visit } from "./history";
 import { selectStep } from "./panel";
-import { isLive, lookOf, nameOf, type Run, StateMark, tookMs } from "./states";
+import { formatTook, isLive, lookOf, nameOf, type Run, StateMark, tookMs } from "./states";
 
 const ROWS_PER_PAGE = 100;
 const ATTEMPTS_MAX = 20;
@@ -79,7 +79,7 @@ function Bars({ run, visits }: { run: Run; visits: Visit[] }) {
           <span className="timeline-track">
             {(visit.attempts.length > 1 ? visit.attempts.slice(-ATTEMPTS_MAX) : [visit]).map(bar)}
           </span>
-          <span className="muted">{formatDuration(tookMs(visit, nowMs))}</span>
+          <span className="muted">{formatTook(tookMs(visit, nowMs))}</span>
         </button>
       ))}
     </div>

@@ -42,7 +42,7 @@ const COLUMNS: Column<Workflow>[] = [
 export function WorkflowsPage() {
   const workflows = useLive("WatchWorkflows", useNamespace().scope);
   return (
-    <Page title="Workflows">
+    <Page title="Workflows" description="Steps that run in order: on demand, on a schedule or on a message.">
       <Table
         label="workflows"
         of={workflows}

@@ -42,6 +42,8 @@ interface GraphProps {
 const NODES_MAX = 200;
 const LINKS_MAX = 400;
 const MARGIN = 24;
+const HEIGHT_MAX = 620;
+const LEGIBLE_SCALE = 0.4;
 const FIT = { padding: `${MARGIN}px`, maxZoom: 1 } as const;
 
 function Box({ data }: NodeProps<Node<{ node: GraphNode; group: boolean; chosen: boolean }>>) {
@@ -65,10 +67,11 @@ function Route({ data, markerEnd }: EdgeProps<Edge<{ path: string }>>) {
   return <BaseEdge path={data?.path ?? ""} markerEnd={markerEnd} interactionWidth={0} />;
 }
 
-function Zoom({ frame }: { frame: string }) {
+/** With `focus`, it begins at that node instead of the whole graph. */
+function Zoom({ frame, focus }: { frame: string; focus: string | undefined }) {
   const flow = useReactFlow();
   useEffect(() => {
-    const timer = setTimeout(() => flow.fitView(FIT), 50);
+    const timer = setTimeout(() => flow.fitView(focus ? { maxZoom: 0.7, nodes: [{ id: focus }] } : FIT), 50);
     return () => clearTimeout(timer);
   }, [frame]);
   return <ZoomButtons onIn={() => flow.zoomIn()} onOut={() => flow.zoomOut()} onFit={() => flow.fitView(FIT)} />;
@@ -90,7 +93,7 @@ function Drawing({ label, nodes, links, selected, onSelect, nodeWidth = 168, wid
       type: "route",
       zIndex: 20,
       data: { path: pathThrough(points) },
-      markerEnd: { type: MarkerType.ArrowClosed, color: "var(--muted)" },
+      markerEnd: { type: MarkerType.ArrowClosed, color: "var(--muted)", width: 18, height: 18 },
       domAttributes: { "aria-hidden": true },
     }));
     return [placed, routed] as const;
@@ -119,7 +122,12 @@ function Drawing({ label, nodes, links, selected, onSelect, nodeWidth = 168, wid
     onSelect(id);
   };
   const scale = Math.min((width - 2 * MARGIN) / layout.width, 1);
-  const height = Math.min(Math.max(layout.height * scale + 2 * MARGIN + 64, 260), 620);
+  const legible = Math.min(scale, HEIGHT_MAX / layout.height) >= LEGIBLE_SCALE;
+  const height = Math.min(Math.max(layout.height * (legible ? scale : 1) + 2 * MARGIN + 64, 260), HEIGHT_MAX);
+  const focus =
+    nodes.find(({ id }) => id === selected) ??
+    nodes.find(({ tone }) => tone === "danger" || tone === "info") ??
+    nodes[0];
   return (
     <div style={{ height }}>
       <ReactFlow
@@ -143,7 +151,7 @@ function Drawing({ label, nodes, links, selected, onSelect, nodeWidth = 168, wid
         fitViewOptions={FIT}
         ariaLabelConfig={{ "node.a11yDescription.default": "Press Enter to show the details." }}
       >
-        <Zoom frame={`${width} ${layout.width} ${layout.height}`} />
+        <Zoom frame={`${width} ${layout.width} ${layout.height}`} focus={legible ? undefined : focus?.id} />
       </ReactFlow>
     </div>
   );

@@ -14,7 +14,7 @@ const WORDING: Record<string, (rule: string) => string> = {
   maxItems: (rule) => `Keep at most ${rule}.`,
   uniqueItems: () => "Remove the duplicates.",
   pattern: (rule) => `This does not have the expected form, ${rule}.`,
-  type: (rule) => (rule === '"integer"' ? "Enter a whole number." : `Enter a value of the type ${rule}.`),
+  type: (rule) => (rule === '"integer"' ? "Enter a whole number." : "Fill in this field with a valid value."),
 };
 
 /** Undefined if the message concerns no field that the form shows. */
