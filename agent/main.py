@@ -27,9 +27,13 @@ from collections.abc import Sequence
 from typing import Final, TextIO
 
 from cloudless import extras
+from cloudless.deferred_imports import deferred
+
+# Imported for protobuf without its C extension, for error pages of metrics, and for hints on misspelt names.
+_RARELY_USED: Final = ("google.protobuf.internal.python_message", "html", "difflib")
 
 # structlog imports rich if it can, for tracebacks that we render ourselves. That takes 4 MiB.
-with extras.required("agent"), extras.hidden("rich"):
+with extras.required("agent"), extras.hidden("rich"), deferred(*_RARELY_USED):
     from cloudless.agent import malloc_tuning
     from cloudless.agent.assembly import Agent
     from cloudless.agent.identity import enrollment

@@ -18,7 +18,6 @@ import ssl
 import subprocess
 import sys
 import sysconfig
-import tarfile
 import tempfile
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from importlib import metadata
@@ -29,7 +28,11 @@ import cloudless
 from cloudless.agent.images.archive_import import check_space
 from cloudless.agent.runtime_api import Image
 from cloudless.core.workflow.builtin import IMAGE
+from cloudless.deferred_imports import deferred
 from cloudless.errors import FailedPrecondition
+
+with deferred("tarfile"):  # every agent asks `why_unavailable`, and few build the image
+    import tarfile
 
 _DISTRIBUTIONS: Final = ("grpcio", "protobuf", "httpx", "jsonschema", "google-re2", "msgspec")
 _OWN_PACKAGES: Final = ("api", "builtin_worker", "core", "identity")
@@ -212,7 +215,7 @@ def _add_text(archive: tarfile.TarFile, name: str, text: str) -> None:
     archive.addfile(_entry(name, size=len(text.encode())), io.BytesIO(text.encode()))
 
 
-def _entry(name: str, *, size: int = 0, mtime: int = 0, kind: bytes = tarfile.REGTYPE) -> tarfile.TarInfo:
+def _entry(name: str, *, size: int = 0, mtime: int = 0, kind: bytes | None = None) -> tarfile.TarInfo:
     entry = tarfile.TarInfo(name)
-    entry.size, entry.mtime, entry.type, entry.mode = size, mtime, kind, 0o755
+    entry.size, entry.mtime, entry.type, entry.mode = size, mtime, kind or tarfile.REGTYPE, 0o755
     return entry

@@ -28,6 +28,7 @@ from cloudless.core.model import Feature
 from cloudless.core.overlay import packets
 from cloudless.core.overlay.diagnosis import Facts
 from cloudless.datagrams import UdpSocket
+from cloudless.deferred_imports import deferred
 from cloudless.errors import CloudlessError, FailedPrecondition
 from cloudless.identity.credentials import Credentials
 
@@ -309,6 +310,7 @@ class Overlay:
 
 
 def _load() -> ModuleType:
-    from cloudless.agent.overlay import mesh
+    with deferred("service_identity"):  # aioquic needs it only for host names, which nodes do not have
+        from cloudless.agent.overlay import mesh
 
     return mesh

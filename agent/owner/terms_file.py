@@ -17,8 +17,6 @@ from pathlib import Path
 from typing import Any, Final
 from zoneinfo import ZoneInfo
 
-import yaml
-
 from cloudless.agent.core.owner import Terms, terms
 from cloudless.config import AgentConfig, OwnerConfig, OwnerTermsConfig, leaves, overlaid
 from cloudless.config.files import read_file
@@ -122,7 +120,7 @@ def write_terms(settings: OwnerConfig, path: Path, stated: Mapping[str, Any]) ->
     """Replaces the file in one step by these keys, after a look at what they mean over the settings. Raises
     InvalidArgument (BadOwnerTerms), and the file stays what it was; OSError."""
     plain = {name: _plain(value) for name, value in stated.items()}
-    data = (_HEADER + (yaml.safe_dump(plain, sort_keys=False) if plain else "")).encode()
+    data = (_HEADER + (_to_yaml(plain) if plain else "")).encode()
     trial = path.with_name(f".{path.name}.trial")
     write_private(trial, data)
     try:
@@ -141,7 +139,7 @@ def _plain(value: Any) -> Any:
     """A number or switch without quotes, so that the file reads well, if it is then written with the same text."""
     with contextlib.suppress(ValueError, TypeError, RecursionError):
         parsed = json.loads(value)
-        if isinstance(parsed, bool | int | float) and yaml.safe_dump([parsed]) == f"- {value}\n":
+        if isinstance(parsed, bool | int | float) and _to_yaml([parsed]) == f"- {value}\n":
             return parsed
     return value
 
@@ -150,3 +148,9 @@ def _bad(message: str) -> InvalidArgument:
     return InvalidArgument(
         message, reason="BadOwnerTerms", remedy="correct the file, then check it with `cloudless-agent owner show`"
     )
+
+
+def _to_yaml(value: Any) -> str:
+    import yaml  # most agents never write the file
+
+    return yaml.safe_dump(value, sort_keys=False)

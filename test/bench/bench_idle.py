@@ -81,6 +81,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--release", default=RELEASE)
     release = parser.parse_args().release
+    os.environ.pop("CONTAINERD_SERIES", None)  # the release does not run on containerd 2
     if reason := containerd.missing():
         sys.exit(f"this benchmark needs containers: {reason}")
     tree, old = built(release), AgentPlan(name="old", index=2)

@@ -12,8 +12,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-import yaml
-
 from cloudless.errors import FailedPrecondition
 
 UNAVAILABLE: Final = "DeviceUnavailable"
@@ -92,6 +90,8 @@ def _files(directory: Path, problems: list[str]) -> Iterator[tuple[Path, SpecFil
 
 def parse(data: bytes, *, is_json: bool) -> SpecFile:
     """Raises ValueError."""
+    import yaml
+
     if len(data) > FILE_BYTES_MAX:
         raise ValueError(f"it is larger than {FILE_BYTES_MAX} bytes")
     try:

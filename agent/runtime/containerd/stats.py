@@ -5,8 +5,6 @@ from __future__ import annotations
 import contextlib
 from typing import Any
 
-import psutil
-
 from cloudless.agent.runtime.containerd import cgroups
 from cloudless.agent.runtime.containerd.api import cgroup1_metrics_pb2, cgroup2_metrics_pb2, tasks_pb2
 from cloudless.agent.runtime.containerd.client import Client
@@ -28,6 +26,8 @@ async def read(client: Client, container_id: str) -> ContainerStats:
 def resident_bytes(cgroup: str) -> int:
     """The sum of the resident sets of a cgroup's processes, which counts shared pages once for each process. It is the
     estimate of memory usage on a kernel without a memory controller, where containerd reports zero. Blocks."""
+    import psutil
+
     total = 0
     for pid in cgroups.processes(cgroup):
         with contextlib.suppress(psutil.Error):  # it has exited meanwhile

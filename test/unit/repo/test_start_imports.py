@@ -36,7 +36,8 @@ def test_the_agent_imports_no_unused_feature():
         "core.expressions core.workflow.advance core.workflow.graph resources.workflow builtin_worker "
         "manifest client console coordinator ctl"
     )
-    assert imported(AGENT, *LIBRARIES.split(), *(f"cloudless.{name}" for name in features.split())) == []
+    packages = (*LIBRARIES.split(), "yaml", "psutil", "tarfile", *(f"cloudless.{name}" for name in features.split()))
+    assert imported(AGENT, *packages) == []
 
 
 def test_applying_a_workload_imports_no_other_kind():
