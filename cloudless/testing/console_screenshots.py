@@ -19,7 +19,11 @@ from cloudless.dev.fabric import LocalFabric
 from cloudless.testing.console_browser import Logins, Visits, axe_violations, chromium
 from cloudless.testing.console_fabric import KEPT, console_fabric, context_file, kept_fabric
 
-_DOCS: Final = {"console": "/"}
+_DOCS: Final = {
+    "console": "/",
+    "console-workload": "/workloads/default/api",
+    "console-workflow": "/workflows/default/orders",
+}
 _SETTLE_MS: Final = 700
 
 

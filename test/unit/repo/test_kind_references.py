@@ -42,6 +42,7 @@ RELEASED: dict[str, tuple[str, ...]] = {
 # Workloads have volumes too, so the bare word does not name this kind; its record class does.
 RECORDS = {"Volume": "PersistentVolume"}
 PUBLIC = "a released module of the shared package keeps its path and its public names"
+NAMESPACES = "the console finds namespaces by listing what is in them"
 HOMONYM = "the word means something else here"
 # By kind and reason: paths separated by spaces, with alternatives in braces.
 EXCEPTIONS: dict[str, dict[str, str]] = {
@@ -59,6 +60,8 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
     },
     "Quota": {"enforcement": "coordinator/core/quotas/{limits,placement,usage,writes}.py"},
     "Bucket": {
+        NAMESPACES: "cloudless/console/account.py",
+        "the console's object browser": "cloudless/console/{objects,s3}.py",
         "the metadata of its objects": (
             "coordinator/resources/object/{apply,cleanup,commands,committer,draft,expiry,expiry_rules}.py"
             " coordinator/resources/object/{limits,listing,reads,records,service,tables,writes}.py"
@@ -82,6 +85,7 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         ),
     },
     "Workflow": {
+        NAMESPACES: "cloudless/console/account.py",
         "runs, their triggers and their steps belong to a workflow": (
             "coordinator/resources/run/{effects,tables}.py coordinator/resources/runapi/{run_api,telemetry,views}.py "
             "coordinator/resources/trigger/{api,catalog,metrics}.py coordinator/resources/stepjob/jobs.py "
@@ -101,10 +105,13 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         ),
     },
     "ConfigMap": {
+        "superseded uploads are removed": "cloudless/deployed/compose_updates.py ctl/resources/workload/deployed.py",
         "assignments carry the config maps that replicas use": "coordinator/core/{assignments,config_maps}.py",
         "hints for the commands of other tools": "ctl/cli/suggestions.py",
     },
     "Volume": {
+        NAMESPACES: "cloudless/console/account.py",
+        "an apply protects and plans a project's data": "cloudless/{console/manifests,deployed/compose_updates}.py",
         "audit records name the target of a request": "coordinator/rpc/audit_subject.py",
         "quotas limit their size": "coordinator/core/quotas/usage.py",
         "the leader exports the size and use of volumes": "coordinator/metrics/collector.py",
