@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -28,6 +29,7 @@ log = structlog.get_logger(__name__)
 _LOOK_INTERVAL_S: Final = 0.5
 _RETRY_DELAY_S_MIN: Final = 0.5
 _RETRY_DELAY_S_MAX: Final = 10.0
+_PAUSE_S_MAX: Final = 0.3
 _REJECTIONS_MAX: Final = 1000  # of a report
 _STEERED_FILE: Final = "steered"  # in memory: the revision of the catalogue that the proxy's endpoints are of
 
@@ -93,6 +95,7 @@ class IngressNode:
                 continue
             if not table.enabled:
                 return
+            began_s = time.monotonic()
             try:
                 await self._load(table, keep=table is not loaded)
                 loaded, delay_s, self._failure = table, _RETRY_DELAY_S_MIN, ("", "")
@@ -100,6 +103,8 @@ class IngressNode:
                 self._failed(error)
                 delay_s = min(2 * delay_s, _RETRY_DELAY_S_MAX)
             self._report()
+            if self._table is not table:  # a burst of changes: let more of them gather
+                await asyncio.sleep(min(time.monotonic() - began_s, _PAUSE_S_MAX))
 
     async def _load(self, table: IngressTable, *, keep: bool) -> None:
         fabric = self._around.fabric

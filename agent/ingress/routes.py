@@ -28,6 +28,7 @@ _PEM: Final = r"-----BEGIN ({kind})-----\s[A-Za-z0-9+/=\s]+-----END \1-----"
 _CERTIFICATE: Final = re.compile(_PEM.format(kind="CERTIFICATE"))
 _KEY: Final = re.compile(_PEM.format(kind="(?:RSA |EC )?PRIVATE KEY"))
 _TIMEOUT_MS_MAX: Final = 2**31 - 1  # HAProxy's
+_BODY_BYTES_MAX: Final = 2**62
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,7 +121,7 @@ def _with_options(place: Route, said: pb.IngressRoute, lists: Mapping[str, Users
         raise ValueError("this agent does not know its path type or protocol: upgrade the agent")
     if not said.path.startswith(said.strip_prefix):
         raise ValueError("its path does not start with the prefix to strip")
-    if said.max_body_size_bytes < 0 or not 0 <= said.timeout_ms <= _TIMEOUT_MS_MAX:
+    if not 0 <= said.max_body_size_bytes <= _BODY_BYTES_MAX or not 0 <= said.timeout_ms <= _TIMEOUT_MS_MAX:
         raise ValueError("its body size or timeout is out of range")
     if said.user_list and (said.user_list not in lists or not _REALM.fullmatch(said.realm)):
         raise ValueError("its users are missing, or its realm is not valid")

@@ -103,7 +103,8 @@ class Haproxy:
         handover = ["-x", str(here / "admin"), "-sf", str(self.pid)] if self.pid else []
         with (here / f"{len(self._started)}.log").open("wb") as log:
             argv = [*ON_PROXY_CORE, program.path, "-f", str(here / "haproxy.cfg"), *handover]
-            self._started.append(subprocess.Popen(argv, stdout=log, stderr=log))
+            # In its own session like the agent's, because the kernel may share CPU time by session.
+            self._started.append(subprocess.Popen(argv, stdout=log, stderr=log, start_new_session=True))
         self.pid = self._started[-1].pid
         until_answered(self.port, next(reversed(routes)))
 
