@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 from typing import Final
 
@@ -32,6 +34,7 @@ _RETRY_DELAY_S_MAX: Final = 10.0
 _PAUSE_S_MAX: Final = 0.3
 _REJECTIONS_MAX: Final = 1000  # of a report
 _STEERED_FILE: Final = "steered"  # in memory: the revision of the catalogue that the proxy's endpoints are of
+_network: Final = functools.cache(IPv4Network)
 
 
 @dataclass(frozen=True, slots=True)
@@ -180,9 +183,16 @@ class IngressNode:
         around = self._around
         if not around.catalogue.admits_process(endpoint, port):
             return f"a network policy closes port {port} to the proxy: allow the port with a rule that has no peers"
+        if not endpoint.replica_id and self._is_inside(endpoint.address):  # it could be another namespace's
+            return f"the external address {endpoint.address} is in the fabric's own networks: select replicas instead"
         if not around.meshed and endpoint.node_id not in ("", around.node_id):
             return "this node has no overlay network to reach other nodes: it needs root, containerd and mesh.listen"
         return ""
+
+    def _is_inside(self, address: str) -> bool:
+        catalogue, ip = self._around.catalogue, IPv4Address(address)
+        networks = (catalogue.network, *(subnet for node in catalogue.nodes.values() for subnet in node.subnets))
+        return any(ip in _network(each) for each in networks if each)
 
     async def _keep_log(self) -> None:
         while True:

@@ -7,6 +7,7 @@ import os
 import signal
 import socket
 from collections import Counter
+from dataclasses import replace
 from pathlib import Path
 
 import aiohttp
@@ -17,7 +18,7 @@ from prometheus_client import REGISTRY
 from cloudless.agent.ingress import access_log, processes, proxy, tables
 from cloudless.agent.runtime.process import memory
 from cloudless.api.v1.ingress_table_pb2 import IngressCertificate, IngressTable, IngressUser, IngressUserList
-from cloudless.core.service import CatalogueNode, CatalogueReplica
+from cloudless.core.service import CatalogueNode, CatalogueReplica, ServiceEndpoint
 from cloudless.core.spec import Metadata
 from cloudless.resources.networkpolicy.model import NetworkPolicy, NetworkPolicyRules, NetworkPolicySpec
 from cloudless.testing.certificates import self_signed
@@ -195,6 +196,19 @@ async def test_a_network_policy_is_honoured_and_reported(ingress: LocalIngress, 
     ingress.catalogue.announce()
     await ingress.until(lambda: ingress.report.rejected)
     assert "network policy" in ingress.report.rejected[0].message
+    assert (await ask(ingress.port, "x.test")).status == 503
+
+
+async def test_an_external_address_cannot_be_a_replica(ingress: LocalIngress, replicas: dict[str, int]) -> None:
+    external = ServiceEndpoint(address="127.0.0.1", ports=(replicas["a"],))
+    ingress.catalogue.services[NAMESPACE, "a"] = replace(
+        ingress.catalogue.services[NAMESPACE, "a"], endpoints=(external,)
+    )
+    await ingress.apply(route("x.test"))
+    assert (await ask(ingress.port, "x.test")).status == 200
+    ingress.catalogue.nodes["other"] = CatalogueNode("other", subnets=("127.0.0.0/24",))
+    ingress.catalogue.announce()
+    await ingress.until(lambda: ingress.report.rejected)
     assert (await ask(ingress.port, "x.test")).status == 503
 
 
