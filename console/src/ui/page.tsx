@@ -97,12 +97,13 @@ export function Tabs({ tabs, param = "tab" }: { tabs: (Tab | false | undefined)[
   const selected = shown.find((tab) => tab.id === id) ?? shown[0];
   const prefix = useId();
   const selectedId = prefix + selected?.id;
-  // On a phone, the tab that the URL selects may be beyond the edge.
+  const layout = shown.map((tab) => `${tab.id}${tab.count === undefined}`).join();
+  // On a phone, the tab that the URL selects may be beyond the edge. Tabs and counts that arrive later move it.
   useEffect(() => {
     const tab = document.getElementById(selectedId);
     const list = tab?.parentElement;
     if (tab && list) list.scrollLeft = tab.offsetLeft - list.offsetLeft - (list.clientWidth - tab.offsetWidth) / 2;
-  }, [selectedId]);
+  }, [selectedId, layout]);
   const onKeyDown = (event: KeyboardEvent, index: number) => {
     const to = { ArrowLeft: index - 1, ArrowRight: (index + 1) % shown.length, Home: 0, End: -1 }[event.key];
     const tab = to === undefined ? undefined : shown.at(to);
