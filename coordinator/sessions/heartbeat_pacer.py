@@ -62,7 +62,7 @@ class Pacer:
 
     async def _lateness_ms(self) -> int:
         ends_ms = self._clock.monotonic_ms() + _WINDOW_MS
-        samples = []
+        samples: list[int] = []
         while (began_ms := self._clock.monotonic_ms()) < ends_ms or len(samples) < 3:
             await asyncio.sleep(_SAMPLE_MS / 1000)
             samples.append(self._clock.monotonic_ms() - began_ms - _SAMPLE_MS)

@@ -73,7 +73,8 @@ class Network:
 @functools.lru_cache(maxsize=64)
 def _parsed(data: bytes) -> session_pb2.ConnectResponse:
     """Thousands of agents get the same large messages; real ones would parse them on thousands of machines."""
-    return session_pb2.ConnectResponse.FromString(data)
+    message: session_pb2.ConnectResponse = session_pb2.ConnectResponse.FromString(data)
+    return message
 
 
 class LoadAgent(asyncio.Protocol):
