@@ -210,6 +210,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             item.add_marker(pytest.mark.slow)
         if item.path.parent == here / "browser":
             item.add_marker(pytest.mark.xdist_group("browser"))
+            item.add_marker(pytest.mark.timeout(900))  # whichever comes first also starts and seeds the fabric
     functions = {item.function for item in items if isinstance(item, pytest.Function)}
     for test in filter(hypothesis.is_hypothesis_test, functions):
         _scale_examples(test)

@@ -1,6 +1,6 @@
 """The user's machine, as a Compose project sees it: files, variables and command-line settings.
 
-The parser reaches files and variables only through a `Workstation` that its caller passes in. Only the CLI passes one.
+The parser reaches files and variables only through a `Workstation` that its caller passes in.
 """
 
 from __future__ import annotations

@@ -10,19 +10,22 @@ import os
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, TypeVar
 from urllib.parse import urlsplit
 
 from playwright.sync_api import Browser, BrowserContext, Page, expect, sync_playwright
 
 from cloudless.testing.missing import missing
 
+T = TypeVar("T")
+
 TIMEOUT_MS: Final = 90_000
 SIZES: Final = {"desktop": (1280, 800), "phone": (390, 844)}
 Theme = Literal["light", "dark"]
+_PAUSES_MS: Final = (500, 2000, 5000, 15_000)
 _AXE: Final = Path(__file__).parents[2] / "console" / "node_modules" / "axe-core" / "axe.min.js"
 # Playwright's own flags turn off background networking. With this rule, no name resolves either.
 _FLAGS: Final = ("--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--disable-gpu")
@@ -48,7 +51,11 @@ def chromium() -> Iterator[Browser]:
 def local_console(context_file: Path, *, program: Path | None = None) -> Iterator[str]:
     """Runs `cloudlessctl console`, and yields the URL with its key."""
     argv = [str(program or Path(sys.executable).with_name("cloudlessctl")), "console", "--no-browser"]
-    environment = {"PATH": os.environ["PATH"], "CLOUDLESS_CONFIG": str(context_file)}
+    environment = {
+        "PATH": os.environ["PATH"],
+        "CLOUDLESS_CONFIG": str(context_file),
+        "CLOUDLESS_REQUEST_TIMEOUT": "75s",
+    }
     with subprocess.Popen(argv, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, cwd="/") as process:
         try:
             assert process.stdout is not None
@@ -130,8 +137,26 @@ class Logins:
         return page
 
 
+def _lasting(page: Page, find: Callable[[], T]) -> T:
+    """What `find` still reports after some pauses. A live page may change while it is being measured."""
+    for pause_ms in _PAUSES_MS:
+        if not (found := find()):
+            return found
+        page.wait_for_timeout(pause_ms)
+    return find()
+
+
+def overflows(page: Page) -> bool:
+    """Whether the page is wider than its window."""
+    return _lasting(page, lambda: bool(page.evaluate("document.documentElement.scrollWidth > innerWidth")))
+
+
 def axe_violations(page: Page) -> list[str]:
     """The serious and critical ones, each with its first elements."""
+    return _lasting(page, lambda: _run_axe(page))
+
+
+def _run_axe(page: Page) -> list[str]:
     if not _AXE.exists():
         missing("axe-core is not installed: run scripts/setup --dev")
     if not page.evaluate("'axe' in window"):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
@@ -17,10 +18,16 @@ class ConsoleClient:
         self.cookie = self.csrf_token = ""
         self.set_cookie = ""  # the header of the login's answer
 
-    async def log_in(self, **credential: str) -> None:
-        async with self.request("POST", "/console/login", json=credential) as answer:
-            assert answer.status == 200, await answer.text()
-            self.csrf_token, self.set_cookie = (await answer.json())["csrfToken"], answer.headers["Set-Cookie"]
+    async def log_in(self, *, headers: dict[str, str] | None = None, **credential: str) -> None:
+        """Tries again while there is no leader."""
+        for _ in range(90):
+            async with self.request("POST", "/console/login", json=credential, headers=headers) as answer:
+                body = await answer.json()
+            if answer.status not in (503, 504):
+                break
+            await asyncio.sleep(1)
+        assert answer.status == 200, body
+        self.csrf_token, self.set_cookie = body["csrfToken"], answer.headers["Set-Cookie"]
         self.cookie = self.set_cookie.partition(";")[0]
 
     def request(self, verb: str, path: str, *, headers: dict[str, str] | None = None, **options: Any) -> Any:

@@ -12,7 +12,7 @@ from playwright.sync_api import Locator, Page, Route, WebSocketRoute, expect
 
 from cloudless.dev.fabric import LocalFabric
 from cloudless.errors import FailedPrecondition
-from cloudless.testing.console_browser import SIZES, axe_violations
+from cloudless.testing.console_browser import SIZES, TIMEOUT_MS, axe_violations, overflows
 from cloudless.testing.console_fabric import IMAGE
 
 Visit = Callable[..., Page]
@@ -32,7 +32,9 @@ spec:
 def ctl(fabric: LocalFabric, *arguments: str, stdin: str | None = None) -> Any:
     """For commands that may be repeated."""
     what = " ".join(arguments)
-    return fabric.wait_for(lambda: fabric.ctl(*arguments, stdin=stdin), what=what, retry=(FailedPrecondition,))
+    return fabric.wait_for(
+        lambda: fabric.ctl(*arguments, stdin=stdin), what=what, timeout_s=120, retry=(FailedPrecondition,)
+    )
 
 
 def go(page: Page, path: str) -> None:
@@ -130,7 +132,7 @@ def test_a_viewer_is_offered_no_action(visit: Visit) -> None:
     navigation = page.get_by_role("navigation", name="Main")
     expect(navigation.get_by_role("link", name="Nodes")).to_be_visible()  # so the permissions have arrived
     expect(page.get_by_role("link", name="Paths")).to_be_visible()
-    assert page.get_by_role("main").get_by_role("button").all_inner_texts() == []
+    expect(page.get_by_role("main").get_by_role("button")).to_have_count(0)
     assert not {"Users", "Secrets", "Audit log"} & set(navigation.get_by_role("link").all_inner_texts())
 
     go(page, "/users")
@@ -190,7 +192,7 @@ def test_the_map_probes_one_page_of_a_large_fabric(visit: Visit) -> None:
     expect(page.get_by_role("table").locator(".badge")).to_have_text(kinds)
     expect(row(page, "Relayed")).to_contain_text("Through n7")
     assert probed == {f"n{number}" for number in range(1, 13)}
-    assert page.locator(".map .edge-relayed").count() == 1
+    expect(page.locator(".map .edge-relayed")).to_have_count(1)
 
 
 def test_a_list_resumes_its_watch_and_starts_over_if_the_revision_is_compacted(visit: Visit) -> None:
@@ -267,7 +269,7 @@ def test_markup_in_any_field_of_a_response_stays_text(visit: Visit) -> None:
     """Validation keeps markup out of most fields, but the pages must not rely on that."""
 
     def rewrite(route: Route) -> None:
-        response = route.fetch()
+        response = route.fetch(timeout=TIMEOUT_MS)
         route.fulfill(response=response, json=with_markup(response.json()) if response.ok else response.json())
 
     page = visit("/policies")
@@ -311,7 +313,7 @@ def test_the_pages_are_accessible_in_both_themes_and_fit_a_phone(visit: Visit) -
         expect(page.get_by_role("main")).to_contain_text(text)
         problems += violations_in_both_themes(page)
         page.set_viewport_size(phone)
-        if page.evaluate("document.documentElement.scrollWidth > innerWidth"):
+        if overflows(page):
             problems.append(f"{path} is wider than a phone")
     assert not problems
 

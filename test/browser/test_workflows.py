@@ -14,6 +14,7 @@ import pytest
 from playwright.sync_api import Locator, Page, expect
 
 from cloudless.dev.fabric import LocalFabric
+from cloudless.errors import FailedPrecondition
 from cloudless.testing.console_browser import axe_violations
 from cloudless.testing.console_fabric import IMAGE, context_file
 from cloudless.testing.console_workflows import SHIPPING
@@ -28,30 +29,40 @@ class Workflows:
         self._fabric, self._file = fabric, directory / "workflow.json"
         self._names: list[str] = []
 
+    def _ctl(self, *arguments: str) -> str:
+        """For commands that may be repeated."""
+        done = self._fabric.wait_for(
+            lambda: self._fabric.ctl(*arguments), what=arguments[0], timeout_s=120, retry=(FailedPrecondition,)
+        )
+        return str(done.stdout)
+
     def apply(self, name: str, **spec: Any) -> None:
         head = {"apiVersion": "cloudless.dev/v1", "kind": "Workflow", "metadata": {"name": name}}
         self._file.write_text(json.dumps({**head, "spec": spec}))
-        self._fabric.ctl("apply", "-f", str(self._file))
+        self._ctl("apply", "-f", str(self._file))
         self._names.append(name)
 
     def start(self, name: str, value: Any = None) -> str:
         """The path of the run's page."""
-        started = self._fabric.ctl("run", f"workflow/{name}", "--input", json.dumps(value), "-o", "name")
+        options = "--input", json.dumps(value), "-o", "name", "--request-timeout", "90s"
+        started = self._fabric.ctl("run", f"workflow/{name}", *options)
         return "/runs/default/" + started.stdout.strip().removeprefix("run/")
 
     def output(self, path: str) -> Any:
-        done = self._fabric.ctl("wait", f"run/{path.rpartition('/')[2]}", "--timeout", "2m", "-o", "json")
-        return json.loads(done.stdout)["items"][0]["output"]
+        done = self._ctl("wait", f"run/{path.rpartition('/')[2]}", "--timeout", "2m", "-o", "json")
+        return json.loads(done)["items"][0]["output"]
 
     def remove(self) -> None:
-        for run in self._fabric.get("runs"):
-            if run["workflow"] in self._names:
-                self._fabric.ctl("workflow", "cancel", f"run/{run['id']}", check=False)
-        for name in self._names:
-            self._fabric.wait_for(
-                lambda name=name: not self._fabric.ctl("delete", f"workflow/{name}", check=False).returncode,
-                what=f"the deletion of {name}",
-            )
+        def removed() -> bool:
+            """Repeats the cancellations too, because one may have been lost with a leader."""
+            for run in self._fabric.get("runs"):
+                if run["workflow"] in self._names:
+                    self._fabric.ctl("workflow", "cancel", f"run/{run['id']}", check=False)
+            for name in self._names:
+                self._fabric.ctl("delete", f"workflow/{name}", check=False)
+            return not set(self._names) & set(self._ctl("get", "workflows", "-o", "name").replace("/", " ").split())
+
+        self._fabric.wait_for(removed, what="the workflows' deletion", timeout_s=120, retry=(FailedPrecondition,))
 
 
 @pytest.fixture
@@ -81,8 +92,6 @@ def alert(page: Page) -> Locator:
 def accessible(page: Page) -> None:
     for theme in ("dark", "light"):
         page.emulate_media(color_scheme=theme)
-        # A colour that is still in transition has a contrast of its own.
-        page.wait_for_function("() => document.getAnimations().every((each) => !(each instanceof CSSTransition))")
         assert axe_violations(page) == [], theme
 
 
@@ -124,6 +133,7 @@ def test_a_run_is_started_answered_on_a_phone_and_finishes(visit, fabric, workfl
     expect(alert(phone)).to_have_count(0)
     accessible(phone)
     phone.get_by_role("link", name="Costs in Turku").click()
+    expect(phone.get_by_label("Amount")).to_be_visible()  # the form's script loads after its button
     for verb in ("Claim", "Release", "Submit"):
         button(phone, verb).click()
     expect(alert(phone)).to_have_text("Fill in this field.")

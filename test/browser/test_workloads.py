@@ -12,7 +12,7 @@ from playwright.sync_api import Locator, Page, expect
 
 from cloudless.dev.fabric import LocalFabric
 from cloudless.errors import FailedPrecondition
-from cloudless.testing.console_browser import axe_violations
+from cloudless.testing.console_browser import axe_violations, overflows
 from cloudless.testing.console_fabric import IMAGE
 
 Visit = Callable[..., Page]
@@ -109,7 +109,7 @@ def test_a_compose_file_is_deployed_and_then_operated(fabric: LocalFabric, visit
     expect(manifest).to_have_value(COMPOSE.replace("COUNT", "1"))
     button(page, "Show plan").click()
     expect(rows(page, "resources").filter(has_text="Workload")).to_contain_text("Create")
-    expect(rows(page, "changes")).to_contain_text("Starts")
+    expect(rows(page, "changes").filter(has_text="guestbook")).to_contain_text("Starts")
     expect(page.get_by_role("listitem").filter(has_text="mem_swappiness")).to_contain_text("Line 7")
     assert not axe_violations(page)
     assert fabric.ctl("get", "workload", "guestbook", check=False).returncode != 0
@@ -201,7 +201,7 @@ def test_a_failed_start_is_explained_as_text_and_can_be_undone(fabric: LocalFabr
 
 def test_placement_shows_the_scores_and_what_would_fit(fabric: LocalFabric, visit: Visit) -> None:
     page = visit("/workloads/default/transcode")
-    expect(page.get_by_role("listitem").filter(has_text="lower the memory request")).to_be_visible()
+    expect(page.get_by_role("listitem").filter(has_text="lower the memory request").first).to_be_visible()
 
     go(page, "/workloads/default/db")
     rows(page, "replicas").get_by_role("link", name=re.compile("^db-")).click()
@@ -284,7 +284,6 @@ def test_pages_are_accessible_in_both_themes_and_fit_a_phone(visit: Visit) -> No
         expect(page.get_by_text("before-upgrade")).to_be_visible()
         for path, text in PAGES.items():
             go(page, path)
-            expect(page.get_by_role("main").get_by_text(text).first).to_be_visible()
-            overflows = page.evaluate("document.documentElement.scrollWidth > innerWidth")
-            found[path, theme] = axe_violations(page) + (["wider than the window"] if overflows else [])
+            expect(page.get_by_role("main").get_by_text(text).filter(visible=True).first).to_be_visible()
+            found[path, theme] = axe_violations(page) + (["wider than the window"] if overflows(page) else [])
     assert not {where: what for where, what in found.items() if what}

@@ -211,7 +211,13 @@ async def test_a_coordinator_never_believes_a_browsers_certificate_or_a_revoked_
         await client.log_in(token=token)
         await client.json("POST", "/v1/workloads", WEB, status=403)
         user = (await client.json("GET", "/console/session"))["user"]
-        await client.json("DELETE", f"/v1/apitokens/{user['tokenId']}")
+        async with client.socket("/console/streams") as socket:
+            await socket.send_json({"id": 1, "open": "/v1/nodes:watch"})
+            await frames(socket, lambda frame: "messages" in frame)
+            await client.json("DELETE", f"/v1/apitokens/{user['tokenId']}")
+            async with asyncio.timeout(90):
+                ended = (await frames(socket, lambda frame: "end" in frame))[-1]
+            assert ended["error"]["code"] == "unauthenticated"
         await client.json("GET", "/console/session", status=401)
 
 
@@ -229,9 +235,7 @@ async def test_sessions_outlive_the_leader(tmp_path):
             await ctl.log_in(key=served.new_key())
             # One name for all coordinators, as behind a load balancer.
             shared = {"Host": "localhost", "Origin": "https://localhost"}
-            async with direct.request("POST", "/console/login", json={"token": token}, headers=shared) as answer:
-                direct.csrf_token = (await answer.json())["csrfToken"]
-                direct.cookie = answer.headers["Set-Cookie"].partition(";")[0]
+            await direct.log_in(token=token, headers=shared)
             await cluster.kill(leader.config.id)
             await ctl.json("POST", "/v1/workloads", WEB)
             direct.origin = origin_of(survivor)
