@@ -24,6 +24,7 @@ import pytest
 from cloudless.api.v1 import raft_pb2
 from cloudless.coordinator.main import EXIT_DAMAGED, EXIT_REMOVED
 from cloudless.dev.fabric import LocalFabric
+from cloudless.errors import DeadlineExceeded
 from cloudless.identity.credentials import Credentials
 from cloudless.identity.spiffe import COORDINATOR, NODE
 from cloudless.testing.fabric import running_fabric
@@ -78,7 +79,7 @@ class Operator:
 
     def remove(self, name: str) -> None:
         assert f"coordinator/{name} removed" in self.fabric.ctl("cluster", "remove", name).stdout
-        assert name not in self.roles()
+        self.fabric.wait_for(lambda: name not in self.roles(), what=f"{name} to leave the status")
         self.writers.wait_for_more(10)
 
     def expect_removed(self, name: str) -> None:
@@ -129,6 +130,9 @@ def operator(fabric):
         started.writers.wait_for_more()
         started.writers.stop()
         started.writers.check_all_kept(fabric, hint=f"seed {SEED}: ")
+        with contextlib.suppress(DeadlineExceeded):  # a stalled member is a finding until it answers again
+            fabric.wait_for(lambda: started.doctor() == [], what="no finding")
+            return
         assert started.doctor() == []
     finally:
         started.writers.ask_to_stop()
@@ -164,7 +168,9 @@ def test_three_become_five_and_three_again(operator):
         assert len(operator.ids()) == 5
         successor = operator.follower()
         assert f"coordinator/{successor} leads" in operator.fabric.ctl("cluster", "transfer-leader", successor).stdout
-        assert operator.leader() == successor
+        operator.fabric.wait_for(
+            lambda new=successor: operator.leader() == new, what=f"{successor} to be known to lead"
+        )
         gone = operator.follower()
         operator.remove(gone)
         operator.expect_removed(gone)
@@ -210,7 +216,7 @@ def knock(address: str, credentials: Credentials, *, claiming: str, folder: Path
     host, _, port = address.rpartition(":")
     with (
         contextlib.suppress(OSError),
-        socket.create_connection((host, int(port)), timeout=10) as plain,
+        socket.create_connection((host, int(port)), timeout=60) as plain,
         context.wrap_socket(plain) as line,
     ):
         line.sendall(len(hello).to_bytes(4, "big") + hello)

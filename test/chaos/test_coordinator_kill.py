@@ -118,12 +118,12 @@ def test_no_acknowledged_write_is_lost(tmp_path):
                 stored = writers.stored()
                 missing = {i for i, pattern in acknowledged.items() if i not in stored.get(pattern, ())}
                 assert not missing, f"seed {SEED}: {len(missing)} acknowledged writes are gone"
+            fabric.wait_for(lambda: len(writers.acknowledged) > ROUNDS * 20, what="enough writes")
         finally:
             writers.stop()
         assert writers.unexpected == []
         stored = writers.stored()
         assert all(len(ids) == 1 for ids in stored.values()), "a repeated write had a second effect"
-        assert len(writers.acknowledged) > ROUNDS * 20
 
         # the container never stopped, and its agent came back by itself
         fabric.wait_for(lambda: "n1" in fabric.ready_nodes(), what="the agent to return", timeout_s=60)

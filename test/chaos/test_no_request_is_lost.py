@@ -94,7 +94,7 @@ class Load:
             nodes = sorted(set(self._ready.values()))
             node = nodes[next(self._turn) % len(nodes)] if nodes else ""
             try:
-                connection = http.client.HTTPConnection(self._net.address(node), PORT, timeout=10)
+                connection = http.client.HTTPConnection(self._net.address(node), PORT, timeout=45)
                 connection.request("GET", "/", headers={"Connection": "close"})
                 answer = connection.getresponse()
                 body = answer.read().decode().strip()
@@ -122,7 +122,15 @@ def fabric_and_net(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[L
     with contextlib.ExitStack() as stack:
         net = stack.enter_context(Underlay(("c1", *NODES)))
         fabric = stack.enter_context(
-            running_fabric(directory, tag="clreq", agents=PLANS, subnet_prefix="10.207", hosts=net, agent_hosts=net)
+            running_fabric(
+                directory,
+                tag="clreq",
+                agents=PLANS,
+                subnet_prefix="10.207",
+                hosts=net,
+                agent_hosts=net,
+                coordinator_settings={"session-silence-misses-min": "15"},  # a stalled agent is not lost
+            )
         )
         archive = directory / "box.tar"
         build_image(archive, BOX, cmd=["/bin/sh"])

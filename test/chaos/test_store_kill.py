@@ -30,13 +30,16 @@ def run_to_its_end(directory: Path, *options: object) -> Output:
     return run_until_killed(writer(directory, *options), after_s=60)
 
 
-@pytest.mark.timeout(60 + 15 * ROUNDS)
+@pytest.mark.timeout(300 + 15 * ROUNDS)
 def test_no_acknowledged_write_is_lost_to_kill_9(tmp_path):
     rng = random.Random(os.environ.get("CHAOS_SEED", "cloudless"))
     data = tmp_path / "data"
     acknowledged: dict[str, int] = {}
     last_index = snapshots = 0
-    for number in range(ROUNDS):
+    kills = 0
+    # A busy machine writes less between two kills, and needs more of them.
+    while kills < ROUNDS or (kills < 10 * ROUNDS and not (snapshots and len(acknowledged) > ROUNDS * 5)):
+        number, kills = kills, kills + 1
         # Most kills hit it while it writes; every fourth at any moment of its start, recovery included.
         starting = number % 4 == 3
         output = run_until_killed(
@@ -53,7 +56,7 @@ def test_no_acknowledged_write_is_lost_to_kill_9(tmp_path):
             snapshots = max([snapshots, *(s.index for s in report.snapshots)])
     assert len(acknowledged) > ROUNDS * 5
     assert snapshots > 0, "the kills must also hit snapshots"
-    print(f"{ROUNDS} kills, {len(acknowledged)} acknowledged writes, none lost; snapshot up to {snapshots}")
+    print(f"{kills} kills, {len(acknowledged)} acknowledged writes, none lost; snapshot up to {snapshots}")
 
 
 def test_a_second_process_is_refused_while_the_first_lives(tmp_path):

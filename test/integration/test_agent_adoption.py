@@ -77,9 +77,9 @@ def test_a_killed_agent_adopts_and_the_log_is_whole(fabric: LocalFabric) -> None
     after = replica(fabric)
     assert after["id"] == before["id"]
     assert after["status"].get("restartCount", 0) == 0
+    fabric.wait_for(lambda: len(lines(fabric)) > 20, what="twenty lines")
     numbers = lines(fabric)
     assert numbers == list(range(len(numbers)))
-    assert len(numbers) > 20
 
 
 def test_a_terminated_agent_says_goodbye_and_leaves_the_work(fabric: LocalFabric) -> None:

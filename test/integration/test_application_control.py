@@ -82,14 +82,14 @@ def test_a_dependent_starts_after_a_task_that_runs_once(fabric: LocalFabric) -> 
     failed = apply(fabric, web, failing, check=False)
     assert (failed.returncode, "failed with exit code 3" in failed.stderr) == (1, True), failed.stderr
     assert "Failed (exit code 3)" in fabric.ctl("get", "workload", "migrate").stdout
-    assert "broken" in fabric.ctl("logs", "workload/migrate").stdout
+    until(fabric, "its log", lambda: "broken" in fabric.ctl("logs", "workload/migrate").stdout)
     until(fabric, "the reason", lambda: "migrate, which has failed" in fabric.ctl("describe", "workload", "web").stdout)
     assert "Pending (WaitingForDependency)" in fabric.ctl("get", "replicas").stdout
 
     apply(fabric, web, workload("migrate", "echo migrated", restartPolicy=ONCE))
     fabric.ctl("wait", "workload/migrate", "--for", "complete")
     assert "Completed" in fabric.ctl("get", "workload", "migrate").stdout
-    assert "migrated" in fabric.ctl("logs", "workload/migrate").stdout
+    until(fabric, "its log", lambda: "migrated" in fabric.ctl("logs", "workload/migrate").stdout)
 
 
 def test_plan_names_what_an_update_erases_even_of_a_crashed_container(fabric: LocalFabric) -> None:
@@ -107,8 +107,12 @@ def test_plan_names_what_an_update_erases_even_of_a_crashed_container(fabric: Lo
         ("ephemeral", "/scratch", "erased"),
         ("image", "/data", "erased"),
     ]
-    table = fabric.ctl("plan", "-f", "-", stdin=update).stdout
-    assert ("erases /scratch, " in table, "fine" in table) == (True, False), table
+
+    def shown() -> Any:
+        table = fabric.ctl("plan", "-f", "-", stdin=update).stdout
+        return "erases /scratch, " in table and table
+
+    assert "fine" not in until(fabric, "the node's answer in the table", shown)
 
 
 def test_plan_drain_simulate_and_remove_name_a_persistent_volume(fabric: LocalFabric) -> None:
@@ -190,7 +194,7 @@ def test_an_autoscaler_follows_real_load_and_survives_an_apply(fabric: LocalFabr
     assert count() == 2
     toggle_load()
     until(fabric, "scaling down", lambda: count() == 1)
-    assert "scaled web to 2 (cpu: " in fabric.ctl("describe", "hpa", "web").stdout
+    until(fabric, "the event", lambda: "scaled web to 2 (cpu: " in fabric.ctl("describe", "hpa", "web").stdout)
 
 
 def test_a_node_is_removed_with_its_volumes_only_when_told(shared: LocalFabric) -> None:

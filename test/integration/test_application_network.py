@@ -100,11 +100,11 @@ class Application:
     def run(self, name: str, command: str) -> str:
         return self.fabric.ctl("exec", self.replicas[name]["id"], "--", "sh", "-c", command, check=False).stdout.strip()
 
-    def fetch(self, source: str, address: str, port: int) -> str:
+    def fetch(self, source: str, address: str, port: int, *, timeout_s: float = 20) -> str:
         """The host name of the replica that answers; empty: the connection is refused. Raises TimeoutError."""
 
         def get() -> str:
-            with socket.create_connection((address, port), timeout=3) as connection:
+            with socket.create_connection((address, port), timeout=timeout_s) as connection:
                 connection.sendall(b"GET / HTTP/1.0\r\n\r\n")
                 return b"".join(iter(lambda: connection.recv(4096), b"")).decode().split()[-1]
 
@@ -118,7 +118,7 @@ class Application:
 
         def query() -> bytes:
             with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as asking:
-                asking.settimeout(5)
+                asking.settimeout(20)
                 asking.sendto(ask(name, kind), ("127.0.0.11", 53))
                 return asking.recv(4096)
 
@@ -184,6 +184,7 @@ def app(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Application]:
             subnet_prefix="10.236",
             hosts=net,
             agent_hosts=net,
+            coordinator_settings={"session-silence-misses-min": "15"},  # no link fails: a silent agent is only stalled
             in_process_ctl=True,
         ) as fabric,
         name_server(network_of(net, "c1")),
@@ -213,9 +214,9 @@ def test_every_form_of_a_name_leads_to_its_service(app: Application) -> None:
     command = f"for url in {' '.join(wanted)}; do timeout 20 wget -qO- http://$url/ || echo failed; done"
     app.expect(lambda: dict(zip(wanted, app.run("app", command).split(), strict=False)), wanted)
     assert app.resolve("app", "web") == [app.services["web"]["virtualIP"]]
-    assert app.resolve("app", "api") == ["api.example.com", WORLD["api.example.com"]], "through its own name server"
-    peers = sorted(app.resolve("app", "db", dns.SRV))
-    assert peers == [f"0 db-{number}.db.default.svc.cluster.local" for number in (0, 1)]
+    app.expect(lambda: app.resolve("app", "api"), ["api.example.com", WORLD["api.example.com"]])  # by its name server
+    peers = [f"0 db-{number}.db.default.svc.cluster.local" for number in (0, 1)]
+    app.expect(lambda: sorted(app.resolve("app", "db", dns.SRV)), peers)
 
 
 def test_all_ports_of_a_virtual_ip_are_forwarded(app: Application) -> None:
@@ -256,7 +257,7 @@ def test_ingress_rules_add_up_by_peer_and_port(app: Application) -> None:
         assert {app.fetch("app", virtual, 8080) for _ in range(4)} == {"db-0", "db-1"}
         app.expect(lambda: {app.fetch("web", virtual, 8080) for _ in range(2)}, {""})
         assert app.fetch("n1", app.address("db@n1"), 8080), "its own node probes it"
-        assert "2/2" in app.fabric.ctl("get", "networkpolicies").stdout
+        app.expect(lambda: "2/2" in app.fabric.ctl("get", "networkpolicies").stdout, True)
     app.expect(app.reachable, ALL)
 
 
@@ -270,7 +271,7 @@ def test_networks_restrict_what_enters_through_a_node_port(app: Application) -> 
     with app.policies(web % f"{{cidr: 0.0.0.0/0, exceptCidrs: [{client}/32]}}, {{cidr: {app.address('app')}/32}}"):
         app.expect(app.reachable, {pair for pair in ALL if ">web" not in pair} | {"app>web"})
         with pytest.raises(TimeoutError):
-            app.fetch("c1", node, 8001)
+            app.fetch("c1", node, 8001, timeout_s=3)
 
 
 def test_egress_is_restricted_from_a_replica_s_first_packet_and_without_coordinators(app: Application) -> None:

@@ -175,6 +175,8 @@ def test_a_job_completes_beside_a_sidecar_with_its_user_ulimits_hooks_and_signal
     )
     w.apply("job", main, type="job", initContainers=[sidecar], securityContext={"runAsUser": 7})
     w.shows("job", "Status: Succeeded")
+    # Another process writes the logs, and may be behind the container's end.
+    w.until(lambda: w.logs("job").count("\n") >= 5 and "interrupted" in w.logs("job", "-c", "proxy"), "the logs")
     assert w.logs("job").splitlines() == ["1500", "1500 20 50 777", "/home/app", "100", "200"]
     assert w.logs("job", "-c", "proxy").split() == ["flushed", "interrupted"]
 

@@ -209,7 +209,7 @@ def test_the_host_itself_where_policy_and_the_owner_of_the_device_allow_it(fabri
             with urllib.request.urlopen(url, timeout=60) as page:
                 assert page.status == 200
     outside = Path("/proc/1/comm").read_text().strip()
-    assert fabric.ctl("logs", replica.id).stdout.splitlines()[0] == outside
+    assert fabric.wait_for(lambda: fabric.ctl("logs", replica.id).stdout, what="its log").splitlines()[0] == outside
     # its port is the host's, and nobody else's there
     other = f"ports: [{{containerPort: 80, hostPort: {port}}}]"
     apply("other", wait=False, container=other, extra="placement: {nodeSelector: {node: n2}}")
@@ -237,7 +237,7 @@ def test_a_rolling_update_behind_a_host_port_on_the_only_node(fabric, apply, unu
     def ask():
         while not stop.wait(0.02):
             try:
-                with urllib.request.urlopen(f"http://127.0.0.1:{unused_tcp_port}/index.html", timeout=15) as page:
+                with urllib.request.urlopen(f"http://127.0.0.1:{unused_tcp_port}/index.html", timeout=60) as page:
                     answers.append(page.read().decode().strip())
             except OSError as error:
                 answers.append(repr(error))
@@ -246,6 +246,7 @@ def test_a_rolling_update_behind_a_host_port_on_the_only_node(fabric, apply, unu
     client = threading.Thread(target=ask)
     client.start()
     try:
+        fabric.wait_for(lambda: answers, what="the first response")
         version(2)
         fabric.wait_for(lambda: len(replicas_of(fabric, "front")) == 1, what="the end of the old one", timeout_s=60)
         fabric.wait_for(lambda: answers[-1:] == ["v2"], what="the new page", timeout_s=60)

@@ -79,7 +79,7 @@ def test_they_form_move_over_and_end(fabric: LocalFabric) -> None:
     fabric.call("ClusterService", "RemoveCoordinator", control_pb2.RemoveCoordinatorRequest(id=gone))
     for again in (False, True):
         if again:
-            fabric.start_coordinator(gone)
+            fabric.spawn_coordinator(gone)  # it may end before it listens
         process = fabric.coordinator_process(gone)
         with pytest.raises(FailedPrecondition, match=f"ended with {EXIT_REMOVED}"):
             fabric.wait_for(lambda: False, what="its end", timeout_s=60, process=process)

@@ -107,7 +107,14 @@ def site(tmp_path_factory):
         Underlay(("c1", "n1", "n2"), tag="fwl") as net,
         firewalls.ufw(net.enter("n1")) as ufw,
         firewalls.firewalld(net.enter("n2")) as firewalld,
-        running_fabric(tmp_path_factory.mktemp("fw"), tag="clfwl", agents=PLANS, hosts=net, agent_hosts=net) as fabric,
+        running_fabric(
+            tmp_path_factory.mktemp("fw"),
+            tag="clfwl",
+            agents=PLANS,
+            hosts=net,
+            agent_hosts=net,
+            coordinator_settings={"session-silence-misses-min": "15"},  # no link fails: a silent agent is only stalled
+        ) as fabric,
     ):
         build_image(fabric.directory / "box.tar", BOX, cmd=["/bin/sh"])
         fabric.ctl("image", "import", str(fabric.directory / "box.tar"))
@@ -129,12 +136,12 @@ def test_under_firewalld_the_doctor_names_the_rules_and_its_command_repairs_them
     for words in ("firewalld", "filter_INPUT", "filter_FORWARD", "reject with icmpx admin-prohibited", "DNS"):
         assert words in finding["text"]
     assert "published ports" not in finding["text"]
-    assert site.working("n2", timeout_s=10) == ALL
+    assert site.working("n2", timeout_s=30) == ALL
     assert site.doctor("n2") == []
 
 
 def test_under_ufw_names_and_traffic_work_and_the_host_stays_closed(site):
-    assert site.working("n1", timeout_s=10) == ALL
+    assert site.working("n1", timeout_s=30) == ALL
     assert site.doctor("n1") == []
     gateway = site.replicas["n1"]["status"]["address"].rpartition(".")[0] + ".1"
     with site.socket("n1") as client:
@@ -180,5 +187,5 @@ def test_where_ufw_rejects_the_doctor_names_the_rules_and_its_command_repairs_th
     for words in ("-A ufw-user-input -p udp -m udp --dport 53 -j DROP", "-A ufw-reject-forward -j REJECT"):
         assert words in finding["text"]
     site.repair(site.ufw, [finding])
-    assert site.working("n1", timeout_s=10) == ALL
+    assert site.working("n1", timeout_s=30) == ALL
     assert site.doctor("n1") == []

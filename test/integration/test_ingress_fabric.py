@@ -22,6 +22,7 @@ from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import CloudlessError
 from cloudless.resources.ingress.model import INGRESS_LABEL
 from cloudless.testing import echo_server, python_image
+from cloudless.testing.coordinator import eventually
 from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.fixtures.routers import SYMMETRIC, Routers
 from cloudless.testing.fixtures.traversal import way
@@ -192,6 +193,7 @@ async def test_no_request_fails_during_a_rollout_a_route_change_and_restarts(
     ):
         clients = [asyncio.create_task(load(each)) for each in (kept, kept, fresh)]
         try:
+            await eventually(lambda: seen or any(each.done() for each in clients), what="the first response")
             await asyncio.to_thread(deploy, fabric, "v2")
             await more()
             websocket = await kept.ws_connect(f"http://{address}/", headers=HOST)

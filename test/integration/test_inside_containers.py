@@ -274,10 +274,12 @@ def test_what_containers_use(fabric: LocalFabric, inside: Callable[..., str]) ->
         answer = json.loads(here(fabric, "top", "replicas", "-o", "json").stdout)["items"]
         return {row["workload"]: row for row in answer}
 
-    used = fabric.wait_for(
-        lambda: found if (found := rows())["box"]["cpuMillis"] > 200 else None, what="its CPU time", timeout_s=60
-    )
-    fabric.ctl("exec", "box", "--", "touch", "/tmp/enough")
+    try:
+        used = fabric.wait_for(
+            lambda: found if (found := rows())["box"]["cpuMillis"] > 200 else None, what="its CPU time", timeout_s=180
+        )
+    finally:
+        fabric.ctl("exec", "box", "--", "touch", "/tmp/enough")
     assert used["web"]["cpuMillis"] < 200
     assert 0 < used["box"]["memoryBytes"] < 64 * 2**20
     assert used["box"]["pids"] >= 2

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import signal
 import time
@@ -63,7 +64,8 @@ class Device:
         self.fabric.kill("agent-n1")
         for name in self.marks:
             for pid in self.pids(name):
-                os.kill(pid, signal.SIGKILL)
+                with contextlib.suppress(ProcessLookupError):  # a shell's copy that became `sleep` and ended
+                    os.kill(pid, signal.SIGKILL)
         self.wait_runs(timeout_s=60)
         self.fabric.start_agent(PLAN)
 

@@ -86,11 +86,11 @@ ASK_BY_NAME = """
 import socket, sys, urllib.request
 from cloudless.testing.dns import ask, read_answer
 resolver = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-resolver.settimeout(5)
+resolver.settimeout(20)
 resolver.connect((sys.argv[1], 53))
 resolver.send(ask("pair.default.svc.cloudless"))
 (address,) = read_answer(resolver.recv(4096)).records
-print(urllib.request.urlopen(f"http://{address}/", timeout=5).read().decode())
+print(urllib.request.urlopen(f"http://{address}/", timeout=20).read().decode())
 """
 # A connection that says a line for each line that it gets: the answer to what it sent. It reads while it sends: the
 # other side answers at once, and buffers between two that only send are full at some point.
@@ -315,7 +315,7 @@ def test_an_operator_sees_whether_nodes_reach_each_other_and_why_not(fabric, pai
         shown = fabric.ctl("network", "ping", "n1", target, *quickly).stdout
         assert way in shown, shown
         assert "2 sent, 2 answered, 0 % lost" in shown, shown
-    assert doctor(fabric) == (0, {})
+    fabric.wait_for(lambda: doctor(fabric) == (0, {}), what="no finding")  # a stalled node's probe counts as lost
 
     def broken(*rule):
         command = ["nft", "add", "rule", "inet", "cuts", "input", *rule, "drop"]

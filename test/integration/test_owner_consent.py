@@ -9,6 +9,7 @@ import os
 import signal
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 
@@ -29,7 +30,7 @@ spec:
   type: service
   replicas: 1
   priority: {priority}
-  disruption: {{offlineGrace: 1s}}
+  disruption: {{offlineGrace: 2m}}  # a replica moves because it is evicted, not because its agent restarts
   containers:
     - name: {name}
       process: ["/bin/sh", "-c", "trap 'exit 0' TERM; while :; do sleep 0.1; done"]
@@ -60,7 +61,7 @@ def fabric(tmp_path_factory: pytest.TempPathFactory, supplies: Path):
 def owner(fabric: LocalFabric, *arguments: str, node: str = "one") -> str:
     """`cloudless-agent owner` on that device."""
     out = io.StringIO()
-    with contextlib.redirect_stdout(out):
+    with contextlib.redirect_stdout(out), mock.patch.object(owner_cli, "_TOLD_TIMEOUT_S", 60.0):
         code = owner_cli.main([f"--data-dir={fabric.directory / 'agents' / node}", *arguments])
     assert code == 0
     return out.getvalue()

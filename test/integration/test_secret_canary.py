@@ -133,7 +133,7 @@ def test_the_program_its_probes_and_execs_get_exactly_the_bytes(fabric):
         readinessProbe={"exec": {"command": ["sh", "-c", f"{digest} | grep {expected}"]}, "period": "1s"},
     )
     replica = replica_with(fabric, name, '"phase": "Ready"')["id"]
-    assert expected in fabric.ctl("logs", replica).stdout
+    fabric.wait_for(lambda: expected in fabric.ctl("logs", replica).stdout, what="the digest in its log")
     assert expected in fabric.ctl("exec", replica, "--", "sh", "-c", digest).stdout
     fabric.ctl("delete", "workload", name)
 

@@ -99,7 +99,8 @@ def test_replicas_call_the_api_with_their_account(fabric: LocalFabric) -> None:
     fabric.start_agent(NODE)
     for name, token in first.items():
         until(fabric, "a new token", lambda name=name, token=token: token_of(fabric, name) != token)
-        assert whoami_inside(fabric, name).startswith("serviceaccount/default/bot\nroles: viewer")
+        identity = "serviceaccount/default/bot\nroles: viewer"
+        until(fabric, "the API", lambda name=name, wanted=identity: whoami_inside(fabric, name).startswith(wanted))
 
     apply(fabric, "ServiceAccount", "bot", role="operator")
     assert as_replica(first["box"], "delete", "workload", "proc", "--wait").returncode == 0

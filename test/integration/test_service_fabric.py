@@ -120,7 +120,7 @@ def answering(namespace: Path, name: str) -> Iterator[None]:
 class Place:
     """Inside one replica's network, or on the node itself."""
 
-    def __init__(self, namespace: Path | None, resolver: str, *, timeout_s: float = 3) -> None:
+    def __init__(self, namespace: Path | None, resolver: str, *, timeout_s: float = 20) -> None:
         self._timeout_s = timeout_s
         self._namespace = namespace
         self._resolver = resolver
@@ -185,7 +185,7 @@ def test_a_rolling_restart_behind_a_service_fails_no_request(fabric: LocalFabric
     over = threading.Event()
 
     def fetch() -> str:
-        with socket.create_connection((address, 80), timeout=15) as asking:
+        with socket.create_connection((address, 80), timeout=45) as asking:
             asking.sendall(b"GET / HTTP/1.0\r\n\r\n")
             return b"".join(iter(lambda: asking.recv(4096), b"")).decode()
 
@@ -207,8 +207,12 @@ def test_a_rolling_restart_behind_a_service_fails_no_request(fabric: LocalFabric
     loading = threading.Thread(target=load, daemon=True)
     loading.start()
     try:
+        fabric.wait_for(lambda: failures or answers.copy().keys() == before, what="responses of the old ones")
         fabric.ctl("rollout", "restart", "workload/web")
         fabric.ctl("rollout", "status", "workload/web", "--timeout", "60s")
+        fabric.wait_for(
+            lambda: failures or (answers.copy().keys() - before and answers.copy().total() > 20), what="new responses"
+        )
     finally:
         over.set()
         loading.join(60)

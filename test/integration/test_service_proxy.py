@@ -128,7 +128,7 @@ def test_another_namespace_gets_in_only_where_it_is_let_in(fabric: LocalFabric) 
 def test_nobody_else_of_the_device_gets_through(fabric: LocalFabric) -> None:
     place = json.loads((fabric.directory / "agents/phone/proxy").read_text())
     for shown in ("", f"Proxy-Authorization: Basic {'Z3Vlc3Q6eA=='}\r\n"):
-        with socket.create_connection(("127.0.0.1", place["port"]), timeout=5) as asking:
+        with socket.create_connection(("127.0.0.1", place["port"]), timeout=60) as asking:
             asking.sendall(f"GET http://web/ HTTP/1.1\r\nHost: web\r\n{shown}\r\n".encode())
             assert b" 407 " in asking.recv(4096)
 

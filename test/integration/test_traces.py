@@ -92,7 +92,9 @@ def test_one_trace_from_the_command_to_the_ready_replica(fabric: LocalFabric, co
     replica = replica_of(fabric, "traced")
     started = found(fabric, collector, "replica.start", replica=replica)
     ready = found(fabric, collector, "session.report_replicas", replica=replica, phase="Ready")
-    recorded = [s for s in collector.named("store.propose") if s.parent_id == ready.span_id]
+    recorded = fabric.wait_for(
+        lambda: [s for s in collector.named("store.propose") if s.parent_id == ready.span_id], what="its write"
+    )
     found(fabric, collector, "cloudlessctl apply")  # the last to end
 
     assert f"# trace {started.trace_id}\n" in done.stderr
@@ -118,7 +120,8 @@ def test_lines_of_the_log_name_the_trace_and_spans_hold_no_secrets(fabric: Local
     started = found(fabric, collector, "replica.start", replica=replica)
     said = [line for line in lines(fabric, "agent-one") if line.get("trace_id") == started.trace_id]
     assert "container.started" in {line["event"] for line in said}
-    assert {line["span_id"] for line in said} <= {span.span_id for span in collector.spans}
+    named = {line["span_id"] for line in said}
+    fabric.wait_for(lambda: named <= {span.span_id for span in collector.spans}, what="the spans that the log names")
     assert SECRET not in str(collector.spans)
 
 
