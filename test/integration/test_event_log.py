@@ -13,7 +13,13 @@ from cloudless.coordinator.core import state as states
 from cloudless.coordinator.core.commands import CreateToken, EnrollNode, PutUser
 from cloudless.core.model import JoinToken, Role, RoleBinding, User
 from cloudless.errors import CloudlessError, Compacted
-from cloudless.testing.coordinator import RunningCoordinator, failure_of, running_coordinator, running_coordinators
+from cloudless.testing.coordinator import (
+    RunningCoordinator,
+    eventually,
+    failure_of,
+    running_coordinator,
+    running_coordinators,
+)
 
 KEPT = 40
 
@@ -146,5 +152,5 @@ async def test_another_coordinator_goes_on_where_one_ended(tmp_path: Path) -> No
             async with Stub(cluster.members[name]) as events:
                 rest = await events.after(seen[-1][0], seen[-1][1], count=7)
                 assert await events.after(start, count=10) == [*seen, *rest]
-        kept = [list(member.state.events) for member in cluster.members.values()]
-        assert kept[0] == kept[1]
+        one, other = cluster.members.values()
+        await eventually(lambda: list(one.state.events) == list(other.state.events), what="the same events on both")

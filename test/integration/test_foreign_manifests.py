@@ -85,7 +85,9 @@ def test_what_ran_on_kubernetes_and_on_docker_runs_here(container_fabric: LocalF
         replicas = json.loads(fabric.ctl("get", "replicas", "-l", "app=site", "-o", "json").stdout)["items"]
         for replica in replicas:
             known = hashlib.md5(b"db://hunter2@db\n").hexdigest()
-            assert fabric.ctl("logs", replica["id"]).stdout == f"on {replica['nodeId']}\n{known}  -\n"
+            log = partial(fabric.ctl, "logs", replica["id"])
+            fabric.wait_for(lambda log=log: log().stdout.count("\n") >= 2, what="both lines")
+            assert log().stdout == f"on {replica['nodeId']}\n{known}  -\n"
         guest = ("exec", "workload/guest", "--", "/bin/sh", "-c")
         for url, said in (("http://site", "hello from a ConfigMap\n"), ("http://echo:8000", "hello from compose\n")):
             fetch = partial(fabric.ctl, *guest, f"wget -q -O - {url}")

@@ -181,14 +181,17 @@ def test_fifty_connections_at_once_leave_nothing_behind(fabric: LocalFabric, for
     )
 
 
-def test_a_reader_that_does_not_read_holds_the_sender_back(work: Path, forwarding: Forwarding) -> None:
+def test_a_reader_that_does_not_read_holds_the_sender_back(
+    fabric: LocalFabric, work: Path, forwarding: Forwarding
+) -> None:
     sent = work / "sent"
     sent.unlink(missing_ok=True)
     with forwarding.connect() as connection:
         connection.sendall(b"flood")
         last = -1
-        while not sent.exists() or (now := int(sent.read_text() or 0)) != last:
-            last = now if sent.exists() else -1
+        fabric.wait_for(sent.exists, what="the flood")
+        while (now := int(sent.read_text() or 0)) != last:
+            last = now
             time.sleep(0.3)
         assert last < 40 * 2**20, "64 MiB were not swallowed for a reader that does not read"
         assert len(everything(connection)) == 64 * 2**20

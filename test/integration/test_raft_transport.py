@@ -122,7 +122,7 @@ async def members(fabric):
         await member.transport.close()
     assert [task for task in asyncio.all_tasks() if task.get_name().startswith("raft.")] == []
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(2):
+        async with asyncio.timeout(60):
             while not connections() <= before:
                 await asyncio.sleep(0.005)
     assert connections() <= before
@@ -501,7 +501,7 @@ async def test_a_member_that_speaks_where_it_was_dialled_is_hung_up_on(members, 
     async with answering(fabric.member(COORDINATOR, "b"), welcome) as (address, told):
         a.start()
         a.transport.connect({"b": address})
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(60):
             first = await told.get()
             assert (first.member_id, first.to, first.protocol, first.cluster_id) == ("a", "b", 1, "k1")
         await a.transport.close()

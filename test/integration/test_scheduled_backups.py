@@ -32,7 +32,9 @@ async def test_each_of_three_makes_its_own_and_tells_of_it(tmp_path: Path) -> No
             info = backup.verify(made)
             assert info.trust_domain == member.trust_domain
             assert info.index > 0, "it has what the others had before it came"
-            status = await status_of(member)
+            async with asyncio.timeout(60):  # a thread writes the file, and the status follows
+                while not (status := await status_of(member)).last_backup_at_ms:
+                    await asyncio.sleep(0.02)
             assert 0 < status.data_free_bytes < status.data_total_bytes
             assert (status.backup_interval_ms, status.backup_failure) == (12 * 3_600_000, "")
             assert 0 <= status.wall_clock_ms - status.last_backup_at_ms < 60_000

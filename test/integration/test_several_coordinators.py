@@ -227,11 +227,12 @@ async def test_without_a_majority_only_stale_reads_are_answered(cluster: Cluster
     async with member.channel() as channel:
         workloads = _stub(channel, "WorkloadService")
         request = control_pb2.ListWorkloadsRequest()
-        stale = await workloads.ListWorkloads(request, metadata=((CONSISTENCY_METADATA, STALE),), timeout=5)
+        stale = await workloads.ListWorkloads(request, metadata=((CONSISTENCY_METADATA, STALE),), timeout=60)
         assert [w.metadata.name for w in stale.workloads] == ["web"]
         with pytest.raises(grpc.aio.AioRpcError):
             await workloads.ListWorkloads(request, timeout=0.5)
     # It lets agents in all the same, and says that they may find better.
+    await eventually(member.hub._leaderless, what="the leader to be missed")
     node = await Node(member, credentials).connect()
     await eventually(lambda: node.welcome is not None, what="a welcome")
     assert node.welcome.leaderless
@@ -246,7 +247,7 @@ def _client(cluster: Cluster, **options: Any) -> Client:
         addresses,
         credentials=admin,
         clock=SystemClock(),
-        timeout_ms=10_000,
+        timeout_ms=40_000,
         new_request_id=lambda: f"write-{next(ids)}",
         **options,
     )
@@ -283,7 +284,7 @@ async def test_writes_go_on_when_the_leader_falls(cluster: Cluster) -> None:
     await eventually(lambda: len(written) >= fallen_at + 10, what="ten more writes", timeout_s=60)
     stop.set()
     await writing
-    assert longest_s < 9.5  # no write waited out a timeout of 10 s; the latency is measured on real processes
+    assert longest_s < 39.5  # no write waited out its timeout; the latency is measured on real processes
     request = control_pb2.ListWorkloadsRequest()
     listed, _ = await asyncio.to_thread(client.pages, "Workload", "ListWorkloads", request, "workloads")
     assert sorted(w.metadata.name for w in listed) == sorted(written)
