@@ -21,6 +21,7 @@ REQUIRED: Final[Mapping[str, Mapping[str, str]]] = {
     "connections": _NETWORK,
     "failover": {**_ETCD, "etcdctl": "etcd-client"},
     "grpc_writes": _ETCD | _H2LOAD,
+    "ingress": {"haproxy": "haproxy", "wrk": "wrk"},
     "nomad": {"ip": "iproute2", "unshare": "util-linux"},
     "overlay": {"ip": "iproute2"},
     "pull": {"docker-registry": "docker-registry"},

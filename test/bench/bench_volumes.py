@@ -22,7 +22,9 @@ from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import CloudlessError
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.fixtures.docker import Docker, running_docker
+from cloudless.testing.fixtures.docker import program as docker_program
 from cloudless.testing.postgres_image import DATA, build_postgres_image
+from cloudless.testing.postgres_image import program as postgres_program
 
 IMAGE = "cloudless.local/postgres:bench"
 SCALE = 10
@@ -109,6 +111,11 @@ def measure(directory: Path) -> Report:
 def main() -> None:
     if reason := containerd.missing():
         sys.exit(f"this benchmark needs containers: {reason}")
+    try:
+        docker_program("dockerd")
+        postgres_program("postgres")
+    except AssertionError as error:
+        sys.exit(str(error))
     with tempfile.TemporaryDirectory(dir="/var/tmp") as scratch:  # /tmp may be in memory
         measure(Path(scratch)).write()
 
