@@ -25,6 +25,7 @@ from typing import Any
 
 import psutil
 
+from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.config import SessionConfig
 from cloudless.dev.bench import Report, sample
 from cloudless.dev.fabric import AgentPlan, LocalFabric
@@ -105,10 +106,11 @@ class Nomad:
         )
         return [self._program, "job", "run", "-detach", str(path)], _ENV
 
-    def node_of(self, job: str) -> str:
+    def node_of(self, job: str, *, other_than: str) -> str:
         def running() -> list[str]:
             found = json.loads(self._cli("job", "allocs", "-json", job))
-            return [each["NodeName"] for each in found if each["ClientStatus"] == "running"]
+            nodes = (each["NodeName"] for each in found if each["ClientStatus"] == "running")
+            return [node for node in nodes if node != other_than]
 
         self._until(running, "a running allocation")
         return running()[0]
@@ -134,14 +136,12 @@ class Ours:
         program = Path(sys.executable).with_name("cloudlessctl")
         return [str(program), "apply", "-f", str(path)], _ENV | {"CLOUDLESS_CONFIG": str(self._fabric.context_file)}
 
-    def node_of(self, job: str) -> str:
+    def node_of(self, job: str, *, other_than: str) -> str:
         def running() -> list[str]:
-            found = self._fabric.get("replicas")
-            return [
-                each["nodeId"]
-                for each in found
-                if "READY" in json.dumps(each["status"]).upper() and not each.get("stopping")
-            ]
+            request = control_pb2.ListReplicasRequest(workload=job)
+            found = self._fabric.call("WorkloadService", "ListReplicas", request).replicas
+            nodes = (each.node_id for each in found if each.status.phase == types_pb2.REPLICA_PHASE_READY)
+            return [node for node in nodes if node != other_than]
 
         return self._fabric.wait_for(running, what="a running replica")[0]
 
@@ -219,7 +219,7 @@ def memory(report: Report, systems: list[System]) -> None:
 
 def start(report: Report, systems: list[System], rounds: int) -> None:
     added: dict[str, list[float]] = {system.name: [] for system in systems}
-    for replicas, warm, counted, limit in ((1, len(NODES), rounds, 1.0), (50, 0, max(1, rounds // 3), 0)):
+    for replicas, warm, counted, limit in ((1, len(NODES), rounds, 1.0), (50, 0, max(1, rounds // 4), 0)):
         times: dict[str, list[float]] = {system.name: [] for system in systems}
         for _ in range(warm + counted):
             for system in systems:
@@ -234,25 +234,24 @@ def start(report: Report, systems: list[System], rounds: int) -> None:
 
 
 def silence(report: Report, systems: list[System], stable_at: float) -> None:
-    """Freezes the node that has the replica, then the one that took it over."""
+    """Freezes the node that has the replica until it is replaced, then the one that took it over."""
     seconds: dict[str, list[float]] = {system.name: [] for system in systems}
     for system in systems:
         if isinstance(system, Ours):
             time.sleep(max(0.0, stable_at - time.monotonic()))
-        job, frozen = Job(system, 1), []
+        job, node = Job(system, 1), ""
         job.start_ms()
-        try:
-            for _ in NODES[1:]:
-                time.sleep(REST_S if frozen and isinstance(system, Ours) else 2)
-                frozen.append(system.pids[system.node_of(job.name)])
-                began = time.monotonic()
-                os.kill(frozen[-1], signal.SIGSTOP)
+        for _ in range(2):
+            time.sleep(REST_S if node and isinstance(system, Ours) else 2)
+            node = system.node_of(job.name, other_than=node)
+            began = time.monotonic()
+            os.kill(system.pids[node], signal.SIGSTOP)
+            try:
                 job.wait_for_one()
-                seconds[system.name].append(time.monotonic() - began)
-        finally:
-            job.remove()
-            for pid in frozen:
-                os.kill(pid, signal.SIGCONT)
+            finally:
+                os.kill(system.pids[node], signal.SIGCONT)
+            seconds[system.name].append(time.monotonic() - began)
+        job.remove()
     compare(report, "silent node to replacement", "s", seconds)
 
 
@@ -291,7 +290,7 @@ def nomad_cgroups() -> set[Path]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--part", choices=PARTS, action="append", help="run only this part; repeatable")
-    parser.add_argument("--rounds", type=int, default=9, help="starts of one replica; a third as many of 50")
+    parser.add_argument("--rounds", type=int, default=9, help="starts of one replica; a quarter as many of 50")
     parser.add_argument("--nomad", help=argparse.SUPPRESS)
     asked = parser.parse_args()
     if asked.nomad:
