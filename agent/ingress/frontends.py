@@ -32,10 +32,14 @@ def maps(routes: Sequence[Route], challenges: Mapping[str, str]) -> dict[str, st
     """Files by name. `routes` are in order of precedence."""
     numbers = {"": 0}
     paths: dict[str, str] = {}
+    guarded: dict[str, list[str]] = {}  # paths by host
+    for route in routes:
+        if route.backend.endswith(GUARDED):
+            guarded.setdefault(route.host, []).append(route.path)
     for route in routes:
         start = f"{numbers.setdefault(route.host, len(numbers))}:"
-        for key in _keys(route):
-            paths.setdefault(start + key, route.backend)
+        for key, backend in _entries(route, guarded.get(route.host, ())):
+            paths.setdefault(start + key, backend)
     names = {host: number for host, number in numbers.items() if host and not host.startswith("*")}
     wildcards = {host[2:]: number for host, number in numbers.items() if host.startswith("*")}
     return {
@@ -46,15 +50,19 @@ def maps(routes: Sequence[Route], challenges: Mapping[str, str]) -> dict[str, st
     }
 
 
-def _keys(route: Route) -> Iterator[str]:
+def _entries(route: Route, guarded: Sequence[str]) -> Iterator[tuple[str, str]]:
+    """Keys and their backends. `guarded`: the paths of the host's protected routes."""
     path = unquote_to_bytes(route.path).hex().upper()
+    segments = [(f"{path}.", route.backend), (f"{path}2F", route.backend)]
     if route.path_type == EXACT:
-        yield f"{path}."
+        yield segments[0]
     elif route.path_type == PREFIX and route.path != "/":
-        yield f"{path}."
-        yield f"{path}2F"
+        yield from segments
+    elif route.path == route.strip_prefix.rstrip("/") and any(each.startswith(f"{route.path}/") for each in guarded):
+        yield from segments
+        yield path, UNROUTED  # without /app, the replica could not tell /appadmin from /app/admin
     else:
-        yield path
+        yield path, route.backend
 
 
 def rules(scheme: str, *, port: int, challenges: bool) -> Iterator[str]:
@@ -62,6 +70,7 @@ def rules(scheme: str, *, port: int, challenges: bool) -> Iterator[str]:
     # After a reload, the old process passes what still arrives on its connections to the new one.
     yield "http-request set-var(txn.handover) bool(true) if { stopping }"
     yield "http-request allow if { var(txn.handover) -m found }"
+    yield from _no_tunnels()
     yield from _host()
     yield from _path()
     if challenges and scheme == "http":
@@ -73,6 +82,13 @@ def rules(scheme: str, *, port: int, challenges: bool) -> Iterator[str]:
     yield f"use_backend handover-{scheme} if {{ var(txn.handover) -m found }}"
     yield "use_backend %[var(txn.route)]"
     yield f"default_backend {UNROUTED}"
+
+
+def _no_tunnels() -> Iterator[str]:
+    """The proxy would not see the requests in one, which may be for protected paths. A client that offers h2c goes on
+    with HTTP/1.1."""
+    yield "http-request deny deny_status 405 if METH_CONNECT"
+    yield "http-request del-header upgrade if { req.hdr(upgrade) -i -m beg h2 }"
 
 
 def _host() -> Iterator[str]:
@@ -119,6 +135,8 @@ def _forwarded(scheme: str, port: int) -> Iterator[str]:
     """This proxy is the first: a client's own headers are removed, also in the spelling of CGI."""
     yield "http-request del-header x-forwarded -m beg"
     yield "http-request del-header x_forwarded -m beg"
+    yield "http-request del-header x_real -m beg"
+    yield "http-request del-header x-real_ip"
     yield "http-request set-header x-real-ip %[src]"
     yield "http-request add-header x-forwarded-for %[src]"
     yield f"http-request add-header x-forwarded-proto {scheme}"

@@ -119,7 +119,7 @@ def _with_options(place: Route, said: pb.IngressRoute, lists: Mapping[str, Users
     known_type = said.path_type in (model.EXACT, model.PREFIX, model.STRING_PREFIX)
     if not known_type or said.protocol not in ("", model.HTTP, model.H2C):
         raise ValueError("this agent does not know its path type or protocol: upgrade the agent")
-    if not said.path.startswith(said.strip_prefix):
+    if not said.path.startswith(said.strip_prefix.rstrip("/")):
         raise ValueError("its path does not start with the prefix to strip")
     if not 0 <= said.max_body_size_bytes <= _BODY_BYTES_MAX or not 0 <= said.timeout_ms <= _TIMEOUT_MS_MAX:
         raise ValueError("its body size or timeout is out of range")

@@ -128,12 +128,16 @@ class Answer:
     echo: Mapping[str, Any]
 
 
-async def ask(port: int, host: str, target: str = "/", *headers: str, address: str = "127.0.0.1") -> Answer:
-    """A GET whose text no client library has tidied."""
+async def ask(
+    port: int, host: str, target: str = "/", *headers: str, address: str = "127.0.0.1", method: str = "GET"
+) -> Answer:
+    """A request whose text no client library has tidied."""
     reader, writer = await asyncio.open_connection(address, port)
     with contextlib.closing(writer):
         writer.write(
-            "\r\n".join((f"GET {target} HTTP/1.1", f"Host: {host}", "Connection: close", *headers, "", "")).encode()
+            "\r\n".join(
+                (f"{method} {target} HTTP/1.1", f"Host: {host}", "Connection: close", *headers, "", "")
+            ).encode()
         )
         head, _, body = (await reader.read()).partition(b"\r\n\r\n")
     first, *lines = head.decode().split("\r\n")

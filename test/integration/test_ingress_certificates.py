@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from cloudless.ctl.resources.ingress import dns
 from cloudless.dev.fabric import AgentPlan
 from cloudless.resources.ingress.model import INGRESS_LABEL
 from cloudless.testing.addresses import free_port
@@ -93,14 +94,17 @@ def status_of(fabric, host):
     return next((each for each in certificates if each["host"] == host), {})
 
 
-def test_a_failing_challenge_is_explained_and_succeeds_once_the_name_is_corrected(world):
+def test_a_failing_challenge_is_explained_and_succeeds_once_the_name_is_corrected(world, monkeypatch):
     fabric, pebble, _ = world
+    monkeypatch.setattr(dns, "addresses_of", lambda name: {"127.0.0.1"})
     fabric.wait_for(lambda: "could not validate" in status_of(fabric, BROKEN).get("lastError", ""), what="the failure")
-    for command in (("describe", "ingress", "web"), ("doctor",)):
+
+    def explains(*command):
         said = fabric.ctl(*command, check=False).stdout
-        assert BROKEN in said
-        assert "127.0.0.3" in said
-        assert "port 80" in said
+        return all(text in said for text in (BROKEN, "127.0.0.3", "port 80"))
+
+    fabric.wait_for(lambda: explains("describe", "ingress", "web"), what="the cause in describe")
+    fabric.wait_for(lambda: explains("doctor"), what="the cause in doctor")  # it gives a coordinator only seconds
     pebble.point(BROKEN, "127.0.0.2")
     shared_serial(world, BROKEN, pebble.root_pem())
 

@@ -78,6 +78,11 @@ class Feed:
         for link in self.labelled:
             link.peer.wake()
 
+    @property
+    def locked(self) -> bool:
+        """Whether the last table lacks its certificates, because this coordinator has no master key."""
+        return self._built is not None and self._built.locked
+
     def parts(self, *, current: bool) -> list[pb.IngressTable]:
         """The table, as the same list until it changes. `current`: it may not lag behind the state at all."""
         snapshot = self.store.snapshot
@@ -126,13 +131,13 @@ class Link:
             feed.labelled.discard(self)
             running, self._running, self._sent = self._running, False, None
             return [pb.IngressTable(revision=feed.store.snapshot.index)] if running else ()
-        if self._sent is None:
-            log.info("security.ingress_keys_given", node=self.peer.node_id)
         feed.labelled.add(self)
         # The node may come from a coordinator that has shown it a later state than the last table here.
         parts = feed.parts(current=self._sent is None)
-        if parts is self._sent:
+        if parts is self._sent or (feed.locked and self._running):  # older routes are better than no HTTPS
             return ()
+        if self._sent is None:
+            log.info("security.ingress_keys_given", node=self.peer.node_id)
         self._sent, self._running = parts, True
         return parts
 

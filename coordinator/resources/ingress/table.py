@@ -32,6 +32,7 @@ RETRY_MS: Final = 5_000  # after a secret could not be decrypted
 class Built:
     table: pb.IngressTable  # without a revision
     stale_at_ms: int | None  # when it must be built again although the state is the same
+    locked: bool  # the certificates could not be decrypted
 
 
 def routes_message(specs: Mapping[Key, IngressSpec]) -> list[pb.IngressRoute]:
@@ -91,12 +92,14 @@ def _routes(
 def build(state: State, envelope: Envelope, users: Users, *, now_ms: int) -> Built:
     table = pb.IngressTable(enabled=True)
     deadlines: list[int] = []
+    locked = False
     try:
         for hosts, chain, private_key in serving.certificates(state, envelope):
             table.certificates.add(id=hosts[0] or "*", hosts=hosts, chain_pem=chain, key_pem=private_key)
     except CloudlessError as error:
         log.warning("ingress.certificates_unreadable", reason=error.reason, cause=error.message)
         deadlines.append(now_ms + RETRY_MS)
+        locked = True
     for host, token, key_authorization in serving.challenges(state):
         table.challenges.add(host=host, token=token, key_authorization=key_authorization)
     certified = {host for certificate in table.certificates for host in certificate.hosts}
@@ -117,7 +120,7 @@ def build(state: State, envelope: Envelope, users: Users, *, now_ms: int) -> Bui
     for (namespace, name), hashes in sorted(lists.items()):
         listed = [pb.IngressUser(name=user, password_hash=hashed) for user, hashed in hashes.items()]
         table.user_lists.add(id=f"{namespace}/{name}", users=listed)
-    return Built(table, min(deadlines, default=None))
+    return Built(table, min(deadlines, default=None), locked)
 
 
 def parts_of(table: pb.IngressTable, revision: int) -> list[pb.IngressTable]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import signal
 import socket
@@ -61,7 +62,11 @@ async def test_no_request_fails_during_changes_and_streams_stay_open(
         await ingress.until(lambda: answers[name] >= wanted or any(each.done() for each in clients))
 
     options = [("grpc.default_authority", "rpc.test"), ("grpc.enable_http_proxy", 0)]
-    async with grpc_echo() as rpc, grpc.aio.insecure_channel(f"127.0.0.1:{ingress.port}", options) as channel:
+    async with (
+        grpc_echo() as rpc,
+        grpc.aio.insecure_channel(f"127.0.0.1:{ingress.port}", options) as channel,
+        contextlib.AsyncExitStack() as versions,  # a starved thread of the proxy may still have a request for each
+    ):
         ingress.serve("rpc", rpc)
         others = route("rpc.test", service="rpc", protocol="h2c", timeout_ms=600_000), route("ws.test", service="d")
         await ingress.apply(route("x.test"), *others, certificates=renewed())
@@ -75,11 +80,10 @@ async def test_no_request_fails_during_changes_and_streams_stay_open(
         try:
             await more("a")
             for number in range(5):  # a rollout
-                async with http_echo(f"v{number}") as port:
-                    ingress.serve("a", port)
-                    await more(f"v{number}")
-                    ingress.serve("a", replicas["a"])
-                    await more("a")
+                ingress.serve("a", await versions.enter_async_context(http_echo(f"v{number}")))
+                await more(f"v{number}")
+                ingress.serve("a", replicas["a"])
+                await more("a")
             await ingress.apply(route("x.test", service="b"), *others, certificates=renewed())
             await more("b")
             pid = ingress.pid

@@ -16,6 +16,7 @@ import grpc
 from cloudless.api.v1.ingress_table_pb2 import IngressCertificate, IngressChallenge, IngressUser, IngressUserList
 from cloudless.coordinator.resources.ingress.table import routes_message
 from cloudless.core.service import SessionAffinity
+from cloudless.resources.ingress.model import IngressRule, IngressSpec
 from cloudless.testing.certificates import self_signed
 from cloudless.testing.echo_server import grpc_echo
 from cloudless.testing.ingress_cases import CASES, SPECS
@@ -90,6 +91,39 @@ async def test_no_spelling_of_a_path_or_host_goes_around_a_protected_route(ingre
         assert (await ask(ingress.port, "x.test", target)).echo["target"] == forwarded
 
 
+async def test_stripping_half_a_segment_does_not_lead_to_a_protected_path(ingress: LocalIngress) -> None:
+    stripping = {"path_type": "StringPrefix", "strip_prefix": "/app"}
+    await ingress.apply(
+        route("x.test", "/app/admin", allow_from=["192.0.2.0/24"], **stripping),
+        route("x.test", "/app", **stripping),
+        route("y.test", "/app", **stripping),
+    )
+    expected = {"/app": 200, "/app/x": 200, "/app/admin": 403, "/appadmin": 404, "/app./admin": 404}
+    assert {target: (await ask(ingress.port, "x.test", target)).status for target in expected} == expected
+    assert (await ask(ingress.port, "y.test", "/appadmin")).echo["target"] == "/admin"  # as in Traefik
+
+
+async def test_a_prefix_to_strip_may_end_with_a_slash(ingress: LocalIngress) -> None:
+    spec = IngressSpec((IngressRule("x.test", "/app/", service="a", strip_prefix="/app/"),))
+    await ingress.apply(*routes_message({(NAMESPACE, "web"): spec}))
+    assert (await ask(ingress.port, "x.test", "/app/x")).echo.get("target") == "/x"
+
+
+async def test_a_client_gets_no_tunnel_for_requests_that_the_proxy_would_not_see(ingress: LocalIngress) -> None:
+    await ingress.apply(route("x.test"))
+    for protocols in ("h2c", "other, H2C"):
+        echo = (await ask(ingress.port, "x.test", "/", "Connection: Upgrade", f"Upgrade: {protocols}")).echo
+        assert "upgrade" not in echo["headers"]
+
+
+async def test_connect_is_not_forwarded(ingress: LocalIngress) -> None:
+    """Many servers answer any method with 200, which would open a tunnel."""
+    await ingress.apply(route("x.test"))
+    for target in ("/", "x.test:80", "x.test:80/", "http://x.test:80/"):
+        answer = await ask(ingress.port, "x.test:80", target, method="CONNECT")
+        assert (answer.status in (400, 405), "server" in answer.headers) == (True, False), (target, answer)
+
+
 async def test_forwarded_headers_prefixes_redirects_and_challenges(ingress: LocalIngress) -> None:
     challenge = IngressChallenge(host="secure.test", token="t0k-en", key_authorization="t0k-en.thumb_print")
     await ingress.apply(
@@ -103,6 +137,7 @@ async def test_forwarded_headers_prefixes_redirects_and_challenges(ingress: Loca
         challenges=[challenge],
     )
     lies = ("X-Forwarded-For", "X-Forwarded-Proto", "X-Forwarded-Prefix", "X_Forwarded_For", "X-Real-IP", "Forwarded")
+    lies += ("X_Real_IP", "X-Real_IP")
     headers = (await ask(ingress.port, "x.test:81", "/", *(f"{name}: lie" for name in lies))).echo["headers"]
     assert {name: value for name, value in headers.items() if name != "connection"} == {
         "host": "x.test:81",

@@ -9,9 +9,12 @@ import pytest
 from cloudless.api.v1 import ingress_pb2, ingress_pb2_grpc, session_pb2, session_pb2_grpc
 from cloudless.api.v1 import ingress_table_pb2 as pb
 from cloudless.coordinator.core.commands import RemoveNode, UpdateNode
+from cloudless.coordinator.resources.certificate import serving
+from cloudless.coordinator.resources.ingress import table as tables
 from cloudless.ctl.resources.ingress import dns
+from cloudless.errors import Unavailable
 from cloudless.resources.ingress.model import INGRESS_LABEL
-from cloudless.testing.coordinator import running_coordinator, running_coordinators
+from cloudless.testing.coordinator import eventually, running_coordinator, running_coordinators
 from cloudless.testing.ctl import in_thread
 
 HEAD = "apiVersion: cloudless.dev/v1\nkind: "
@@ -205,6 +208,23 @@ async def test_a_route_closes_when_its_secret_expires(coordinator, ctl, vps, mon
     monkeypatch.setattr(feed, "_clock", Clock)
     feed.changed(None)
     assert (await vps.table()).routes[0].closed == "SecretExpired"
+
+
+async def test_a_coordinator_without_the_master_key_takes_no_certificate_from_a_node(ctl, vps, monkeypatch):
+    refusals = []
+
+    def locked(state, envelope):
+        refusals.append(1)
+        raise Unavailable("no key", reason="MasterKeyUnavailable")
+
+    await vps.table()
+    monkeypatch.setattr(tables, "RETRY_MS", 50)
+    monkeypatch.setattr(serving, "certificates", locked)
+    await ctl("apply -f -", ingress())
+    refusals.clear()
+    await eventually(lambda: len(refusals) > 1, what="a retry", timeout_s=60)
+    monkeypatch.setattr(serving, "certificates", lambda state, envelope: [(("web.example.org",), b"chain", b"key")])
+    assert (await vps.table(lambda table: table.routes)).certificates
 
 
 async def test_a_policy_against_secrets_also_binds_ingresses(ctl):
