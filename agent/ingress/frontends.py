@@ -15,7 +15,7 @@ from cloudless.resources.ingress.model import EXACT, PREFIX
 
 UNROUTED: Final = "unrouted"
 SCHEMES: Final = ("http", "https")
-IS_IPV6: Final = "{ src -m sub : }"  # as an address, ::1 and 6to4 addresses would match IPv4 networks
+IS_IPV6: Final = "{ var(txn.client) -m sub : }"  # as an address, ::1 and 6to4 addresses would match IPv4 networks
 
 _CHALLENGES: Final = "/.well-known/acme-challenge/"
 _SLASHES: Final = "regsub('[/\\\\]+',/,g)"
@@ -72,11 +72,11 @@ def rules(scheme: str, *, port: int, challenges: bool) -> Iterator[str]:
     yield "http-request allow if { var(txn.handover) -m found }"
     yield from _no_tunnels()
     yield from _host()
-    yield from _path()
     if challenges and scheme == "http":
         answer = "path,map_str(challenges.map)"
         yield f"http-request return status 200 content-type text/plain lf-string %[{answer}] if {{ {answer} -m found }}"
     yield from _forwarded(scheme, port)
+    yield from _path()
     grpc = "{ req.hdr(content-type) -m beg application/grpc }"
     yield f"use_backend handover-{scheme}-h2 if {{ var(txn.handover) -m found }} {grpc}"
     yield f"use_backend handover-{scheme} if {{ var(txn.handover) -m found }}"
@@ -101,30 +101,27 @@ def _host() -> Iterator[str]:
 
 
 def _path() -> Iterator[str]:
-    """The replica gets the normalised path, so that it serves what was matched."""
-    yield r"http-request set-var(txn.odd) bool(true) if { path -m reg '[%;\\#]|/[./]' }"
-    odd = "{ var(txn.odd) -m found }"
-    yield "http-request set-var(txn.path) path,hex"
-    yield f"http-request deny deny_status 400 if {odd} {{ path -m sub %00 '#' }}"
-    yield f"http-request set-var(txn.query) query if {odd}"  # which the normalisers would change too
-    yield f"http-request set-pathq %[path] if {odd}"
-    for step in (
-        "percent-decode-unreserved strict",
-        "path-merge-slashes",
-        "path-strip-dot",
-        "path-strip-dotdot full",
-    ):
-        yield f"http-request normalize-uri {step} if {odd}"
-    yield f"http-request set-pathq %[path]?%[var(txn.query)] if {odd} {{ var(txn.query) -m found }}"
-    yield f"http-request set-var(txn.path) path,regsub(%2F,%252F,gi),url_dec,hex if {odd}"
+    """The replica gets the normalised path, so that it serves what was matched. These are the last rules, and a plain
+    path leaves them early."""
     lookup = "var(txn.site),concat(,txn.path,.),map_beg(paths.map)"
+    yield "http-request set-var(txn.path) path,hex"
+    yield f"http-request set-var(txn.route) {lookup}"
+    yield r"http-request allow unless { path -m reg '[%;\\#]|/[./]' }"
+    yield "http-request unset-var(txn.route)"
+    yield "http-request deny deny_status 400 if { path -m sub %00 '#' }"
+    yield "http-request set-var(txn.query) query"  # which the normalisers would change too
+    yield "http-request set-pathq %[path]"
+    for step in ("percent-decode-unreserved strict", "path-merge-slashes", "path-strip-dot", "path-strip-dotdot full"):
+        yield f"http-request normalize-uri {step}"
+    yield "http-request set-pathq %[path]?%[var(txn.query)] if { var(txn.query) -m found }"
+    yield "http-request set-var(txn.path) path,regsub(%2F,%252F,gi),url_dec,hex"
     yield f"http-request set-var(txn.route) {lookup}"
     # No other reading may climb out of its directory, or belong to another route that is protected.
     for reading in _READINGS:
-        yield rf"""http-request deny deny_status 400 if {odd} {{ "path,{_quoted(reading)}" -m reg '/\.\.?(/|$)' }}"""
-        yield f'http-request set-var(txn.path) "path,{_quoted(reading)},hex" if {odd}'
+        yield rf"""http-request deny deny_status 400 if {{ "path,{_quoted(reading)}" -m reg '/\.\.?(/|$)' }}"""
+        yield f'http-request set-var(txn.path) "path,{_quoted(reading)},hex"'
         guarded = f"{{ {lookup} -m end {GUARDED} }}"
-        yield f"http-request deny deny_status 400 if {odd} {guarded} !{{ {lookup},strcmp(txn.route) eq 0 }}"
+        yield f"http-request deny deny_status 400 if {guarded} !{{ {lookup},strcmp(txn.route) eq 0 }}"
 
 
 def _quoted(expression: str) -> str:
@@ -133,15 +130,16 @@ def _quoted(expression: str) -> str:
 
 def _forwarded(scheme: str, port: int) -> Iterator[str]:
     """This proxy is the first: a client's own headers are removed, also in the spelling of CGI."""
+    yield "http-request set-var(txn.client) src,lower"  # as text, which is costly to make
     yield "http-request del-header x-forwarded -m beg"
     yield "http-request del-header x_forwarded -m beg"
     yield "http-request del-header x_real -m beg"
     yield "http-request del-header x-real_ip"
-    yield "http-request set-header x-real-ip %[src]"
-    yield "http-request add-header x-forwarded-for %[src]"
+    yield "http-request set-header x-real-ip %[var(txn.client)]"
+    yield "http-request add-header x-forwarded-for %[var(txn.client)]"
     yield f"http-request add-header x-forwarded-proto {scheme}"
     yield "http-request add-header x-forwarded-host %[req.fhdr(host)]"
     yield f"http-request add-header x-forwarded-port {port}"
     rest = f'host="%[req.fhdr(host)]";proto={scheme}'
-    yield f"http-request set-header forwarded 'for=%[src];{rest}'"
-    yield f"""http-request set-header forwarded 'for="[%[src]]";{rest}' if {IS_IPV6}"""
+    yield f"http-request set-header forwarded 'for=%[var(txn.client)];{rest}'"
+    yield f"""http-request set-header forwarded 'for="[%[var(txn.client)]]";{rest}' if {IS_IPV6}"""

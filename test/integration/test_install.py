@@ -105,8 +105,9 @@ def machine(tmp_path: Path) -> Iterator[Machine]:
 
 
 def pids(machine: Machine) -> list[str]:
-    """Of the container's and the plain program."""
-    return [machine.run("pgrep", "-x", "-f", f"/.*/sleep {seconds}").stdout for seconds in (77001, 77002)]
+    """Of the container's and the plain program, and of the ingress proxy."""
+    programs = ("/.*/sleep 77001", "/.*/sleep 77002", "/.*/haproxy -D .*")
+    return [machine.run("pgrep", "-x", "-f", program).stdout for program in programs]
 
 
 def look(machine: Machine) -> set[str]:
@@ -136,6 +137,8 @@ def put_to_work(machine: Machine) -> list[str]:
     machine.run("cloudlessctl", "apply", "-f", "-", "--wait", stdin=WORK)
     machine.run("cloudlessctl", "doctor")
     assert "127.0.0.1:8443 responds" in machine.run("cloudless-agent", "doctor").stdout
+    machine.run("cloudlessctl", "label", "node", "pi-1", "ingress.cloudless.io/enabled=true")
+    machine.run("sh", "-c", "until journalctl -o cat | grep -q ingress.proxy_loaded; do sleep 0.2; done")
     return pids(machine)
 
 
