@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Iterable
+from collections import Counter
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -17,6 +18,7 @@ _APACHE: Final = re.compile(r"\$apr1\$[./A-Za-z0-9]{1,8}\$[./A-Za-z0-9]{22}|\{SH
 # HAProxy hashes once for each user whenever it loads a configuration.
 _WORK_MAX: Final = 2**12
 _LIST_WORK_MAX: Final = 2**15
+_NAMESPACE_WORK_MAX: Final = 2**17  # a load that takes too long fails for all namespaces
 _ROUNDS_PER_ITERATION: Final = 50
 _ROUNDS_DEFAULT: Final = 5_000
 
@@ -55,6 +57,23 @@ def users_of(entries: Iterable[tuple[str, str]]) -> Users:
             crypt.append((name, hashed))
     problem = f"{len(problems)} user(s) cannot log in: {problems[0]}" if problems else ""
     return Users(tuple(crypt), tuple(apache), problem)
+
+
+def within_budget(lists: Mapping[str, Users]) -> dict[str, Users]:
+    """By id, which is NAMESPACE/SECRET. A list beyond its namespace's share has no users. Equal ones count once."""
+    found: dict[str, Users] = {}
+    spent: Counter[str] = Counter()
+    paid: set[tuple[str, Users]] = set()
+    for name, users in sorted(lists.items()):
+        namespace = name.partition("/")[0]
+        work = 0 if (namespace, users) in paid else sum(_work(hashed) or 0 for _, hashed in users.crypt)
+        if spent[namespace] + work > _NAMESPACE_WORK_MAX:
+            found[name] = Users(problem="the namespace's password hashes cost too much CPU: use htpasswd -B -C 8")
+        else:
+            found[name] = users
+            spent[namespace] += work
+            paid.add((namespace, users))
+    return found
 
 
 def _work(hashed: str) -> int | None:

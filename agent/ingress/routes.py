@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import Final
 
-from cloudless.agent.ingress.passwords import Users, users_of
+from cloudless.agent.ingress.passwords import Users, users_of, within_budget
 from cloudless.api.v1 import ingress_table_pb2 as pb
 from cloudless.resources.ingress import model
 
@@ -83,6 +83,7 @@ class Routing:
 
 def checked(table: pb.IngressTable) -> Routing:
     lists = {each.id: users_of((user.name, user.password_hash) for user in each.users) for each in table.user_lists}
+    lists = within_budget(lists)
     routes: dict[str, Route] = {}
     certificates, rejected = [], {}
     for said in table.routes:
