@@ -32,7 +32,6 @@ import uvloop
 from cloudless import contexts
 from cloudless.agent.session.client import CONNECT_TIMEOUT_S, RETRY_DELAY_S_MAX, RETRY_DELAY_S_MIN
 from cloudless.api.v1 import control_pb2, control_pb2_grpc, types_pb2
-from cloudless.coordinator.rpc.http2.malloc_tuning import map_large_buffers
 from cloudless.dev.bench import cpu_s, start_coordinator
 from cloudless.identity.channel import channel_options, open_channel
 from cloudless.identity.credentials import Credentials
@@ -434,7 +433,6 @@ def main() -> None:
     parser.add_argument("--hold", type=float, default=300.0, help="seconds to hold the largest number; 0: no restart")
     parser.add_argument("--directory", type=Path, default=OUT.parent)
     options = parser.parse_args()
-    map_large_buffers()  # the agents have as many connections
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     for folder in (options.directory, OUT.parent):

@@ -15,7 +15,6 @@ import ssl
 from collections.abc import Sequence
 from typing import Any, Final
 
-from cloudless.coordinator.rpc.http2 import malloc_tuning
 from cloudless.coordinator.rpc.http2.connection import CHECK_S, Connection, Handlers, Limits
 from cloudless.coordinator.rpc.http2.listener import Listener
 from cloudless.coordinator.rpc.probation import Probation
@@ -86,8 +85,6 @@ class Http2Server:
 
     def _begun(self, connection: Connection) -> None:
         self._connections.add(connection)
-        if len(self._connections) >= malloc_tuning.CONNECTIONS_MIN:
-            malloc_tuning.map_large_buffers()
         connection.closed.add_done_callback(lambda _: self._connections.discard(connection))
 
     async def _check(self) -> None:
