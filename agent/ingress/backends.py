@@ -14,6 +14,9 @@ from cloudless.agent.ingress.routes import Route
 UNUSED: Final = "127.0.0.1:1"  # the address of a spare server, which is disabled
 FAILURES_MAX: Final = 10  # wrong passwords from one address in 10 s
 _CREDENTIALS_BYTES_MAX: Final = 1024
+# Keeping a copy of each request for a retry costs a tenth of the proxy's CPU time. It matters when a replica closes an
+# idle connection just as that is reused, and a busy route's connections are seldom idle for so long.
+_BUSY_PER_S: Final = 1000
 _NETWORKS_PER_LINE: Final = 32
 
 
@@ -47,7 +50,7 @@ def lines(route: Route, endpoints: Endpoints, *, https_port: int, filters: bool)
     if prefix := route.strip_prefix.rstrip("/"):
         yield rf"http-request replace-path '^(%..|[^%]){{{len(unquote_to_bytes(prefix))}}}/?(.*)' '/\2'"
         yield f"http-request set-header x-forwarded-prefix {word(prefix.replace('%', '%%'))}"
-    yield "http-request disable-l7-retry unless { method GET HEAD OPTIONS }"
+    yield f"http-request disable-l7-retry unless {{ method GET HEAD OPTIONS }} {{ be_sess_rate lt {_BUSY_PER_S} }}"
     if endpoints.sticky:
         yield "balance source"
         yield "hash-type consistent"
