@@ -172,7 +172,7 @@ def _seed(fabric: LocalFabric) -> None:
     fabric.ctl("bucket", "create", "photos", "--quota", "1Gi")
     ctl("apply", "-f", "-", *_WAIT, stdin=_RUNNING)
     ctl("apply", "-f", "-", stdin=_LATER)
-    seed_workflows(fabric.ctl, directory, image=IMAGE)
+    seed_workflows(ctl, directory, image=IMAGE)
     for key, size in _OBJECTS.items():
         (file := directory / "objects" / key).parent.mkdir(parents=True, exist_ok=True)
         file.write_bytes(key.encode().ljust(size, b"."))

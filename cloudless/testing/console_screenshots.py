@@ -13,7 +13,7 @@ from itertools import product
 from pathlib import Path
 from typing import Final
 
-from playwright.sync_api import Page
+from playwright.sync_api import Page, expect
 
 from cloudless.dev.fabric import LocalFabric
 from cloudless.testing.console_browser import Logins, Visits, axe_violations, chromium
@@ -47,7 +47,9 @@ def _keep_running(arguments: argparse.Namespace) -> int:
 def _settle(page: Page) -> None:
     page.get_by_role("main").wait_for()
     page.wait_for_load_state("networkidle")
-    page.wait_for_timeout(_SETTLE_MS)  # for the streams, which are not requests
+    for _ in range(2):  # what has loaded may load more
+        expect(page.locator("[aria-busy=true]")).to_have_count(0)
+        page.wait_for_timeout(_SETTLE_MS)
 
 
 def _screenshots(arguments: argparse.Namespace) -> int:

@@ -54,7 +54,13 @@ def log_in_with_token(fabric, visits, role):
     page = visits.page(f"https://{fabric.address('c2', 'http')}")
     page.goto("/nodes")
     page.get_by_label("API token").fill(created.stdout.strip())
-    page.get_by_role("button", name="Log in").click()
+
+    def accepted():  # not while there is no leader
+        with page.expect_response(lambda response: response.request.method == "POST") as answer:
+            page.get_by_role("button", name="Log in").click()
+        return answer.value.status not in (503, 504)
+
+    fabric.wait_for(accepted, what="the login", timeout_s=120, poll_s=1)
     expect(page.get_by_role("button", name="Log out")).to_be_visible()
     return page
 
@@ -81,7 +87,11 @@ def test_a_coordinator_serves_a_terminal_and_never_renders_a_stored_page(fabric,
         what="the database",
         retry=(CloudlessError,),
     )[0]
-    ended = page.evaluate(TERMINAL, replica)
+    for _ in range(10):
+        ended = page.evaluate(TERMINAL, replica)
+        if ended.get("error", {}).get("code") not in ("unavailable", "deadline_exceeded"):
+            break
+        page.wait_for_timeout(3000)
     assert ended.get("exitCode") == 3, ended
     assert "42" in ended["output"]
 
