@@ -22,7 +22,7 @@ from cloudless.testing.console_fabric import KEPT, console_fabric, context_file,
 _DOCS: Final = {
     "console": "/",
     "console-workload": "/workloads/default/api",
-    "console-workflow": "/workflows/default/orders",
+    "console-workflow": "/workflows/default/orders?tab=grid",
 }
 _SETTLE_MS: Final = 700
 
