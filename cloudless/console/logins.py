@@ -73,7 +73,7 @@ async def _finish_oidc(host: Host, request: web.BaseRequest, form: Login) -> str
 
 
 async def log_out(exchange: Exchange) -> web.Response:
-    """Revokes the token of an OIDC login. A pasted token may have other uses, and stays valid."""
+    """Revokes the token of an OIDC login. Any other token may have other uses, and stays valid."""
     if "oidc" in exchange.host.methods:
         user = await ask(exchange.api, "WhoAmI")
         if user.actor.startswith("oidc/"):
