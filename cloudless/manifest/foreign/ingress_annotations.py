@@ -32,6 +32,19 @@ _HARMLESS: Final = re.compile(
     r"|target-type|target-group-attributes|listen-ports|group\..*|tags|subnets|success-codes|load-balanc.*"
     r"|preserve-?host(header)?|backends|url-map|(https-)?(forwarding-rule|target-proxy)|ssl-cert|pre-shared-cert"
 )
+# Of controllers that are not listed, where only the key can tell.
+_PROTECTING: Final = re.compile(
+    r"auth(?!ors?($|[^a-z]))|allow|deny|(white|black|grey|gray|block).?list|oidc|openid|jwt|saml|ldap|mtls|waf|polic(y|ies)"
+    r"|client.?(cert|ca|tls|ssl)|(tls|ssl).?(client|verify)|middleware|plugin|module|snippet|security|firewall|restrict"
+    r"|passw|api.?key|source.?range|cidr|rate.?limit|limit.?(req|conn)|antibot|captcha|crowdsec|access(?!.?log)"
+    r"|(^|[^a-z])(sso|acls?)($|[^a-z])",
+    re.IGNORECASE,
+)
+# Of tools that see no request.
+_BOOKKEEPING: Final = re.compile(
+    r"(.*\.)?(kubectl\.kubernetes\.io|config\.kubernetes\.io|helm\.sh|argoproj\.io|fluxcd\.io|kapp\.k14s\.io)"
+)
+_CERT_MANAGER: Final = ("cert-manager.io", "acme.cert-manager.io")
 _SIZE: Final = re.compile(r"([0-9]{1,12})([kmg]?)", re.IGNORECASE)
 
 
@@ -71,7 +84,9 @@ def read_annotations(source: Reader, namespace: str) -> Annotations:
             found.https_only |= is_off(value)
         elif domain in _NGINX and name in ("auth-type", "auth-secret", "auth-realm", "auth-secret-type"):
             auth[name] = key, value
-        elif _CONTROLLERS.search(domain or name) and not _honour(source, key, value, found):
+        elif not _CONTROLLERS.search(domain or name):
+            _unknown(source, key, domain)
+        elif not _honour(source, key, value, found):
             if (_TUNING.fullmatch(name) and domain in _NGINX) or _HARMLESS.fullmatch(name):
                 source.warn(key, "ignored: the routes are served without it")
             elif _REROUTING.fullmatch(name) and not is_off(value):
@@ -81,6 +96,15 @@ def read_annotations(source: Reader, namespace: str) -> Annotations:
     if auth:
         _basic_auth(source, auth, namespace, found)
     return found
+
+
+def _unknown(source: Reader, key: str, domain: str) -> None:
+    if _BOOKKEEPING.fullmatch(domain):
+        return
+    if _PROTECTING.search(key) and domain not in _CERT_MANAGER:
+        source.refuse(key, UNPROTECTED, PROTECT)
+    else:
+        source.warn(key, "ignored: the routes are served without it")
 
 
 def _honour(source: Reader, key: str, value: str, found: Annotations) -> bool:

@@ -139,6 +139,9 @@ def _path(entry: Reader, notes: Annotations) -> tuple[str, str, str]:
         path = path[:-1]
     if _REGEX.search(path) and (notes.regex or notes.rewrite or path_type == STRING_PREFIX):
         raise _Unserved(entry, "path", "paths cannot be regular expressions")
+    if notes.protects and (notes.regex or notes.rewrite) and path.lower() != path.upper():
+        what = f"with use-regex or rewrite-target, nginx also protects {path.swapcase()[:60]}; here case matters"
+        entry.refuse("path", what, "remove that annotation, protect the whole host, or write a native Ingress")
     return path, PREFIX if (path, path_type) == ("/", STRING_PREFIX) else path_type, strip
 
 

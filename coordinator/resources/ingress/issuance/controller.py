@@ -23,6 +23,7 @@ from cloudless.coordinator.resources.certificate.state import (
 from cloudless.coordinator.resources.ingress.issuance import decisions, key_pairs
 from cloudless.coordinator.resources.ingress.issuance.decisions import Action, Issuers, Step, Wanted
 from cloudless.coordinator.resources.ingress.issuance.names import FabricNames
+from cloudless.coordinator.resources.ingress.issuance.pacing import OrderPacer
 from cloudless.coordinator.resources.ingress.wanted import ingress_nodes, tls_hosts
 from cloudless.coordinator.resources.secret import proposals
 from cloudless.coordinator.resources.secret.encryption import Envelope
@@ -85,6 +86,7 @@ class _Term:
         self._tasks: dict[str, asyncio.Task[None]] = {}
         self._held: dict[str, tuple[Step, int]] = {}  # the step that failed or is being polled, and until when
         self._polls: dict[str, int] = {}
+        self._pacer: OrderPacer | None = None
         self._writes = asyncio.Semaphore(_WRITES_MAX)
         self._threads = ThreadPoolExecutor(_ACME_THREADS, "acme")  # a slow CA must not occupy the default ones
         self._account: tuple[int, AcmeClient] | None = None  # by the revision of its secret
@@ -130,13 +132,22 @@ class _Term:
         wanted, issuers = _wanted(state), self._issuers(state)
         hosts = {*wanted, *(host for _, host in state.table(HostCertificate))}
         self._held = {host: held for host, held in self._held.items() if host in hosts}
+        due: list[Step] = []
+        orders: list[Step] = []
         for host in sorted(hosts - self._tasks.keys()):
-            before = record = find(state, host) or HostCertificate(host)
+            record = find(state, host) or HostCertificate(host)
             if record.stored is not None and stored_secret(state, record) is None:
                 record = replace(record, stored=None)
             if record.order is not None and (NAMESPACE, order_secret(host)) not in state.table(SecretRecord):
                 record = replace(record, order=None)
             step = decisions.next_step(record, wanted.get(host), issuers, now_ms=now_ms)
+            held, until_ms = self._held.get(host, (None, 0))
+            is_held = held is not None and now_ms < until_ms and _same_work(held, step)
+            (orders if step.action is Action.ORDER and not is_held else due).append(step)
+        self._pacer = self._pacer or OrderPacer(state.table(HostCertificate).values(), issuers.directory_url)
+        for step in (*self._pacer.admit(orders, now_ms=now_ms), *due):
+            host = step.record.host
+            before = find(state, host) or HostCertificate(host)
             held, until_ms = self._held.get(host, (None, 0))
             if step.record == before and step.action is Action.WAIT:
                 wake_at_ms = min(wake_at_ms, step.wake_at_ms or wake_at_ms)

@@ -22,6 +22,7 @@ HOURLY_FAILURES: Final = 72  # later attempts are daily
 EDIT_DELAY_MS: Final = 15 * 60_000  # after a failure, before an edit of the ingress brings another attempt
 RETRY_AFTER_MS_MAX: Final = 8 * _DAY_MS  # the longest window of a rate limit is a week
 NODES_PATIENCE_MS: Final = 30_000  # before the status names the nodes that do not answer a challenge
+NODES_WAIT_MS: Final = 120_000  # before validation goes on without them
 
 
 class Action(enum.Enum):
@@ -170,12 +171,14 @@ def _from_acme(record: HostCertificate, wanted: Wanted, issuers: Issuers, now_ms
     if order is None:
         return Step(_problem(record), Action.ORDER, directory)
     silent = [node for node in issuers.nodes if node not in order.served_by] if order.token else []
-    if not silent:
+    deadline_ms = order.created_at_ms + NODES_WAIT_MS
+    if not silent or (now_ms >= deadline_ms and len(silent) < len(issuers.nodes)):
         return Step(_problem(record), Action.ADVANCE, directory)
     if now_ms < order.created_at_ms + NODES_PATIENCE_MS:
         return Step(_problem(record), wake_at_ms=order.created_at_ms + NODES_PATIENCE_MS)
     what = f"the CA's challenge is not answered yet by {', '.join(silent[:5])}"
-    return Step(_problem(record, what, f"repair the proxy there, or remove the label {INGRESS_LABEL}"))
+    remedy = f"repair the proxy there, or remove the label {INGRESS_LABEL}"
+    return Step(_problem(record, what, remedy), wake_at_ms=deadline_ms if now_ms < deadline_ms else None)
 
 
 def _acme_refusal(host: str, issuers: Issuers) -> tuple[str, str] | None:

@@ -101,6 +101,13 @@ def test_a_recreated_ingress_gets_its_certificate_back_and_an_unused_one_is_forg
     assert next_step(unused.record, None, ISSUERS, now_ms=unused.wake_at_ms).record == NEW
 
 
+@pytest.mark.parametrize(("served_by", "action"), [(("a",), Action.ADVANCE), ((), Action.WAIT), (("x",), Action.WAIT)])
+def test_a_node_that_never_answers_only_delays_validation_if_another_does(served_by, action):
+    record = replace(NEW, order=AcmeOrder(CA, "url", "token", "answer", served_by))
+    assert next_step(record, WANTED, ISSUERS, now_ms=2 * MINUTE).action is action
+    assert next_step(record, WANTED, ISSUERS, now_ms=MINUTE).wake_at_ms == 2 * MINUTE
+
+
 def test_validation_waits_for_every_node_and_names_those_that_are_late():
     record = replace(NEW, order=AcmeOrder(CA, "url", "token", "answer", ("a",)))
     early, late = (next_step(record, WANTED, ISSUERS, now_ms=now_ms) for now_ms in (1, MINUTE))

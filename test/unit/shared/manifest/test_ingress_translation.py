@@ -148,12 +148,30 @@ def test_rewrites_that_strip_a_prefix(path, target, expected):
         {"alb.ingress.kubernetes.io/scheme": "internal"},
         {"haproxy.org/allow-list": "10.0.0.0/8"},
         {"konghq.com/plugins": "key-auth"},
+        *({f"k8s.ngrok.com/{key}": "x"} for key in ("modules", "traffic-policy")),
+        *({f"bunkerweb.io/{key}": "yes"} for key in ("USE_AUTH_BASIC", "WHITELIST_IP", "USE_MODSECURITY")),
+        *({f"higress.io/{key}": "x"} for key in ("blacklist-source-range", "authorization", "clientCert", "waf")),
         {"kubernetes.io/ingress.class": "nginx-internal"},
     ],
     ids=str,
 )
 def test_a_protection_that_cannot_be_honoured_is_refused(annotations):
     assert said(read(ingress(annotations)).problems).startswith("k.yaml:")
+
+
+def test_other_unknown_annotations_are_warnings_unless_they_are_a_tools_notes():
+    parsed = read(ingress({"example.org/author": "al", "helm.sh/resource-policy": "keep"}))
+    assert len(of_kind(parsed)) == 1
+    assert "author: ignored" in said(parsed.warnings)
+    assert "resource-policy" not in said(parsed.warnings)
+
+
+@pytest.mark.parametrize(("key", "value"), [("use-regex", "true"), ("rewrite-target", "/")])
+def test_a_protected_path_that_nginx_matches_in_any_case_is_refused(key, value):
+    guarded = {NGINX + key: value, NGINX + "allowlist-source-range": "10.0.0.0/8"}
+    assert "/ADMIN" in said(read(ingress(guarded, rules=[rule(path="/admin")])).problems)
+    assert of_kind(read(ingress(guarded)))
+    assert of_kind(read(ingress({NGINX + key: value}, rules=[rule(path="/admin")])))
 
 
 def test_an_ingress_that_cannot_work_is_skipped_unless_another_gets_its_requests():
