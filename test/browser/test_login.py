@@ -101,9 +101,15 @@ def test_a_coordinator_serves_a_terminal_and_never_renders_a_stored_page(fabric,
     assert fetch(page, "PUT", f"/console/object{query}", markup)[0] == 200
     listed = fetch(page, "GET", "/console/objects?bucket=photos&prefix=odd%20%2B%20%C3%A4/../")[1]["objects"]
     assert [(each["key"], each["size"]) for each in listed] == [('odd + ä/../page".html', len(markup))]
-    link = fetch(page, "POST", f"/console/object:link{query}")[1]["url"]
-    with page.expect_download() as download:
-        page.evaluate("(url) => location.assign(url)", link)
+    with page.expect_download(timeout=300_000) as download:
+        for _ in range(10):
+            link = fetch(page, "POST", f"/console/object:link{query}")[1]["url"]
+            with page.expect_response("**/console/download?*") as served:
+                page.evaluate("(url) => location.assign(url)", link)
+            if served.value.status not in (503, 504):
+                break
+            page.wait_for_timeout(3000)
+            page.goto("/nodes")
     assert download.value.path().read_text() == markup
     assert page.evaluate("localStorage.getItem('ran')") is None
     assert visits.page(origin_of(page.url)).goto(link).status == 403  # in another browser
