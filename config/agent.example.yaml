@@ -162,3 +162,17 @@ tracing:
   sample_ratio: 1.0
   # Spans per second above which this process starts no new traces, to limit overhead; 0: no limit.
   spans_per_s: 20
+
+ingress:
+  # Listen address of plain HTTP; port 0 picks a free one; empty: off.
+  listen: "[::]:80"
+  # Listen address of HTTPS; port 0 picks a free one; empty: off.
+  https_listen: "[::]:443"
+  # HOST or HOST:PORT at which clients reach ingress.listen; empty: its address, or the one that the coordinators see.
+  advertise: []
+  # HOST or HOST:PORT at which clients reach ingress.https_listen; redirects use its port; empty: the hosts of ingress.advertise.
+  https_advertise: []
+  # Name or path of HAProxy, version 2.4 or later.
+  program: haproxy
+  # The access log is rotated at this size, and one rotated file is kept.
+  access_log: 16Mi

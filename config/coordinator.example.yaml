@@ -38,6 +38,8 @@ identity:
   token_ttl: 24h
   # Lifetime of a replica's service account token; the agent renews it after half of that.
   service_account_token_ttl: 1h
+  # Public domains in which the fabric's CA may also certify the hosts of ingresses.
+  private_domains: []
 
 store:
   # Replication engine: raft (1, 3 or 5 coordinators), single (this coordinator only) or etcd (an external etcd).
@@ -100,8 +102,12 @@ backup:
     keep: 14
 
 session:
-  # Interval between an agent's heartbeats.
+  # Interval between an agent's heartbeats, unless the next two settings make it longer.
   heartbeat_interval: 1s
+  # Interval for devices on battery or on a metered link.
+  heartbeat_interval_battery: 5s
+  # Heartbeats per second from all nodes, above which the interval grows; less while the coordinator is overloaded; 0: no limit.
+  heartbeat_rate_max: 1000
   # Consecutive missed heartbeats after which a node's last status report is stale.
   heartbeat_misses: 4
   # Missed heartbeats after which a node on a stable link is unreachable.
@@ -214,3 +220,19 @@ repair:
   collection_interval: 1h
   # How long holders keep discarded chunks while they have space; at least two backup intervals.
   trash_retention: 72h
+
+acme:
+  # Directory of the ACME CA, such as https://acme-v02.api.letsencrypt.org/directory; empty: no CA is contacted.
+  directory_url: ""
+  # You agree to the CA's terms of service; nothing is ordered without this.
+  agree_to_terms: false
+  # Email address of the account, for notices from the CA; optional.
+  contact: ""
+  # CA certificates that verify the directory (PEM); empty: public CAs.
+  ca_file: ""
+  # Key id for external account binding, if the CA requires it.
+  eab_key_id: ""
+  # File with the HMAC key (base64url) for external account binding.
+  eab_key_file: ""
+  # Delay after a name's first failure; it doubles up to an hour. Less can exceed a public CA's limits.
+  retry: 2m
