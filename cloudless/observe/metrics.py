@@ -81,13 +81,15 @@ async def serve(
             return
         under_way += 1
         try:
-            async with asyncio.timeout(_REQUEST_TIMEOUT_S):
+            async with asyncio.timeout(_REQUEST_TIMEOUT_S) as deadline:
                 head = await reader.readuntil(b"\r\n\r\n")
                 if guard is not None and (refusal := guard.refusal(_certificate(writer))):
                     status, kind, body = "403 Forbidden", "text/plain", f"{refusal}\n".encode()
                 else:
                     if _path(head) == _METRICS:
+                        deadline.reschedule(None)  # it limits the peer; an overloaded server has to be seen too
                         await prepare()
+                        deadline.reschedule(asyncio.get_running_loop().time() + _REQUEST_TIMEOUT_S)
                     status, kind, body = _answer(head, health)
                 writer.write(
                     f"HTTP/1.1 {status}\r\nContent-Type: {kind}\r\nContent-Length: {len(body)}\r\n"

@@ -33,7 +33,7 @@ from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 
 # Nodes, and workloads, with figures of their own. Where there are more, only those that are away, or lack replicas.
 NAMED_MAX: Final = 250
-_PER_TURN: Final = 100
+_PER_TURN: Final = 250
 
 _GAUGES: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
     "cloudless_nodes": ("Nodes by state.", ("state",)),

@@ -60,18 +60,22 @@ def busy_share() -> tuple[int, int]:
     return sum(fields) - fields[3] - fields[4], sum(fields)
 
 
-def scraped(address: str) -> list[tuple[str, float]]:
-    """The samples of the coordinator's metrics."""
-    with urllib.request.urlopen(f"http://{address}/metrics", timeout=30) as answer:
-        lines = answer.read().decode().splitlines()
+async def scraped(address: str) -> list[tuple[str, float]]:
+    """The samples of the coordinator's metrics. In a thread, because the agents share this event loop."""
+
+    def read() -> list[str]:
+        with urllib.request.urlopen(f"http://{address}/metrics", timeout=120) as answer:
+            return answer.read().decode().splitlines()
+
+    lines = await asyncio.to_thread(read)
     return [(row.rpartition(" ")[0], float(row.rpartition(" ")[2])) for row in lines if not row.startswith("#")]
 
 
-def lateness(address: str) -> list[tuple[float, float]]:
+async def lateness(address: str) -> list[tuple[float, float]]:
     """How often the coordinator's event loop was late by at most so many ms."""
     return [
         (float(name.partition('le="')[2].partition('"')[0]) * 1000, count)
-        for name, count in scraped(address)
+        for name, count in await scraped(address)
         if name.startswith("cloudless_event_loop_lateness_seconds_bucket")
     ]
 
@@ -81,9 +85,9 @@ def longest_turn_ms(before: list[tuple[float, float]], after: list[tuple[float, 
     return next((bound for bound, count in grown if count >= grown[-1][1]), 0.0)
 
 
-def unreachable_so_far(address: str) -> int:
+async def unreachable_so_far(address: str) -> int:
     wanted = 'cloudless_node_transitions_total{state="Unreachable"}'
-    return round(sum(value for name, value in scraped(address) if name == wanted))
+    return round(sum(value for name, value in await scraped(address) if name == wanted))
 
 
 def device() -> types_pb2.DeviceInfo:
@@ -203,9 +207,9 @@ class Bench:
     async def hold(self, coordinator: Coordinator, seconds: float) -> Row:
         """With a replica on each node, through kill -9 of the coordinator."""
         await self.replica_on_each(keep=True)
-        began, unreachable = time.perf_counter(), unreachable_so_far(self.metrics)
+        began, unreachable = time.perf_counter(), await unreachable_so_far(self.metrics)
         await asyncio.sleep(seconds / 3)
-        lost = unreachable_so_far(self.metrics) - unreachable
+        lost = await unreachable_so_far(self.metrics) - unreachable
         ended = sum(bool(agent.lost) for agent in self.agents)
         killed = time.perf_counter()
         coordinator.kill()
@@ -226,7 +230,7 @@ class Bench:
             "heartbeat_interval_ms": status.heartbeat_interval_ms,
             "nodes_ready": status.nodes_ready,
             "replicas_ready": status.replicas_ready,
-            "false_loss": lost + unreachable_so_far(self.metrics),
+            "false_loss": lost + await unreachable_so_far(self.metrics),
             "sessions_ended": ended + sum(bool(agent.lost) for agent in self.agents),
         }
 
@@ -264,7 +268,7 @@ class Bench:
     async def at_rest(self, seconds: float) -> Row:
         for agent in self.agents:
             agent.slowest_ack_s = 0.0
-        late, (busy, ticks) = lateness(self.metrics), busy_share()
+        late, (busy, ticks) = await lateness(self.metrics), busy_share()
         cpu, wire, began = cpu_s(self.pid), self.wire_bytes(), time.perf_counter()
         await asyncio.sleep(seconds)
         took = time.perf_counter() - began
@@ -273,7 +277,7 @@ class Bench:
         return {
             "cpu_percent": round(used * 100, 1),
             "machine_busy_percent": round((busy_after - busy) / (ticks_after - ticks) * 100),
-            "turn_max_ms": longest_turn_ms(late, lateness(self.metrics)),
+            "turn_max_ms": longest_turn_ms(late, await lateness(self.metrics)),
             "rss_mib": round(rss_mib(self.pid)),
             "bytes_per_node_s": round((self.wire_bytes() - wire) / took / len(self.agents)),
             "ack_p50_ms": round(slowest[len(slowest) // 2] * 1000, 1),
@@ -347,7 +351,7 @@ async def measure(
     try:
         for size in sizes:
             more = size - len(bench.agents)
-            late, unreachable = lateness(address), unreachable_so_far(address)
+            late, unreachable = await lateness(address), await unreachable_so_far(address)
             began = time.perf_counter()
             credentials = await bench.enrol(listening["enroll"], more)
             enrolled = time.perf_counter()
@@ -359,7 +363,7 @@ async def measure(
             placed = await bench.replica_on_each()
             states = await bench.states()
             gone = len(bench.agents) - states.get("ready", 0)
-            lost = max(gone, unreachable_so_far(address) - unreachable)
+            lost = max(gone, await unreachable_so_far(address) - unreachable)
             slowest = max(agent.slowest_ack_s for agent in bench.agents)
             row: Row = {
                 "agents": size,
@@ -370,7 +374,7 @@ async def measure(
                 "kib_per_node": round((rest["rss_mib"] - empty_mib) * 1024 / size, 1),
                 "replica_each_s": round(placed, 1),
                 "ack_max_in_all_ms": round(slowest * 1000, 1),
-                "turn_max_in_all_ms": longest_turn_ms(late, lateness(address)),
+                "turn_max_in_all_ms": longest_turn_ms(late, await lateness(address)),
                 "heartbeat_interval_ms": (await bench.status()).heartbeat_interval_ms,
                 "false_loss": lost,
                 "sessions_ended": sum(bool(agent.lost) for agent in bench.agents),

@@ -169,6 +169,17 @@ async def test_peers_that_ask_slowly_or_do_not_read_hold_nothing_up(monkeypatch)
     await server.close()
 
 
+async def test_the_time_to_count_is_not_held_against_the_peer(monkeypatch):
+    async def slowly():
+        monkeypatch.setattr(metrics, "_REQUEST_TIMEOUT_S", 60)
+        await asyncio.sleep(3.1)
+
+    monkeypatch.setattr(metrics, "_REQUEST_TIMEOUT_S", 3)
+    server = await metrics.serve(MetricsConfig(listen="127.0.0.1:0"), health=lambda: True, prepare=slowly)
+    assert (await _get(server.address, "/metrics"))[0] == 200
+    await server.close()
+
+
 async def test_metrics_switched_off_or_misspelt():
     assert await metrics.serve(MetricsConfig(listen=""), health=lambda: True) is None
     with pytest.raises(InvalidArgument):
