@@ -27,6 +27,7 @@ from cloudless.coordinator.core.health.liveness import (
     Held,
     Judgement,
     Terms,
+    after_a_return,
     is_heard,
     judge,
     leased,
@@ -124,6 +125,10 @@ class Leases:
         known = self._contacts.get(node_id, NO_CONTACT)
         if holder != self._holders.get(node_id, holder) and known.connected and (known.heard_at_ms or 0) > at_ms:
             return
+        if known.heard_at_ms is None:
+            self._began_at_ms = after_a_return(
+                self._terms(node_id, shared=False), began_at_ms=self._began_at_ms, now_ms=self._clock.monotonic_ms()
+            )
         self._contacts[node_id] = Contact(heard_at_ms=at_ms)
         self._holders[node_id] = holder
         self._note_interval(node_id, interval_ms)

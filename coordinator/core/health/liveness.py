@@ -39,7 +39,7 @@ class Terms:
     been learned; where something was (`accrual_detector`), `judge` is told. `break_grace_ms`: a stream that broke may
     be re-made within it, unnoticed. `prompt_ms`: so soon after a node's last word its end breaks the stream.
     `return_grace_ms`: as long has a node to connect that was ready when this coordinator
-    began to lead.
+    began to lead. `crowded`: so many nodes return that sessions may break again; none is given up within that time.
     """
 
     heartbeat_timeout_ms: int
@@ -47,6 +47,7 @@ class Terms:
     prompt_ms: int
     return_grace_ms: int
     lease_ms: int
+    crowded: bool = False
 
     @classmethod
     def of(cls, *, heartbeat_interval_ms: int, heartbeat_misses: int, node_lease_ms: int) -> Terms:
@@ -62,7 +63,9 @@ class Terms:
         interval instead: it depends on how many others do so too."""
         own = cls.of(heartbeat_interval_ms=node_ms, heartbeat_misses=misses, node_lease_ms=lease_ms)
         fabric = cls.of(heartbeat_interval_ms=fabric_ms, heartbeat_misses=misses, node_lease_ms=lease_ms)
-        terms = replace(own, break_grace_ms=fabric_ms, return_grace_ms=fabric.return_grace_ms)
+        terms = replace(
+            own, break_grace_ms=fabric_ms, return_grace_ms=fabric.return_grace_ms, crowded=fabric_ms > configured_ms
+        )
         if held is Held.ALONE:
             return terms
         # An agent whose session broke has to find another coordinator first, and that one has to tell.
@@ -106,6 +109,14 @@ class Judgement:
     state: NodeState | None = None
     reason: str = ""
     again_at_ms: int | None = None
+
+
+def after_a_return(terms: Terms, *, began_at_ms: int, now_ms: int) -> int:
+    """The `began_at_ms` to judge by, now that a node has connected for the first time. While a crowd is still
+    returning, the others have time for two more attempts, however slowly this coordinator admits them."""
+    if not terms.crowded or now_ms >= began_at_ms + terms.return_grace_ms:
+        return began_at_ms
+    return min(max(began_at_ms, now_ms + 2 * RETURN_MS_MIN - terms.return_grace_ms), now_ms)
 
 
 def leased(contact: Contact, recorded: NodeState | None, *, now_ms: int) -> Contact:
@@ -156,6 +167,8 @@ def _judge_ready(contact: Contact, terms: Terms, *, began_at_ms: int, now_ms: in
             broke_due_ms = contact.broke_at_ms + terms.break_grace_ms
             if broke_due_ms <= due_ms:
                 due_ms, reason = broke_due_ms, "its connection broke"
+    if terms.crowded:
+        due_ms = max(due_ms, began_at_ms + terms.return_grace_ms)
     if now_ms >= due_ms:
         return Judgement(NodeState.UNREACHABLE, reason)
     return Judgement(again_at_ms=due_ms)

@@ -20,6 +20,8 @@ from cloudless.identity.tls import failure_reason
 log = structlog.get_logger(__name__)
 
 _ACCEPTED_PER_TURN: Final = 64
+# About two seconds of handshakes. Behind more, a client would give up just when its own was paid for.
+_WAITING_MAX: Final = 512
 _PATIENCE_S: Final = 10.0  # with a stranger's first word, and then with the handshake
 _PAUSE_S: Final = 1.0  # where the system gives no more connections
 
@@ -82,6 +84,9 @@ class Listener:
     def _speaks(self, stranger: socket.socket) -> None:
         self._silent.pop(stranger).cancel()
         self._loop.remove_reader(stranger)
+        if len(self._speaking) >= _WAITING_MAX:
+            stranger.close()
+            return
         self._speaking.append(stranger)
         if len(self._speaking) == 1:
             self._loop.call_soon(self._greet)

@@ -224,6 +224,28 @@ def test_a_node_cannot_announce_a_longer_interval_than_it_was_given():
     play(story)
 
 
+def test_a_crowd_that_returns_slowly_and_loses_sessions_is_not_given_up_but_who_stays_away_is():
+    async def story(fabric):
+        for number in range(30):
+            await fabric.store.propose(c.ReportNode(f"n{number}", NodeState.READY), actor="coordinator/c1")
+        await asyncio.sleep(1)
+        fabric.hubs["c1"]._on_leadership(True)
+        first = fabric.add()
+        await asyncio.sleep(1)
+        first.task.cancel()
+        for _ in range(28):
+            await asyncio.sleep(4)
+            fabric.add()
+        fabric.devices.append(Device(fabric, "n0", "c1", MAINS))
+        await asyncio.sleep(1)
+        assert fabric.false_alarms() == []
+        await asyncio.sleep(30)
+        nodes = fabric.store.snapshot.state.nodes.values()
+        assert [node.id for node in nodes if node.state is not NodeState.READY] == ["n29"]
+
+    play(story, nodes=30, heartbeat_rate_max=10)
+
+
 def test_an_overloaded_coordinator_asks_for_fewer_heartbeats_until_it_has_recovered(monkeypatch):
     async def story(fabric):
         device, pacer = fabric.add(), fabric.hubs["c1"].pacer
