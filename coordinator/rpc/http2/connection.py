@@ -263,6 +263,8 @@ class Connection(asyncio.Protocol):
             if not data:
                 break
             for start in range(0, len(data), _WRITE_BYTES_MAX):
+                if start and self._transport.is_closing():  # uvloop would log each further write
+                    break
                 self._transport.write(data[start : start + _WRITE_BYTES_MAX])
         if self._session is None:
             return
