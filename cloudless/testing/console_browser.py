@@ -7,9 +7,11 @@ from __future__ import annotations
 
 import json
 import os
+import shlex
 import shutil
 import subprocess
 import sys
+import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -18,6 +20,7 @@ from urllib.parse import urlsplit
 
 from playwright.sync_api import Browser, BrowserContext, Page, expect, sync_playwright
 
+from cloudless.testing import without_netlink
 from cloudless.testing.missing import missing
 
 T = TypeVar("T")
@@ -39,8 +42,12 @@ def chromium() -> Iterator[Browser]:
     if program is None:
         missing("chromium is not installed: run scripts/setup --dev --system")
     expect.set_options(timeout=TIMEOUT_MS)
-    with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=program, args=_FLAGS)
+    with tempfile.TemporaryDirectory() as directory, sync_playwright() as playwright:
+        launcher = Path(directory) / "chromium"
+        command = shlex.join([sys.executable, "-I", without_netlink.__file__, program])
+        launcher.write_text(f'#!/bin/sh\nexec {command} "$@"\n')
+        launcher.chmod(0o700)
+        browser = playwright.chromium.launch(executable_path=launcher, args=_FLAGS)
         try:
             yield browser
         finally:
